@@ -181,9 +181,9 @@ impl BrokerServer {
 
     /// See [`SocketServer::open_dynamic`].
     pub async fn open_dynamic_listeners(&mut self) {
-        self.socket_server.open_dynamic().await;
+        let waiting = self.socket_server.open_dynamic().await;
         let updates =
-            self.socket_server.clone().apply_config_changes(self.listener_changes.clone());
+            self.socket_server.clone().apply_config_changes(self.listener_changes.clone(), waiting);
         self.tasks.push(AbortOnDropHandle::new(self.context.env.tasks.spawn_data(updates)));
     }
 

@@ -101,6 +101,55 @@ fn listeners_come_and_go_and_are_there_after_a_restart() {
 }
 
 #[test]
+fn a_listener_opens_when_its_keys_arrive_and_holds_up_no_other_meanwhile() {
+    const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
+    let module = format!("{PACKAGE}.OAuthBearerLoginModule required;");
+    let handler = format!("{PACKAGE}.OAuthBearerValidatorCallbackHandler");
+    let protocols = PROTOCOLS.1.replace("EXTRA:PLAINTEXT", "EXTRA:SASL_PLAINTEXT");
+    let mut options = super::testing::node_options(&[], "t");
+    let settings = [
+        ("listeners", &*listeners_with("")),
+        ADVERTISED,
+        (PROTOCOLS.0, &protocols),
+        ("ottla.http.port", "-1"),
+        ("listener.name.extra.sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("listener.name.extra.oauthbearer.sasl.jaas.config", &module),
+        ("listener.name.extra.oauthbearer.sasl.server.callback.handler.class", &handler),
+        ("sasl.oauthbearer.jwks.endpoint.url", "http://127.0.0.1:8080"),
+        ("sasl.oauthbearer.expected.audience", "kafka"),
+        ("sasl.oauthbearer.expected.issuer", "idp"),
+    ];
+    let allowed = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=http://127.0.0.1:8080";
+    let sources = ottla_config::StartupSources {
+        arguments: settings.map(|(key, value)| (key.into(), key.into(), value.into())).into(),
+        variables: vec![("KAFKA_OPTS".into(), allowed.into())],
+        ..Default::default()
+    };
+    options.config = ottla_config::load(&sources).unwrap().0;
+    ottla_base::machine::testing::on_virtual_time(async {
+        let env = ottla_security::tls::testing::simulated_env();
+        let node = Node::start(options, env.clone()).await.unwrap();
+        set(&node, "listeners", &listeners_with(",EXTRA://:9094")).await.unwrap();
+        pause(&node, 60).await;
+        set(&node, "listeners", &listeners_with(",EXTRA://:9094,OTHER://:9095")).await.unwrap();
+        connect(&node, 9095, ProbeResult::Served).await;
+        pause(&node, 60).await;
+        assert!(env.net.connect("127.0.0.1:9094").await.is_err());
+
+        let provider = env.net.bind(([127, 0, 0, 1], 8080).into()).unwrap().listen().unwrap();
+        let accepted =
+            env.clock.timeout_at(env.clock.deadline_in(Duration::from_secs(10)), provider.accept());
+        let (mut stream, _) = accepted.await.expect("it asks again").unwrap();
+        stream.read_buf(&mut Vec::with_capacity(4096)).await.unwrap();
+        let keys = r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#;
+        let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{keys}", keys.len());
+        stream.write_all(response.as_bytes()).await.unwrap();
+        pause(&node, 1).await;
+        connect(&node, 9094, ProbeResult::Served).await;
+    });
+}
+
+#[test]
 fn only_a_broker_listener_serves_broker_apis() {
     // Metadata v1 for the topic "u", which creates it.
     let request = b"\0\0\0\x11\0\x03\0\x01\0\0\0\x01\xff\xff\0\0\0\x01\0\x01u";

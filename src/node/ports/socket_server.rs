@@ -1,8 +1,10 @@
 //! The broker's listeners, kept in step with `listeners` and the connection limits.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::listener_group::ListenerGroup;
 use super::listeners::{self, BoundListener};
@@ -11,6 +13,14 @@ use crate::{NodeContext, descriptors};
 use ottla_broker::{Broker, Dispatcher};
 use ottla_config::{BrokerConfig, EndPoint};
 use ottla_security::Authorizer;
+
+/// How long an identity provider may hold up the ready line or the next change of settings.
+const OPENING_WAIT: Duration = Duration::from_secs(2);
+/// The pause before a listener asks a failed identity provider again.
+const PROVIDER_PAUSE: Duration = Duration::from_secs(2);
+
+/// The tasks of the added listeners that still wait for their identity provider.
+type WaitingListeners = Vec<AbortOnDropHandle<()>>;
 
 /// The listeners for clients and other brokers.
 pub struct SocketServer {
@@ -53,14 +63,23 @@ impl SocketServer {
 
     /// Opens the dynamically configured listeners. Call it after all static ports are open, so that a
     /// stored listener cannot occupy one and fail every startup.
-    pub async fn open_dynamic(&self) {
-        self.open_added(self.bind_added(&self.broker.config.load_full())).await;
+    pub async fn open_dynamic(self: &Arc<Self>) -> WaitingListeners {
+        self.open_added(self.bind_added(&self.broker.config.load_full())).await
     }
 
     /// Opens and closes listeners whenever `changes` is notified.
-    pub async fn apply_config_changes(self: Arc<Self>, changes: Arc<Notify>) {
+    pub async fn apply_config_changes(
+        self: Arc<Self>,
+        changes: Arc<Notify>,
+        mut waiting: WaitingListeners,
+    ) {
         loop {
             changes.notified().await;
+            // They release their ports and begin anew, since the change may mend or remove them.
+            for task in waiting.drain(..) {
+                task.abort();
+                let _ = task.await;
+            }
             let server = self.clone();
             let config = self.broker.config.load_full();
             // Another listener may be about to take the port of a removed one.
@@ -71,7 +90,7 @@ impl SocketServer {
                 server.bind_added(&config)
             });
             match reconfigured.await {
-                Ok(added) => self.open_added(added).await,
+                Ok(added) => waiting = self.open_added(added).await,
                 Err(error) => tracing::error!(%error, "the listeners could not be reconfigured"),
             }
         }
@@ -123,16 +142,32 @@ impl SocketServer {
         added
     }
 
-    async fn open_added(&self, added: Vec<BoundListener>) {
-        for listener in added {
-            let endpoint = listener.endpoint.clone();
-            let fetched = listener.fetch_keys().await;
-            match fetched
-                .and_then(|()| self.listeners.listen(listener, |it| self.dispatcher.accept(it)))
-            {
-                Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
-                Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
+    async fn open_added(self: &Arc<Self>, added: Vec<BoundListener>) -> WaitingListeners {
+        let env = &self.context.env;
+        let spawn = |listener| env.tasks.spawn_data(self.clone().open_with_keys(listener));
+        let tasks: Vec<_> = added.into_iter().map(spawn).map(AbortOnDropHandle::new).collect();
+        let (deadline, mut waiting) = (env.clock.deadline_in(OPENING_WAIT), Vec::new());
+        for mut task in tasks {
+            if env.clock.timeout_at(deadline, &mut task).await.is_none() {
+                waiting.push(task);
             }
+        }
+        waiting
+    }
+
+    async fn open_with_keys(self: Arc<Self>, listener: BoundListener) {
+        let endpoint = listener.endpoint.clone();
+        let mut last_error = String::new();
+        while let Err(error) = listener.fetch_keys().await.map_err(|error| error.to_string()) {
+            if error != last_error {
+                tracing::error!(listener = %endpoint, %error, "listener not opened until its keys arrive");
+            }
+            last_error = error;
+            self.context.env.clock.sleep(PROVIDER_PAUSE).await;
+        }
+        match self.listeners.listen(listener, |it| self.dispatcher.accept(it)) {
+            Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
+            Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
         }
     }
 }

@@ -14,7 +14,7 @@ mod index;
 mod set;
 mod standard;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod trie;
 
 pub(super) use binding::acl_enum;

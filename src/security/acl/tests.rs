@@ -267,7 +267,7 @@ fn deeply_nested_prefixes_need_no_stack() {
 }
 
 #[derive(Clone, Default)]
-struct LogText(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct LogText(pub Arc<Mutex<Vec<u8>>>);
 
 impl std::io::Write for LogText {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {

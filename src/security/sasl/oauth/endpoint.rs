@@ -1,5 +1,5 @@
 //! A URL of an identity provider that the node may fetch, and requests to it that are bounded in
-//! size and time. Redirects are not followed, since their targets are not on the list.
+//! size and time. A redirect must stay on its server, or lead to another allowed URL.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::http::request::Builder;
-use hyper::{Request, Uri};
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, LOCATION, USER_AGENT,
+};
+use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
@@ -22,12 +23,17 @@ use crate::sasl::login_modules::file_url_path;
 use crate::tls;
 use ottla_base::common::Secret;
 use ottla_base::env::Env;
-use ottla_config::{BrokerConfig, SslKeys};
+use ottla_config::{BrokerConfig, SslKeys, decode_text};
 
 /// The Java property that lists the URLs which settings may name (CVE-2025-27817).
 pub(super) const ALLOWED_URLS_PROPERTY: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
+const REDIRECTS_MAX: usize = 5;
+/// Some firewalls refuse a request without a product's name.
+const PRODUCT: &str = concat!("Ottla/", env!("CARGO_PKG_VERSION"));
+/// Kubernetes serves only the first type. As in Kafka, the answer's own type is not looked at.
+const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json, */*;q=0.2";
 
 type HttpRequest = Request<Full<Bytes>>;
 
@@ -37,11 +43,25 @@ pub enum Endpoint {
 }
 
 pub struct HttpEndpoint {
-    /// The host and port as the URL has them, and with the scheme's port if it has none.
-    authority: String,
-    address: String,
+    url: HttpUrl,
+    allowed_urls: Vec<HttpUrl>,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct HttpUrl {
+    is_https: bool,
+    /// In lower case. An IPv6 address has its brackets.
+    host: String,
+    port: u16,
     path_and_query: String,
-    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+}
+
+/// The body of a POST, with its `Authorization` header.
+#[derive(Clone, Copy)]
+struct Form<'a> {
+    authorization: &'a Secret,
+    text: &'a str,
 }
 
 impl Endpoint {
@@ -57,105 +77,218 @@ impl Endpoint {
         let error = |reason: String| SaslConfigError::new(key, reason);
         let url = url.filter(|url| !url.is_empty());
         let url = url.ok_or_else(|| error("the configured callback handler needs it".into()))?;
-        let allowed_urls = config.map(|it| it.java_property(ALLOWED_URLS_PROPERTY).unwrap_or(""));
-        if allowed_urls.is_some_and(|urls| urls.split(',').all(|allowed| allowed.trim() != url)) {
+        let list = config.and_then(|it| it.java_property(ALLOWED_URLS_PROPERTY)).unwrap_or("");
+        let allowed_urls = list.split(',').map(str::trim);
+        if config.is_some() && allowed_urls.clone().all(|allowed| allowed != url) {
             return Err(error(format!(
                 "The URL cannot be accessed due to restrictions; add it to \
                  -D{ALLOWED_URLS_PROPERTY} in KAFKA_OPTS"
             )));
         }
-        match file_url_path(url) {
-            Some(path) => Ok(Self::File(path.into())),
-            None => HttpEndpoint::new(url, module, env).map(Self::Http).map_err(error),
+        if let Some(path) = file_url_path(url) {
+            return Ok(Self::File(path.into()));
         }
+        let invalid = || error("it must be an http, https or file URL without a user".into());
+        let url = HttpUrl::parse(url).ok_or_else(invalid)?;
+        let tls = url.is_https.then(|| tls::client_config(&ssl_keys(module), env));
+        let tls = tls.transpose().map_err(|it| error(it.to_string()))?;
+        let allowed_urls = allowed_urls.filter_map(HttpUrl::parse).collect();
+        Ok(Self::Http(HttpEndpoint { url, allowed_urls, tls }))
     }
 
     pub fn is_file(&self) -> bool {
         matches!(self, Self::File(_))
     }
 
-    pub async fn get(&self, env: &Env) -> Result<Bytes, String> {
+    pub async fn get(&self, env: &Env) -> Result<Secret, String> {
         let path = match self {
             Self::File(path) => path,
-            Self::Http(http) => return http.call(Request::builder(), String::new(), env).await,
+            Self::Http(http) => return http.call(None, env).await,
         };
         let (files, file) = (env.files.clone(), path.clone());
         let read =
             env.tasks.spawn_blocking(move || files.read_bounded(&file, BODY_BYTES_MAX as u64));
         let bytes = read.await.map_err(std::io::Error::other).and_then(|result| result);
-        bytes.map(Bytes::from).map_err(|error| format!("{}: {error}", path.display()))
+        let text = bytes.map_err(CallError::from).and_then(|bytes| to_text(&bytes));
+        text.map_err(|error| format!("{}: {error}", path.display()))
     }
 }
 
-impl HttpEndpoint {
-    fn new(url: &str, module: &LoginModule, env: &Env) -> Result<Self, String> {
-        let invalid = || "it must be an http, https or file URL without a user".to_owned();
-        let uri: Uri = url.parse().map_err(|_| invalid())?;
-        let authority =
-            uri.authority().filter(|it| !it.as_str().contains('@')).ok_or_else(invalid)?;
-        let (default_port, tls) = match uri.scheme_str() {
-            Some("http") => (80, None),
-            Some("https") => {
-                let config = tls::client_config(&ssl_keys(module), env);
-                let name = tls::server_name(authority.host().trim_matches(['[', ']']));
-                let tls = config.and_then(|config| Ok((config, name?)));
-                (443, Some(tls.map_err(|error| error.to_string())?))
-            }
-            _ => return Err(invalid()),
+impl HttpUrl {
+    fn parse(text: &str) -> Option<Self> {
+        let uri: Uri = text.parse().ok()?;
+        let authority = uri.authority().filter(|it| !it.as_str().contains('@'))?;
+        let is_https = match uri.scheme_str()? {
+            "http" => false,
+            "https" => true,
+            _ => return None,
         };
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        Ok(Self {
-            authority: authority.to_string(),
-            address: format!("{}:{}", authority.host(), uri.port_u16().unwrap_or(default_port)),
+        Some(Self {
+            is_https,
+            host: authority.host().to_ascii_lowercase(),
+            port: uri.port_u16().unwrap_or(default_port(is_https)),
             path_and_query: format!("{}{query}", uri.path()),
-            tls,
         })
     }
 
+    /// Resolves the `Location` of a redirect from this URL.
+    fn join(&self, location: &str) -> Option<Self> {
+        let scheme = if self.is_https { "https" } else { "http" };
+        let server = format!("{scheme}://{}", self.address());
+        let path = self.path_and_query.split('?').next()?;
+        Self::parse(&match location.find([':', '/', '?']).map(|at| location.split_at(at)) {
+            Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
+            Some(("", rest)) if rest.starts_with("//") => format!("{scheme}:{location}"),
+            Some(("", rest)) if rest.starts_with('/') => format!("{server}{location}"),
+            Some(("", _)) => format!("{server}{path}{location}"),
+            _ => format!("{server}{}/{location}", path.rsplit_once('/')?.0),
+        })
+    }
+
+    fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    fn request(&self, form: Option<Form<'_>>) -> Result<HttpRequest, CallError> {
+        let has_default_port = self.port == default_port(self.is_https);
+        let request = Request::get(&self.path_and_query)
+            .header(HOST, if has_default_port { self.host.clone() } else { self.address() })
+            .header(USER_AGENT, PRODUCT)
+            // A cache on the way would go on serving a key set without the newest key.
+            .header(CACHE_CONTROL, "no-cache");
+        Ok(match form {
+            None => request.header(ACCEPT, KEY_SET_TYPES).body(Full::default())?,
+            Some(Form { authorization, text }) => request
+                .method("POST")
+                .header(ACCEPT, "application/json")
+                .header(AUTHORIZATION, authorization.expose())
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Full::from(text.to_owned()))?,
+        })
+    }
+}
+
+fn default_port(is_https: bool) -> u16 {
+    if is_https { 443 } else { 80 }
+}
+
+impl HttpEndpoint {
     pub async fn post_form(
         &self,
         authorization: &Secret,
-        form: &str,
+        text: &str,
         env: &Env,
-    ) -> Result<Bytes, String> {
-        let request = Request::post("/")
-            .header(AUTHORIZATION, authorization.expose())
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        self.call(request, form.to_owned(), env).await
+    ) -> Result<Secret, String> {
+        self.call(Some(Form { authorization, text }), env).await
     }
 
     /// An error names the host but not the rest of the URL or the body, which may hold secrets.
-    async fn call(&self, request: Builder, body: String, env: &Env) -> Result<Bytes, String> {
-        let request = request.uri(&self.path_and_query).header(HOST, &self.authority);
-        let request = request.header(ACCEPT, "application/json").body(Full::from(body));
-        let call = async { self.connect_and_send(request?, env).await };
+    async fn call(&self, form: Option<Form<'_>>, env: &Env) -> Result<Secret, String> {
+        let (address, call) = (self.url.address(), self.follow_redirects(form, env));
         match env.clock.timeout_at(env.clock.deadline_in(TIMEOUT), call).await {
-            Some(result) => result.map_err(|error| format!("{}: {error}", self.address)),
-            None => Err(format!("{}: no answer within {TIMEOUT:?}", self.address)),
+            Some(result) => result.map_err(|error| format!("{address}: {error}")),
+            None => Err(format!("{address}: no answer within {TIMEOUT:?}")),
         }
     }
 
-    async fn connect_and_send(&self, request: HttpRequest, env: &Env) -> Result<Bytes, CallError> {
-        let stream = env.net.connect_with(&env.tasks, &self.address).await?;
-        let Some((config, name)) = &self.tls else { return send(stream, request).await };
-        send(TlsConnector::from(config.clone()).connect(name.clone(), stream).await?, request).await
+    async fn follow_redirects(
+        &self,
+        mut form: Option<Form<'_>>,
+        env: &Env,
+    ) -> Result<Secret, CallError> {
+        let mut url = self.url.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let response = self.connect_and_send(&url, url.request(form)?, env).await?;
+            match response.status().as_u16() {
+                200..=299 => return to_text(response.body()),
+                301..=303 => form = None,
+                307 | 308 => {}
+                _ => return Err(describe_refusal(response.status(), response.body()).into()),
+            }
+            let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
+            let target = location.and_then(|location| url.join(location));
+            url = target.ok_or("it redirects without a usable Location")?;
+            self.check_redirect(&url, form.is_some())?;
+        }
+        Err(format!("it redirects more than {REDIRECTS_MAX} times").into())
+    }
+
+    /// Java too keeps to the scheme, but goes to any server.
+    fn check_redirect(&self, target: &HttpUrl, has_secret: bool) -> Result<(), String> {
+        let address = target.address();
+        let remedy = if target.is_https != self.url.is_https {
+            " with another scheme; configure that URL instead".to_owned()
+        } else if address == self.url.address() {
+            return Ok(());
+        } else if has_secret {
+            ", which is not to get the client's secret; configure that URL instead".to_owned()
+        } else if self.allowed_urls.contains(target) {
+            return Ok(());
+        } else {
+            format!("; add that URL to -D{ALLOWED_URLS_PROPERTY} in KAFKA_OPTS")
+        };
+        Err(format!("it redirects to {address}{remedy}"))
+    }
+
+    async fn connect_and_send(
+        &self,
+        url: &HttpUrl,
+        request: HttpRequest,
+        env: &Env,
+    ) -> Result<Response<Vec<u8>>, CallError> {
+        let stream = env.net.connect_with(&env.tasks, &url.address()).await?;
+        let Some(config) = &self.tls else { return send(stream, request).await };
+        let name = tls::server_name(url.host.trim_matches(['[', ']']))?;
+        send(TlsConnector::from(config.clone()).connect(name, stream).await?, request).await
     }
 }
 
 type CallError = Box<dyn std::error::Error + Send + Sync>;
 
+/// Editors and servers also write byte order marks, UTF-16 and Latin-1.
+fn to_text(bytes: &[u8]) -> Result<Secret, CallError> {
+    Ok(Secret::new(decode_text("", bytes).map_err(|_| "the content is not text")?))
+}
+
+/// Adds the error's code (RFC 6749, section 5.2). Its description may repeat the request.
+fn describe_refusal(status: StatusCode, body: &[u8]) -> String {
+    const CODES: [&str; 6] = [
+        "invalid_request",
+        "invalid_client",
+        "invalid_grant",
+        "unauthorized_client",
+        "unsupported_grant_type",
+        "invalid_scope",
+    ];
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    match CODES.iter().find(|code| body["error"] == **code) {
+        Some(code) => format!("the answer is {status} ({code})"),
+        None => format!("the answer is {status}"),
+    }
+}
+
 async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: HttpRequest,
-) -> Result<Bytes, CallError> {
+) -> Result<Response<Vec<u8>>, CallError> {
+    // Some gateways know the headers only as Java spells them.
+    let mut builder = hyper::client::conn::http1::Builder::new();
     let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        builder.title_case_headers(true).handshake(TokioIo::new(stream)).await?;
     let response = async {
-        let response = sender.send_request(request).await?;
-        if !response.status().is_success() {
-            return Err(format!("the answer is {}", response.status()).into());
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let (mut body, mut bytes) = (Limited::new(body, BODY_BYTES_MAX), Vec::new());
+        while let Some(frame) = body.frame().await {
+            match frame {
+                Ok(frame) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                // Many servers end an answer without closing TLS. JSON shows that it is whole.
+                Err(_) if serde_json::from_slice::<Value>(&bytes).is_ok() => break,
+                Err(error) if head.status.is_success() => return Err(error),
+                Err(_) => break,
+            }
         }
-        Ok(Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await?.to_bytes())
+        Ok(Response::from_parts(head, bytes))
     };
     // The connection moves the bytes only while it is polled. Its errors reach the response.
     let connection = async {
@@ -164,7 +297,7 @@ async fn send(
     };
     tokio::select! {
         biased;
-        body = response => body,
+        response = response => response,
         never = connection => never,
     }
 }

@@ -1,9 +1,7 @@
 //! The public keys of an identity provider (JWKS, RFC 7517), and the check of a signature.
 
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine;
-use jsonwebtoken::Algorithm::{
-    self, ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512,
-};
 use jsonwebtoken::DecodingKey;
 use serde_json::Value;
 
@@ -11,18 +9,27 @@ use super::jwt::{BASE64_URL, Jwt};
 
 /// How many keys are tried for a token that does not say which one has signed it.
 const ATTEMPTS_MAX: usize = 8;
+const RSA_ALGORITHMS: &[&str] = &["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
 
 #[derive(Default)]
 pub struct KeySet {
     keys: Vec<PublicKey>,
+    /// How many entries the set has, with those that cannot be used.
+    entry_count: usize,
 }
 
 struct PublicKey {
     id: Option<String>,
     /// The key decides on the algorithm, and the token only chooses among these. None of them is
     /// `none` or an HMAC, for which a public key would serve as the secret.
-    algorithms: Vec<Algorithm>,
-    key: DecodingKey,
+    algorithms: &'static [&'static str],
+    material: KeyMaterial,
+}
+
+enum KeyMaterial {
+    Common(DecodingKey),
+    /// `jsonwebtoken` lacks this curve.
+    P521(UnparsedPublicKey<Vec<u8>>),
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,15 +47,22 @@ impl KeySet {
     pub fn parse(json: &[u8]) -> Result<Self, String> {
         let set: Value = serde_json::from_slice(json).map_err(|_| "the key set is not JSON")?;
         let entries = set["keys"].as_array().ok_or("the key set has no list `keys`")?;
-        Ok(Self { keys: entries.iter().filter_map(PublicKey::parse).collect() })
+        let keys = entries.iter().filter_map(PublicKey::parse).collect();
+        Ok(Self { keys, entry_count: entries.len() })
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+    pub fn check_not_empty(&self) -> Result<(), String> {
+        if !self.keys.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "the key set has no signing key of RSA, P-256, P-384, P-521 or Ed25519 among its {} keys",
+            self.entry_count
+        ))
     }
 
     pub fn verify(&self, token: &Jwt<'_>) -> Result<(), SignatureError> {
-        let algorithm = token.header_text("alg").and_then(|name| name.parse::<Algorithm>().ok());
+        let algorithm = token.header_text("alg").filter(|name| *name != "none");
         let algorithm = algorithm.filter(|_| !token.header.contains_key("crit"));
         let algorithm = algorithm.ok_or(SignatureError::Algorithm)?;
         let id = token.header_text("kid");
@@ -57,11 +71,10 @@ impl KeySet {
         };
         let mut result = Err(SignatureError::UnknownKey);
         for key in self.keys.iter().filter(fits).take(ATTEMPTS_MAX) {
-            let input = token.signing_input.as_bytes();
-            match jsonwebtoken::crypto::verify(token.signature, input, &key.key, algorithm) {
-                Ok(true) => return Ok(()),
-                _ => result = Err(SignatureError::Mismatch),
+            if key.has_signed(token, algorithm) {
+                return Ok(());
             }
+            result = Err(SignatureError::Mismatch);
         }
         result
     }
@@ -76,32 +89,57 @@ impl PublicKey {
         if !verifies || text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        let unpadded = |name: &str| Some(text(name)?.trim_end_matches('='));
-        let curve_key = || DecodingKey::from_ec_components(unpadded("x")?, unpadded("y")?).ok();
-        let (mut algorithms, key) = match (text("kty")?, text("crv")) {
+        let point = |size: usize| {
+            let coordinate = |name| {
+                let digits = integer(text(name)?)?;
+                Some([vec![0; size.checked_sub(digits.len())?], digits].concat())
+            };
+            Some([vec![4], coordinate("x")?, coordinate("y")?].concat())
+        };
+        let curve_key = |size| Some(KeyMaterial::Common(DecodingKey::from_ec_der(&point(size)?)));
+        let (algorithms, material): (&[&str], _) = match (text("kty")?, text("crv")) {
             ("RSA", _) => {
                 let [modulus, exponent] = [integer(text("n")?)?, integer(text("e")?)?];
                 let key = DecodingKey::from_rsa_raw_components(&modulus, &exponent);
-                (vec![RS256, RS384, RS512, PS256, PS384, PS512], key)
+                (RSA_ALGORITHMS, KeyMaterial::Common(key))
             }
-            ("EC", Some("P-256")) => (vec![ES256], curve_key()?),
-            ("EC", Some("P-384")) => (vec![ES384], curve_key()?),
+            ("EC", Some("P-256")) => (&["ES256"], curve_key(32)?),
+            ("EC", Some("P-384")) => (&["ES384"], curve_key(48)?),
+            ("EC", Some("P-521")) => {
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point(66)?);
+                (&["ES512"], KeyMaterial::P521(key))
+            }
             ("OKP", Some("Ed25519")) => {
-                (vec![EdDSA], DecodingKey::from_ed_components(unpadded("x")?).ok()?)
+                (&["EdDSA"], KeyMaterial::Common(DecodingKey::from_ed_der(&decode(text("x")?)?)))
             }
             _ => return None,
         };
-        if let Some(name) = text("alg") {
-            algorithms.retain(|algorithm| name.parse::<Algorithm>().ok() == Some(*algorithm));
+        // As in Kafka, `alg` does not narrow these. Providers write `RSA` there, or one of several.
+        Some(Self { id: text("kid").map(str::to_owned), algorithms, material })
+    }
+
+    fn has_signed(&self, token: &Jwt<'_>, algorithm: &str) -> bool {
+        let input = token.signing_input.as_bytes();
+        match &self.material {
+            KeyMaterial::Common(key) => algorithm.parse().is_ok_and(|algorithm| {
+                matches!(
+                    jsonwebtoken::crypto::verify(token.signature, input, key, algorithm),
+                    Ok(true)
+                )
+            }),
+            KeyMaterial::P521(key) => {
+                BASE64_URL.decode(token.signature).is_ok_and(|it| key.verify(input, &it).is_ok())
+            }
         }
-        let id = text("kid").map(str::to_owned);
-        (!algorithms.is_empty()).then_some(Self { id, algorithms, key })
     }
 }
 
-/// Drops the zero byte that Java's `BigInteger` puts first and that AWS-LC refuses. Some providers
-/// also write Base64 with `+` and `/`, which Kafka's library forgives.
+/// Some providers write Base64 with `+` and `/`, which Kafka's library forgives.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    BASE64_URL.decode(text.replace('+', "-").replace('/', "_")).ok()
+}
+
+/// Drops leading zero bytes, such as the one of Java's `BigInteger`, which AWS-LC refuses.
 fn integer(text: &str) -> Option<Vec<u8>> {
-    let bytes = BASE64_URL.decode(text.replace('+', "-").replace('/', "_")).ok()?;
-    Some(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
+    Some(decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }

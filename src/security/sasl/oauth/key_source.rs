@@ -56,14 +56,11 @@ impl KeySource {
         Ok(Self { fetcher: Arc::new(fetcher), refresh_requests: watch::Sender::new(()) })
     }
 
-    /// Fetches the keys for the first time, and starts the task that refreshes them.
+    /// Fetches the keys for the first time, and starts the task that refreshes them. After a
+    /// failure it may be called again.
     pub async fn start(&self) -> Result<(), SaslConfigError> {
         let fetcher = self.fetcher.clone();
         fetcher.fetch_with_retries().await.map_err(|it| SaslConfigError::new(URL_KEY, it))?;
-        if fetcher.keys.load().is_empty() {
-            let reason = "the key set has no signing key of RSA, P-256, P-384 or Ed25519";
-            return Err(SaslConfigError::new(URL_KEY, reason));
-        }
         let (mut requests, mut end) =
             (self.refresh_requests.subscribe(), self.refresh_requests.subscribe());
         self.fetcher.env.tasks.spawn_data(async move {
@@ -88,10 +85,12 @@ impl KeySource {
 }
 
 impl KeyFetcher {
+    /// A set without a usable key is a failure, but counts: the provider has withdrawn the others.
     async fn fetch(&self) -> Result<(), String> {
-        let keys = KeySet::parse(&self.endpoint.get(&self.env).await?)?;
+        let keys = KeySet::parse(self.endpoint.get(&self.env).await?.expose().as_bytes())?;
+        let result = keys.check_not_empty();
         self.keys.store(Arc::new(keys));
-        Ok(())
+        result
     }
 
     async fn fetch_with_retries(&self) -> Result<(), String> {
@@ -116,8 +115,14 @@ impl KeyFetcher {
             let result = self.fetch().await;
             let delay = if result.is_ok() { self.refresh_interval } else { self.backoff_max };
             next_refresh = clock.deadline_in(delay);
-            if let Err(error) = result {
-                warn!(%error, "cannot refresh the OAuth key set, keeping the old keys");
+            match result {
+                Ok(()) => {}
+                Err(error) if self.keys.load().check_not_empty().is_err() => {
+                    warn!(%error, "the OAuth key set is empty, so every token is refused");
+                }
+                Err(error) => {
+                    warn!(%error, "cannot refresh the OAuth key set, keeping the old keys")
+                }
             }
             clock.sleep(pause.min(delay.max(FILE_PAUSE))).await;
         }

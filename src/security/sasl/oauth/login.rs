@@ -91,6 +91,15 @@ impl OAuthLogin {
         Ok(ClientExchange::oauth(self.extensions.message_with(self.token().await?.expose())))
     }
 
+    /// The user that the latest token names in `claim`.
+    pub(in crate::sasl) fn subject(&self, claim: &str) -> Option<String> {
+        let token = match &self.origin {
+            TokenOrigin::Unsecured(claims, clock) => Secret::new(claims.token(clock.wall_ms())),
+            TokenOrigin::Provider(fetcher) => fetcher.state.borrow().token.as_ref()?.text.clone(),
+        };
+        Some(Jwt::parse(token.expose()).ok()?.subject(claim).ok()?.to_owned())
+    }
+
     async fn token(&self) -> Result<Secret, LoginError> {
         match &self.origin {
             TokenOrigin::Unsecured(claims, clock) => Ok(Secret::new(claims.token(clock.wall_ms()))),
@@ -179,14 +188,13 @@ impl TokenFetcher {
 
     async fn fetch(&self) -> Result<AccessToken, String> {
         let text = match &self.endpoint {
-            Endpoint::File(_) => {
-                Secret::new(String::from_utf8_lossy(&self.endpoint.get(&self.env).await?).trim())
-            }
+            Endpoint::File(_) => Secret::new(self.endpoint.get(&self.env).await?.expose().trim()),
             Endpoint::Http(http) => {
                 let body = http.post_form(&self.authorization, &self.form, &self.env).await?;
-                let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-                let token = ["access_token", "id_token"].iter().find_map(|key| body[*key].as_str());
-                Secret::new(token.ok_or("the provider's answer holds no token")?.trim())
+                let body: Value = serde_json::from_str(body.expose()).unwrap_or_default();
+                let token = |key| body[key].as_str().map(str::trim).filter(|it| !it.is_empty());
+                let token = token("access_token").or(token("id_token"));
+                Secret::new(token.ok_or("the provider's answer holds no token")?)
             }
         };
         if !is_token(text.expose()) {

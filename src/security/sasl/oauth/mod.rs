@@ -13,6 +13,8 @@ mod key_source;
 mod login;
 mod message;
 #[cfg(test)]
+mod provider_tests;
+#[cfg(test)]
 mod tests;
 mod unsecured;
 mod validator;

@@ -24,20 +24,20 @@ use ottla_config::{BrokerConfig, SslKeys};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 const NOW: i64 = NOW_MS / 1000;
-const INVALID: &str = r#"{"status":"invalid_token"}"#;
-const KEYS_URL: &str = "http://provider:8080/keys?realm=a";
-const TOKEN_URL: &str = "http://provider:8080/token";
+pub(super) const INVALID: &str = r#"{"status":"invalid_token"}"#;
+pub(super) const KEYS_URL: &str = "http://provider:8080/keys?realm=a";
+pub(super) const TOKEN_URL: &str = "http://provider:8080/token";
 
 fn oauth_config(options: &str, settings: &[&str], allowed_urls: &str) -> BrokerConfig {
     let jaas = format!(
         ".oauthbearer.sasl.jaas.config={PACKAGE}.OAuthBearerLoginModule required {options};"
     );
     let settings = [&["sasl.enabled.mechanisms=OAUTHBEARER", &jaas], settings].concat();
-    config(&settings, &format!("-D{ALLOWED_URLS_PROPERTY}=file:/other,{allowed_urls}"))
+    config(&settings, &format!("-D{ALLOWED_URLS_PROPERTY}=http://mirror:8080/keys,{allowed_urls}"))
 }
 
 /// A listener that checks signed tokens. Later settings override earlier ones.
-fn signed_config(url: &str, settings: &[&str]) -> BrokerConfig {
+pub(super) fn signed_config(url: &str, settings: &[&str]) -> BrokerConfig {
     let class = format!(
         ".oauthbearer.sasl.server.callback.handler.class={PACKAGE}.OAuthBearerValidatorCallbackHandler"
     );
@@ -47,13 +47,13 @@ fn signed_config(url: &str, settings: &[&str]) -> BrokerConfig {
     oauth_config("", &[&[class.as_str(), &key_set], &claims, settings].concat(), url)
 }
 
-async fn signed_listener(url: &str, env: &Env) -> Result<Arc<ListenerSasl>, String> {
+pub(super) async fn signed_listener(url: &str, env: &Env) -> Result<Arc<ListenerSasl>, String> {
     let listener = listener(&signed_config(url, &[]), env)?;
     listener.fetch_keys().await.map_err(|error| error.to_string())?;
     Ok(listener)
 }
 
-fn signing_input(header: &Value, claims: &Value) -> String {
+pub(super) fn signing_input(header: &Value, claims: &Value) -> String {
     [header, claims].map(|part| BASE64_URL.encode(part.to_string())).join(".")
 }
 
@@ -67,18 +67,18 @@ fn claims(changes: &Value) -> Value {
     claims
 }
 
-fn unsecured_token(changes: &Value) -> String {
+pub(super) fn unsecured_token(changes: &Value) -> String {
     signing_input(&json!({"alg": "none"}), &claims(changes)) + "."
 }
 
-struct Signer {
+pub(super) struct Signer {
     id: &'static str,
     key: EncodingKey,
-    public_key: Value,
+    pub public_key: Value,
 }
 
 impl Signer {
-    fn new(id: &'static str) -> Self {
+    pub fn new(id: &'static str) -> Self {
         let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
         let der = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(algorithm, der.as_ref()).unwrap();
@@ -88,7 +88,7 @@ impl Signer {
         Self { id, key: EncodingKey::from_ec_der(der.as_ref()), public_key }
     }
 
-    fn key_set(&self) -> String {
+    pub fn key_set(&self) -> String {
         let others = [json!({"kty": "oct", "kid": "h", "k": "c2VjcmV0"}), json!({"kty": "new"})];
         json!({"keys": [others[0], others[1], self.public_key]}).to_string()
     }
@@ -99,20 +99,22 @@ impl Signer {
         format!("{input}.{}", signature.unwrap())
     }
 
-    fn token(&self, changes: &Value) -> String {
+    pub fn token(&self, changes: &Value) -> String {
         self.sign(&json!({"alg": "ES256", "kid": self.id}), &claims(changes))
     }
 }
 
-/// Answers every request with `response`, or never if that is empty.
+/// Answers each request with `response`, or never if that is empty.
 #[derive(Default)]
-struct Provider {
+pub(super) struct Provider {
     response: Mutex<String>,
-    requests: Mutex<Vec<String>>,
+    /// These come before `response`, the last one first.
+    pub redirects: Mutex<Vec<String>>,
+    pub requests: Mutex<Vec<String>>,
 }
 
 impl Provider {
-    fn start(env: &Env, body: &str) -> Arc<Self> {
+    pub fn start(env: &Env, body: &str) -> Arc<Self> {
         let provider = Arc::new(Self::default());
         provider.answer("200 OK", body);
         let socket = env.net.bind(([127, 0, 0, 1], 8080).into()).unwrap().listen().unwrap();
@@ -123,7 +125,8 @@ impl Provider {
                 let mut request = Vec::with_capacity(4096);
                 stream.read_buf(&mut request).await.unwrap();
                 lock(&shared.requests).push(String::from_utf8(request).unwrap());
-                let response = lock(&shared.response).clone();
+                let redirect = lock(&shared.redirects).pop();
+                let response = redirect.unwrap_or_else(|| lock(&shared.response).clone());
                 drop(stream.write_all(response.as_bytes()).await);
                 connections.push(stream);
             }
@@ -131,7 +134,7 @@ impl Provider {
         provider
     }
 
-    fn answer(&self, status: &str, body: &str) {
+    pub fn answer(&self, status: &str, body: &str) {
         let length = body.len();
         *lock(&self.response) =
             format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
@@ -156,7 +159,7 @@ fn outcome_of_message(listener: &ListenerSasl, message: &str) -> String {
     }
 }
 
-fn outcome(listener: &ListenerSasl, token: &str) -> String {
+pub(super) fn outcome(listener: &ListenerSasl, token: &str) -> String {
     outcome_of_message(listener, &format!("n,,\x01auth=Bearer {token}\x01\x01"))
 }
 
@@ -294,7 +297,7 @@ fn an_rsa_signature_of_another_library_is_verified() {
         1NZFM0bGlUJwj5v6NwI2B1qNZqmPbE9RsJAeGwSMa7rw4OA8H2pCtNTHgc1V_JAO47HAfoKjHLTUpmu1RHXQ4yoU\
         Wh54TeMHKAYSEGA";
     for (extra, is_valid) in
-        [(r#""use":"sig""#, true), (r#""use":"enc""#, false), (r#""alg":"PS256""#, false)]
+        [(r#""use":"sig""#, true), (r#""use":"enc""#, false), (r#""alg":"PS256""#, true)]
     {
         let json = format!(r#"{{"keys":[{{"kty":"RSA","n":"{MODULUS}","e":"AQAB",{extra}}}]}}"#);
         let result = KeySet::parse(json.as_bytes()).unwrap().verify(&Jwt::parse(TOKEN).unwrap());
@@ -330,9 +333,10 @@ async fn a_provider_without_usable_keys_stops_the_start() {
     let provider = Provider::start(&env, "");
     let endless = " ".repeat(BODY_BYTES_MAX + 1);
     for [status, body, error] in [
-        ["302 Found\r\nlocation: http://provider:8080/other", "", "the answer is 302"],
+        ["404 Not Found", "", "the answer is 404"],
         ["200 OK", "<html>", "not JSON"],
         ["200 OK", r#"{"keys":[]}"#, "no signing key"],
+        ["200 OK", r#"{"keys":[{"kty":"oct"}]}"#, "among its 1 keys"],
         ["200 OK", &endless, "length limit exceeded"],
     ] {
         provider.answer(status, body);
@@ -361,7 +365,8 @@ async fn https_trusts_only_the_store_that_the_login_module_names() {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             stream.read_buf(&mut Vec::with_capacity(4096)).await.unwrap();
             stream.write_all(response.as_bytes()).await.unwrap();
-            stream.shutdown().await.unwrap();
+            // Like many servers, this one does not close TLS first.
+            stream.flush().await.unwrap();
         }
     });
     for (url, dir, is_trusted) in [
@@ -427,7 +432,7 @@ async fn a_changed_key_file_counts_after_the_next_login() {
     assert_eq!(outcome(&listener, &new.token(&json!({}))), "User:al");
 }
 
-fn fetching_client(url: &str, env: &Env) -> ClientLogin {
+pub(super) fn fetching_client(url: &str, env: &Env) -> ClientLogin {
     let class = format!(
         ".oauthbearer.sasl.login.callback.handler.class={PACKAGE}.OAuthBearerLoginCallbackHandler"
     );
@@ -437,7 +442,7 @@ fn fetching_client(url: &str, env: &Env) -> ClientLogin {
     ClientLogin::load("APP", "OAUTHBEARER", &config, env).unwrap()
 }
 
-async fn first_message(client: &ClientLogin) -> Result<String, String> {
+pub(super) async fn first_message(client: &ClientLogin) -> Result<String, String> {
     let exchange = client.start().await.map_err(|error| error.to_string())?;
     Ok(String::from_utf8(exchange.first_message()).unwrap())
 }
