@@ -101,6 +101,7 @@ impl Node {
     }
 
     async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        options.create_ephemeral_dir(&env.files)?;
         let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
         switches::write_files(&config, &env)?;
         let context = NodeContext::new(config, env, is_embedded)?;

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::TopicSpec;
+use super::{NodeError, TopicSpec};
+use ottla_base::env::Files;
 use ottla_config::{BrokerConfig, ConfigWarnings};
 
 /// Everything that is needed to start a node, or with `ottla.brokers` a local cluster.
@@ -25,5 +26,11 @@ impl NodeOptions {
     /// The data directory, if it is to be removed at the end.
     pub fn ephemeral_dir(&self) -> Option<PathBuf> {
         self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))
+    }
+
+    /// Creates that directory for its owner alone, since it lies where all users may look.
+    pub(crate) fn create_ephemeral_dir(&self, files: &Files) -> Result<(), NodeError> {
+        let Some(dir) = self.ephemeral_dir() else { return Ok(()) };
+        files.create_private_dir(&dir).map_err(NodeError::directory(&dir))
     }
 }

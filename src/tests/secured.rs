@@ -37,6 +37,31 @@ fn a_client_works_with_the_ready_made_settings_also_after_a_restart() {
 }
 
 #[test]
+fn a_temporary_directory_is_the_owners_alone() {
+    let builder = EmbeddedBroker::builder().tls_auto();
+    let (broker, cluster) = (builder.clone().start().unwrap(), builder.start_cluster(1).unwrap());
+    for files in [broker.security_dir(), cluster.security_dir()] {
+        let dir = files.unwrap().parent().unwrap();
+        assert_eq!(dir.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    }
+}
+
+#[test]
+fn a_tool_logs_in_to_a_broker_that_has_read_their_password_as_latin1() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let broker = EmbeddedBroker::builder().sasl("ann:grÃ¼n").topic("orders", 1).start().unwrap();
+    for (mechanism, module) in [("PLAIN", "plain.Plain"), ("SCRAM-SHA-256", "scram.Scram")] {
+        let settings = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config=\
+             org.apache.kafka.common.security.{module}LoginModule required username=ann password=grün;"
+        );
+        std::fs::write(file.path(), settings).unwrap();
+        let list = format!("topics --list --command-config {}", file.path().display());
+        assert_eq!(run_tool(broker.address(), &list, ""), "orders\n");
+    }
+}
+
+#[test]
 fn the_nodes_of_a_cluster_log_in_to_each_other() {
     let cluster = EmbeddedBroker::builder()
         .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

@@ -191,6 +191,14 @@ impl Files {
         }
     }
 
+    /// Like [`Files::create_dir_all`], but at no time can anybody but the owner enter what it creates.
+    pub fn create_private_dir(&self, dir: &Path) -> io::Result<()> {
+        let Self::Real = self else { return self.create_dir_all(dir) };
+        std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700)
+            .recursive(true)
+            .create(dir)
+    }
+
     pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match self {
             Self::Real => fs::rename(from, to),

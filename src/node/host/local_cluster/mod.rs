@@ -38,6 +38,7 @@ impl LocalCluster {
     /// Starts all nodes, and returns when each of them knows all brokers and the initial topics.
     /// Dropping the future abandons the startup.
     pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        options.create_ephemeral_dir(&env.files)?;
         let NodeOptions { config, topics, is_embedded, .. } = options;
         MemoryBudget::from_config(&config, &env.files).check_share()?;
         let ports = ReservedPorts::reserve(&config, &env)?;
