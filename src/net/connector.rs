@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::lockout::Lockout;
 use super::peers::{PeerConnection, PeerError};
 use super::tls;
 use ottla_base::common::HostAndPort;
@@ -13,6 +14,7 @@ use ottla_config::SecurityProtocol;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_protocol::text::wire_str;
+use ottla_security::Principal;
 use ottla_security::sasl::{ClientLogin, ClientStep};
 use ottla_security::tls::ListenerTls;
 
@@ -30,6 +32,7 @@ pub struct PeerConnector {
     env: Env,
     security: Option<Arc<PeerSecurity>>,
     router: Option<AddressRouter>,
+    lockout: Arc<Lockout>,
 }
 
 struct PeerSecurity {
@@ -41,7 +44,8 @@ struct PeerSecurity {
 
 impl PeerConnector {
     pub fn plaintext(env: &Env) -> Self {
-        Self { env: env.clone(), security: None, router: None }
+        let lockout = Arc::new(Lockout::new(&env.clock));
+        Self { env: env.clone(), security: None, router: None, lockout }
     }
 
     /// Connects with this node's stores and login for `listener`.
@@ -72,6 +76,31 @@ impl PeerConnector {
             (Some(_), Some(_)) => SecurityProtocol::SaslSsl,
             (Some(_), None) => SecurityProtocol::Ssl,
             (None, _) => SecurityProtocol::SaslPlaintext,
+        }
+    }
+
+    pub fn lockout(&self) -> &Arc<Lockout> {
+        &self.lockout
+    }
+
+    /// Notes the error `code` with which the controller at `address` has answered a request that
+    /// needs CLUSTER_ACTION.
+    pub(super) fn note_verdict(&self, address: &str, code: i16) {
+        if code == ErrorCode::None as i16 {
+            self.lockout.note_acceptance();
+        } else if code == ErrorCode::ClusterAuthorizationFailed as i16 {
+            let principal = self.principal().map(|principal| principal.to_string());
+            self.lockout
+                .note_denial(address, principal.as_deref().unwrap_or("(its token's owner)"));
+        }
+    }
+
+    /// Whom the other nodes take this one for, if their listener has the same settings.
+    fn principal(&self) -> Option<Principal> {
+        match self.security.as_deref() {
+            Some(PeerSecurity { login: Some(login), .. }) => login.principal(),
+            Some(PeerSecurity { tls: Some(tls), .. }) => Some(tls.own_principal()),
+            _ => Some(Principal::anonymous()),
         }
     }
 
@@ -170,6 +199,7 @@ async fn authenticate(
         let response = connection.exchange(&request, 1, client_id).await;
         let response = response.map_err(|error| error.to_string())?;
         if response.error_code != ErrorCode::None as i16 {
+            exchange.note_refusal();
             return Err(response.error_message.unwrap_or_default().escape_debug().to_string());
         }
         match exchange.step(&response.auth_bytes).map_err(|error| error.to_string())? {

@@ -10,7 +10,7 @@
 //!   bounds of `pending_logins.rs`.
 //! - `response_queue.rs` writes responses, and sends records straight from their files.
 //! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
-//!   `connector.rs` encrypts them and logs in.
+//!   `connector.rs` encrypts them and logs in, and `lockout.rs` notices when they are denied.
 //! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
 //!   and log lines.
 //!
@@ -35,6 +35,7 @@ mod frames;
 mod handshake_workers;
 mod limits;
 mod listener;
+mod lockout;
 mod memory;
 mod peers;
 mod pending_logins;

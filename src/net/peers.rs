@@ -186,6 +186,11 @@ impl PeerPool {
         Ok(async move { _ = connection.stream.read(&mut [0]).await })
     }
 
+    /// Tells the node's `Lockout` the error `code` of a controller's response to its own request.
+    pub fn note_verdict(&self, address: &str, code: i16) {
+        self.connector.note_verdict(address, code);
+    }
+
     /// Closes the idle connections to `address`, so that the next request connects anew.
     pub fn disconnect(&self, address: &str) {
         if let Some(destination) = lock(&self.destinations).get(address) {

@@ -50,8 +50,8 @@ mod topics;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use context::NodeContext;
@@ -59,7 +59,7 @@ use directories::dirs;
 use ottla_base::env::Env;
 use ottla_base::machine::Journal;
 use ottla_metadata::{Endpoint, Publisher};
-use ports::http_port::HttpPort;
+use ports::http_port::{ClusterView, HttpPort};
 use ports::listeners;
 use security::switches;
 use startup::{Servers, Startup};
@@ -105,13 +105,13 @@ impl Node {
         let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
         switches::write_files(&config, &env)?;
         let context = NodeContext::new(config, env, is_embedded)?;
-        let NodeContext { env, config, metrics, draining, .. } = &*context;
+        let NodeContext { env, config, metrics, security, .. } = &*context;
         let bound_listeners = listeners::bind_all(&context)?;
         for listener in &bound_listeners {
             listener.fetch_keys().await?;
         }
         let address = bound_listeners[0].address;
-        let http_port = HttpPort::reserve(config, env)?;
+        let mut http_port = HttpPort::reserve(config, env)?;
         let (log_dirs, controller_dirs) = dirs::inspect(config, env)?;
 
         let endpoints = listeners::advertised_endpoints(config, &bound_listeners, env);
@@ -126,11 +126,19 @@ impl Node {
             advertised: endpoints,
             topics,
         };
-        let mut servers = startup.run(controller_dirs).await?;
+        let view = Arc::new(OnceLock::new());
+        let mut open_http = || http_port.take().map(|port| port.open(&context, &view)).transpose();
+        let mut running = Box::pin(startup.run(controller_dirs));
+        // A node that is locked out never gets ready, and `/health` must be able to say why.
+        let (early_http, mut servers) = tokio::select! {
+            biased;
+            servers = &mut running => (None, servers?),
+            () = security.to_controllers.lockout().wait() => (open_http()?, running.await?),
+        };
 
         gauges::register_process(metrics, env);
-        let http = http_port.map(|port| port.open(config, env, metrics, draining, &servers));
-        let (http, http_address) = http.transpose()?.unzip();
+        view.get_or_init(|| ClusterView::new(&servers));
+        let (http, http_address) = early_http.or(open_http()?).unzip();
         if let Some(broker) = &mut servers.broker {
             broker.open_dynamic_listeners().await;
         }

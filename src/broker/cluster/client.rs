@@ -265,8 +265,10 @@ impl ControllerClient {
             return response.map_err(|error| AttemptError::Final(error.into()));
         }
         let wire_request = request.to_wire(&self.0.cluster_id);
-        let call = self.0.own_requests.call(address(&leader)?, &wire_request, R::VERSION, deadline);
-        let (code, output) = R::read_response(call.await?);
+        let (pool, address) = (&self.0.own_requests, address(&leader)?);
+        let (code, output) =
+            R::read_response(pool.call(address, &wire_request, R::VERSION, deadline).await?);
+        pool.note_verdict(address, code);
         check_code(code).map(|()| output)
     }
 

@@ -78,6 +78,7 @@ pub async fn discover_cluster_id(connector: &PeerConnector, contacts: &[String])
             let cluster_id = response.map_err(ObserverError::from).and_then(|response| {
                 // Below metadata version 3.7, the id comes with an error.
                 if response.cluster_id.is_empty() {
+                    pool.note_verdict(address, response.error_code);
                     check_code(response.error_code)?;
                 }
                 Ok(response.cluster_id.to_string())
@@ -231,6 +232,7 @@ impl MetadataObserver {
         let request = self.fetch_request(offset, wait);
         let response =
             self.pool.call(address, &request, FETCH_VERSION, self.deadline(wait)).await?;
+        self.pool.note_verdict(address, response.error_code);
         let origin = response.node_endpoints.first().map(|leader| leader.metadata_origin);
         let partition = metadata_partition(response)?;
         // To this broker, the snapshot of another log would say that all its topics are deleted.

@@ -35,6 +35,7 @@ impl QuorumTransport for RaftTransport {
             let request = OttlaQuorumRequest { message };
             let response =
                 self.0.call(address, &request, 0, deadline).await.map_err(to_io_error)?;
+            self.0.note_verdict(address, response.error_code);
             let reason = match ErrorCode::try_from(response.error_code) {
                 Ok(ErrorCode::None) => return Ok(response.message),
                 Ok(ErrorCode::ClusterAuthorizationFailed) => NO_CLUSTER_ACTION,

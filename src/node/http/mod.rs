@@ -2,13 +2,14 @@
 //!
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
-//! `nodes` has the routes of a local cluster. `tls` encrypts a connection, and `login` guards the
-//! routes.
+//! `nodes` has the routes of a local cluster. `tls` encrypts a connection. Every request passes
+//! `guard`, which refuses web pages, and then `login`.
 //!
 //! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
 //! themselves do not belong here.
 
 mod connections;
+mod guard;
 mod login;
 mod nodes;
 mod renderer;
@@ -32,6 +33,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use connections::HttpConnections;
+use guard::{BrowserGuard, refuse_web_pages};
 pub use login::{HttpLogin, HttpUsers};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl, NodeRoutes};
@@ -41,14 +43,19 @@ use tls::HttpStream;
 
 /// This route tells nothing, so it never needs a login.
 const ALIVE_PATH: &str = "/health/alive";
+const HEALTH_PATH: &str = "/health";
+const RESTART_PATH: &str = "/health/restart";
+const METRICS_PATH: &str = "/metrics";
 
-/// The node's health, as reported by `/health`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Health {
-    /// Selects the status code: 200 if ready, otherwise 503.
-    pub is_ready: bool,
-    /// The lifecycle phase, for human readers: `running`, `draining` or `stopped`.
-    pub phase: &'static str,
+/// The node's health, as reported by `/health`. Only `Running` is ready.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Health {
+    Starting,
+    Running,
+    /// The controllers deny the node's requests. The text has the principal and the remedy.
+    LockedOut(String),
+    Draining,
+    Stopped,
 }
 
 /// Returns the node's health. It is called for every request and must not block.
@@ -91,6 +98,9 @@ pub type TlsSource = Box<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 pub struct HttpSecurity {
     pub tls: Option<TlsSource>,
     pub login: Option<HttpLogin>,
+    /// Where the port listens, and by which other names it may be asked if that is loopback.
+    pub address: IpAddr,
+    pub allowed_hosts: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -118,7 +128,7 @@ pub fn serve(
     routes: HttpRoutes,
     security: HttpSecurity,
 ) -> HttpServer {
-    let HttpSecurity { tls, login } = security;
+    let HttpSecurity { tls, login, address, allowed_hosts } = security;
     let HttpRoutes { metrics, probe, under_replicated, quorum, nodes } = routes;
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
@@ -128,6 +138,9 @@ pub fn serve(
         let guard = LoginGuard::new(login, env);
         router = router.layer(axum::middleware::from_fn_with_state(guard, require_login));
     }
+    // A layer covers only the routes that are there already, so this one comes last.
+    let guard = BrowserGuard::new(address, &allowed_hosts, &env.clock);
+    let router = router.layer(axum::middleware::from_fn_with_state(guard, refuse_web_pages));
     let router = router.into_make_service_with_connect_info::<PeerAddress>();
     let incoming =
         HttpListener { listener, tls, env: env.clone(), connections: HttpConnections::default() };
@@ -157,20 +170,29 @@ impl HttpServer {
 
 fn router(context: HttpContext) -> Router {
     Router::new()
-        .route("/health", get(handle_health))
+        .route(HEALTH_PATH, get(handle_health))
         .route(
             ALIVE_PATH,
             get(async || ([(header::CONTENT_TYPE, "application/json")], "{\"alive\":true}\n")),
         )
-        .route("/health/restart", get(handle_restart))
-        .route("/metrics", get(handle_metrics))
+        .route(RESTART_PATH, get(handle_restart))
+        .route(METRICS_PATH, get(handle_metrics))
         .with_state(context)
 }
 
 async fn handle_health(State(context): State<HttpContext>) -> Response {
-    let Health { is_ready, phase } = (context.probe)();
+    let health = (context.probe)();
+    let is_ready = health == Health::Running;
     let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"}}\n");
+    let (phase, error) = match health {
+        Health::Starting => ("starting", None),
+        Health::Running => ("running", None),
+        Health::LockedOut(reason) => ("locked_out", Some(serde_json::Value::from(reason))),
+        Health::Draining => ("draining", None),
+        Health::Stopped => ("stopped", None),
+    };
+    let error = error.map(|text| format!(",\"error\":{text}")).unwrap_or_default();
+    let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"{error}}}\n");
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
@@ -179,8 +201,9 @@ async fn handle_restart(State(context): State<HttpContext>) -> Response {
     // This comes first, so that the partitions are counted in current metadata.
     let quorum = (context.quorum)().await;
     let under_replicated = (context.under_replicated)();
-    let is_safe =
-        (context.probe)().is_ready && under_replicated == 0 && quorum == QuorumHealth::Ready;
+    let is_safe = (context.probe)() == Health::Running
+        && under_replicated == 0
+        && quorum == QuorumHealth::Ready;
     let quorum = match quorum {
         QuorumHealth::Ready => "ready",
         QuorumHealth::Degraded => "degraded",
@@ -256,7 +279,7 @@ mod tests {
         let renderer = Arc::new(MetricsRenderer::new(metrics, ottla_base::env::Tasks::current()));
         State(HttpContext {
             renderer,
-            probe: Arc::new(move || health),
+            probe: Arc::new(move || health.clone()),
             under_replicated: Arc::new(|| 0),
             quorum: Arc::new(|| Box::pin(async { QuorumHealth::Ready })),
         })
@@ -271,11 +294,12 @@ mod tests {
     async fn health_reports_readiness_and_phase() {
         #[rustfmt::skip]
         let table = [
-            (Health { is_ready: true,  phase: "running"  }, 200, "{\"ready\":true,\"phase\":\"running\"}\n"),
-            (Health { is_ready: false, phase: "draining" }, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
+            (Health::Running,  200, "{\"ready\":true,\"phase\":\"running\"}\n"),
+            (Health::Draining, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
+            (Health::LockedOut("\"".into()), 503, "{\"ready\":false,\"phase\":\"locked_out\",\"error\":\"\\\"\"}\n"),
         ];
         for (state, status, text) in table {
-            let response = handle_health(context_with(state)).await;
+            let response = handle_health(context_with(state.clone())).await;
             assert_eq!(response.status().as_u16(), status, "{state:?}");
             assert_eq!(body(response).await, text);
         }
@@ -291,7 +315,7 @@ mod tests {
             (0, QuorumHealth::Unreachable, 503, r#"{"safe":false,"under_replicated":0,"quorum":"unreachable"}"#),
         ];
         for (count, quorum, status, text) in table {
-            let State(mut context) = context_with(Health { is_ready: true, phase: "running" });
+            let State(mut context) = context_with(Health::Running);
             context.under_replicated = Arc::new(move || count);
             context.quorum = Arc::new(move || Box::pin(async move { quorum }));
             let response = handle_restart(State(context)).await;
@@ -302,8 +326,7 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_are_in_prometheus_text_form() {
-        let response =
-            handle_metrics(context_with(Health { is_ready: true, phase: "running" })).await;
+        let response = handle_metrics(context_with(Health::Running)).await;
         let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(content_type.starts_with("text/plain; version=0.0.4"), "{content_type}");
         assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));

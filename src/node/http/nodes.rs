@@ -1,7 +1,7 @@
 //! The routes that list, stop, kill and start the nodes of a local cluster.
 //!
 //! Without SASL or an authorizer they need no login. They therefore answer only peers on loopback
-//! unless told otherwise, and never a web page, which a browser would let post to loopback.
+//! unless told otherwise.
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use serde_json::{Value, json};
@@ -56,25 +56,19 @@ impl NodeRoutes {
             .with_state(self)
     }
 
-    fn refusal(&self, peer: IpAddr, headers: &HeaderMap) -> Option<Response> {
-        // A browser adds this header to every POST, and a page cannot remove it.
-        let reason = if headers.contains_key(header::ORIGIN) {
-            "web pages may not control nodes; send the request without an Origin header"
-        } else if !peer.is_loopback() && !self.allows_remote_peers {
-            "nodes are controlled only over loopback, unless ottla.http.remote.control is true"
-        } else {
-            return None;
-        };
-        Some(error_response(StatusCode::FORBIDDEN, reason))
+    fn refusal(&self, peer: IpAddr) -> Option<Response> {
+        let reason =
+            "nodes are controlled only over loopback, unless ottla.http.remote.control is true";
+        let is_allowed = peer.is_loopback() || self.allows_remote_peers;
+        (!is_allowed).then(|| error_response(StatusCode::FORBIDDEN, reason))
     }
 }
 
 async fn handle_list(
     State(routes): State<NodeRoutes>,
     ConnectInfo(peer): ConnectInfo<PeerAddress>,
-    headers: HeaderMap,
 ) -> Response {
-    let refusal = routes.refusal(peer.0, &headers);
+    let refusal = routes.refusal(peer.0);
     refusal.unwrap_or_else(|| json_response(StatusCode::OK, &routes.control.list()))
 }
 
@@ -82,9 +76,8 @@ async fn handle_action(
     State(routes): State<NodeRoutes>,
     ConnectInfo(peer): ConnectInfo<PeerAddress>,
     path: Path<(i32, String)>,
-    headers: HeaderMap,
 ) -> Response {
-    if let Some(refusal) = routes.refusal(peer.0, &headers) {
+    if let Some(refusal) = routes.refusal(peer.0) {
         return refusal;
     }
     let Path((id, action)) = path;
@@ -134,27 +127,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_obey_only_loopback_unless_told_otherwise_and_never_a_web_page() {
+    async fn nodes_obey_only_loopback_unless_told_otherwise() {
         #[rustfmt::skip]
         let table = [
-            // peer       remote  origin                   status
-            ("127.0.0.1", false,  None,                    200),
-            ("::1",       false,  None,                    200),
-            ("192.0.2.1", false,  None,                    403),
-            ("192.0.2.1", true,   None,                    200),
-            ("127.0.0.1", false,  Some("http://a.test"),   403),
-            ("127.0.0.1", true,   Some("null"),            403),
+            // peer       remote  status
+            ("127.0.0.1", false,  200),
+            ("::1",       false,  200),
+            ("192.0.2.1", false,  403),
+            ("192.0.2.1", true,   200),
         ];
-        for (peer, allows_remote_peers, origin, status) in table {
+        for (peer, allows_remote_peers, status) in table {
             let recorder = Arc::new(ActionRecorder::default());
             let routes = State(NodeRoutes { control: recorder.clone(), allows_remote_peers });
             let from = ConnectInfo(PeerAddress(peer.parse().unwrap()));
-            let headers =
-                HeaderMap::from_iter(origin.map(|it| (header::ORIGIN, it.parse().unwrap())));
-            let listed = handle_list(routes.clone(), from, headers.clone()).await;
-            let killed = handle_action(routes, from, Path((1, "kill".to_owned())), headers).await;
+            let listed = handle_list(routes.clone(), from).await;
+            let killed = handle_action(routes, from, Path((1, "kill".to_owned()))).await;
             assert_eq!([listed, killed].map(|it| it.status().as_u16()), [status; 2], "{peer}");
-            assert_eq!(recorder.0.lock().unwrap().is_empty(), status == 403, "{peer} {origin:?}");
+            assert_eq!(recorder.0.lock().unwrap().is_empty(), status == 403, "{peer}");
         }
     }
 }

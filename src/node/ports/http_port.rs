@@ -6,7 +6,7 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,17 +14,16 @@ use arc_swap::ArcSwap;
 
 use super::listeners;
 use crate::error::NodeError;
-use crate::http;
 use crate::security::ImageCredentials;
 use crate::security::certificates::Certificates;
 use crate::security::switches;
 use crate::startup::Servers;
+use crate::{NodeContext, http};
 use ottla_base::common::Secret;
 use ottla_base::env::{BoundSocket, Env, Listener};
-use ottla_base::telemetry::Metrics;
 use ottla_broker::cluster::ControllerClient;
 use ottla_config::{BrokerConfig, HTTP_LISTENER};
-use ottla_metadata::Image;
+use ottla_metadata::{Image, Publisher};
 use ottla_security::acl::StandardAuthorizer;
 use ottla_security::sasl::{ListenerSasl, check_password};
 use ottla_security::tls::ListenerTls;
@@ -46,6 +45,23 @@ pub async fn probe_quorum(client: Option<ControllerClient>) -> http::QuorumHealt
 
 /// Returns the metadata of a running node, if there is one.
 pub type ImageSource = Arc<dyn Fn() -> Option<Arc<Image>> + Send + Sync>;
+
+/// What the routes read of a node that has started.
+pub struct ClusterView {
+    metadata: Arc<Publisher>,
+    committed_metadata: Arc<Publisher>,
+    controller: Option<ControllerClient>,
+}
+
+impl ClusterView {
+    pub fn new(servers: &Servers) -> Self {
+        Self {
+            metadata: servers.metadata(),
+            committed_metadata: servers.committed_metadata(),
+            controller: servers.controller_client(),
+        }
+    }
+}
 
 /// The HTTP port, bound but not yet listening.
 pub struct HttpPort {
@@ -71,29 +87,34 @@ impl HttpPort {
         Ok(Some(Self { socket, certificates, tls }))
     }
 
-    /// Serves the health and the metrics of one node.
+    /// Serves the health and the metrics of one node, which is starting until `view` is set.
     pub fn open(
         self,
-        config: &BrokerConfig,
-        env: &Env,
-        metrics: &Arc<Metrics>,
-        draining: &Arc<AtomicBool>,
-        servers: &Servers,
+        context: &NodeContext,
+        view: &Arc<OnceLock<ClusterView>>,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
+        let NodeContext { config, env, metrics, draining, security, .. } = context;
         self.certificates.register_metrics(metrics);
         let (metrics, draining) = (metrics.clone(), draining.clone());
-        let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
-            false => http::Health { is_ready: true, phase: "running" },
-            true => http::Health { is_ready: false, phase: "draining" },
-        });
-        let metrics = Arc::new(move || metrics.render());
-        let (publisher, client) = (servers.metadata(), servers.controller_client());
-        let under_replicated =
-            Arc::new(move || publisher.image().topics().under_replicated_count());
-        let quorum: http::QuorumProbe = Arc::new(move || Box::pin(probe_quorum(client.clone())));
-        let routes = http::HttpRoutes { metrics, probe, under_replicated, quorum, nodes: None };
-        let publisher = servers.committed_metadata();
-        self.serve(config, env, routes, Arc::new(move || Some(publisher.image())))
+        let lockout = security.to_controllers.lockout().clone();
+        let [probed, counted, asked, read] = [(); 4].map(|()| view.clone());
+        let probe = move || match lockout.explanation() {
+            _ if draining.load(Ordering::Relaxed) => http::Health::Draining,
+            Some(explanation) => http::Health::LockedOut(explanation),
+            None if probed.get().is_none() => http::Health::Starting,
+            None => http::Health::Running,
+        };
+        let count = |view: &ClusterView| view.metadata.image().topics().under_replicated_count();
+        let client = move || asked.get()?.controller.clone();
+        let routes = http::HttpRoutes {
+            metrics: Arc::new(move || metrics.render()),
+            probe: Arc::new(probe),
+            under_replicated: Arc::new(move || counted.get().map_or(0, count)),
+            quorum: Arc::new(move || Box::pin(probe_quorum(client()))),
+            nodes: None,
+        };
+        let images = Arc::new(move || Some(read.get()?.committed_metadata.image()));
+        self.serve(config, env, routes, images)
     }
 
     pub fn serve(
@@ -116,7 +137,11 @@ impl HttpPort {
                 tls.server_config()
             })
         });
-        let security = http::HttpSecurity { tls, login: login(config, env, images) };
+        let keys = &config.ottla;
+        let allowed_hosts =
+            keys.http_allowed_hosts.iter().chain([&keys.http_host]).cloned().collect();
+        let login = login(config, env, images);
+        let security = http::HttpSecurity { tls, login, address: address.ip(), allowed_hosts };
         Ok((http::serve(listener, env, routes, security), address))
     }
 }

@@ -1,4 +1,4 @@
-//! TLS and logins on the HTTP port.
+//! TLS, logins and the refusal of web pages on the HTTP port.
 
 use base64::Engine;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use ottla_security::tls::{client_config, server_name};
 
 const SASL: [(&str, &str); 3] = [
     ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
-    ("ottla.sasl", "admin:a1,bob:b:2"),
+    ("ottla.sasl", "admin:a1,bob:b:2,eva:grün"),
     ("inter.broker.listener.name", "PLAINTEXT"),
 ];
 const AUTHORIZER: (&str, &str) =
@@ -35,7 +35,7 @@ fn serve(env: &Env, settings: Settings<'_>) -> (http::HttpServer, String) {
     let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
     let routes = http::HttpRoutes {
         metrics: Arc::new(String::new),
-        probe: Arc::new(|| http::Health { is_ready: true, phase: "running" }),
+        probe: Arc::new(|| http::Health::Running),
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),
         nodes: Some(http::NodeRoutes { control: Arc::new(NoNodes), allows_remote_peers: true }),
@@ -45,12 +45,24 @@ fn serve(env: &Env, settings: Settings<'_>) -> (http::HttpServer, String) {
     (server, address.to_string())
 }
 
-async fn status(mut stream: impl AsyncRead + AsyncWrite + Unpin, route: &str, login: &str) -> u16 {
+async fn status(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    route: &str,
+    login: impl AsRef<[u8]>,
+) -> u16 {
     let login = match base64::engine::general_purpose::STANDARD.encode(login) {
         none if none.is_empty() => none,
         encoded => format!("Authorization: Basic {encoded}\r\n"),
     };
-    let request = format!("{route} HTTP/1.1\r\nHost: localhost\r\n{login}\r\n");
+    status_with(stream, route, &format!("Host: localhost\r\n{login}")).await
+}
+
+async fn status_with(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    route: &str,
+    headers: &str,
+) -> u16 {
+    let request = format!("{route} HTTP/1.1\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut start = [0; "HTTP/1.1 200".len()];
     let _ = stream.read_exact(&mut start).await;
@@ -85,6 +97,81 @@ async fn changes_need_a_login_once_sasl_or_an_authorizer_is_on() {
         let (_server, address) = serve(&env, settings);
         let stream = env.net.connect(&address).await.unwrap();
         assert_eq!(status(stream, route, login).await, expected, "{route} {login} {settings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_password_beyond_ascii_may_come_in_utf8_in_latin1_or_as_java_reads_it() {
+    for mechanism in ["PLAIN", "SCRAM-SHA-256"] {
+        let env = simulated_env();
+        let (_server, address) =
+            serve(&env, &[&SASL[..], &[("sasl.enabled.mechanisms", mechanism)]].concat());
+        for (login, expected) in [
+            ("eva:grün".as_bytes(), 200),
+            (b"eva:gr\xfcn", 200),
+            ("eva:grÃ¼n".as_bytes(), 200),
+            (b"eva:grun", 401),
+        ] {
+            let stream = env.net.connect(&address).await.unwrap();
+            assert_eq!(status(stream, "POST /nodes/1/kill", login).await, expected, "{login:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_loopback_every_route_answers_only_to_its_own_names() {
+    let listed = [("ottla.http.allowed.hosts", "Proxy.example:80, fd00::1")];
+    let (any, everywhere) = ([("ottla.http.allowed.hosts", "*")], [("ottla.http.host", "0.0.0.0")]);
+    #[rustfmt::skip]
+    let table: [(Settings<'_>, &[&str], bool); 7] = [
+        (&[],         &["localhost", "LOCALHOST.:1", "a.localhost", "127.0.0.2:1", "[::1]", "[::1]:1"], true),
+        (&[],         &["page.example", "localhost.example:1", "127.0.0.1.example", "notlocalhost", "", "ü"], false),
+        (&[],         &["0.0.0.0", "localhost:1@page.example", "localhost\r\nHost: page.example"], false),
+        (&listed,     &["localhost", "proxy.example:8443", "[fd00::1]:1"], true),
+        (&listed,     &["a.proxy.example"], false),
+        (&any,        &["page.example"], true),
+        (&everywhere, &["ottla-0.ottla:9664", "10.0.0.1"], true),
+    ];
+    let routes = [
+        ("GET /health", 200),
+        ("GET /health/alive", 200),
+        ("GET /metrics", 200),
+        ("GET /nodes", 200),
+        ("POST /nodes/1/kill", 200),
+        ("GET /unknown", 404),
+        ("PUT /health", 405),
+    ];
+    for (settings, hosts, is_allowed) in table {
+        let env = simulated_env();
+        let (_server, address) = serve(&env, settings);
+        let address = address.replace("0.0.0.0", "127.0.0.1");
+        for (host, (route, usual)) in hosts.iter().flat_map(|host| routes.map(|it| (host, it))) {
+            let stream = env.net.connect(&address).await.unwrap();
+            let status = status_with(stream, route, &format!("Host: {host}\r\n")).await;
+            assert_eq!(status, if is_allowed { usual } else { 403 }, "{route} {host} {settings:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_web_page_gets_neither_to_the_nodes_nor_to_the_login() {
+    let everywhere = [("ottla.http.host", "0.0.0.0")];
+    #[rustfmt::skip]
+    let table: [(Settings<'_>, _, _, _); 8] = [
+        (&[],         "GET /nodes",                     "",                            200),
+        (&[],         "GET http://page.example/health", "Host: localhost\r\n",         403),
+        (&[],         "GET /nodes",                     "Origin: http://a.test\r\n",   403),
+        (&[],         "POST /unknown",                  "Origin: http://a.test\r\n",   403),
+        (&[],         "GET /metrics",                   "Origin: http://a.test\r\n",   200),
+        (&everywhere, "POST /nodes/1/kill",             "Origin: null\r\n",            403),
+        (&SASL,       "POST /nodes/1/kill",             "Origin: null\r\n",            403),
+        (&SASL,       "POST /nodes/1/kill",             "Host: page.example\r\n",      403),
+    ];
+    for (settings, route, headers, expected) in table {
+        let env = simulated_env();
+        let (_server, address) = serve(&env, settings);
+        let stream = env.net.connect(&address.replace("0.0.0.0", "127.0.0.1")).await.unwrap();
+        assert_eq!(status_with(stream, route, headers).await, expected, "{route} {headers}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::oauth::OAuthLogin;
 use super::{ClientExchange, LoginError, LoginModules, Mechanism, PasswordLogin, SaslConfigError};
+use crate::Principal;
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 
@@ -10,6 +11,10 @@ use ottla_config::BrokerConfig;
 pub struct ClientLogin {
     mechanism: Mechanism,
     credentials: Credentials,
+    /// The user of a password. That of a delegation token is known only to the server.
+    user: Option<String>,
+    /// The claim that names the user in a provider's token.
+    subject_claim: String,
 }
 
 enum Credentials {
@@ -43,7 +48,21 @@ impl ClientLogin {
             }
             Mechanism::OAuthBearer => OAuthLogin::unsecured(&modules, env).map(Credentials::OAuth),
         };
-        Ok(Self { mechanism, credentials: credentials.unwrap_or_else(Credentials::Missing) })
+        Ok(Self {
+            mechanism,
+            credentials: credentials.unwrap_or_else(Credentials::Missing),
+            user: modules.option("username").filter(|_| !modules.has_token()).map(str::to_owned),
+            subject_claim: keys.oauthbearer_sub_claim_name,
+        })
+    }
+
+    /// Whom the node logs in as, if it can tell.
+    pub fn principal(&self) -> Option<Principal> {
+        let name = match &self.credentials {
+            Credentials::OAuth(login) => login.subject(&self.subject_claim),
+            _ => self.user.clone(),
+        };
+        name.map(Principal::user)
     }
 
     pub fn mechanism(&self) -> Mechanism {

@@ -81,6 +81,15 @@ impl ListenerTls {
         }
     }
 
+    /// The principal of this node on a listener with the same settings.
+    pub fn own_principal(&self) -> Principal {
+        let context = self.context.load();
+        let identity =
+            context.identity.as_ref().filter(|_| context.keys.client_auth != ClientAuth::None);
+        let name = identity.and_then(|identity| self.mapper.map(&identity.subject));
+        name.map_or_else(Principal::anonymous, |name| Principal::user(name.as_str()))
+    }
+
     /// The days until the first certificate of the listener's chain expires.
     pub fn days_left(&self) -> Option<f64> {
         let not_after = self.context.load().identity.as_ref()?.not_after;

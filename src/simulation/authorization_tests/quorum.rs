@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::acls::{AUTHORIZER, grant, metadata_request};
 use super::*;
@@ -38,6 +39,8 @@ impl Hosts {
                 ("listeners", &format!("PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093")),
                 ("controller.quorum.voters", "1@10.0.0.1:9093,2@10.0.0.2:9093,3@10.0.0.3:9093"),
                 ("log.dirs", "/data"),
+                ("ottla.http.host", &ip.to_string()),
+                ("ottla.http.port", "9664"),
                 ("offsets.topic.num.partitions", "1"),
             ];
             let random = Random::seeded(run * 10 + u64::from(id));
@@ -56,6 +59,36 @@ impl Hosts {
         let deadline = self.clock.deadline_in(Duration::from_secs(60));
         self.clock.timeout_at(deadline, all).await.expect("the nodes have started")
     }
+
+    /// Each node's response to `GET /health`.
+    async fn health(&self) -> Vec<String> {
+        let (net, mut responses) = (Net::Sim(self.network.host([10, 0, 0, 9].into())), Vec::new());
+        for id in 1..=3 {
+            let mut stream = net.connect(&format!("10.0.0.{id}:9664")).await.unwrap();
+            stream.write_all(b"GET /health HTTP/1.0\r\n\r\n").await.unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            responses.push(response);
+        }
+        responses
+    }
+
+    async fn assert_locked_out(&self) {
+        for _ in 0..10 {
+            self.clock.sleep(Duration::from_secs(4)).await;
+            for response in self.health().await {
+                let parts = [" 503 ", "locked_out", "User:ANONYMOUS", "super.users"];
+                assert!(parts.iter().all(|part| response.contains(part)), "{response}");
+            }
+        }
+    }
+
+    async fn stop(&self, nodes: [Node; 3]) {
+        self.clock.sleep(Duration::from_millis(100)).await;
+        let [a, b, c] = nodes.map(|node| Box::pin(node.shut_down(Duration::from_secs(1))));
+        drop(tokio::join!(a, b, c));
+        self.disks.iter().for_each(SimFiles::kill);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,10 +101,7 @@ async fn a_quorum_whose_nodes_have_only_cluster_action_restarts_and_serves() {
         "ALLOW User:alice * READ GROUP g",
     ];
     grant(&nodes[0], &acls).await;
-    hosts.clock.sleep(Duration::from_millis(100)).await;
-    let [a, b, c] = nodes.map(|node| Box::pin(node.shut_down(Duration::from_secs(1))));
-    drop(tokio::join!(a, b, c));
-    hosts.disks.iter().for_each(SimFiles::kill);
+    hosts.stop(nodes).await;
 
     // Each node creates its initial topic in its own name, two of them through an envelope.
     let nodes = Box::pin(hosts.start(2, "User:admin")).await;
@@ -93,6 +123,29 @@ async fn a_quorum_whose_nodes_have_only_cluster_action_restarts_and_serves() {
     hosts.clock.sleep(Duration::from_secs(50)).await;
     let image = nodes[0].broker().image();
     assert_eq!(image.topic("__consumer_offsets").unwrap().partition(0).unwrap().isr.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_an_acl_locks_out_tell_the_principal_and_a_remedy_that_works() {
+    let hosts = Hosts::new();
+    let nodes = Box::pin(hosts.start(1, "User:admin;User:ANONYMOUS")).await;
+    grant(&nodes[0], &["ALLOW User:ANONYMOUS * ALL CLUSTER kafka-cluster"]).await;
+    hosts.stop(nodes).await;
+    let nodes = Box::pin(hosts.start(2, "User:admin")).await;
+    assert!(hosts.health().await.iter().all(|response| response.contains(" 200 ")));
+    grant(&nodes[0], &["DENY User:* * CLUSTER_ACTION CLUSTER kafka-cluster"]).await;
+    hosts.clock.sleep(Duration::from_secs(5)).await;
+    hosts.assert_locked_out().await;
+    hosts.stop(nodes).await;
+
+    let nodes = Box::pin(hosts.start(3, "User:admin;User:ANONYMOUS")).await;
+    assert!(hosts.health().await.iter().all(|response| response.contains(" 200 ")));
+    hosts.stop(nodes).await;
+    tokio::select! {
+        biased;
+        _ = Box::pin(hosts.start(4, "User:admin")) => panic!("they have a quorum"),
+        () = hosts.assert_locked_out() => {}
+    }
 }
 
 #[tokio::test(start_paused = true)]

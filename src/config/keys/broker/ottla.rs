@@ -14,6 +14,10 @@ config_keys! {
     /// Host of the HTTP listener for `/health` and `/metrics`.
     http_host: String = "localhost", NotEmpty;
         key "ottla.http.host", dynamic ReadOnly;
+    /// Host names, besides those of loopback, to which the HTTP listener answers while it listens
+    /// on loopback. `*` allows all.
+    http_allowed_hosts: Vec<String> = "", Any;
+        key "ottla.http.allowed.hosts", dynamic ReadOnly;
     /// Port of the HTTP listener. 0 picks a free port, and -1 disables HTTP.
     http_port: i32 = "9664", Between(-1, 65_535);
         key "ottla.http.port", dynamic ReadOnly;

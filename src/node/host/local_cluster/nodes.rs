@@ -227,6 +227,12 @@ impl LocalNodes {
         self.nodes.iter().find_map(|node| node.running().as_ref()?.servers.controller_client())
     }
 
+    /// Why the first node that is locked out of the quorum is. All have the same principal.
+    pub(super) fn lockout(&self) -> Option<String> {
+        let explain = |node: &Node| node.context.security.to_controllers.lockout().explanation();
+        self.nodes.iter().find_map(|node| node.running().as_ref().and_then(explain))
+    }
+
     /// The id and the metrics of each node that runs.
     pub(super) fn metrics(&self) -> impl Iterator<Item = (i32, Arc<Metrics>)> {
         let nodes = (1..).zip(&self.nodes);

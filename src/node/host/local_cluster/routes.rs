@@ -33,9 +33,9 @@ pub fn new(nodes: &Arc<LocalNodes>, config: &BrokerConfig) -> HttpRoutes {
 fn health(nodes: &LocalNodes) -> Health {
     let is_running = nodes.describe().iter().any(|node| node.state == NodeState::Running);
     match (nodes.is_closed(), is_running) {
-        (true, _) => Health { is_ready: false, phase: "draining" },
-        (false, true) => Health { is_ready: true, phase: "running" },
-        (false, false) => Health { is_ready: false, phase: "stopped" },
+        (true, _) => Health::Draining,
+        (false, true) => nodes.lockout().map_or(Health::Running, Health::LockedOut),
+        (false, false) => Health::Stopped,
     }
 }
 
