@@ -394,6 +394,7 @@ fn partition_data(
         last_stable_offset: read.last_stable_offset,
         log_start_offset: read.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
+        purged_below: read.purged_below,
         aborted_transactions: aborted,
         preferred_read_replica: read.preferred_replica.map_or(-1, |id| id.0),
         records: Some(records),

@@ -66,6 +66,8 @@ messages! {
         partitions: [PartitionData], "0+";
     }
 
+    /// `purged_below` is Ottla's own field, sent to followers only. Compaction has removed
+    /// tombstones or markers below this offset from the leader's log.
     struct PartitionData {
         partition_index: int32, "0+";
         error_code: int16, "0+";
@@ -75,6 +77,7 @@ messages! {
         diverging_epoch: EpochEndOffset, "12+", tag 0;
         current_leader: LeaderIdAndEpoch, "12+", tag 1;
         snapshot_id: SnapshotId, "12+", tag 2;
+        purged_below: int64, "17+", tag 20010;
         aborted_transactions: [AbortedTransaction], "4+", null "4+";
         preferred_read_replica: int32, "11+" = -1;
         records: stored, "0+", null "0+" = None;

@@ -9,6 +9,8 @@
 
 mod pass;
 #[cfg(test)]
+mod purge_tests;
+#[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +43,7 @@ pub struct LogCleaner {
     /// The time at which the I/O of all workers so far is back within the configured rate.
     throttled_until: Mutex<Instant>,
     warnings: RateLimit,
+    waiting_warnings: RateLimit,
 }
 
 #[derive(Default)]
@@ -120,6 +123,7 @@ impl LogCleaner {
             state: Mutex::new(state),
             throttled_until: Mutex::default(),
             warnings: RateLimit::once_per(WARN_INTERVAL),
+            waiting_warnings: RateLimit::once_per(WARN_INTERVAL),
             env: env.clone(),
             metrics: metrics.clone(),
             topics: replicas.topics.clone(),

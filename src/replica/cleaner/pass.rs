@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{LogCleaner, LogToClean};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::Partition;
-use ottla_base::common::lock;
+use ottla_base::common::{BrokerId, lock};
 use ottla_storage::{
     CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, clean,
 };
@@ -28,12 +28,17 @@ impl LogCleaner {
             .with_log(|log| (log.clean_view(), log.clean_context(), log.truncation_count()))
             .ok()?;
         let mut pass = PartitionPass { cleaner: self, partition };
-        match clean(&view, &context, &selected.cleanable, &self.limits(partition), &mut pass) {
+        let awaited = partition.replicas_out_of_sync();
+        let limits = self.limits(partition, partition.may_begin_purge(self.env.clock.now()));
+        match clean(&view, &context, &selected.cleanable, &limits, &mut pass) {
             Ok(stats) => {
                 let topic = &*partition.topic;
                 let index = partition.index;
                 tracing::debug!(topic, index, ?stats, "log compacted");
                 self.update_checkpoint(partition, stats.clean_until);
+                if stats.purges_withheld > 0 && !awaited.is_empty() {
+                    self.warn_about_awaited(partition, &awaited);
+                }
                 Some(stats)
             }
             Err(CleanError::Aborted) => None,
@@ -52,7 +57,7 @@ impl LogCleaner {
         }
     }
 
-    fn limits(&self, partition: &Partition) -> CleanLimits {
+    pub(super) fn limits(&self, partition: &Partition, may_purge: bool) -> CleanLimits {
         let settings = self.settings.borrow().clone();
         let threads = i64::from(settings.threads.max(1));
         let io_bytes = i64::from(settings.io_buffer_size) / threads / 2;
@@ -61,6 +66,7 @@ impl LogCleaner {
             load_factor: settings.io_buffer_load_factor,
             io_bytes: usize::try_from(io_bytes).unwrap_or(0),
             delete_retention_ms: partition.config().delete_retention_ms,
+            may_purge,
             now_ms: self.env.clock.wall_ms(),
         }
     }
@@ -82,6 +88,17 @@ impl LogCleaner {
         let now = self.env.clock.now();
         if let Some(suppressed) = self.warnings.try_acquire(now.0) {
             tracing::warn!(error, suppressed, "log compaction failed and will be retried");
+        }
+    }
+
+    fn warn_about_awaited(&self, partition: &Partition, brokers: &[BrokerId]) {
+        if let Some(suppressed) = self.waiting_warnings.try_acquire(self.env.clock.now().0) {
+            let brokers = Vec::from_iter(brokers.iter().map(ToString::to_string)).join(", ");
+            tracing::warn!(
+                partition = %partition.name(), suppressed,
+                "compaction keeps expired tombstones and markers until broker {brokers} is in sync; \
+                 start it, or move its replicas away with `ottla tools rebalance --drain`"
+            );
         }
     }
 
@@ -128,9 +145,12 @@ impl CleanerHooks for PartitionPass<'_> {
     }
 
     fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
+        let log_dirs = &self.cleaner.log_dirs;
+        if self.partition.prepare_purge(cleaned.purged_below) {
+            log_dirs.write_checkpoints();
+        }
         let Some(old) = self.partition.swap_in_cleaned(cleaned)? else { return Ok(false) };
         let delay_ms = self.partition.config().file_delete_delay_ms;
-        let log_dirs = &self.cleaner.log_dirs;
         log_dirs.schedule_removal(
             self.partition.dir_index(),
             delay_ms,

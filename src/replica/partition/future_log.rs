@@ -57,11 +57,15 @@ impl FutureLog {
     /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks.
     fn plan_copy(&mut self, current: &Log, now_ms: i64) -> Result<ReadPlan, MoveError> {
         let start_offset = current.start_offset();
-        if start_offset > self.log.end_offset() {
+        // Compaction waits for a move, but not for a copy whose directory is away.
+        let misses_purges = self.log.size_bytes() > 0
+            && self.log.end_offset().max(self.log.purged_below()) < current.purged_below();
+        if start_offset > self.log.end_offset() || misses_purges {
             self.log.restart_copy(start_offset, now_ms).map_err(MoveError::in_future)?;
         } else {
             self.log.advance_start_offset(start_offset).map_err(MoveError::in_future)?;
         }
+        self.log.set_purged_below(current.purged_below());
         current
             .plan_read(self.log.end_offset(), current.end_offset())
             .map_err(MoveError::in_current)

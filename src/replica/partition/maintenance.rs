@@ -1,6 +1,7 @@
 //! The steps of flushing, retention, compaction and checkpointing that need a partition's lock.
 
 use super::Partition;
+use super::purges::may_purge;
 use super::state::{flushes_every_append, last_stable_offset};
 use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
@@ -92,7 +93,11 @@ impl Partition {
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
         self.with_state(|state, _| {
-            state.cleanable_log().map_or(Ok(None), |log| log.swap_in(cleaned))
+            // A replica may have left the ISR or been added since the pass began.
+            let is_allowed = cleaned.purged_below == 0 || may_purge(state);
+            let log = state.cleanable_log();
+            let log = log.filter(|log| is_allowed && cleaned.purged_below <= log.purged_below());
+            log.map_or(Ok(None), |log| log.swap_in(cleaned))
         })
     }
 }

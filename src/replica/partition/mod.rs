@@ -10,6 +10,7 @@
 //! - `parking.rs`: lets the fetches of a follower skip the partition until it has new records.
 //! - `offsets.rs`: offset queries and DeleteRecords.
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
+//! - `purges.rs`: when compaction may remove tombstones and markers.
 //! - `repair.rs`: replacing a corrupt segment.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
 //! - `stats.rs`: snapshots for metrics and DescribeLogDirs.
@@ -28,6 +29,7 @@ mod log_report;
 mod maintenance;
 mod offsets;
 mod parking;
+mod purges;
 mod read;
 mod repair;
 mod role;

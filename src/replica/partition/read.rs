@@ -101,6 +101,8 @@ pub struct LogReadInfo {
     pub preferred_replica: Option<BrokerId>,
     /// The records count against `leader.replication.throttled.rate`.
     pub is_throttled: bool,
+    /// See [`Log::purged_below`]. It is 0 unless the reader is a follower whose log ends earlier.
+    pub purged_below: Offset,
 }
 
 impl LogReadInfo {
@@ -229,6 +231,10 @@ impl Partition {
             is_cold: false,
             preferred_replica,
             is_throttled,
+            purged_below: match reader {
+                FetchReader::Follower(_) if log.purged_below() > fetch_offset => log.purged_below(),
+                _ => 0,
+            },
         };
         let max_offset = match (reader, isolation) {
             (FetchReader::Follower(it), _) if is_throttled && it.is_over_quota => fetch_offset,
@@ -278,6 +284,7 @@ impl Partition {
             is_cold: false,
             preferred_replica: Some(leader),
             is_throttled: false,
+            purged_below: 0,
         })
     }
 

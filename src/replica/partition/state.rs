@@ -6,6 +6,7 @@ use super::PartitionCloseReason;
 use super::followers::Followers;
 use super::future_log::FutureLog;
 use super::maintenance::{FlushRound, FlushScope};
+use super::purges::{CopySource, may_purge};
 use super::role::ReplicaRole;
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::error::{ReplicaError, RetriableReplicaError};
@@ -48,6 +49,10 @@ pub(super) struct PartitionState {
     has_dir_failed: bool,
     /// When this replica asked to give up its leadership because its disk is full.
     pub resigned_for_space_at: Option<Instant>,
+    /// Present while a follower copies a purged log from its start.
+    pub copy_source: Option<CopySource>,
+    /// When the role last changed from one with a replica outside the ISR.
+    pub last_out_of_sync: Option<Instant>,
 }
 
 /// Lifecycle and leadership.
@@ -78,6 +83,8 @@ impl PartitionState {
             is_removed: false,
             has_dir_failed: false,
             resigned_for_space_at: None,
+            copy_source: None,
+            last_out_of_sync: None,
         }
     }
 
@@ -130,8 +137,15 @@ impl PartitionState {
         if is_new_epoch || self.role.is_leader != role.is_leader {
             self.waiters.wake_all(wakeups);
         }
+        if !may_purge(self) {
+            self.last_out_of_sync = Some(now);
+        }
         self.role = role;
+        // With this replica in the ISR, the source may purge more without saying so.
+        self.copy_source.take_if(|_| self.role.isr().contains(&local_id));
         if begins_epoch && let Some(log) = &mut self.log {
+            // The log may have been cut, and nothing has been purged of what it gets from now on.
+            log.set_purged_below(log.purged_below().min(log.end_offset()));
             log.assign_epoch(self.role.leader_epoch);
             self.epoch_start_offset = log.end_offset();
         }

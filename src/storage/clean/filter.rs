@@ -22,6 +22,10 @@ pub(super) struct BatchFilter<'a> {
     pub end_offset: Offset,
     pub now_ms: i64,
     pub delete_retention_ms: i64,
+    pub may_purge: bool,
+    /// The offset after the last tombstone or marker that has expired and was removed, or 0.
+    pub purged_below: Offset,
+    pub purges_withheld: u64,
     pub records_read: u64,
     pub records_retained: u64,
     /// The number of records dropped for having no key. A topic can contain such records if it was
@@ -55,7 +59,10 @@ impl BatchFilter<'_> {
         let (can_discard, aborted_txn) = self.track_transactions(header, bytes)?;
         let horizon = header.delete_horizon();
         let is_past_horizon = horizon.is_some_and(|horizon| horizon <= self.now_ms);
-        let discard_records = can_discard && (is_past_horizon || !header.is_control());
+        let discard_records = can_discard
+            && (!header.is_control()
+                || is_past_horizon
+                    && (header.records_count == 0 || self.purge(header.last_offset())));
         let retain_header =
             self.last_records.is_last(header) || header.next_offset() == self.end_offset;
         self.records_read += header.records_count.max(0) as u64;
@@ -122,7 +129,16 @@ impl BatchFilter<'_> {
             return false;
         };
         let is_newest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
-        is_newest && (!record.is_tombstone || !is_past_horizon)
+        is_newest && !(record.is_tombstone && is_past_horizon && self.purge(record.offset))
+    }
+
+    /// Returns whether the expired tombstone or marker at `offset` is removed.
+    fn purge(&mut self, offset: Offset) -> bool {
+        match self.may_purge {
+            true => self.purged_below = offset + 1,
+            false => self.purges_withheld += 1,
+        }
+        self.may_purge
     }
 }
 

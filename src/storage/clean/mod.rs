@@ -26,6 +26,8 @@ mod view;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]
+mod purge_tests;
+#[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
@@ -71,6 +73,8 @@ pub struct CleanLimits {
     pub io_bytes: usize,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
+    /// Whether tombstones and markers are removed when that time has passed.
+    pub may_purge: bool,
     pub now_ms: i64,
 }
 
@@ -87,6 +91,8 @@ pub struct CleanStats {
     pub records_retained: u64,
     /// The number of records dropped for having no key.
     pub keyless_records: u64,
+    /// The number of expired tombstones and markers that stay for lack of [`CleanLimits::may_purge`].
+    pub purges_withheld: u64,
     /// The fraction of the offset map's memory limit that was used.
     pub map_utilization: f64,
 }
@@ -129,6 +135,9 @@ pub fn clean(
         end_offset,
         now_ms: limits.now_ms,
         delete_retention_ms: limits.delete_retention_ms,
+        may_purge: limits.may_purge,
+        purged_below: 0,
+        purges_withheld: 0,
         records_read: 0,
         records_retained: 0,
         keyless_records: 0,
@@ -141,6 +150,7 @@ pub fn clean(
         records_read: filter.records_read,
         records_retained: filter.records_retained,
         keyless_records: filter.keyless_records,
+        purges_withheld: filter.purges_withheld,
         map_utilization: map.utilization(),
         ..pass.stats
     })
@@ -272,6 +282,7 @@ impl CleanerPass<'_> {
     ) -> Result<(), CleanError> {
         let mut cleaned = CleanedSegment::create(self.view, group, self.limits.now_ms)?;
         let result = self.copy_retained(&mut cleaned, filter).and_then(|()| {
+            cleaned.purged_below = std::mem::take(&mut filter.purged_below);
             cleaned.finish()?;
             match self.hooks.swap_in(&cleaned)? {
                 true => Ok(cleaned.sync_dir()?),

@@ -12,6 +12,7 @@ use crate::formats::txn_index::AbortedTxn;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
+use ottla_base::common::Offset;
 use ottla_base::env::{File, Files, OpenMode};
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 
@@ -126,6 +127,8 @@ pub struct CleanedSegment {
     /// Batches that are already indexed but not yet written to the file.
     write_buffer: Vec<u8>,
     written_bytes: u32,
+    /// The offset after the last tombstone or marker that it lacks because that has expired, or 0.
+    pub purged_below: Offset,
 }
 
 impl CleanedSegment {
@@ -153,6 +156,7 @@ impl CleanedSegment {
             segment,
             write_buffer: Vec::new(),
             written_bytes: 0,
+            purged_below: 0,
         })
     }
 

@@ -11,9 +11,22 @@ use crate::formats::file_names::SWAP_SUFFIX;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::writing::log::Log;
 use crate::writing::truncation::DeletedSegments;
+use ottla_base::common::Offset;
 use ottla_base::env::Files;
 
 impl Log {
+    /// Tombstones or markers below this offset have expired and were removed, here or in the log
+    /// that this one was copied from. An older copy that ends earlier cannot be continued from it.
+    #[inline]
+    pub fn purged_below(&self) -> Offset {
+        self.purged_below
+    }
+
+    /// The value is durable with the next checkpoints.
+    pub fn set_purged_below(&mut self, offset: Offset) {
+        self.purged_below = offset;
+    }
+
     /// Replaces the source segments of `cleaned` with it. Only a log's first swap needs an fsync.
     /// Returns `None` if retention or truncation has removed one of the sources in the meantime.
     ///

@@ -85,6 +85,7 @@ pub(super) fn limits(now_ms: i64) -> CleanLimits {
         load_factor: 0.9,
         io_bytes: 300,
         delete_retention_ms: DAY_MS,
+        may_purge: true,
         now_ms,
     }
 }

@@ -1,5 +1,5 @@
 //! Reading and writing the checkpoint files of a log directory: recovery points, high watermarks,
-//! log start offsets and cleaner offsets. One lock serializes all writers.
+//! log start offsets, cleaner offsets and purges. One lock serializes all writers.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -7,7 +7,7 @@ use super::log_dir::{LogDir, read_if_exists};
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
     self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
-    RECOVERY_POINT_FILE,
+    PURGED_FILE, RECOVERY_POINT_FILE,
 };
 use crate::formats::file_names::{DirName, parse_dir};
 use crate::writing::flush::FlushPlan;
@@ -23,6 +23,8 @@ pub struct CheckpointRow {
     /// `None` if the log starts at its first segment's base offset, which needs no row.
     pub start_offset: Option<Offset>,
     pub high_watermark: Offset,
+    /// `None` if no tombstone or marker has expired.
+    pub purged_below: Option<Offset>,
     /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
     pub segment_count: Option<usize>,
 }
@@ -40,6 +42,7 @@ impl Log {
             recovery_point: self.recovery_point(),
             start_offset: (start > self.first_base_offset()).then_some(start),
             high_watermark,
+            purged_below: (self.purged_below > 0).then_some(self.purged_below),
             segment_count: (!self.sealed.is_empty()).then(|| self.filled_segment_count()),
         }
     }
@@ -163,6 +166,9 @@ impl LogDir {
             (LOG_START_FILE, offsets(|row| row.start_offset)),
         ];
         let cache = self.checkpoint_cache();
+        if cache.contains_key(PURGED_FILE) || rows.values().any(|row| row.purged_below.is_some()) {
+            contents.push((PURGED_FILE, offsets(|row| row.purged_below)));
+        }
         contents.retain(|(name, content)| cache.get(name) != Some(content));
         drop(cache);
         for (name, content) in &contents {

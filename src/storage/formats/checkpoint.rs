@@ -12,6 +12,8 @@ pub(crate) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub(crate) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 pub(crate) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
+/// Ottla's own, in the same format. It exists only once compaction has removed a tombstone or marker.
+pub(crate) const PURGED_FILE: &str = ".ottla_purged";
 
 const VERSION: &str = "0";
 

@@ -155,6 +155,7 @@ impl LogLoader {
             durable_until: base_offset,
             unsynced_from: base_offset,
             verified_from: base_offset,
+            purged_below: 0,
             dir_unsynced: !self.had_clean_shutdown,
             metadata_unsynced: !self.had_clean_shutdown,
             snapshots_unsynced: Vec::new(),

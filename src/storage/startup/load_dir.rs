@@ -12,7 +12,8 @@ use super::load::LogLoader;
 use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_if_exists};
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
-    CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+    CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, PURGED_FILE,
+    RECOVERY_POINT_FILE,
 };
 use crate::formats::clean_shutdown::{
     CleanShutdownMarker, read_clean_shutdown_marker, remove_clean_shutdown_marker,
@@ -206,11 +207,20 @@ impl LogDir {
             loaded.note_removed_segments(marker);
         }
         self.merge_damage(&mut loaded)?;
+        self.restore_purges(&mut loaded.logs)?;
         self.correct_recovery_points(&mut loaded, |partition| {
             checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))
         })?;
         remove_clean_shutdown_marker(&self.context.files, &self.path)?;
         Ok(loaded)
+    }
+
+    fn restore_purges(&self, logs: &mut [LoadedLog]) -> Result<(), StorageError> {
+        let offsets = self.read_checkpoint(PURGED_FILE)?;
+        for LoadedLog { partition, log, .. } in logs {
+            log.purged_below = offsets.get(partition).copied().unwrap_or(0);
+        }
+        Ok(())
     }
 
     fn read_startup_checkpoints(

@@ -101,6 +101,7 @@ pub struct Log {
     pub(crate) checkpointed_epochs: LeaderEpochs,
     pub(crate) start_offset: Offset,
     pub(crate) end_offset: Offset,
+    pub(crate) purged_below: Offset,
     /// All records below this offset are durable.
     pub(crate) durable_until: Offset,
     /// The base offset of the first segment whose data, indexes or closing snapshot are unsynced.

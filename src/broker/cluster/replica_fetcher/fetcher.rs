@@ -364,6 +364,12 @@ impl Fetcher {
     ) -> bool {
         let Some(followed) = self.partitions.get_mut(&key) else { return true };
         let partition = followed.partition.clone();
+        if data.purged_below > position.end_offset
+            && let Some(truncation) = partition.check_leader_purges(position, data.purged_below)
+        {
+            self.truncations.push(PendingTruncation { partition, position, truncation });
+            return true;
+        }
         let first_batch = BatchHeader::parse(batches).ok();
         let first_offset = first_batch.map_or(position.end_offset, |header| header.base_offset);
         let truncation = match ErrorCode::check(data.error_code) {

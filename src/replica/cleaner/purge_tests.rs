@@ -1,0 +1,184 @@
+//! Tests that no replica and no copy of a log misses a tombstone.
+
+use super::*;
+use crate::fetch::FetchParams;
+use crate::testing::*;
+use crate::{FollowerStep, LeaderRecords, PendingTruncation, Truncation};
+use ottla_base::env::Files;
+use ottla_protocol::batch::{BatchBuilder, batches, records};
+use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
+
+const UNCHANGED: i32 = -2;
+const DIRS: [&str; 2] = ["/a", "/b"];
+
+/// Broker 1 with a replica of the compacted partition `t-0`, whose replicas are 1, 2 and 3.
+fn start(files: Files, dirs: &[&str], leader: i32, isr: &[i32]) -> TestNode {
+    let mut node = TestNode::with_dirs(files, dirs);
+    let topic = TopicRecord { name: "t".into(), topic_id: uuid::Uuid::from_u128(1) };
+    node.apply([
+        MetadataRecord::Topic(topic),
+        config_record("t", "cleanup.policy", Some("compact")),
+        config_record("t", "delete.retention.ms", Some("0")),
+        config_record("t", "min.cleanable.dirty.ratio", Some("0")),
+        partition_record(1, 0, 2, &[1, 2, 3]),
+        partition_change(1, 0, leader, Some(isr)),
+    ]);
+    node
+}
+
+fn start_empty(leader: i32, isr: &[i32]) -> TestNode {
+    start(Files::Sim(Default::default()), &DIRS, leader, isr)
+}
+
+/// Commits a record in a segment of its own, as a follower of broker 2.
+fn replicate(node: &TestNode, key: &str, value: Option<&str>) {
+    let partition = node.partition(0);
+    let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
+        panic!("the replica does not follow")
+    };
+    let mut builder = BatchBuilder::new(position.end_offset);
+    builder.push(NOW_MS, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+    let (batches, high_watermark) = (&builder.build(), position.end_offset + 1);
+    let records = LeaderRecords { batches, high_watermark, start_offset: 0 };
+    assert!(node.replicas.follower.append(&partition, position, &records));
+    partition.with_log_mut(|log| log.roll(NOW_MS).and_then(|()| log.flush()).unwrap());
+}
+
+/// Runs the two passes after which a tombstone has expired.
+fn compact(node: &TestNode) {
+    let cleaner = node.manual_cleaner();
+    for _ in 0..2 {
+        replicate(node, "filler", Some("v"));
+        assert!(cleaner.clean_filthiest(0));
+    }
+}
+
+/// The offsets of the records with the key `k`.
+fn offsets_of_key(node: &TestNode) -> Vec<Offset> {
+    let read = |log: &ottla_storage::Log| {
+        let (mut offsets, mut next) = (Vec::new(), log.start_offset());
+        while next < log.end_offset() {
+            let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
+            for (header, batch) in batches(&bytes).map(Result::unwrap) {
+                next = header.next_offset();
+                let all = records(&batch).map(Result::unwrap);
+                offsets
+                    .extend(all.filter(|it| it.key.as_deref() == Some(b"k")).map(|it| it.offset));
+            }
+        }
+        offsets
+    };
+    node.partition(0).with_log(read).unwrap()
+}
+
+async fn purge_told_to_follower(node: &TestNode, offset: Offset) -> Offset {
+    let params = node.fetch_params(&[(0, offset, 1 << 20)]);
+    let params = FetchParams { reader: node.follower_reader(3), ..params };
+    node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap().purged_below
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tombstone_stays_until_all_replicas_are_in_sync_and_its_purge_outlasts_a_crash() {
+    let mut node = start_empty(2, &[1, 2]);
+    replicate(&node, "k", Some("v"));
+    replicate(&node, "k", None);
+    compact(&node);
+    assert_eq!(offsets_of_key(&node), [1]);
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[1, 2, 3]))]);
+    compact(&node);
+    assert_eq!(offsets_of_key(&node), [1]);
+    tokio::time::advance(Duration::from_secs(5)).await;
+    compact(&node);
+    assert!(offsets_of_key(&node).is_empty());
+
+    let node = start(node.stop().await, &DIRS, 1, &[1, 2]);
+    assert_eq!(purge_told_to_follower(&node, 1).await, 2);
+    assert_eq!(purge_told_to_follower(&node, 2).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pass_purges_nothing_after_a_replica_has_left_the_isr() {
+    struct ShrinkingIsr(TestNode);
+    impl ottla_storage::CleanerHooks for ShrinkingIsr {
+        fn should_continue(&mut self, _: u64) -> bool {
+            true
+        }
+
+        fn swap_in(&mut self, cleaned: &ottla_storage::CleanedSegment) -> Result<bool, DiskError> {
+            assert!(self.0.partition(0).prepare_purge(cleaned.purged_below));
+            self.0.apply([partition_change(1, 0, UNCHANGED, Some(&[1, 2]))]);
+            Ok(self.0.partition(0).swap_in_cleaned(cleaned)?.is_some())
+        }
+    }
+    let node = start_empty(2, &[1, 2, 3]);
+    let (cleaner, partition) = (node.manual_cleaner(), node.partition(0));
+    replicate(&node, "k", None);
+    assert!(cleaner.clean_filthiest(0));
+    replicate(&node, "filler", Some("v"));
+    let (view, cleanable) = cleaner.measure_log(&partition, NOW_MS).unwrap();
+    let context = partition.with_log(|log| log.clean_context()).unwrap();
+    let (limits, mut hooks) = (cleaner.limits(&partition, true), ShrinkingIsr(node));
+    let result = ottla_storage::clean(&view, &context, &cleanable.unwrap(), &limits, &mut hooks);
+    assert!(matches!(result, Err(ottla_storage::CleanError::Aborted)));
+    assert_eq!(offsets_of_key(&hooks.0), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_ends_before_a_purge_keeps_only_what_this_leader_has_sent() {
+    let check = |node: &TestNode, purged_below| {
+        let partition = node.partition(0);
+        let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition)
+        else {
+            panic!("the replica does not follow")
+        };
+        let truncation = partition.check_leader_purges(position, purged_below)?;
+        Some(PendingTruncation { partition, position, truncation })
+    };
+    for has_other_leader in [false, true] {
+        let mut node = start_empty(2, &[2, 3]);
+        replicate(&node, "k", Some("deleted since"));
+        let cut = check(&node, 9).expect("an old copy");
+        assert_eq!(cut.truncation, Truncation::To(0));
+        assert!(node.replicas.follower.truncate(vec![cut]).await);
+        assert!(offsets_of_key(&node).is_empty());
+
+        assert!(check(&node, 9).is_none(), "an empty log");
+        replicate(&node, "other", Some("v"));
+        assert!(check(&node, 9).is_none(), "the copy goes on");
+        if has_other_leader {
+            node.apply([partition_change(1, 0, 3, None)]);
+            assert!(check(&node, 9).is_some(), "it may have purged other markers");
+        } else {
+            assert!(check(&node, 10).is_some(), "the leader has purged meanwhile");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
+    let copy_step = |node: &TestNode| {
+        let partition = node.partition(0);
+        let chunk = partition.read_for_future(1 << 20, NOW_MS).ok().flatten().expect("a move");
+        assert!(partition.append_to_future(&chunk, NOW_MS).is_ok());
+        chunk
+    };
+    let restart = async |node: TestNode, dirs: &[&str]| {
+        node.replicas.lifecycle.close(7).unwrap();
+        start(node.stop().await, dirs, 2, &[1, 2, 3])
+    };
+    let node = start_empty(2, &[1, 2, 3]);
+    replicate(&node, "k", Some("v"));
+    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+    assert!(!copy_step(&node).batches.is_empty());
+
+    let node = restart(node, &["/a"]).await;
+    replicate(&node, "k", None);
+    compact(&node);
+
+    let node = restart(node, &DIRS).await;
+    let last = std::iter::repeat_with(|| copy_step(&node)).find(|it| it.batches.is_empty());
+    let partition = node.partition(0);
+    assert!(partition.flush_caught_up_future(&last.unwrap(), &node.env.files).is_ok());
+    assert!(matches!(partition.promote_future(NOW_MS, |_, _| Ok(())), Ok(Some(()))));
+    assert!(offsets_of_key(&node).is_empty());
+}

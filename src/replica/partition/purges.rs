@@ -1,0 +1,94 @@
+//! Keeps the replicas of a compacted log from missing a tombstone or a transaction marker, whose
+//! removal is called a purge.
+//!
+//! No replica purges while another is outside the ISR. A copy can still be too old, as one from a
+//! backup is. So a log knows how far it was purged, and a follower that ends earlier starts anew.
+
+use std::time::Duration;
+
+use super::Partition;
+use super::follow::{FetchPosition, Truncation};
+use super::state::PartitionState;
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::Instant;
+
+/// How long the ISR must have been complete. A replica that has just returned gets tombstones that
+/// have long expired, and would drop them before its consumers or its disk have seen them.
+const SETTLING_TIME: Duration = Duration::from_secs(5);
+
+/// The leader's log from which a follower has fetched all that it has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct CopySource {
+    leader: Option<BrokerId>,
+    purged_below: Offset,
+}
+
+impl Partition {
+    /// The brokers whose replicas may lack committed records.
+    pub(crate) fn replicas_out_of_sync(&self) -> Vec<BrokerId> {
+        self.with_state(|state, _| out_of_sync(state).collect())
+    }
+
+    /// Whether a pass of the cleaner that begins `now` may purge.
+    pub(crate) fn may_begin_purge(&self, now: Instant) -> bool {
+        self.with_state(|state, _| {
+            may_purge(state) && state.last_out_of_sync.is_none_or(|at| at + SETTLING_TIME <= now)
+        })
+    }
+
+    /// Notes that the log is about to be purged below `offset`, unless that is no longer allowed.
+    /// Returns whether the checkpoints have to be written.
+    pub(crate) fn prepare_purge(&self, offset: Offset) -> bool {
+        self.with_state(|state, _| {
+            let is_allowed = may_purge(state);
+            let log = state.cleanable_log().filter(|log| is_allowed && log.purged_below() < offset);
+            log.map(|log| log.set_purged_below(offset)).is_some()
+        })
+    }
+
+    /// For a follower whose leader has purged beyond `position`. Returns the cut that must come
+    /// before any append, unless the log has only what this very leader has sent.
+    pub fn check_leader_purges(
+        &self,
+        position: FetchPosition,
+        purged_below: Offset,
+    ) -> Option<Truncation> {
+        self.with_state(|state, _| {
+            let (role, log) = (state.role(), state.log()?);
+            if role.leader_epoch != position.leader_epoch || log.end_offset() != position.end_offset
+            {
+                return None;
+            }
+            let source = Some(CopySource { leader: role.partition.leader, purged_below });
+            // A replica that can be elected is trusted to have all committed records.
+            let is_electable = role.isr().contains(&self.broker_id)
+                || role.partition.elr.contains(&self.broker_id);
+            if log.size_bytes() > 0 && state.copy_source != source && !is_electable {
+                tracing::warn!(
+                    partition = %self.name(), end = position.end_offset, purged_below,
+                    "fetching the whole log anew, because the leader has compacted away tombstones \
+                     or markers that this replica lacks"
+                );
+                // As a damaged log, it is kept aside until its replacement is there.
+                let first_offset = log.segment_base_for(0);
+                state.set_damaged_from(Some(first_offset));
+                return Some(Truncation::To(first_offset));
+            }
+            let purged_below = purged_below.max(log.purged_below());
+            state.log_mut()?.set_purged_below(purged_below);
+            state.copy_source = source;
+            None
+        })
+    }
+}
+
+/// Members of the ISR have all that is below the high watermark, and so all that can be compacted.
+pub(super) fn may_purge(state: &PartitionState) -> bool {
+    out_of_sync(state).next().is_none()
+}
+
+fn out_of_sync(state: &PartitionState) -> impl Iterator<Item = BrokerId> {
+    let role = state.role();
+    let replicas = role.partition.replicas.iter().copied();
+    replicas.filter(|id| role.is_replicated() && !role.isr().contains(id))
+}

@@ -1,0 +1,26 @@
+//! Tests that a pass can be told to keep the tombstones and markers that have expired.
+
+use super::tests::{DAY_MS, all_batches, config, limits, plain_batch, run_pass, run_pass_with};
+use super::*;
+use crate::Log;
+use crate::testing::{EPOCH, NOW, TestDisk, append, marker};
+
+#[test]
+fn expired_tombstones_and_markers_stay_while_they_may_not_be_purged() {
+    let disk = TestDisk::new(config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    append(&mut log, &plain_batch(&[("gone", Some("v")), ("gone", None)])).unwrap();
+    log.append_marker(&marker(7, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+    append(&mut log, &plain_batch(&[("last", Some("v"))])).unwrap();
+    log.roll(NOW).unwrap();
+    let offsets = |log: &Log| -> Vec<Offset> {
+        all_batches(log).into_iter().flat_map(|(_, records)| records).map(|it| it.offset).collect()
+    };
+    run_pass(&mut log, None, NOW);
+    let withholding = CleanLimits { may_purge: false, ..limits(NOW + DAY_MS) };
+    assert_eq!(run_pass_with(&mut log, None, &withholding).unwrap().purges_withheld, 2);
+    assert_eq!(offsets(&log), [1, 2, 3]);
+    assert_eq!(run_pass(&mut log, None, NOW + DAY_MS).purges_withheld, 0);
+    assert_eq!(offsets(&log), [3]);
+}
