@@ -257,6 +257,12 @@ impl Service for Dispatcher {
         if !incoming.is_version_supported {
             return self.reject_version(header);
         }
+        // A client that is new here must still learn of the other brokers.
+        if self.role.controller.stall().is_fenced()
+            && !matches!(header.key, ApiKey::ApiVersions | ApiKey::Metadata)
+        {
+            return RequestProgress::Done(Reply::Close(CloseReason::MetadataStalled));
+        }
         match self.count(header) {
             // Produce is the hottest request, so it avoids the allocation in `route`.
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,

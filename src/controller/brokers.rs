@@ -181,6 +181,19 @@ impl ControllerSoftState {
         requests.clear();
         Some(leaving)
     }
+
+    fn fence_stalled_broker(
+        &mut self,
+        image: &Image,
+        broker: &BrokerRegistration,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<MetadataRecord> {
+        tracing::warn!(broker = broker.id.0, "fencing a broker whose metadata has stalled");
+        if let Some(session) = self.sessions.get_mut(broker.id) {
+            session.fence_offset = cx.position.0;
+        }
+        self.change_broker(image, fence_record(broker), cx)
+    }
 }
 
 pub(super) fn fence_record(broker: &BrokerRegistration) -> MetadataRecord {
@@ -221,9 +234,10 @@ impl ControllerRequest for BrokerHeartbeatParams {
         soft.logs.note_heartbeat(broker, self);
         soft.sessions.renew(self.id, self.metadata_offset, cx);
         // A broker is caught up once it has applied its own registration record, whose offset is
-        // the broker epoch.
-        let amended_at = soft.sessions.get_mut(self.id).map_or(-1, |it| it.registration_offset);
-        let is_caught_up = self.metadata_offset >= broker.epoch.max(amended_at);
+        // the broker epoch. After a stall it must also have applied its fencing.
+        let session = soft.sessions.get_mut(self.id);
+        let awaited = session.map_or(-1, |it| it.registration_offset.max(it.fence_offset));
+        let is_caught_up = self.metadata_offset >= broker.epoch.max(awaited);
         let is_leaving = self.wants_shutdown || broker.in_controlled_shutdown;
         let is_fenced = if broker.is_fenced {
             is_leaving || self.wants_fence || !is_caught_up
@@ -240,10 +254,11 @@ impl ControllerRequest for BrokerHeartbeatParams {
             }
             true
         } else {
-            self.wants_fence
+            self.wants_fence || soft.sessions.is_stalled(self.id, cx.now)
         };
         let records = match (broker.is_fenced, is_fenced) {
-            (false, true) => soft.change_broker(image, fence_record(broker), cx),
+            (false, true) if is_leaving => soft.change_broker(image, fence_record(broker), cx),
+            (false, true) => soft.fence_stalled_broker(image, broker, cx),
             (true, false) => {
                 tracing::info!(broker = self.id.0, epoch = broker.epoch, "unfencing a broker");
                 let record = UnfenceBrokerRecord { id: self.id.0, epoch: broker.epoch };

@@ -13,12 +13,17 @@ use ottla_metadata::{BrokerRegistration, Image};
 /// How often per session timeout the controller looks at its clock while a session can expire. If
 /// it misses a whole such interval, it takes itself to have been paused.
 const CLOCK_CHECKS_PER_TIMEOUT: u32 = 4;
+/// How long a broker may apply nothing although another is further. This is far above a session
+/// timeout, because one change can create thousands of logs, and a fencing would add to that work.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct BrokerSessions {
     by_broker: BTreeMap<BrokerId, BrokerSession>,
     /// When the controller must look at its clock again.
     next_clock_check: Instant,
+    /// The highest metadata offset that any broker has reported.
+    highest_offset: Offset,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +35,10 @@ pub(super) struct BrokerSession {
     /// The offset of the broker's latest registration, if this controller wrote it. That of an
     /// amended registration is later than the broker epoch.
     pub registration_offset: Offset,
+    /// The offset of the record with which a heartbeat last had the broker fenced.
+    pub fence_offset: Offset,
+    /// Since when the broker has applied nothing although another is further.
+    behind_since: Option<Instant>,
     /// During controlled shutdown, the offset of the last record that moved its leaderships.
     pub shutdown_offset: Option<Offset>,
 }
@@ -39,6 +48,8 @@ impl BrokerSession {
         deadline: None,
         metadata_offset: -1,
         registration_offset: -1,
+        fence_offset: -1,
+        behind_since: None,
         shutdown_offset: None,
     };
 }
@@ -72,7 +83,17 @@ impl BrokerSessions {
         self.check_clock(cx);
         let session = self.by_broker.entry(id).or_insert(BrokerSession::NEW);
         session.deadline = Some(cx.now + cx.inputs.session_timeout);
+        self.highest_offset = self.highest_offset.max(metadata_offset);
+        let is_stuck = metadata_offset <= session.metadata_offset
+            && session.metadata_offset < self.highest_offset;
+        session.behind_since = is_stuck.then(|| session.behind_since.unwrap_or(cx.now));
         session.metadata_offset = session.metadata_offset.max(metadata_offset);
+    }
+
+    /// Whether the broker sends heartbeats but no longer follows the metadata.
+    pub fn is_stalled(&self, id: BrokerId, now: Instant) -> bool {
+        let behind_since = self.by_broker.get(&id).and_then(|session| session.behind_since);
+        behind_since.is_some_and(|since| since + STALL_TIMEOUT <= now)
     }
 
     pub fn get_mut(&mut self, id: BrokerId) -> Option<&mut BrokerSession> {
@@ -130,6 +151,7 @@ impl BrokerSessions {
         if cx.now > self.next_clock_check + interval {
             let deadlines = self.by_broker.values_mut().filter_map(|it| it.deadline.as_mut());
             let sessions = deadlines.map(|deadline| *deadline = cx.now + timeout).count();
+            self.by_broker.values_mut().for_each(|session| session.behind_since = None);
             if sessions > 0 {
                 let delay = cx.now.0 - self.next_clock_check.0;
                 tracing::warn!(?delay, sessions, "the controller was paused; sessions start anew");

@@ -140,6 +140,8 @@ pub enum CloseReason {
     LoginFailed,
     #[error("the SASL session has expired")]
     SessionExpired,
+    #[error("this broker is fenced because its metadata has stalled")]
+    MetadataStalled,
 }
 
 /// Serves validated requests. `broker::Dispatcher` implements it.

@@ -55,6 +55,11 @@ impl Quorum {
         self.member.state.high_watermark()
     }
 
+    /// Whether this member's log waits for disk space or other resources, so that it learns nothing.
+    pub fn is_log_stalled(&self) -> bool {
+        self.member.is_writer_stalled()
+    }
+
     /// Identifies the founding of this member's log, which a configured cluster id does not. A
     /// recovery keeps it.
     pub fn founding_id(&self) -> Option<Uuid> {

@@ -178,6 +178,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let log = self.log.clone();
         let replacing = self.writer.run(move |file| {
+            if !file.has_room_for(content.len() as u64) {
+                // The entries stay in the file until the next purge.
+                let mut frames = Vec::new();
+                WalFrame::Purged(up_to).encode(&mut frames);
+                return file.append(&frames, true);
+            }
             // A snapshot may have been saved since the new file was encoded, and the one that this
             // points to is then deleted.
             let latest = log.lock().snapshot.clone();

@@ -160,6 +160,7 @@ async fn start_raft(
         log: log.clone(),
         writer: store.writer.clone(),
         dir: config.member.dir.clone(),
+        clock: env.clock.clone(),
     };
     let local = Sender {
         key,

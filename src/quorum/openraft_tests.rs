@@ -43,6 +43,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, TempDir> for TempDirS
         let log = SharedRaftLog::default();
         let state = CommittedState::new(Arc::new(RecordingSink::default()));
         let state_machine = StateMachineStore {
+            clock: ottla_base::env::Clock::real(),
             state: state.clone(),
             log: log.clone(),
             writer: writer.clone(),

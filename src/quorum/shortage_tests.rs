@@ -94,6 +94,42 @@ fn a_few_appends_succeed_whenever_the_disk_fills_up() {
 }
 
 #[test]
+fn a_snapshot_that_waits_for_space_holds_up_no_entry() {
+    let disk = SimFiles::default();
+    disk.support_preallocation();
+    let log_bytes =
+        || Files::Sim(disk.clone()).file_size(&Path::new(DIR).join("quorum.log")).expect("a log");
+    let has_snapshot = || {
+        let entries = Files::Sim(disk.clone()).list(Path::new(DIR)).expect("listed");
+        entries.iter().any(|entry| entry.name.ends_with(".checkpoint"))
+    };
+    on_virtual_time(async {
+        let (quorum, _) = open(&disk, WalWriteMode::Inline).await;
+        let clock = quorum.member.env.clock.clone();
+        for index in 0..200 {
+            append_all(&quorum, &numbered_values(index..index + 1)).await;
+        }
+        disk.set_full(true);
+        quorum.trigger_snapshot().await.expect("snapshot triggered");
+        clock.sleep(Duration::from_secs(5)).await;
+        append_all(&quorum, &numbered_values(200..210)).await;
+        assert!(!has_snapshot());
+
+        // This is enough for the snapshot, but not for the rewrite of the log after it.
+        append_all(&quorum, &["x".repeat(9000)]).await;
+        disk.set_full(false);
+        disk.set_free_bytes(44 << 10);
+        let size_before = log_bytes();
+        clock.sleep(Duration::from_secs(2)).await;
+        assert!(has_snapshot() && quorum.member.log.lock().last_purged.is_some());
+        assert!(log_bytes() > size_before);
+        quorum.shutdown().await.expect("closed");
+    });
+    let (_, sink) = on_virtual_time(open(&disk, WalWriteMode::Inline));
+    assert_eq!(sink.values().len(), with_bootstrap(&numbered_values(0..211)).len());
+}
+
+#[test]
 fn shutdown_gives_up_if_the_disk_stays_full() {
     let disk = SimFiles::default();
     let mut runtime = tokio::runtime::Builder::new_current_thread();

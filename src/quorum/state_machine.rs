@@ -4,6 +4,7 @@
 use std::io::{self, Cursor};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
@@ -19,8 +20,11 @@ use super::types::{
 };
 use super::wal::RaftLog;
 use super::writer::{WalFile, WalWriter};
-use ottla_base::env::Files;
+use ottla_base::env::{Clock, Files};
 use ottla_base::machine::JournalRecord;
+
+/// How often a snapshot that waits for disk space looks at it.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) struct StateMachineStore {
@@ -28,6 +32,7 @@ pub(super) struct StateMachineStore {
     pub log: SharedRaftLog,
     pub writer: WalWriter,
     pub dir: PathBuf,
+    pub clock: Clock,
 }
 
 /// Builds one snapshot. The state is captured when the builder is created, so entries that are
@@ -40,6 +45,14 @@ pub(super) struct SnapshotBuilder {
 type SavedSnapshot = (SnapshotMeta, Arc<Vec<u8>>);
 
 impl StateMachineStore {
+    /// Waits outside the writer until the disk can take a snapshot of `records`.
+    async fn wait_for_room(&self, records: &[JournalRecord]) {
+        let size_bytes = records.iter().map(|record| record.size_bytes() as u64 + 30).sum();
+        while let Ok(false) = self.writer.run(move |file| Ok(file.has_room_for(size_bytes))).await {
+            self.clock.sleep(ROOM_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Writes the snapshot file, points the WAL at it, and then deletes the previous snapshot. The
     /// entries up to `purged` are dropped from the WAL in the same write.
     async fn save_snapshot(
@@ -141,6 +154,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             last_membership: membership,
             snapshot_id: id.file_stem(),
         };
+        self.store.wait_for_room(&records).await;
         let encode = move || checkpoint::encode(id, &records, last_timestamp_ms);
         let result = self.store.save_snapshot(meta, None, encode).await;
         let (meta, content) =

@@ -14,7 +14,7 @@ use super::origin::Origin;
 use super::types::{
     LogId, Membership, Proposal, RaftEntry, ReplicaKey, SnapshotMeta, Vote, log_id,
 };
-use ottla_base::env::Files;
+use ottla_base::env::{Files, OpenMode};
 
 /// The name of the WAL file, which holds the entries, the vote and a pointer to the latest
 /// snapshot.
@@ -279,7 +279,11 @@ impl LoadedWal {
             return Ok(RecoveredWal { log, valid_bytes, durable_bytes });
         }
         tracing::info!(torn_bytes, "recovering the metadata log after an unclean shutdown");
-        rewrite(files, &dir.join(FILE_NAME), member, log)
+        let path = dir.join(FILE_NAME);
+        // On a full disk, the copy needs the blocks that are preallocated past the file's end.
+        let release = files.open(&path, OpenMode::ReadWrite).and_then(|it| it.set_len(valid_bytes));
+        release.map_err(QuorumError::io(&path))?;
+        rewrite(files, &path, member, log)
     }
 }
 

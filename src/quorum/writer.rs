@@ -23,8 +23,10 @@ const SHUTDOWN_STALL_CHECKS_MAX: u32 = 10;
 /// An inline writer cannot sleep, so after a resource shortage it retries immediately, up to this
 /// many attempts.
 const INLINE_ATTEMPTS_MAX: u32 = 10;
-/// The space that is preallocated past the end of the WAL, again whenever half of it is used.
-const PREALLOCATION_BYTES: u64 = 32 << 10;
+/// The room for new entries that is preallocated, again whenever half of it is used.
+const ROOM_BYTES_MIN: u64 = 32 << 10;
+/// The same in a cluster, whose leaders and ISRs keep changing while its disks are full.
+const ROOM_BYTES_IN_CLUSTER: u64 = 1 << 20;
 
 /// Where the WAL's writes and fsyncs run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,14 +141,31 @@ impl WalFile {
         })
     }
 
-    /// Keeps room for a few more entries, because a topic's deletion must be written before it can
-    /// free a full disk. A failure costs only that room, and the next append tries again.
+    /// Owns the blocks for further entries, because a topic's deletion must be written before it can
+    /// free a full disk. The file's own size comes on top, for the rewrite after a crash. A disk
+    /// that is short of that gives only the least room, and the next append tries again.
     fn preallocate(&mut self) {
-        if self.allocated_bytes < self.size_bytes + PREALLOCATION_BYTES / 2
-            && self.file.allocate(self.size_bytes, PREALLOCATION_BYTES).is_ok()
-        {
-            self.allocated_bytes = self.size_bytes + PREALLOCATION_BYTES;
+        let room = if self.header_owner.is_some() { ROOM_BYTES_IN_CLUSTER } else { ROOM_BYTES_MIN };
+        let size = self.size_bytes;
+        if self.allocated_bytes >= 2 * size + room / 2 {
+            return;
         }
+        let missing = 2 * size + room - self.allocated_bytes.max(size);
+        if self.file.allocate(size, ROOM_BYTES_MIN).is_ok()
+            && self.has_room_for(2 * missing)
+            && self.file.allocate(size, size + room).is_ok()
+        {
+            self.allocated_bytes = 2 * size + room;
+        }
+    }
+
+    /// Whether a file of `size_bytes` fits beside the WAL. Waiting for space for a snapshot or a
+    /// rewrite would hold up the entries, which have their own.
+    pub fn has_room_for(&self, size_bytes: u64) -> bool {
+        let dir = self.path.parent().unwrap_or(&self.path);
+        // If a write is impossible anyway, it is left to report that.
+        self.state != WalFileState::Open
+            || !self.files.free_bytes(dir).is_ok_and(|free| free < size_bytes + ROOM_BYTES_MIN)
     }
 
     /// Records in the header how much is durable. A cut takes the sync markers with it and would

@@ -154,13 +154,18 @@ def fill_disk_of_leader() -> None:
         others = cluster.others(leader)
         leader.fill_disk()
 
-        # The last block of the metadata log still has room for a few records.
+        # The metadata log has preallocated blocks, which large settings use up.
         def write_until_replaced() -> None:
-            cluster.create_topic(others, f"full-{next(cluster.topic_numbers)}-".ljust(200, "x"))
+            topic = cluster.create_topic(others)
+            value = ",".join(f"0:{broker}" for broker in range(1000, 5000))
+            configs = [{"name": f"{side}.replication.throttled.replicas", "value": value} for side in ("leader", "follower")]
+            resource = {"resource_type": 2, "resource_name": topic, "configs": configs}
+            wire.call(others[0].external, "IncrementalAlterConfigs", 1, resources=[resource])
             assert cluster.leader(others[0]) is not leader, f"{leader} still leads"
 
         with timed("  another node leads"):
             eventually(write_until_replaced)
+        wait_until_fenced(cluster, leader)
         go_on_without(cluster, leader)
         note(f"           the node with the full disk {'runs on' if leader.is_running() else 'has exited'}")
         leader.free_disk()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use super::metadata_stall::MetadataStall;
 use super::requests::{self, NodeRequest};
 use super::{RETRY_DELAY_MAX, describe_code};
 use ottla_base::common::{BrokerId, Offset, RetryBackoff};
@@ -61,6 +62,7 @@ struct ClientState {
     local: Option<LocalController>,
     own_requests: PeerPool,
     forwarded_requests: PeerPool,
+    stall: MetadataStall,
 }
 
 /// The outcome of sending a request once.
@@ -118,6 +120,7 @@ impl ControllerClient {
             publisher,
             leader,
             local,
+            stall: MetadataStall::default(),
             own_requests: PeerPool::new(connector, "ottla-node", OWN_CONNECTIONS_MAX),
             forwarded_requests: PeerPool::new(
                 connector,
@@ -136,6 +139,16 @@ impl ControllerClient {
     pub(super) fn is_sole_voter(&self) -> bool {
         let leader = self.0.leader.borrow();
         leader.voter_count == 1 && self.local_leader(&leader).is_some()
+    }
+
+    /// What the broker's heartbeats have found out about its metadata.
+    #[inline]
+    pub fn stall(&self) -> &MetadataStall {
+        &self.0.stall
+    }
+
+    pub(super) fn is_local_log_stalled(&self) -> bool {
+        self.0.local.as_ref().is_some_and(|local| local.quorum.is_log_stalled())
     }
 
     fn local_leader(&self, leader: &QuorumLeader) -> Option<&LocalController> {

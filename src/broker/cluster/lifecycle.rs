@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::client::{ControllerClient, ControllerClientError};
+use super::metadata_stall::StallDetector;
 use ottla_base::common::BrokerId;
 use ottla_base::env::Instant;
 use ottla_controller::{
@@ -121,6 +122,7 @@ impl BrokerLifecycle {
         let mut phases = self.phase.subscribe();
         let mut leader = self.controller.leader();
         let mut is_failing = false;
+        let (stall, mut detector) = (self.controller.stall(), StallDetector::default());
         loop {
             let phase = *phases.borrow_and_update();
             if phase == BrokerPhase::Stopped {
@@ -132,11 +134,13 @@ impl BrokerLifecycle {
             let (metadata_offset, alive_count) =
                 (image.end_offset - 1, image.alive_brokers().count());
             drop(image);
+            let is_stalled =
+                detector.wants_fence(self.controller.is_local_log_stalled(), metadata_offset);
             let request = BrokerHeartbeatParams {
                 id: self.id,
                 broker_epoch: self.epoch,
                 metadata_offset,
-                wants_fence: phase == BrokerPhase::Fencing,
+                wants_fence: is_stalled || phase == BrokerPhase::Fencing,
                 wants_shutdown: phase != BrokerPhase::Running,
                 reports_logs: true,
             };
@@ -148,8 +152,12 @@ impl BrokerLifecycle {
                 _ => {}
             }
             is_failing = result.is_err();
+            if let Ok(result) = &result {
+                detector.on_response(result, metadata_offset, stall);
+            }
             let pause = match result {
                 Ok(result) if result.should_shut_down => return self.stop(),
+                Ok(_) if stall.is_fenced() => self.interval,
                 Ok(result) if result.is_fenced || request.wants_shutdown => POLL_INTERVAL,
                 Ok(_) | Err(ControllerClientError::Unavailable(_)) => self.interval,
                 // The broker was unregistered, so it has nothing to hand over.

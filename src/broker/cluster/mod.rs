@@ -6,6 +6,7 @@
 //! - `local_feed.rs`, `observer.rs`: the first hands a broker the metadata that its node knows to be
 //!   committed. A combined node has that from its controller; on any other, the second fetches it.
 //! - `lifecycle.rs`: a broker's registration, heartbeats and controlled shutdown.
+//!   `metadata_stall.rs`: what a broker does when it no longer follows the metadata.
 //! - `controller_registration.rs`: a controller's registration.
 //! - `producer_ids.rs`: a broker's block of producer ids.
 //! - `replica_fetcher/`: a broker's fetches from the leaders that it follows. `isr_reports.rs`: its
@@ -29,6 +30,7 @@ mod isr_reports;
 mod lifecycle;
 mod local_feed;
 mod log_reporter;
+mod metadata_stall;
 mod observer;
 mod producer_ids;
 mod raft_transport;

@@ -62,6 +62,26 @@ fn a_broker_is_fenced_until_it_has_caught_up() {
 }
 
 #[test]
+fn a_broker_that_alone_applies_nothing_for_a_minute_is_fenced_until_it_has_caught_up() {
+    for is_alone in [true, false] {
+        let fixture = ControllerFixture::new(3);
+        let stuck = [1, 2, 3].map(|id| fixture.heartbeat(id));
+        let mut fixture = with_topics(fixture);
+        for second in 0..70 {
+            fixture.advance_to(second);
+            let others = [2, 3]
+                .map(|id| if is_alone { fixture.heartbeat(id) } else { stuck[id as usize - 1] });
+            for request in others.into_iter().chain([stuck[0]]) {
+                fixture.submit(request).unwrap();
+            }
+            assert_eq!(fixture.broker(1).is_fenced, is_alone && second > 60, "at second {second}");
+        }
+        fixture.keep_alive(&[1]);
+        assert!(!fixture.broker(1).is_fenced);
+    }
+}
+
+#[test]
 fn a_broker_without_heartbeats_is_fenced_and_loses_its_leaderships() {
     #[rustfmt::skip] // columns
     let table = [

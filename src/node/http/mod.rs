@@ -54,6 +54,8 @@ pub enum Health {
     Running,
     /// The controllers deny the node's requests. The text has the principal and the remedy.
     LockedOut(String),
+    /// The broker is fenced because it does not follow the metadata. The text has the cause.
+    Stalled(&'static str),
     Draining,
     Stopped,
 }
@@ -188,6 +190,7 @@ async fn handle_health(State(context): State<HttpContext>) -> Response {
         Health::Starting => ("starting", None),
         Health::Running => ("running", None),
         Health::LockedOut(reason) => ("locked_out", Some(serde_json::Value::from(reason))),
+        Health::Stalled(reason) => ("stalled", Some(serde_json::Value::from(reason))),
         Health::Draining => ("draining", None),
         Health::Stopped => ("stopped", None),
     };
@@ -296,6 +299,7 @@ mod tests {
         let table = [
             (Health::Running,  200, "{\"ready\":true,\"phase\":\"running\"}\n"),
             (Health::Draining, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
+            (Health::Stalled("why"), 503, "{\"ready\":false,\"phase\":\"stalled\",\"error\":\"why\"}\n"),
             (Health::LockedOut("\"".into()), 503, "{\"ready\":false,\"phase\":\"locked_out\",\"error\":\"\\\"\"}\n"),
         ];
         for (state, status, text) in table {

@@ -61,6 +61,11 @@ impl ClusterView {
             controller: servers.controller_client(),
         }
     }
+
+    fn health(&self) -> http::Health {
+        let stall = self.controller.as_ref().and_then(|client| client.stall().explanation());
+        stall.map_or(http::Health::Running, http::Health::Stalled)
+    }
 }
 
 /// The HTTP port, bound but not yet listening.
@@ -101,8 +106,7 @@ impl HttpPort {
         let probe = move || match lockout.explanation() {
             _ if draining.load(Ordering::Relaxed) => http::Health::Draining,
             Some(explanation) => http::Health::LockedOut(explanation),
-            None if probed.get().is_none() => http::Health::Starting,
-            None => http::Health::Running,
+            None => probed.get().map_or(http::Health::Starting, ClusterView::health),
         };
         let count = |view: &ClusterView| view.metadata.image().topics().under_replicated_count();
         let client = move || asked.get()?.controller.clone();

@@ -143,6 +143,14 @@ impl Partition {
         self.with_state(|state, _| Ok(writable_log(state, acks, None, &config)?.start_offset()))
     }
 
+    /// Like [`Partition::check_writable`], for a coordinator. Returns whether the disk has room.
+    pub(crate) fn check_journal_writable(&self) -> Result<bool, AppendError> {
+        let config = self.config();
+        self.with_state(|state, _| {
+            Ok(writable_log(state, RequiredAcks::All, None, &config)?.has_room_for_journal())
+        })
+    }
+
     /// Returns the guard for a transactional batch. `next_guard` is only called if the producer has
     /// no open transaction in this partition.
     pub(crate) fn begin_verification(

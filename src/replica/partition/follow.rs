@@ -147,10 +147,8 @@ impl Partition {
             let high_watermark = state.high_watermark().max(records.high_watermark);
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
             // A full disk must not keep the log start from moving, which is what frees space.
-            let reserved = match is_internal_topic(&self.topic) {
-                true => Ok(()),
-                false => log.reserve_for_replicated(records.batches),
-            };
+            let reserved =
+                log.reserve_for_replicated(records.batches, is_internal_topic(&self.topic));
             let segment = log.active_base_offset();
             let result = reserved.and_then(|()| {
                 log.append_replicated(records.batches, position.leader_epoch, now_ms)

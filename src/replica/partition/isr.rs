@@ -79,18 +79,24 @@ impl Partition {
 
     /// Proposes to hand the partition to another member if the disk is full (decision D8), and returns
     /// whether it did. The others must have every record, and be enough to commit on their own.
-    /// Internal topics stay, because they may use the reserve. This also ends the pause after an
-    /// earlier resignation.
+    /// Internal topics stay as long as they may use the reserve, and a log that could not be created
+    /// counts as full. This also ends the pause after an earlier resignation.
     pub(crate) fn resign_if_disk_full(&self, now: Instant) -> bool {
         let config = self.config();
         self.with_state(|state, _| {
             state.resigned_for_space_at.take_if(|at| *at + RESIGNATION_PAUSE <= now);
+            let in_sync = state.role().isr().len();
             let is_due = state.followers().is_some()
-                && !is_internal_topic(&self.topic)
-                && state.role().isr().len() > state.role().min_isr_for_handover(&config)
-                && state.log().is_some_and(|log| {
-                    log.end_offset() == state.high_watermark() && log.is_disk_full()
-                });
+                && match state.log() {
+                    Some(log) => {
+                        in_sync > state.role().min_isr_for_handover(&config)
+                            && log.end_offset() == state.high_watermark()
+                            && log.is_disk_full()
+                            && !(is_internal_topic(&self.topic) && log.has_room_for_journal())
+                    }
+                    // Nobody can join the ISR of such a leader, so any other member is better.
+                    None => state.needs_log() && in_sync > 1,
+                };
             let has_proposed = is_due
                 && state
                     .followers_mut()

@@ -44,8 +44,9 @@ impl Journal for PartitionJournal {
     }
 
     fn check_ready(&self) -> Result<(), NotReadyError> {
-        match self.partition.check_writable(RequiredAcks::All) {
-            Ok(_) => Ok(()),
+        match self.partition.check_journal_writable() {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(NotReadyError::DiskFull),
             Err(AppendError::NotWritable { error, .. }) => Err(match error {
                 ReplicaError::Offline => NotReadyError::Storage,
                 ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. }) => {

@@ -93,6 +93,25 @@ async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_journal_leaves_the_last_of_the_disk_and_hands_over_then() {
+    let disk = ottla_base::env::SimFiles::default();
+    let options = ottla_storage::LogDirOptions { reserve_bytes: None, ..Default::default() };
+    let files = ottla_base::env::Files::Sim(disk.clone());
+    let mut node = TestNode::with_options(files, &["/data"], &[], &options);
+    node.create_topic(ottla_metadata::GROUP_TOPIC, 1, 0, &[]);
+    node.apply([partition_record(1, 0, 1, &[1, 2, 3])]);
+    let partition = node.replicas.topics.partition(ottla_metadata::GROUP_TOPIC, 0).unwrap();
+    let journal = PartitionJournal::new(node.replicas.writer.clone(), partition.clone());
+    let full = Err(NotReadyError::DiskFull);
+    for (free_mib, readiness) in [(9, Ok(())), (8, full), (9, Ok(()))] {
+        disk.set_free_bytes(free_mib << 20);
+        assert_eq!(journal.check_ready(), readiness);
+        assert_eq!(partition.resign_if_disk_full(node.env.clock.now()), readiness.is_err());
+        node.apply([partition_change(1, 0, -2, None)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
     let node = TestNode::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.writer.clone(), node.partition(0));

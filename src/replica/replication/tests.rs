@@ -420,6 +420,17 @@ async fn a_full_disk_never_leaves_a_partition_to_a_single_replica() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_has_no_room_to_create_its_log_hands_over() {
+    let disk = SimFiles::default();
+    let node = TestNode::with_files(Files::Sim(disk.clone()));
+    disk.set_full(true);
+    let node = add_replica(node, 1, &[1, 2], &[]);
+    assert!(node.partition(0).needs_log());
+    assert!(node.partition(0).resign_if_disk_full(node.env.clock.now()));
+    assert_eq!(members(&proposal(&node).unwrap()), [(2, -1)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
     let disk = SimFiles::default();
     let node = node_on_full_disk(&disk, 2, &[1, 2]);

@@ -1,7 +1,8 @@
 //! The free space reserve of a log directory (decision D8).
 //!
-//! Client appends are rejected below the reserve, so that coordinators, indexes, checkpoints and
-//! the metadata log can still write. A full disk is logged once, and so is its recovery.
+//! Client appends are rejected below the reserve, so that coordinators can still write. Theirs are
+//! rejected before the last few MiB, which are left to indexes, checkpoints and the metadata log. A
+//! full disk is logged once, and so is its recovery.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,9 +11,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use crate::error::DiskError;
 use ottla_base::env::Files;
 
-/// Returns 32 MiB, capped at a tenth of the disk so that a small disk still accepts records.
+const DEFAULT_RESERVE_BYTES: u64 = 32 << 20;
+
+/// Returns the default, capped at a tenth of the disk so that a small disk still accepts records.
 fn default_reserve_bytes(total_bytes: u64) -> u64 {
-    (32 << 20).min(total_bytes / 10)
+    DEFAULT_RESERVE_BYTES.min(total_bytes / 10)
 }
 
 /// The free space accounting shared by all logs of a directory.
@@ -59,6 +62,33 @@ impl DiskReserve {
         self.charge_above(self.reserve_bytes / 2, size_bytes, path)
     }
 
+    /// Whether a coordinator may append. It asks before it decides on its batch, because a failed
+    /// append makes it load its whole state again.
+    #[inline]
+    pub(crate) fn has_room_for_journal(&self, path: impl FnOnce() -> PathBuf) -> bool {
+        self.charge_above(self.journal_reserve_bytes(), 1, path).is_ok()
+    }
+
+    /// Accounts for a batch that is appended whatever the free space is.
+    pub(crate) fn debit(&self, size_bytes: usize) {
+        self.budget_bytes.fetch_sub(size_bytes as i64, Ordering::Relaxed);
+    }
+
+    /// Like [`Self::charge_replicated`], for a copy of a coordinator's batches.
+    pub(crate) fn charge_replicated_journal(
+        &self,
+        size_bytes: usize,
+        path: impl FnOnce() -> PathBuf,
+    ) -> Result<(), DiskError> {
+        self.charge_above(self.journal_reserve_bytes() / 2, size_bytes, path)
+    }
+
+    /// What coordinators leave free. Whoever sets a larger reserve means it for them.
+    #[inline]
+    fn journal_reserve_bytes(&self) -> u64 {
+        self.reserve_bytes.min(DEFAULT_RESERVE_BYTES) / 4
+    }
+
     #[inline]
     fn charge_above(
         &self,
@@ -73,7 +103,6 @@ impl DiskReserve {
         // If the query fails, let the write proceed and report the real problem.
         let Ok(free_bytes) = self.files.free_bytes(&self.dir) else { return Ok(()) };
         if free_bytes.saturating_sub(reserve_bytes) < size_bytes as u64 {
-            self.budget_bytes.store(0, Ordering::Relaxed);
             let reason =
                 format!("{free_bytes} bytes are free, {reserve_bytes} are kept in reserve");
             let source = io::Error::new(io::ErrorKind::StorageFull, reason);
@@ -99,9 +128,13 @@ impl DiskReserve {
         self.is_full.load(Ordering::Relaxed) && self.spare_bytes() <= self.reserve_bytes / 4
     }
 
-    /// Logs the first disk-full error since the last recovery.
+    /// Logs the first disk-full error since the last recovery, and has the next charge query the disk.
     pub(crate) fn report_if_full(&self, error: &DiskError) {
-        if error.is_full() && !self.is_full.swap(true, Ordering::Relaxed) {
+        if !error.is_full() {
+            return;
+        }
+        self.budget_bytes.store(0, Ordering::Relaxed);
+        if !self.is_full.swap(true, Ordering::Relaxed) {
             let dir = self.dir.display();
             tracing::error!(%dir, %error, "log directory is full, free space to resume appends");
         }
@@ -142,6 +175,21 @@ mod tests {
         assert!(reserve.charge_replicated(400, PathBuf::new).is_ok());
         assert!(reserve.charge(1, PathBuf::new).is_err());
         assert!(reserve.charge_replicated(401, PathBuf::new).unwrap_err().is_full());
+    }
+
+    #[test]
+    fn coordinators_and_their_followers_leave_the_last_of_the_reserve() {
+        let sim = ottla_base::env::SimFiles::default();
+        let reserve = DiskReserve::new(&Files::Sim(sim.clone()), Path::new("/"), Some(1000));
+        sim.set_free_bytes(1400);
+        assert!(reserve.has_room_for_journal(PathBuf::new));
+        reserve.debit(1149);
+        sim.set_free_bytes(251);
+        assert!(reserve.has_room_for_journal(PathBuf::new));
+        sim.set_free_bytes(250);
+        assert!(!reserve.has_room_for_journal(PathBuf::new));
+        assert!(reserve.charge_replicated_journal(125, PathBuf::new).is_ok());
+        assert!(reserve.charge_replicated_journal(126, PathBuf::new).is_err());
     }
 
     #[test]

@@ -22,15 +22,28 @@ impl Log {
         self.append_batches(batches, LeaderEpoch(i32::MAX), now_ms)
     }
 
-    /// Accounts for `batches` of producers that a follower is about to append.
+    /// Accounts for `batches` that a follower is about to append. `is_journal` says that they are a
+    /// coordinator's.
     ///
     /// # Errors
     /// A disk-full error if they would take the last of the disk's reserve.
-    pub fn reserve_for_replicated(&self, batches: &[u8]) -> Result<(), DiskError> {
+    pub fn reserve_for_replicated(
+        &self,
+        batches: &[u8],
+        is_journal: bool,
+    ) -> Result<(), DiskError> {
+        let (reserve, path) = (&self.dir.reserve, || self.location.dir());
         match batches.len() {
             0 => Ok(()),
-            size_bytes => self.dir.reserve.charge_replicated(size_bytes, || self.location.dir()),
+            size_bytes if is_journal => reserve.charge_replicated_journal(size_bytes, path),
+            size_bytes => reserve.charge_replicated(size_bytes, path),
         }
+    }
+
+    /// Whether this log's directory has space for coordinators.
+    #[inline]
+    pub fn has_room_for_journal(&self) -> bool {
+        self.dir.reserve.has_room_for_journal(|| self.location.dir())
     }
 
     /// Whether this log's directory has run out of space for producers, and still is.

@@ -252,6 +252,7 @@ impl Log {
         if batch.header.has_producer_id() {
             self.producers.check(&batch.header, AppendOrigin::Coordinator, guard)?;
         }
+        self.dir.reserve.debit(batch.bytes.len());
         self.write(batch, None, leader_epoch, now_ms, None)
     }
 
