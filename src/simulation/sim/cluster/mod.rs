@@ -12,8 +12,8 @@
 //! - `client.rs`: routing and retries. `topics.rs`, `offsets.rs`, `txns.rs`: the clients' actions,
 //!   each with its model. Add new actions here. `operator.rs`: elections and reassignments.
 //! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`,
-//!   `capacity_scenarios.rs`, `disk_scenarios.rs`, `election_scenarios.rs`, `repair_scenarios.rs`:
-//!   the tests of particular faults.
+//!   `capacity_scenarios.rs`, `coordinator_scenarios.rs`, `disk_scenarios.rs`,
+//!   `election_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
@@ -27,6 +27,7 @@
 
 mod capacity_scenarios;
 mod client;
+mod coordinator_scenarios;
 mod disk_scenarios;
 mod disks;
 mod election_scenarios;
