@@ -86,7 +86,7 @@ impl PendingController {
             key: ReplicaKey { node_id: context.id.0, directory_id },
             address: own.map(Endpoint::address).unwrap_or_default(),
             cluster_id,
-            voters: membership::voter_source(config),
+            voters: membership::voter_source(config, dirs.imported.as_ref()),
             founding: dirs.founding.clone(),
             replacement_delay: config.node.broker_session_timeout,
             transport: Arc::new(RaftTransport::new(&security.to_controllers)),

@@ -55,7 +55,7 @@ pub fn recover_quorum(
         let security = NodeSecurity::load(&config, &env)?;
         security.follow(&publisher);
         let transport = Arc::new(RaftTransport::new(&security.to_controllers));
-        let findings = log.survey(membership::voter_source(&config), transport, &env).await;
+        let findings = log.survey(membership::voter_source(&config, None), transport, &env).await;
         let refusal = log.check_recovery(&findings).err();
         let voter_ids = log.voters.iter().map(|voter| voter.node_id).collect();
         let image = publisher.image();

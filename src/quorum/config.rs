@@ -24,6 +24,13 @@ pub struct Contact {
     pub address: String,
 }
 
+impl Contact {
+    /// Whether this is the node of `config`, as far as can be told without calling it.
+    pub(super) fn is_local(&self, config: &MemberConfig) -> bool {
+        self.node_id.map_or(self.address == config.address, |id| id == config.key.node_id)
+    }
+}
+
 /// Where the other controllers are, and how one becomes a voter. Either list may be empty or name
 /// only this node.
 #[derive(Debug, Clone)]
@@ -55,7 +62,8 @@ impl VoterSource {
 pub enum Founding {
     /// At once and as the only voter, without asking anybody.
     Alone,
-    /// With all contacts of the [`VoterSource`], once each has said that it has no log.
+    /// With all contacts of the [`VoterSource`], once each has said that it has no log. Of voters
+    /// with a cluster id, a majority suffices after a while.
     WithContacts,
     /// The same among the controllers of `--initial-controllers`.
     Among(Vec<Contact>),

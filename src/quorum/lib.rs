@@ -5,7 +5,7 @@
 //!
 //! 1. `QuorumStorage` (`storage.rs`) locks and reads the directory.
 //! 2. A node without a log says hello to its contacts until it finds or founds a cluster
-//!    (`discovery.rs`). The node then makes the cluster id durable.
+//!    (`discovery.rs`, `founding.rs`). The node then makes the cluster id durable.
 //! 3. `Quorum::open` (`node.rs`) starts Raft and three tasks around one `Member` (`member.rs`): the
 //!    monitor (`monitor.rs`), the proposer (`gate.rs`) and the elections (`election.rs`).
 //!
@@ -66,6 +66,7 @@ mod discovery;
 mod divergence;
 mod election;
 mod error;
+mod founding;
 mod frame;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;

@@ -147,11 +147,14 @@ pub(super) struct HelloResponse {
     pub last_log_id: Option<LogId>,
     /// Whether the node leads with a lease. It is sent only with `last_log_id`.
     pub is_leader: bool,
-    /// Whether the node's key is durable.
+    /// Whether the node's key is durable. A node that has yet to find its cluster says so only to
+    /// the founder that it backs.
     pub has_identity: bool,
-    /// Whether the node hears a leader, so that its membership is current.
+    /// Whether the node hears a leader, so that its membership is current. Without a log, whether
+    /// it backs another node as the founder.
     pub has_leader: bool,
-    /// Whether the key of the caller is in that membership.
+    /// Whether the key of the caller is in that membership. Without a log, whether the caller may
+    /// count this node for a majority that founds without the rest.
     pub knows_caller: bool,
     /// Whether a new cluster may be founded with this node as a voter.
     pub may_found: bool,

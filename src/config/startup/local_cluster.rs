@@ -31,6 +31,7 @@ const PER_NODE_KEYS: &[(&str, &[&str])] = &[
     ("controller.quorum.voters", &[""]),
     ("controller.quorum.bootstrap.servers", &[""]),
     ("controller.quorum.auto.join.enable", &["false"]),
+    ("ottla.initial.controllers", &[""]),
     ("metadata.log.dir", &[]),
     ("cordoned.log.dirs", &[""]),
 ];

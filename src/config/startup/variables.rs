@@ -5,6 +5,7 @@ use crate::keys::known;
 use crate::keys::table::RawConfig;
 use crate::properties;
 use crate::static_config::{ConfigOrigin, StaticConfig};
+use crate::validation::roles::INITIAL_CONTROLLERS_KEY;
 
 /// The prefix that Bitnami's image uses instead of `KAFKA_`.
 pub(crate) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -44,6 +45,9 @@ pub(crate) fn key_for_variable(name: &str) -> Option<String> {
     }
     if matches!(name, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_CFG_CLUSTER_ID") {
         return Some("ottla.cluster.id".to_owned());
+    }
+    if name == "KAFKA_INITIAL_CONTROLLERS" {
+        return Some(INITIAL_CONTROLLERS_KEY.to_owned());
     }
     if name.starts_with(OTTLA_PREFIX) {
         // Other programs also set variables with this prefix, so an unknown name is not an error.

@@ -94,6 +94,20 @@ fn variables_of_other_images_and_kubernetes_do_not_fail_startup() {
 }
 
 #[test]
+fn bitnamis_initial_controllers_make_a_node_one_of_several() {
+    let load_with = |list| load_in_image(&[("KAFKA_INITIAL_CONTROLLERS", list)], &[]);
+    let (config, warnings) = load_with("1@a:19093:JEXY6aqzQY-32P5TStzaFg, 2@[::1]:9093").unwrap();
+    let voters = config.node.initial_voters().into_iter().map(|it| (it.id, it.address));
+    assert_eq!(voters.collect::<Vec<_>>(), [(1, "a:19093".into()), (2, "[::1]:9093".into())]);
+    assert_eq!(config.listeners.controller_advertised[0].to_string(), "CONTROLLER://a:19093");
+    assert_eq!((warnings.unknown.len(), config.ottla.advertise_per_client), (0, false));
+    assert_eq!(load_with("").unwrap().0.node.initial_voters(), []);
+    for list in ["a:9093", "1@a", "1@a:9093,1@b:9093"] {
+        assert!(load_with(list).unwrap_err().to_string().contains("id@host:port"), "{list}");
+    }
+}
+
+#[test]
 fn printed_settings_round_trip() {
     let variables = [
         ("KAFKA_BROKER_RACK", "a\\\\b\nnode.id=9 é\r#😀"),

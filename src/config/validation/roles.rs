@@ -4,6 +4,7 @@
 //! A broker and controller that names no other node is exempt from most of these rules. Unlike
 //! Kafka, it needs neither a controller listener nor an address for itself.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::error::ConfigError;
@@ -11,6 +12,7 @@ use crate::keys::broker::{BrokerConfig, NodeKeys};
 use ottla_base::common::{HostAndPort, format_address};
 
 const VOTERS_KEY: &str = "controller.quorum.voters";
+pub(crate) const INITIAL_CONTROLLERS_KEY: &str = "ottla.initial.controllers";
 pub(crate) const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";
 
 /// An entry of `controller.quorum.voters`.
@@ -40,15 +42,25 @@ impl NodeKeys {
         self.controller_quorum_voters.iter().filter_map(|entry| parse_voter(entry).ok()).collect()
     }
 
-    /// This node's own entry in `controller.quorum.voters`.
+    /// The entries of `ottla.initial.controllers`.
+    pub fn initial_voters(&self) -> Vec<Voter> {
+        self.initial_controllers.iter().filter_map(|entry| parse_initial_voter(entry)).collect()
+    }
+
+    /// This node's own entry among the static or the initial voters.
     pub(crate) fn own_voter(&self) -> Option<Voter> {
-        self.voters().into_iter().find(|voter| voter.id == self.node_id)
+        self.voters()
+            .into_iter()
+            .chain(self.initial_voters())
+            .find(|voter| voter.id == self.node_id)
     }
 
     /// Whether the settings describe a node that is of no use without others.
     pub(crate) fn needs_other_nodes(&self) -> bool {
         !(self.has_broker_role() && self.has_controller_role())
             || self.controller_quorum_voters.len() > 1
+            || (self.controller_quorum_voters.is_empty()
+                && self.initial_voters().iter().any(|voter| voter.id != self.node_id))
     }
 
     /// Rewrites each bootstrap server as the `host:port` that a connection takes.
@@ -89,6 +101,25 @@ fn parse_voter(entry: &str) -> Result<Voter, ConfigError> {
     Ok(Voter { id, address: format_address(address.host, address.port) })
 }
 
+/// The directory id is dropped, because each node tells its own.
+fn parse_initial_voter(entry: &str) -> Option<Voter> {
+    let (head, tail) = entry.rsplit_once(':')?;
+    let voter = parse_voter(if tail.parse::<u16>().is_ok() { entry } else { head }).ok()?;
+    let address = HostAndPort::parse(&voter.address)?;
+    address.has_valid_host().then_some(voter)
+}
+
+fn check_initial_voters(node: &NodeKeys) -> Result<(), ConfigError> {
+    let mut ids = BTreeSet::new();
+    for entry in &node.initial_controllers {
+        if !parse_initial_voter(entry).is_some_and(|voter| ids.insert(voter.id)) {
+            let reason = "Each entry needs an id of its own and the form id@host:port[:directory]";
+            return Err(ConfigError::invalid_value(INITIAL_CONTROLLERS_KEY, entry, reason));
+        }
+    }
+    Ok(())
+}
+
 fn voter_host_error(entry: &str) -> ConfigError {
     ConfigError::rule(format!(
         "Failed to parse host name from entry {entry} for the configuration {VOTERS_KEY}. Each \
@@ -102,6 +133,7 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let voters = node.controller_quorum_voters.iter().map(|entry| parse_voter(entry));
     let voters = voters.collect::<Result<Vec<_>, _>>()?;
     check_membership(node, &voters)?;
+    check_initial_voters(node)?;
     if voters.iter().any(|voter| voter.id != node.node_id) {
         check_voter_addresses(&voters)?;
     }
@@ -206,6 +238,7 @@ fn check_broker_only(config: &BrokerConfig) -> Result<(), ConfigError> {
     let node = &config.node;
     if node.controller_quorum_voters.is_empty()
         && node.controller_quorum_bootstrap_servers.is_empty()
+        && node.initial_controllers.is_empty()
     {
         return Err(ConfigError::rule_with_hint(
             format!(

@@ -6,31 +6,55 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::import::{ImportedMetadata, InitialVoters};
 use ottla_base::common::HostAndPort;
-use ottla_config::BrokerConfig;
+use ottla_config::{BrokerConfig, Voter};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
 use ottla_quorum::{Contact, Founding, VoterSource};
 
 /// As in Kafka, `controller.quorum.voters` takes precedence over the bootstrap servers.
-pub fn voter_source(config: &BrokerConfig) -> VoterSource {
+/// The initial controllers are contacts too, whatever the bootstrap servers are.
+pub fn voter_source(config: &BrokerConfig, imported: Option<&ImportedMetadata>) -> VoterSource {
     let node = &config.node;
     let voters = node.voters();
     if voters.is_empty() {
-        let servers = node.controller_quorum_bootstrap_servers.iter().cloned();
-        let contacts = servers.map(|address| Contact { node_id: None, address }).collect();
+        let mut addresses = node.controller_quorum_bootstrap_servers.clone();
+        if let InitialVoters::Listed(listed) = initial_voters(config, imported) {
+            let others = listed.into_iter().filter(|voter| voter.node_id != Some(node.node_id));
+            let others = others.map(|voter| voter.address).filter(|it| !addresses.contains(it));
+            addresses.extend(others.collect::<Vec<_>>());
+        }
+        let contacts =
+            addresses.into_iter().map(|address| Contact { node_id: None, address }).collect();
         return VoterSource::Bootstrap {
             contacts,
             auto_join: node.controller_quorum_auto_join_enable,
         };
     }
-    let to_contact =
-        |voter: ottla_config::Voter| Contact { node_id: Some(voter.id), address: voter.address };
-    VoterSource::Static(voters.into_iter().map(to_contact).collect())
+    VoterSource::Static(to_contacts(voters))
+}
+
+fn to_contacts(voters: Vec<Voter>) -> Vec<Contact> {
+    voters.into_iter().map(|it| Contact { node_id: Some(it.id), address: it.address }).collect()
+}
+
+/// The first voters of a quorum without static ones. What was formatted outranks the setting.
+fn initial_voters(config: &BrokerConfig, imported: Option<&ImportedMetadata>) -> InitialVoters {
+    let configured = config.node.initial_voters();
+    match imported {
+        _ if !config.node.controller_quorum_voters.is_empty() => InitialVoters::Unspecified,
+        Some(ImportedMetadata::Formatted { voters, .. })
+            if *voters != InitialVoters::Unspecified =>
+        {
+            voters.clone()
+        }
+        _ if configured.is_empty() => InitialVoters::Unspecified,
+        _ => InitialVoters::Listed(to_contacts(configured)),
+    }
 }
 
 /// The configured addresses of controllers, leaving out those that are plainly this node's.
 pub fn other_controllers(config: &BrokerConfig) -> Vec<String> {
     let (VoterSource::Static(contacts) | VoterSource::Bootstrap { contacts, .. }) =
-        voter_source(config);
+        voter_source(config, None);
     let is_own = |contact: &Contact| match contact.node_id {
         Some(id) => id == config.node.node_id,
         None => is_own_address(config, &contact.address),
@@ -65,23 +89,17 @@ pub fn founding(
     has_history: bool,
 ) -> Founding {
     let is_alone = other_controllers(config).is_empty();
-    let has_static_voters = !config.node.controller_quorum_voters.is_empty();
-    let formatted_voters = match imported {
-        Some(ImportedMetadata::Formatted { voters, .. }) if !has_static_voters => voters,
-        _ => &InitialVoters::Unspecified,
-    };
-    match formatted_voters {
-        _ if is_alone => Founding::Alone,
-        _ if has_history => Founding::Never,
+    let is_own = |voter: &Contact| voter.node_id == Some(config.node.node_id);
+    let founding = match initial_voters(config, imported) {
+        InitialVoters::Unspecified if is_alone => Founding::Alone,
         InitialVoters::Unspecified => Founding::WithContacts,
         InitialVoters::None => Founding::Never,
-        InitialVoters::Listed(voters)
-            if voters.iter().all(|it| it.node_id == Some(config.node.node_id)) =>
-        {
-            Founding::Alone
-        }
-        InitialVoters::Listed(voters) => Founding::Among(voters.clone()),
-    }
+        InitialVoters::Listed(voters) if voters.iter().all(is_own) => Founding::Alone,
+        InitialVoters::Listed(voters) => Founding::Among(voters),
+    };
+    // A single node has nobody to wait for. Its startup fails if it has logs but no metadata.
+    let is_single = is_alone && founding == Founding::Alone;
+    if has_history && !is_single { Founding::Never } else { founding }
 }
 
 /// Describes why other nodes will not reach this one at `own`, the address that it registers for

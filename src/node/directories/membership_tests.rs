@@ -52,6 +52,28 @@ fn the_format_options_choose_the_founders_among_bootstrap_servers() {
 }
 
 #[test]
+fn the_initial_controllers_outrank_a_bootstrap_server_that_is_the_node_itself() {
+    let voter = |id, address: &str| Contact { node_id: Some(id), address: address.into() };
+    let listed = vec![voter(1, "a:9093"), voter(2, "b:9093")];
+    let itself = (SERVERS, "127.0.0.1:9093");
+    let variable = ("ottla.initial.controllers", "1@a:9093:JEXY6aqzQY-32P5TStzaFg,2@b:9093");
+    let imported = formatted(InitialVoters::Listed(listed.clone()));
+    for (config, imported) in
+        [(config(&[itself]), Some(&imported)), (config(&[itself, variable]), None)]
+    {
+        assert_eq!(founding(&config, imported, false), Founding::Among(listed.clone()));
+        assert_eq!(founding(&config, imported, true), Founding::Never);
+        let VoterSource::Bootstrap { contacts, .. } = voter_source(&config, imported) else {
+            panic!("no static voters");
+        };
+        let addresses: Vec<_> = contacts.iter().map(|contact| &contact.address).collect();
+        assert_eq!(addresses, ["127.0.0.1:9093", "b:9093"]);
+    }
+    let joiner = formatted(InitialVoters::None);
+    assert_eq!(founding(&config(&[itself, variable]), Some(&joiner), false), Founding::Never);
+}
+
+#[test]
 fn a_loopback_address_among_remote_nodes_is_reported() {
     let reason = |voters, host: &str| {
         let own = Endpoint {

@@ -53,6 +53,133 @@ fn the_first_start_waits_for_all_voters_and_no_longer() {
     }
 }
 
+/// Adds the voters from 1 to `count`, each with the same cluster id.
+fn with_given_cluster_id(seed: u64, count: i32) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    let ids: Vec<_> = (1..=count).collect();
+    for id in &ids {
+        *lock(&cluster.add(*id, static_voters(&ids)).cluster_id) = Some("given".into());
+    }
+    cluster
+}
+
+#[test]
+fn with_a_cluster_id_a_majority_founds_after_ten_seconds_and_the_late_voter_joins() {
+    for late in 1..=3 {
+        on_virtual_time(async {
+            let mut cluster = with_given_cluster_id(1, 3);
+            let early = cluster.others(late);
+            cluster.start(early[0]);
+            assert_nobody_starts(&cluster).await;
+            cluster.start(early[1]);
+            cluster.sleep(ms(9_900)).await;
+            assert!(early.iter().all(|id| cluster.try_quorum(*id).is_none()));
+            cluster.sleep(ms(1_100)).await;
+            assert_eq!((cluster.leader(), cluster.voters().len()), (Some(early[0]), 3));
+            cluster.commit().await;
+            cluster.start(late);
+            cluster.wait_for_voters(&[1, 2, 3]).await;
+            cluster.kill(early[0]).await;
+            cluster.commit().await;
+            cluster.converge().await;
+        });
+    }
+}
+
+#[test]
+fn a_majority_that_has_seen_a_log_does_not_found_when_its_owner_stops() {
+    on_virtual_time(async {
+        let mut cluster = with_given_cluster_id(1, 3);
+        (1..=3).for_each(|id| cluster.start(id));
+        cluster.commit().await;
+        cluster.converge().await;
+        for id in [1, 2] {
+            cluster.kill(id).await;
+            *lock(&cluster.add(id, static_voters(&[1, 2, 3])).cluster_id) = Some("given".into());
+        }
+        cluster.sleep(ms(3_000)).await;
+        (1..=2).for_each(|id| cluster.start(id));
+        cluster.sleep(ms(20_000)).await;
+        cluster.kill(3).await;
+        assert_nobody_starts(&cluster).await;
+        // One that remembers is enough.
+        cluster.kill(1).await;
+        cluster.start(1);
+        assert_nobody_starts(&cluster).await;
+    });
+}
+
+/// Cuts links at random, often just when a majority is due to found, and restarts nodes.
+async fn found_amid_faults(seed: u64) {
+    let random = Random::seeded(seed);
+    let count = [3, 5, 5][random.below(3) as usize];
+    let ids: Vec<_> = (1..=count).collect();
+    let mut cluster = with_given_cluster_id(seed, count);
+    lock(&cluster.links).latency = ms(random.below(100));
+    ids.iter().for_each(|id| cluster.start(*id));
+    for step in 0..6 {
+        let links = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
+        let cuts = links.filter(|(from, to)| from != to && random.below(8) == 0);
+        lock(&cluster.links).cuts = cuts.collect();
+        let pause = if step % 3 == 0 { 10_000 + random.below(2_000) } else { random.below(1_000) };
+        for _ in 0..pause / 100 {
+            cluster.sleep(ms(100)).await;
+            cluster.leader();
+        }
+        if random.below(4) == 0 {
+            let id = 1 + random.below(count as u64) as i32;
+            cluster.kill(id).await;
+            cluster.start(id);
+        }
+    }
+    cluster.heal();
+    cluster.wait_for_voters(&ids).await;
+    cluster.commit().await;
+    cluster.converge().await;
+}
+
+#[test]
+fn one_cluster_with_all_voters_is_founded_whoever_sees_whom() {
+    for seed in 0..40 {
+        println!("seed {seed}");
+        on_virtual_time(found_amid_faults(seed));
+    }
+}
+
+#[test]
+fn two_majorities_that_share_one_node_found_one_cluster() {
+    on_virtual_time(async {
+        let mut cluster = with_given_cluster_id(1, 5);
+        let across = [1, 2].into_iter().flat_map(|a| [3, 4].map(|b| [(a, b), (b, a)])).flatten();
+        lock(&cluster.links).cuts.extend(across);
+        (1..=5).for_each(|id| cluster.start(id));
+        cluster.sleep(ms(30_000)).await;
+        assert_eq!(cluster.leader(), Some(1));
+        assert!(cluster.try_quorum(3).is_none_or(|node| node.last_index() == 0));
+        cluster.heal();
+        cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
+    });
+}
+
+#[test]
+fn a_node_whose_contact_leads_back_to_it_through_a_balancer_only_joins() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three(1, bootstrap_servers(&[1, 2, 3], false)).await;
+        let contacts = vec![Contact { node_id: None, address: "all:80".into() }];
+        cluster.add(4, VoterSource::Bootstrap { contacts, auto_join: true });
+        cluster.start(4);
+        let lead_to = |id| {
+            let listener = lock(&cluster.links).listeners[&address_of(id)].clone();
+            lock(&cluster.links).listeners.insert("all:80".into(), listener);
+        };
+        lead_to(4);
+        cluster.sleep(ms(20_000)).await;
+        assert!(cluster.try_quorum(4).is_none());
+        lead_to(2);
+        cluster.wait_for_voters(&[1, 2, 3, 4]).await;
+    });
+}
+
 #[test]
 fn the_id_of_a_formatted_voter_is_adopted_unless_another_has_a_different_one() {
     on_virtual_time(async {

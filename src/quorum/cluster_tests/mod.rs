@@ -28,7 +28,7 @@ use super::{
     QuorumStorage, QuorumTransport, ReplicaKey, TransportFuture, VoterSource, WalWriteMode, codec,
 };
 use ottla_base::common::lock;
-use ottla_base::env::{Clock, Env, Files, Instant, Random, SimFiles};
+use ottla_base::env::{Clock, Env, Files, Instant, Net, Random, SimFiles};
 use ottla_base::machine::Journal;
 use ottla_base::machine::testing::simulated_env;
 
@@ -232,7 +232,8 @@ impl TestCluster {
     fn start(&mut self, id: i32) {
         let node = &self.nodes[&id];
         let random = Random::seeded(self.env.random.next_u64());
-        let env = Env { files: Files::Sim(node.disk.clone()), random, ..self.env.clone() };
+        let (files, net) = (Files::Sim(node.disk.clone()), Net::Sim(Default::default()));
+        let env = Env { files, net, random, ..self.env.clone() };
         let sink = Arc::new(RecordingSink::default());
         let storage = QuorumStorage::load(&env.files, Path::new(DIR), sink.clone()).expect("read");
         let is_running = Arc::new(AtomicBool::new(true));

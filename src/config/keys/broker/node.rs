@@ -48,6 +48,10 @@ config_keys! {
     /// separated by commas.
     controller_quorum_bootstrap_servers: Vec<String> = "", Any;
         key "controller.quorum.bootstrap.servers", dynamic ReadOnly;
+    /// First voters of a new quorum when `controller.quorum.voters` is empty, as
+    /// `kafka-storage format --initial-controllers` takes them. The directory ids may be left out.
+    initial_controllers: Vec<String> = "", Any;
+        key "ottla.initial.controllers", dynamic ReadOnly;
     /// Whether a controller that finds a quorum through the bootstrap servers makes itself a voter.
     controller_quorum_auto_join_enable: bool = "false", Any;
         key "controller.quorum.auto.join.enable", dynamic ReadOnly;
