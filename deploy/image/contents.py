@@ -22,6 +22,7 @@ DATA_FOLDERS = [
     "bitnami",
     "bitnami/kafka",
     "bitnami/kafka/data",
+    "bitnami/zookeeper",
     "data",
     "kafka",
     "opt/kafka/logs",
@@ -29,6 +30,8 @@ DATA_FOLDERS = [
     "tmp/kraft-combined-logs",
     "var/lib/kafka",
     "var/lib/kafka/data",
+    "var/lib/zookeeper",
+    "var/lib/zookeeper/data",
 ]
 # Start scripts write here. Group 0 may too, because OpenShift gives that to the user id it picks.
 USER_FOLDERS = [
@@ -43,7 +46,6 @@ USER_FOLDERS = [
     "opt/bitnami/kafka/config",
     "opt/kafka",
     "opt/kafka/config",
-    "var/lib/zookeeper",
     "var/log/kafka",
     "work",
 ]
@@ -58,9 +60,13 @@ LINKS = {
     "opt/bitnami/scripts/kafka/entrypoint.sh": "/entrypoint.sh",
     "opt/bitnami/scripts/kafka/run.sh": "/etc/kafka/docker/run",
     "opt/kafka/config/kraft/server.properties": "../server.properties",
+    "opt/bitnami/zookeeper/bin/zkCli.sh": "/usr/bin/zookeeper-shell",
+    "opt/bitnami/zookeeper/bin/zkServer.sh": "/usr/bin/zkServer.sh",
     "run.sh": "/etc/kafka/docker/run",
     "usr/bin/start-kafka.sh": "/etc/kafka/docker/run",
+    "usr/bin/zkCli.sh": "zookeeper-shell",
     "usr/bin/zookeeper-server-start.sh": "zookeeper-server-start",
+    "usr/bin/zookeeper-shell.sh": "zookeeper-shell",
 }
 
 

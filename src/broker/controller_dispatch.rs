@@ -15,9 +15,10 @@ use super::authorization::authorize_quorum_message;
 use super::dispatch::{decode_request, encode_frame, refuse};
 use super::envelope::FORWARDED_BYTES_MAX;
 use super::handlers::{self, Serving};
-use super::{ControllerApis, Dispatcher};
+use super::{ControllerApis, Dispatcher, zookeeper_words};
 use ottla_base::env::Env;
-use ottla_net::{IncomingRequest, RequestProgress, Service};
+use ottla_config::ZOOKEEPER_LISTENER;
+use ottla_net::{IncomingRequest, ListenerInfo, RequestProgress, Service};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{OttlaQuorumRequest, OttlaQuorumResponse};
@@ -133,6 +134,12 @@ impl Service for ControllerDispatcher {
             Some(sample) => dispatcher.serve_timed(incoming, sample, route).await,
             None => route(incoming).await,
         }
+    }
+
+    fn answer_word(&self, listener: &ListenerInfo, word: [u8; 4]) -> Option<String> {
+        let dispatcher = self.dispatcher.borrow().clone();
+        let controller = dispatcher.as_ref().map(|dispatcher| &*dispatcher.role);
+        zookeeper_words::answer(word, controller).filter(|_| *listener.name == *ZOOKEEPER_LISTENER)
     }
 }
 

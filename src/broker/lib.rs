@@ -10,6 +10,7 @@
 //! listeners lead through `controller_dispatch.rs` to [`ControllerApis`] (`controller_apis.rs`), by
 //! the same steps. A broker passes what only the active controller can answer to `forwarding.rs`,
 //! which calls that handler directly or sends it an Envelope (`envelope.rs`).
+//! A controller that stands in for ZooKeeper also answers `zookeeper_words.rs`.
 //!
 //! Handlers share these files:
 //!
@@ -55,6 +56,7 @@ mod role;
 mod throttling;
 mod transactions;
 mod voters;
+mod zookeeper_words;
 
 use std::sync::Arc;
 

@@ -2,6 +2,7 @@
 //!
 //! `arguments.rs` declares the arguments, and `server_start.rs` translates those of Kafka's script.
 //! `healthcheck.rs` is `ottla healthcheck`, and `image.rs` has what differs in the container image.
+//! There, `zookeeper.rs` asks who is at `zookeeper.connect`, which the settings depend on.
 //!
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
@@ -9,6 +10,7 @@ mod arguments;
 mod healthcheck;
 pub mod image;
 mod server_start;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,8 +21,8 @@ pub use healthcheck::healthcheck;
 use arguments::{Arguments, Invocation};
 use ottla_base::common::{Failure, Secret};
 use ottla_base::env::{Files, Random};
-use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources};
-use ottla_node::{NodeOptions, TopicList, TopicSpec};
+use ottla_config::{self as config, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
+use ottla_node::{NodeError, NodeOptions, TopicList, TopicSpec};
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 
@@ -97,7 +99,7 @@ pub fn parse(
         Invocation::Show(text) => return Ok(Command::Show(text)),
     };
     add_arguments(&mut sources, &arguments, context)?;
-    let (config, mut notices) = config::load(&sources)?;
+    let (config, mut notices) = load_settings(&mut sources, daemon.is_none())?;
     let vendor_topics = image::vendor_topics(&sources, &config, &mut notices.container);
     let topics = initial_topics(&sources, vendor_topics, arguments.topic)?;
     let is_image = sources.is_image();
@@ -124,6 +126,24 @@ pub fn parse(
         Some(arguments) => Command::Daemon { arguments, log },
         None => Command::Run(Box::new(options)),
     })
+}
+
+/// A process that only starts the node in the background leaves the asking to that.
+fn load_settings(
+    sources: &mut StartupSources,
+    may_ask: bool,
+) -> Result<(BrokerConfig, ConfigWarnings), Failure> {
+    let (config, mut notices) = config::load(sources)?;
+    if let Some(connect) = config.undecided_zookeeper(sources).filter(|_| may_ask) {
+        let reason = zookeeper::reason_to_run_alone(&connect);
+        let Some(warning) = reason.map_err(|error| NodeError::Runtime(error).into_failure())?
+        else {
+            sources.zookeeper_seed = Some(Random::Os.next_u64());
+            return Ok(config::load(sources)?);
+        };
+        notices.container.push(warning);
+    }
+    Ok((config, notices))
 }
 
 /// The image's warnings as comments for printed settings, because a startup from those could no

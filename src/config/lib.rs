@@ -54,6 +54,7 @@ pub use access::changes::check_direct_change;
 pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default};
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
+pub use image::zookeeper_broker::ZooKeeperConnect;
 pub use keys::broker::{
     BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, SaslKeys, SslKeys, TxnKeys,
 };
@@ -81,7 +82,7 @@ use static_config::StaticConfig;
 pub use stored::IgnoredSetting;
 pub use validation::dynamic::DynamicScope;
 pub use validation::listeners::{EndPoint, SecurityProtocol};
-pub use validation::roles::Voter;
+pub use validation::roles::{Voter, ZOOKEEPER_LISTENER};
 pub use validation::rules::MEMORY_BYTES_MIN;
 pub use warnings::ConfigWarnings;
 

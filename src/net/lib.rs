@@ -148,4 +148,10 @@ pub enum CloseReason {
 pub trait Service: Send + Sync + 'static {
     /// Runs one request. The future may be dropped when the connection closes.
     fn call(&self, incoming: IncomingRequest) -> impl Future<Output = RequestProgress> + Send;
+
+    /// The text with which to answer `word` and close, if a peer sends that where the size of a
+    /// frame belongs.
+    fn answer_word(&self, _listener: &ListenerInfo, _word: [u8; 4]) -> Option<String> {
+        None
+    }
 }

@@ -58,6 +58,14 @@ pub enum NodeError {
     NoController { timeout: Duration },
     #[error("this node belongs to the cluster {cluster_id}, but its controllers to another")]
     ForeignControllers { cluster_id: String },
+    #[error(
+        "{0}: the ZooKeeper service has started without its metadata, as it does after `docker \
+         compose down` if it has no volume. This broker's records are untouched, but it cannot \
+         serve them without that metadata"
+    )]
+    ZooKeeperDataLost(Box<NodeError>),
+    #[error("{0}: this broker has joined a cluster at zookeeper.connect, and never runs alone")]
+    ZooKeeperAbsent(Box<NodeError>),
     #[error("`{dir}` has a metadata log, but no `meta.properties` with the id of its cluster")]
     NoClusterId { dir: String },
     #[error(
@@ -100,6 +108,17 @@ impl NodeError {
         move |source| Self::Directory { dir: dir.display().to_string(), source }
     }
 
+    /// Puts the error in the terms of a broker whose settings were written for ZooKeeper.
+    pub(super) fn behind_zookeeper(self) -> Self {
+        match self {
+            Self::ForeignControllers { .. } | Self::UnknownToCluster { .. } => {
+                Self::ZooKeeperDataLost(Box::new(self))
+            }
+            Self::NoController { .. } => Self::ZooKeeperAbsent(Box::new(self)),
+            _ => self,
+        }
+    }
+
     /// Converts the error for the command line, adding a hint where the remedy is known.
     pub fn into_failure(self) -> Failure {
         let failure = Failure::runtime(&self);
@@ -134,6 +153,15 @@ impl NodeError {
             Self::UnknownToCluster { .. } => {
                 "if the controllers have lost their metadata, restore it; if these partitions are \
                  not needed, empty the directory"
+            }
+            Self::ZooKeeperDataLost(_) => {
+                "mount that service's earlier volume at /var/lib/zookeeper/data: `down` leaves it \
+                 behind, among those of `docker volume ls --filter dangling=true`, and it has a \
+                 folder `.controller`; to give the records up instead, run `docker compose down \
+                 --volumes` and mount a new volume there"
+            }
+            Self::ZooKeeperAbsent(_) => {
+                "start the ZooKeeper service, with Ottla's image and its data"
             }
             Self::NoClusterId { .. } => "restore that file, or set `ottla.cluster.id`",
             Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",

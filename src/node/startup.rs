@@ -63,7 +63,11 @@ impl Startup {
             Some(dirs) if dirs.start_mode(&self.context.config) == SoleVoter => {
                 self.start_alone(dirs).await
             }
-            dirs => self.start_among_others(dirs).await,
+            dirs => {
+                let replaces_zookeeper = self.context.config.node.replaces_zookeeper();
+                let servers = self.start_among_others(dirs).await;
+                servers.map_err(|it| if replaces_zookeeper { it.behind_zookeeper() } else { it })
+            }
         }
     }
 
@@ -153,6 +157,7 @@ impl Startup {
     /// Starts the broker on a `link` that has caught up.
     async fn start_broker(self, link: ControllerLink) -> Result<BrokerServer, NodeError> {
         let Self { context, log_dirs, .. } = self;
+        topics::share_min_isr(&context.config, &link.client).await?;
         let image = link.applied_metadata.image();
         check_features(&image)?;
         let (opener, cluster_id) = (context.clone(), link.cluster_id.clone());

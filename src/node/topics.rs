@@ -1,11 +1,13 @@
 //! Creates the topics of `--topic` and `OTTLA_TOPICS` during startup.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::NodeError;
-use crate::TopicSpec;
 use crate::directories::membership;
+use crate::{TopicSpec, settings};
 use ottla_broker::Broker;
+use ottla_broker::cluster::ControllerClient;
 use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_controller::{
     ControllerError, NewTopic, PARTITIONS_MAX, PlacementError, check_topic_name,
@@ -15,6 +17,8 @@ use ottla_protocol::error::ErrorCode;
 
 /// How long the topics wait for a controller, should the active one fail just then.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long topics with several replicas wait for the brokers of a ZooKeeper service.
+const BROKERS_WAIT_MAX: Duration = Duration::from_secs(30);
 
 fn topic_error(name: &str, reason: impl ToString) -> NodeError {
     NodeError::Topic { name: name.to_owned(), reason: reason.to_string() }
@@ -45,7 +49,10 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
 /// Creates the missing topics. Existing ones keep their partitions and settings.
 pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeError> {
     let missing = topics.into_iter().filter(|topic| broker.image().topic(&topic.name).is_none());
-    let topics: Vec<_> = missing.map(new_topic).collect();
+    let mut topics: Vec<_> = missing.map(new_topic).collect();
+    if broker.config.load().node.replaces_zookeeper() {
+        fit_to_brokers(broker, &mut topics).await;
+    }
     let Some(last) = topics.last() else { return Ok(()) };
     let _reservation =
         broker.reserve_topics(&topics).map_err(|shortage| topic_error(&last.name, shortage))?;
@@ -73,6 +80,52 @@ fn batches(topics: &[NewTopic], default_partitions: i32) -> impl Iterator<Item =
     };
     let fitting = PARTITIONS_MAX / topics.iter().map(records).max().unwrap_or(1);
     topics.chunks(fitting.max(1) as usize)
+}
+
+/// The cluster's `min.insync.replicas` begins as its first controller's and overrides the brokers'.
+/// A file for ZooKeeper has it only on the brokers, so they raise it while there are no topics.
+pub async fn share_min_isr(
+    config: &BrokerConfig,
+    client: &ControllerClient,
+) -> Result<(), NodeError> {
+    let min_isr = |config: &BrokerConfig| config.topic_defaults.min_insync_replicas;
+    let is_due = |image: Arc<Image>| {
+        image.topics().iter().next().is_none()
+            && min_isr(&settings::with_dynamic(config, &image)) < min_isr(config)
+    };
+    if !config.node.replaces_zookeeper() || !is_due(client.image()) {
+        return Ok(());
+    }
+    let (value, deadline) =
+        (min_isr(config).to_string(), client.clock().deadline_in(CREATION_TIMEOUT));
+    let result = client.set_cluster_default("min.insync.replicas", &value, deadline).await;
+    result.map_err(NodeError::Register)
+}
+
+/// In a file for ZooKeeper, one broker names the topics and all start together. As on a single
+/// node, too many replicas do not stop it.
+async fn fit_to_brokers(broker: &Broker, topics: &mut [NewTopic]) {
+    let config = broker.config.load_full();
+    let clock = &broker.env.clock;
+    let deadline = clock.deadline_in(BROKERS_WAIT_MAX);
+    let count = || broker.image().alive_brokers().count().clamp(1, i16::MAX as usize) as i16;
+    let mut applied = broker.applied_metadata.applied_offset();
+    for topic in topics {
+        if topic.partitions == -1 {
+            topic.partitions = config.topics.num_partitions;
+        }
+        let wanted = match topic.replication_factor {
+            -1 => config.topics.default_replication_factor.try_into().unwrap_or(i16::MAX),
+            factor => factor,
+        };
+        let enough = async { while count() < wanted && applied.changed().await.is_ok() {} };
+        clock.timeout_at(deadline, enough).await;
+        let replicas = wanted.min(count());
+        if replicas < wanted {
+            tracing::warn!(topic = &*topic.name, wanted, replicas, "too few brokers have come");
+        }
+        topic.replication_factor = replicas;
+    }
 }
 
 fn new_topic(topic: TopicSpec) -> NewTopic {

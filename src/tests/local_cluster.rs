@@ -10,31 +10,37 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// A process of the binary, whose temporary directory is `dir`. Dropping it kills it.
-struct Process(Child);
+pub struct Process(pub Child);
 
 impl Process {
     fn spawn(arguments: &str, dir: &Path) -> Self {
+        Self::with_variables(arguments, &[], dir)
+    }
+
+    pub fn with_variables(arguments: &str, variables: &[(&str, &str)], dir: &Path) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.envs(variables.iter().copied());
         command.args(arguments.split_whitespace()).env("TMPDIR", dir).current_dir(dir);
         Self(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
-    fn ready_line(&mut self) -> Value {
-        let mut line = String::new();
-        BufReader::new(self.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    /// In the image, other lines come first.
+    pub fn ready_line(&mut self) -> Value {
+        let mut lines = BufReader::new(self.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+        let line = lines.find(|line| line.starts_with("ottla ready ")).unwrap_or_default();
         let Some(json) = line.strip_prefix("ottla ready ") else { panic!("{}", self.log()) };
         serde_json::from_str(json).unwrap()
     }
 
     /// Sends SIGTERM, expects a successful exit, and returns the log.
-    fn terminate(mut self) -> String {
+    pub fn terminate(mut self) -> String {
         kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
         let log = self.log();
         assert!(self.0.wait().unwrap().success(), "{log}");
         log
     }
 
-    fn log(&mut self) -> String {
+    pub fn log(&mut self) -> String {
         std::io::read_to_string(self.0.stderr.as_mut().unwrap()).unwrap()
     }
 }

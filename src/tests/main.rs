@@ -6,3 +6,4 @@ mod local_cluster;
 mod rebalance;
 mod secured;
 mod threads;
+mod zookeeper;

@@ -1,6 +1,8 @@
 //! `cub kafka-ready` and `ub kafka-ready`, with which compose files for Confluent's images wait for
-//! the brokers.
+//! the brokers, and `cub zk-ready`, with which they wait for ZooKeeper.
 
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -10,32 +12,74 @@ use super::client::properties::ClientProperties;
 use super::{Output, ToolError, ToolResult, argparse};
 
 const PAUSE: Duration = Duration::from_millis(100);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const ANSWER_BYTES_MAX: u64 = 4096;
 
-/// Of the commands of Confluent's cub and ub, only kafka-ready is included.
+/// Of the commands of Confluent's cub and ub, only these are included.
 #[derive(Parser)]
 #[command(name = "cub")]
 enum Command {
     /// Wait until the cluster has enough brokers.
-    KafkaReady {
-        /// How many brokers to wait for.
-        brokers: usize,
+    KafkaReady(KafkaReady),
+    /// Wait until a ZooKeeper, or a controller that stands in for it, serves.
+    ZkReady {
+        /// The servers, of which one must serve.
+        #[arg(value_name = "HOST:PORT,...")]
+        servers: String,
         /// How long to wait.
         seconds: u32,
-        /// The brokers to connect to. Default: bootstrap.servers of the properties.
-        #[arg(short, long, alias = "bootstrap_broker_list", value_name = "HOST:PORT,...")]
-        bootstrap_servers: Option<String>,
-        /// Properties of the client, as Kafka's Java client takes them.
-        #[arg(short, long, value_name = "FILE")]
-        config: Option<String>,
-        /// Overrides security.protocol of the properties.
-        #[arg(short, long, value_name = "PROTOCOL")]
-        security_protocol: Option<String>,
     },
 }
 
+#[derive(clap::Args)]
+struct KafkaReady {
+    /// How many brokers to wait for.
+    brokers: usize,
+    /// How long to wait.
+    seconds: u32,
+    /// The brokers to connect to. Default: bootstrap.servers of the properties.
+    #[arg(short, long, alias = "bootstrap_broker_list", value_name = "HOST:PORT,...")]
+    bootstrap_servers: Option<String>,
+    /// Properties of the client, as Kafka's Java client takes them.
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<String>,
+    /// Overrides security.protocol of the properties.
+    #[arg(short, long, value_name = "PROTOCOL")]
+    security_protocol: Option<String>,
+}
+
+fn wait_for_zookeeper(servers: &str, timeout: Duration) -> ToolResult {
+    let start = Instant::now();
+    let ask = |address: SocketAddr| -> io::Result<String> {
+        let mut stream = TcpStream::connect_timeout(&address, ANSWER_TIMEOUT)?;
+        stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        stream.write_all(b"srvr")?;
+        io::read_to_string(stream.take(ANSWER_BYTES_MAX))
+    };
+    let list = servers.split_once('/').map_or(servers, |(list, _chroot)| list);
+    loop {
+        let resolved = list.split(',').filter_map(|server| server.trim().to_socket_addrs().ok());
+        if resolved.flatten().any(|address| ask(address).is_ok_and(|it| it.contains("Mode: "))) {
+            return Ok(());
+        }
+        if start.elapsed() >= timeout {
+            return Err(ToolError::message(format!("Nobody at {servers} serves.")));
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let Command::KafkaReady { brokers, seconds, bootstrap_servers, config, security_protocol } =
-        argparse::parse(arguments, out)?;
+    match argparse::parse(arguments, out)? {
+        Command::KafkaReady(options) => wait_for_brokers(options, out),
+        Command::ZkReady { servers, seconds } => {
+            wait_for_zookeeper(&servers, Duration::from_secs(seconds.into()))
+        }
+    }
+}
+
+fn wait_for_brokers(options: KafkaReady, out: &mut Output) -> ToolResult {
+    let KafkaReady { brokers, seconds, bootstrap_servers, config, security_protocol } = options;
     let timeout = Duration::from_secs(seconds.into());
     let start = Instant::now();
     let mut properties = config.map(ClientProperties::from_file).transpose()?.unwrap_or_default();

@@ -67,6 +67,8 @@ impl ForwardedHandler for CreateTopicsRequest {
     }
 
     async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
+        let completed = with_broker_defaults(broker, call);
+        let call = completed.as_ref().unwrap_or(call);
         let topics: Vec<_> = call.request.topics.iter().map(to_new_topic).collect();
         let reservation = broker.reserve_topics(&topics);
         drop(topics);
@@ -84,6 +86,25 @@ impl ForwardedHandler for CreateTopicsRequest {
         response.topics.extend(over_quota);
         response
     }
+}
+
+/// Settings that were written for ZooKeeper have the defaults of a topic on the brokers.
+fn with_broker_defaults(
+    broker: &Broker,
+    call: &Call<CreateTopicsRequest>,
+) -> Option<Call<CreateTopicsRequest>> {
+    let config = Some(broker.config.load()).filter(|config| config.node.replaces_zookeeper())?;
+    let mut request = call.request.clone();
+    for topic in request.topics.iter_mut().filter(|topic| topic.assignments.is_empty()) {
+        if topic.num_partitions == -1 {
+            topic.num_partitions = config.topics.num_partitions;
+        }
+        if topic.replication_factor == -1 {
+            let factor = config.topics.default_replication_factor;
+            topic.replication_factor = factor.try_into().unwrap_or(i16::MAX);
+        }
+    }
+    Some(call.with_request(request))
 }
 
 /// The inverse of [`to_new_topic`], for a topic that the controller places.

@@ -1,7 +1,7 @@
 //! Rewrites the variables that stand for others: Bitnami's old names and its `…_FILE` variants, and
 //! the placeholders of wurstmeister's image.
 
-use super::container_image::{formatted_default_dirs, read_password};
+use super::container_image::{DATA_DIRS, formatted_dirs, read_password};
 use crate::error::ConfigError;
 use crate::keys::known;
 use crate::startup::sources::StartupSources;
@@ -78,7 +78,7 @@ fn check_value(variable: &str, value: &str) -> Result<(), ConfigError> {
 /// Earlier releases ignored `KAFKA_LOGS_DIRS`, and so kept the data in a default directory.
 fn would_hide_data(dirs: &str, sources: &StartupSources) -> bool {
     let is_named = |dir: &&str| strip_quotes(dirs).split(',').any(|named| named.trim() == *dir);
-    !formatted_default_dirs(&sources.files).iter().all(is_named)
+    !formatted_dirs(&sources.files, DATA_DIRS).iter().all(is_named)
 }
 
 fn substitute(value: &str, sources: &StartupSources) -> Result<String, ConfigError> {

@@ -21,7 +21,7 @@ use ottla_base::common::{HostAndPort, Secret, format_address};
 use ottla_base::env::{Files, container};
 
 /// The volume that Ottla's image declares, followed by the other images' default data directories.
-const DATA_DIRS: [&str; 4] =
+pub(super) const DATA_DIRS: [&str; 4] =
     ["/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
@@ -38,7 +38,7 @@ pub(super) fn apply_conventions(
 ) -> Result<Vec<String>, ConfigError> {
     translate_variables(statics, sources);
     let mut warnings = translate_secrets(statics, &sources.files)?;
-    warnings.extend(select_data_dir(statics, &sources.files)?);
+    warnings.extend(select_data_dir(statics, &sources.files, DATA_DIRS)?);
     warnings.extend(prefer_stored_cluster_id(statics, &sources.files));
     Ok(warnings)
 }
@@ -227,30 +227,31 @@ pub(super) fn expose_listeners(
     statics.set("listeners", listeners, origin);
 }
 
-pub(super) fn formatted_default_dirs(files: &Files) -> Vec<&'static str> {
+pub(super) fn formatted_dirs(files: &Files, dirs: [&'static str; 4]) -> Vec<&'static str> {
     let is_formatted = |dir: &&str| files.exists(&Path::new(dir).join("meta.properties"));
-    DATA_DIRS.into_iter().filter(is_formatted).collect()
+    dirs.into_iter().filter(is_formatted).collect()
 }
 
-/// Selects the data directory if none is configured: a formatted one, else a mounted one, else the
+/// Selects among `dirs` if none is configured: a formatted one, else a mounted one, else the
 /// image's volume. Returns a warning if a mounted directory stays unused.
 ///
 /// # Errors
 /// Fails if several directories are formatted, because any choice would hide data.
-fn select_data_dir(
+pub(super) fn select_data_dir(
     statics: &mut StaticConfig,
     files: &Files,
+    dirs: [&'static str; 4],
 ) -> Result<Option<String>, ConfigError> {
     if statics.contains("log.dirs") || statics.contains("log.dir") {
         return Ok(None);
     }
     let mut mounts = container::mount_points(files);
     mounts.retain(|mount| !Path::new("/tmp").starts_with(mount));
-    let [volume, others @ ..] = DATA_DIRS;
+    let [volume, others @ ..] = dirs;
     let mounted = others
         .into_iter()
         .find(|dir| mounts.iter().any(|mount_point| Path::new(dir).starts_with(mount_point)));
-    let dir = match formatted_default_dirs(files).as_slice() {
+    let dir = match formatted_dirs(files, dirs).as_slice() {
         [] => mounted.unwrap_or(volume),
         [dir] => dir,
         several => {

@@ -1,11 +1,14 @@
 //! The conventions of other vendors' container images: `container_image` has the variables,
 //! listeners and data directories of all three, `bitnami` the security variables of one, and
 //! `wurstmeister` the address of a fourth. `aliases` rewrites variables that stand for others.
+//! `zookeeper_service` and `zookeeper_broker` make one cluster of a compose file with ZooKeeper.
 
 pub(crate) mod aliases;
 mod bitnami;
 mod container_image;
 mod wurstmeister;
+pub(crate) mod zookeeper_broker;
+mod zookeeper_service;
 
 use crate::error::ConfigError;
 use crate::startup::sources::StartupSources;
@@ -27,7 +30,9 @@ impl ImageConventions {
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         let bitnami = BitnamiVariables::take(statics, sources);
+        warnings.extend(zookeeper_service::apply(statics, sources)?);
         warnings.extend(container_image::apply_conventions(statics, sources)?);
+        warnings.extend(zookeeper_broker::apply(statics, sources)?);
         Ok(Self { bitnami, address: OldAddress::take(statics, sources, warnings) })
     }
 
@@ -38,6 +43,7 @@ impl ImageConventions {
         sources: &StartupSources,
     ) -> Result<(), ConfigError> {
         container_image::expose_listeners(statics, sources.port, &self.address);
+        zookeeper_broker::map_listener(statics);
         sources.apply_port_and_defaults(statics)?;
         self.address.advertise(statics);
         self.bitnami.apply(statics, &sources.files)

@@ -27,6 +27,9 @@ pub struct StartupSources {
     pub arguments: Vec<(String, String, String)>,
     /// The `--port` flag, which overrides the port of the only client listener from any source.
     pub port: Option<u16>,
+    /// Set once `zookeeper.connect` has led to a controller. A broker without an id derives one from
+    /// this random number.
+    pub zookeeper_seed: Option<u64>,
     /// The file system for reading the files that settings refer to. Nothing is written.
     pub files: Files,
 }
@@ -42,6 +45,7 @@ impl Default for StartupSources {
             is_kafka_script: false,
             arguments: Vec::new(),
             port: None,
+            zookeeper_seed: None,
             files,
         }
     }

@@ -12,6 +12,7 @@ mod sources;
 mod startup;
 mod switches;
 mod values;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 

@@ -14,6 +14,8 @@ use ottla_base::common::{HostAndPort, format_address};
 const VOTERS_KEY: &str = "controller.quorum.voters";
 pub(crate) const INITIAL_CONTROLLERS_KEY: &str = "ottla.initial.controllers";
 pub(crate) const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";
+/// The name of a controller listener on ZooKeeper's client port.
+pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
 
 /// An entry of `controller.quorum.voters`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +37,12 @@ impl NodeKeys {
 
     pub fn has_controller_role(&self) -> bool {
         self.process_roles.iter().any(|role| role == "controller")
+    }
+
+    /// Whether the node stands in for ZooKeeper, or is a broker of such controllers. They have no
+    /// settings for topics, so those of the brokers count.
+    pub fn replaces_zookeeper(&self) -> bool {
+        self.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER)
     }
 
     /// The entries of `controller.quorum.voters`, in configured order.

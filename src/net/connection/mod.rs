@@ -23,7 +23,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
 use super::events::WarningRateLimits;
-use super::frames::FrameBuffer;
+use super::frames::{FrameBuffer, FrameSizeError};
 use super::limits::{ConnectionSettings, ConnectionSlot, LimitKind, is_node_client_id};
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
 use super::pending_logins::PendingLogin;
@@ -322,11 +322,7 @@ impl<S: Service> Connection<S> {
             let frame = match self.inbound.next_frame(self.context.limits.frame_bytes_max) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return Ok(false),
-                Err(error) => {
-                    let reason = error.to_string();
-                    let invalid = InvalidFrameError { api_key: None, version: None, reason };
-                    return Err(self.reject_frame(&invalid));
-                }
+                Err(error) => return self.handle_invalid_size(error).map(|()| false),
             };
             started_bytes += frame.len();
             let reserved = self.reservation.take().and_then(FrameReservation::into_charge);
@@ -341,6 +337,19 @@ impl<S: Service> Connection<S> {
             self.start_request(request, charge).await?;
         }
         Ok(true)
+    }
+
+    /// Rejects the frame, unless its size is a word that the service answers.
+    #[cold]
+    fn handle_invalid_size(&mut self, error: FrameSizeError) -> Result<(), DisconnectReason> {
+        let word = self.inbound.claimed_bytes().unwrap_or_default().to_be_bytes();
+        let Some(text) = self.service.answer_word(&self.listener, word) else {
+            let reason = error.to_string();
+            let invalid = InvalidFrameError { api_key: None, version: None, reason };
+            return Err(self.reject_frame(&invalid));
+        };
+        (self.inbound, self.input) = (FrameBuffer::default(), InputState::Closed);
+        self.enqueue_reply(Reply::frame(text.into()))
     }
 
     /// Whether the peer must read some responses before another request starts.

@@ -16,6 +16,7 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("switch_accounts",          &["ottla.sasl"]),
     ("is_rack_aware",            &["replica.selector.class"]),
     ("voters",                   &["controller.quorum.voters"]),
+    ("initial_voters",           &["ottla.initial.controllers"]),
     ("client",                   &["listener.security.protocol.map", "controller.listener.names"]),
     ("advertised_for",           &["advertised.listeners"]),
     ("connection_overrides",     &["max.connections.per.ip.overrides"]),

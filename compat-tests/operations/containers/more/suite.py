@@ -12,6 +12,7 @@ from local_cluster import check_local_cluster
 from modules import STARTERS, check_module
 from podman import IMAGE, NUMBERED_IMAGE, podman
 from runner import FORGETFUL_START, Defect, Test, main
+from zookeeper import check_brokers_with_volumes
 
 SHIPPED = f"{os.environ['REPOSITORY']}/deploy/compose"
 
@@ -66,6 +67,13 @@ TESTS: dict[str, Test] = {
     "compose: a controller and two brokers": ClusterComposeFile(
         "compose/separate-roles.yaml", 2, controllers=("controller",)
     ).check,
+    "compose: three ZooKeepers and two brokers": ClusterComposeFile(
+        "compose/zookeeper-ensemble.yaml",
+        2,
+        controllers=("zookeeper-1", "zookeeper-2", "zookeeper-3"),
+        is_replicated=True,
+    ).check,
+    "compose: a ZooKeeper, and volumes only for the brokers": check_brokers_with_volumes,
     "a local cluster in one container": check_local_cluster,
 }
 
