@@ -88,6 +88,10 @@ fn pick_topology(random: &Random) -> Topology {
     let mut topologies = std::iter::repeat_with(|| Topology::pick(random));
     let mut topology = topologies.find(|it| it.replication.factor > 1).expect("endless");
     topology.has_preallocation = random.below(2) == 0;
+    if random.below(3) == 0 {
+        // Then the id does not tell a cluster from one that empty disks have founded.
+        topology.settings.push(("ottla.cluster.id", "MkU3OEVBNTcwNTJENDM2Qk"));
+    }
     topology
 }
 
@@ -95,7 +99,8 @@ fn pick_topology(random: &Random) -> Topology {
 fn run_seed(event: Event, seed: u64) -> EventSimResult {
     let random = Random::seeded(seed);
     let mut topology = pick_topology(&random);
-    let has_compaction = event.0 == EventKind::Absence;
+    let has_compaction =
+        event.0 == EventKind::Absence || (!event.may_lose_records() && random.below(3) == 0);
     if has_compaction {
         topology.settings.extend(keys::BROKER_SETTINGS);
     }
