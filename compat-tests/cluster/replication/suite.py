@@ -6,6 +6,7 @@ from functools import partial
 
 import backlog
 import damaged
+import events
 import names
 import nemesis
 import operators
@@ -16,6 +17,13 @@ from runner import main
 # A seed that has found a bug belongs here.
 SEEDS = [1, 2]
 CI_SECONDS, LONG_SECONDS, LONG_SEEDS = 300, 3600, 12
+CI_EVENTS = [
+    ["an older copy put back on one", "a start without the volume on one", "a wipe on one"],
+    ["the documented restore of all"],
+    ["a power loss on all"],
+]
+# Each round takes eight clusters, and the network has addresses for 84.
+LONG_EVENT_ROUNDS = 3
 
 
 def nemesis_tests() -> dict:
@@ -31,10 +39,24 @@ def nemesis_tests() -> dict:
     return {f"no anomaly under the faults of seed {seed}": partial(torment, seed) for seed in seeds}
 
 
+def event_tests() -> dict:
+    tier, chosen = os.environ.get("TIER", "ci"), os.environ.get("OTTLA_FAULTS_SEED")
+    seed = int(chosen or SEEDS[0])
+    runs = [(series, seed) for series in (CI_EVENTS if tier == "ci" else [[name] for name in events.EVENTS])]
+    if tier == "long":
+        seeds = [seed] if chosen else random.sample(range(1 << 32), LONG_EVENT_ROUNDS)
+        harmless = [name for name, event in events.EVENTS.items() if event.allows_load]
+        for seed in seeds:
+            runs.append((random.Random(seed).sample(harmless, len(harmless)), seed))
+            runs.extend(([name], seed) for name in events.EVENTS if name not in harmless)
+    return {f"the promise holds after {', '.join(series)} (seed {seed})": partial(events.play, series, seed) for series, seed in runs}
+
+
 tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
 tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
 tests |= damaged.TESTS
 tests["nodes find each other again after their names have led to the wrong ones"] = names.mislead
 tests["with flush.messages=1, a power loss on all nodes loses nothing"] = power.lose_power
+tests["the ledger notices each planted loss"] = events.check_plants
 
-main(tests | nemesis_tests(), {}, operators.discard)
+main(tests | event_tests() | nemesis_tests(), {}, operators.discard)
