@@ -1,14 +1,22 @@
-"""A cluster of the release before replication changes its binaries one by one, under load."""
+"""Clusters of earlier versions change their binaries one by one, under load."""
 
 import os
+from collections.abc import Callable
+from itertools import zip_longest
 
 import ask
+from keys import EAGER_CLEANER, Keys
+from ledger import Ledger
 from load import SPREAD, TOPIC, Load
 from nodes import start, stop, tool
-from operators import check_three_replicas, plan, reassign
-from replicas import INTERNAL_TOPICS, ReplicatedCluster
-from runner import eventually, expect, main
+from operators import check_safe_to_restart, check_three_replicas, plan, reassign
+from replicas import INTERNAL_TOPICS, MIN_ISR, Broker, ReplicatedCluster
+from runner import eventually, expect, main, note
 from wire import call
+
+BEFORE_REPLICATION, PREVIOUS_RELEASE = os.environ["EARLIER_BINARIES"].splitlines()
+# Tombstones wait for a replica only once all brokers are upgraded.
+DELETE_RETENTION_MS = 86_400_000
 
 
 def roll(load: Load, binary: str) -> None:
@@ -28,13 +36,12 @@ def check_factor_refused(cluster: ReplicatedCluster) -> None:
 
 
 def roll_forth_back_and_forth() -> None:
-    previous = os.environ["PREVIOUS_BINARY"]
     with ReplicatedCluster({}) as cluster:
         for node in cluster.nodes:
-            node.binary = previous
+            node.binary = BEFORE_REPLICATION
         with Load(cluster.start(), [[1], [2], [3]]) as load:
             load.work()
-            for binary in (os.environ["SUBJECT"], previous, os.environ["SUBJECT"]):
+            for binary in (os.environ["SUBJECT"], BEFORE_REPLICATION, os.environ["SUBJECT"]):
                 roll(load, binary)
                 eventually(lambda: check_factor_refused(cluster))
             load.work()
@@ -51,4 +58,40 @@ def roll_forth_back_and_forth() -> None:
             load.report_counts()
 
 
-main({"a rolling upgrade, back, and forth to replication": roll_forth_back_and_forth}, {}, lambda: None)
+def upgrade_three_replicas() -> None:
+    """After each node's upgrade, an old and a new one are killed, as long as there are both."""
+
+    def restart(node: Broker, end: Callable[[Broker], None], binary: str) -> None:
+        keys.begin()
+        with load.hurrying():
+            end(node)
+        keys.finish()
+        load.work()
+        node.binary = binary
+        start(node)
+        eventually(lambda: check_safe_to_restart(node))
+        cluster.wait_until_whole()
+
+    with ReplicatedCluster(MIN_ISR | EAGER_CLEANER) as cluster:
+        for node in cluster.nodes:
+            node.binary = PREVIOUS_RELEASE
+        with Load(cluster.start()) as load, Ledger(cluster) as ledger:
+            keys = Keys(cluster, DELETE_RETENTION_MS)
+            load.work()
+            for node, old in zip_longest(cluster.nodes, cluster.nodes[1:]):
+                restart(node, stop, os.environ["SUBJECT"])
+                for victim in (old, node) if old else ():
+                    restart(victim, Broker.kill, victim.binary)
+                keys.wait_until_compacted(cluster.nodes)
+                keys.verify()
+                note(f"           after the upgrade of {node}: {ledger.verify()}")
+                load.audit()
+            load.report_counts()
+
+
+TESTS = {
+    "a rolling upgrade, back, and forth to replication": roll_forth_back_and_forth,
+    "three replicas of the previous release are upgraded under load and kills": upgrade_three_replicas,
+}
+
+main(TESTS, {}, lambda: None)
