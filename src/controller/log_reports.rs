@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::bootstrap::ELR_FEATURE;
 use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::election::LeaderElection;
 use super::error::{ControllerError, SizeLimitError};
@@ -16,7 +15,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 
 /// How far a raised epoch is above the log that showed the need. A replica that is down may have
 /// seen more elections than that log.
-const EPOCH_MARGIN: i32 = 1_000;
+pub(super) const EPOCH_MARGIN: i32 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct LogReports {
@@ -113,7 +112,7 @@ impl ControllerRequest for ReportLogsParams {
                 continue;
             };
             if LogReport::is_epoch_ahead(log.highest_epoch, partition.leader_epoch) {
-                records.push(raise_epoch(image, partition, self.broker, log));
+                records.push(raise_epoch(partition, self.broker, log));
             } else if partition.leader.is_none() && log.leader_epoch == partition.leader_epoch {
                 let key = (log.topic_id, log.index, self.broker);
                 soft.logs.by_replica.insert(key, (self.broker_epoch, log.clone()));
@@ -137,7 +136,6 @@ impl ControllerRequest for ReportLogsParams {
 
 /// Rewrites a partition with an epoch above those of `log`. A change record could only add one.
 fn raise_epoch(
-    image: &Image,
     partition: &PartitionRegistration,
     broker: BrokerId,
     log: &LogReport,
@@ -151,7 +149,7 @@ fn raise_epoch(
         ..partition.clone()
     };
     // More was committed than this metadata knows of, so its ELR promises nothing.
-    if is_replicated && raised.isr.is_empty() && image.feature_level(ELR_FEATURE) > 0 {
+    if is_replicated && raised.isr.is_empty() {
         for id in std::mem::take(&mut raised.elr).into_iter().chain([broker]) {
             if !raised.last_known_elr.contains(&id) {
                 raised.last_known_elr.push(id);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::error::{PlacementError, ReplicaAssignmentError};
+use super::log_reports::EPOCH_MARGIN;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_base::env::Random;
 use ottla_metadata::{BrokerRegistration, Image, PartitionRegistration};
@@ -158,6 +159,9 @@ pub(super) fn new_partition_records(
     start: i32,
     partitions: Vec<Vec<BrokerId>>,
 ) -> Result<Vec<MetadataRecord>, PlacementError> {
+    // A recovery may have lost these partitions of the topic, and a broker may still have their logs.
+    let leader_epoch =
+        LeaderEpoch(if start > 0 && image.was_recovered() { EPOCH_MARGIN } else { 0 });
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (start..).zip(partitions) {
         let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
@@ -167,7 +171,7 @@ pub(super) fn new_partition_records(
             replicas,
             isr,
             leader: Some(leader),
-            leader_epoch: LeaderEpoch(0),
+            leader_epoch,
             ..PartitionRegistration::default()
         };
         records.push(partition.to_record(topic.0, index).into());

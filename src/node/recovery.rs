@@ -60,7 +60,8 @@ pub fn recover_quorum(
         let voter_ids = log.voters.iter().map(|voter| voter.node_id).collect();
         let image = publisher.image();
         if executes && refusal.is_none() {
-            let records = recovery_records(&image, BrokerId(log.owner.node_id));
+            let records =
+                recovery_records(&image, BrokerId(log.owner.node_id), env.clock.wall_ms());
             let encode = |chunk| encode_metadata_batch(chunk, env.clock.wall_ms());
             let batches: Vec<_> = records.chunks(BATCH_RECORDS_MAX).map(encode).collect();
             log.recover(&env, &dir, &batches)?;

@@ -341,3 +341,40 @@ fn a_late_log_that_is_newer_than_the_metadata_moves_no_leader() {
         assert_eq!(fixture.summary(), format!("isr 123 elr  leader 1 epoch {expected}"));
     }
 }
+
+#[test]
+fn after_a_recovery_the_most_complete_log_leads_in_an_epoch_that_no_lost_change_has_used() {
+    for elr_level in [0, 1] {
+        let mut fixture = fixture("1");
+        fixture.set_feature("eligible.leader.replicas.version", elr_level);
+        fixture.replay(&crate::recovery_records(fixture.image(), BrokerId(1), 0));
+        fixture.replace_controller();
+        for (id, end_offset) in [(1, 10), (2, 100), (3, 90)] {
+            assert_eq!(fixture.leader(), None);
+            fixture.return_from_clean_stop(id);
+            fixture.report_end(id, end_offset);
+        }
+        assert_eq!(fixture.summary(), "isr 2 elr  leader 2 epoch 1001 recovering");
+    }
+}
+
+#[test]
+fn two_recoveries_of_the_same_metadata_hand_out_different_producer_ids() {
+    let [first, second] = [1_800_000_000_000, 1_800_000_060_000].map(|now_ms| {
+        let mut fixture = fixture("1");
+        fixture.replay(&crate::recovery_records(fixture.image(), BrokerId(1), now_ms));
+        fixture.image().next_producer_id()
+    });
+    assert!(first + 1_000_000 < second && second < 1 << 53, "{first} {second}");
+}
+
+#[test]
+fn a_partition_that_is_added_after_a_recovery_skips_the_epochs_of_one_that_was_lost() {
+    let mut fixture = fixture("1");
+    fixture.replay(&crate::recovery_records(fixture.image(), BrokerId(1), 0));
+    let (topic_id, replicas) = (fixture.log(&[]).topic_id, vec![vec![BrokerId(1)]]);
+    let records = crate::placement::new_partition_records(fixture.image(), topic_id, 1, replicas);
+    fixture.replay(&records.unwrap());
+    let added = fixture.image().topic("t").unwrap().partition(1).unwrap();
+    assert_eq!(added.leader_epoch, LeaderEpoch(1_000));
+}
