@@ -12,7 +12,7 @@ use crate::replicas::ReplicasConfig;
 use ottla_base::common::{BrokerId, TopicId, TopicPartition, format_uuid};
 use ottla_base::env::Env;
 use ottla_config::TopicConfig;
-use ottla_metadata::{Image, LOST_DIRECTORY_ID};
+use ottla_metadata::{Image, LOST_DIRECTORY_ID, LogReport};
 use ottla_storage::{
     LoadLogsParams, LoadedLog, LogConfig, LogDir, StorageError, StoredRegistration,
 };
@@ -88,13 +88,13 @@ pub fn load_directories(
     let mut added = opened_ids;
     added.retain(|id| registration.is_some_and(|broker| !broker.log_dirs.contains(id)));
     let last_epoch = last_broker_epoch.filter(|_| image.has_replication());
-    let (flushed_topics, newer) =
+    let (flushed_topics, is_later) =
         last_epoch.map(|epoch| read_registrations(&opened, epoch)).unwrap_or_default();
+    let has_newer_dir = is_later || (last_epoch.is_some() && has_newer_log(image, &logs));
     let flushed_topics = verify_flushed_topics(flushed_topics, config.broker_id, image, &logs);
     let loaded =
         LoadedDirectories { dirs: opened, unopened_paths, had_clean_shutdown, flushed_topics };
-    let changes =
-        DirectoryChanges { has_missing_dir, added, newer, was_recovered: image.was_recovered() };
+    let changes = DirectoryChanges { has_missing_dir, added, has_newer_dir };
     Ok((loaded, UnclaimedLogs::new(logs, vanished, changes)))
 }
 
@@ -104,27 +104,35 @@ fn to_unclaimed(loaded: LoadedLog, dir_index: usize) -> UnclaimedLog {
     UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, damaged_from }
 }
 
-/// Returns the topics that all `dirs` list as flushed under `last_epoch`, and the ids of those that
-/// were used under a later registration.
-fn read_registrations(dirs: &[ManagedLogDir], last_epoch: i64) -> (BTreeSet<TopicId>, Vec<Uuid>) {
-    let mut newer = Vec::new();
+/// Returns the topics that all `dirs` list as flushed under `last_epoch`, and whether one was used
+/// under a later registration.
+fn read_registrations(dirs: &[ManagedLogDir], last_epoch: i64) -> (BTreeSet<TopicId>, bool) {
+    let mut is_later = false;
     let lists = dirs.iter().map(|dir| match dir.storage().read_registration() {
         Some(StoredRegistration { broker_epoch, flushed_topics }) if broker_epoch == last_epoch => {
             flushed_topics
         }
         stored => {
-            if stored.is_some_and(|stored| stored.broker_epoch > last_epoch) {
-                tracing::warn!(
-                    dir = dir.absolute_path(),
-                    "this directory is newer than the cluster's metadata; the logs of partitions \
-                     that have a leader are set aside and fetched anew"
-                );
-                newer.push(dir.id());
-            }
+            is_later |= stored.is_some_and(|stored| stored.broker_epoch > last_epoch);
             BTreeSet::new()
         }
     });
-    (lists.reduce(|all, list| &all & &list).unwrap_or_default(), newer)
+    (lists.reduce(|all, list| &all & &list).unwrap_or_default(), is_later)
+}
+
+/// Whether a log has a partition or a leader epoch that its topic lacks in `image`. One is enough to
+/// doubt them all, since the epochs of the others may have been used again.
+fn has_newer_log(image: &Image, logs: &LogsByPartition) -> bool {
+    let is_newer = |name: &TopicPartition, found: &UnclaimedLog| {
+        let topic = image.topic(&name.topic).filter(|topic| found.topic_id == Some(topic.id));
+        topic.is_some_and(|topic| {
+            topic.partition(name.partition).is_none_or(|partition| {
+                let last_epoch = found.log.last_epoch();
+                last_epoch.is_some_and(|it| LogReport::is_epoch_ahead(it, partition.leader_epoch))
+            })
+        })
+    };
+    logs.iter().any(|(name, logs)| logs.iter().any(|found| is_newer(name, found)))
 }
 
 /// Drops the topics of which a log is gone, or ends before its high watermark.

@@ -6,8 +6,8 @@
 //! - it is a duplicate, and the log in the assigned directory contains its last batch, or
 //! - it is a surplus future log, and the replica contains its last batch.
 //!
-//! Any other is renamed to `…-stray`, which the broker never removes. A log whose replica was
-//! reassigned to another broker is deleted, and those of unknown partitions are left untouched.
+//! Any other is renamed to `…-stray`, which the broker never removes. So is a log that the metadata does
+//! not give this broker although it knows the topic. Those of unknown topics are left untouched.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -21,7 +21,7 @@ use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, PartitionLogs};
 use ottla_base::common::{Offset, TopicId, TopicPartition};
-use ottla_metadata::LOST_DIRECTORY_ID;
+use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
 use ottla_storage::{Log, LogConfig};
 
@@ -71,10 +71,8 @@ pub(super) struct DirectoryChanges {
     pub has_missing_dir: bool,
     /// The ids of those that the registration lacks.
     pub added: Vec<Uuid>,
-    /// The ids of those that were used under a later registration, which the metadata has lost.
-    pub newer: Vec<Uuid>,
-    /// The quorum was recovered, so the metadata may lack changes that any of them has seen.
-    pub was_recovered: bool,
+    /// One has seen a registration, a partition or a leader epoch that the metadata has lost.
+    pub has_newer_dir: bool,
 }
 
 impl UnclaimedLogs {
@@ -83,6 +81,12 @@ impl UnclaimedLogs {
         vanished: BTreeSet<TopicPartition>,
         changes: DirectoryChanges,
     ) -> Self {
+        if changes.has_newer_dir {
+            tracing::warn!(
+                "this broker's logs are newer than the cluster's metadata; those of partitions that \
+                 another broker leads are set aside and fetched anew"
+            );
+        }
         Self { logs, vanished, preferred_dirs: HashMap::new(), changes }
     }
 
@@ -144,31 +148,27 @@ impl UnclaimedLogs {
         PartitionLogs { dir_index, log, log_config, high_watermark, future, damaged_from }
     }
 
-    /// Deletes the logs of a replica that was reassigned to another broker while this one was down.
-    /// If the metadata may instead have lost a reassignment to this broker, they become strays.
-    pub fn delete_reassigned(
-        &mut self,
-        log_dirs: &LogDirectories,
-        name: &TopicPartition,
-        topic_id: TopicId,
-    ) {
-        let Some(logs) = self.logs.get_mut(name) else { return };
-        for surplus in logs.extract_if(.., |log| log.topic_id == Some(topic_id)) {
-            let dir_id = log_dirs.opened()[surplus.dir_index].id();
-            let is_uncertain = self.changes.was_recovered || self.changes.newer.contains(&dir_id);
-            if is_uncertain && surplus.log.size_bytes() > 0 {
-                surplus.mark_stray(
-                    log_dirs,
-                    name,
-                    "a log that the metadata assigns to other brokers",
-                );
-            } else {
-                log_dirs.delete_log(surplus.dir_index, name, &surplus.log);
+    /// Sets aside the logs of known topics that no replica has claimed at startup. They are not
+    /// deleted, because the metadata may have lost a reassignment or new partitions in a restore. They
+    /// do not stay either, because a later replica would take their records for its own.
+    pub fn set_aside_unassigned(&mut self, log_dirs: &LogDirectories, image: &Image) {
+        self.logs.retain(|name, logs| {
+            let Some(topic) = image.topic(&name.topic) else { return true };
+            // An election may yet need the log, once an operator has assigned it here again.
+            if topic.partition(name.partition).is_some_and(|it| it.leader.is_none()) {
+                return true;
             }
-        }
-        if logs.is_empty() {
-            self.logs.remove(name);
-        }
+            for surplus in logs.extract_if(.., |log| log.topic_id == Some(topic.id)) {
+                if surplus.log.size_bytes() == 0 {
+                    log_dirs.delete_log(surplus.dir_index, name, &surplus.log);
+                } else {
+                    let what = "a log that the metadata does not assign to this broker, as after a \
+                        reassignment or a restore,";
+                    surplus.mark_stray(log_dirs, name, what);
+                }
+            }
+            !logs.is_empty()
+        });
     }
 
     /// Includes the remaining logs in the shutdown, which preserves their checkpoint entries.
@@ -214,7 +214,7 @@ impl LogClaim<'_> {
         let (log, dir_id) = (&current.log, self.dir_of(current).id());
         // The cluster has gone on from older metadata, and may have used this log's epochs again
         // for other records. No fetch would show that.
-        if self.has_other_leader && changes.newer.contains(&dir_id) && log.end_offset() > 0 {
+        if self.has_other_leader && changes.has_newer_dir && log.end_offset() > 0 {
             return Some(0);
         }
         // The broker ran without this directory, and no other one has caught up in its place. Had

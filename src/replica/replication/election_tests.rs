@@ -57,6 +57,16 @@ async fn a_replica_does_not_lead_in_an_epoch_that_its_log_is_past() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_log_of_a_partition_that_its_topic_has_lost_becomes_a_stray() {
+    let files = follower().stop().await;
+    files.rename("/data/t-0".as_ref(), "/data/t-1".as_ref()).unwrap();
+    let files = node_with(files, 2, &[2], &[]).stop().await;
+    let mut entries = files.list("/data".as_ref()).unwrap();
+    entries.retain(|entry| entry.name.starts_with("t-1"));
+    assert!(matches!(&entries[..], [entry] if entry.name.ends_with("-stray")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_emptied_log_keeps_its_last_epoch_across_restarts() {
     let mut node = emptied_follower();
     node.replicas.housekeeper.delete_old_segments(0);

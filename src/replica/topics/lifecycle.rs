@@ -100,6 +100,9 @@ impl ReplicaLifecycle {
             self.reconfigure_topic(&topic, config);
         }
         self.list_flushed_topics(delta, reconfigured);
+        if is_startup {
+            unclaimed.set_aside_unassigned(&self.log_dirs, &delta.after);
+        }
         let unclaimed_count = unclaimed.partition_count();
         if is_startup && unclaimed_count > 0 {
             tracing::warn!(
@@ -316,15 +319,7 @@ impl ReplicaLifecycle {
                 self.apply_role(&partition, change);
                 slots[index] = PartitionSlot::Local(partition);
             }
-            (PartitionSlot::Remote { .. }, false) => {
-                // Only with a leader is it certain that the records are elsewhere.
-                if is_startup && change.after.leader.is_some() {
-                    let name =
-                        TopicPartition { topic: topic.name.clone(), partition: change.index };
-                    unclaimed.delete_reassigned(&self.log_dirs, &name, topic.id);
-                }
-                slots[index] = remote;
-            }
+            (PartitionSlot::Remote { .. }, false) => slots[index] = remote,
         }
     }
 

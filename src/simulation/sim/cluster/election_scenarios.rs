@@ -1,11 +1,13 @@
 //! Who leads after all replicas have stopped or crashed, or the metadata was restored.
 
+use std::path::PathBuf;
+
 use super::RECOVERY_TIME;
 use super::Workload;
 use super::hosts::{NodeStatus, SimCluster};
 use super::scenarios::{SECOND, run};
-use super::topics;
 use super::topology::{NodeId, Topology};
+use super::{operator, topics};
 
 impl SimCluster {
     async fn start_only(&mut self, nodes: &[NodeId]) {
@@ -82,6 +84,26 @@ fn a_majority_that_flushes_every_record_serves_at_once_after_a_power_loss() {
     });
 }
 
+/// This is the advice of "Backup and restore" in `docs/operations.md`.
+#[test]
+fn a_snapshot_of_a_node_that_flushes_every_record_does_not_lead_without_its_registration() {
+    let mut topology = Topology::new(&[4], &[1, 2, 3]).replicated(3, 2);
+    topology.replication.flushes_every_append = true;
+    run(topology, async |cluster| {
+        cluster.fill_topic("t").await;
+        cluster.clock.sleep(SECOND).await;
+        let mut snapshot = cluster.back_up(1);
+        cluster.write_to_all_partitions(&[1, 2, 3]).await;
+        cluster.cut_power(&[1, 2, 3, 4]).await;
+        snapshot.files.retain(|path, _| !path.ends_with(".ottla_registration"));
+        cluster.restore(1, &snapshot).await;
+        cluster.start_only(&[4, 1]).await;
+        cluster.clock.sleep(SECOND).await;
+        assert!(cluster.image().topics().partitions().all(|(.., it)| it.leader.is_none()));
+        cluster.heal_and_verify().await;
+    });
+}
+
 #[test]
 fn the_last_replica_in_sync_leads_again_after_one_start_without_its_volume() {
     run(Topology::new(&[3], &[1, 2]).replicated(2, 1), async |cluster| {
@@ -125,26 +147,39 @@ fn epochs_rise_above_those_of_the_logs_after_the_metadata_alone_was_restored() {
 
 #[test]
 fn a_broker_that_was_not_restored_keeps_no_records_of_an_epoch_that_was_used_again() {
-    run(Topology::new(&[4], &[1, 2, 3]).replicated(3, 2), async |cluster| {
-        cluster.fill_topic("t").await;
-        cluster.stop(&[1, 2, 3, 4]).await;
-        let backups = [1, 2, 4].map(|node| (node, cluster.back_up(node)));
-        cluster.start_complete().await;
-        cluster.write_to_all_partitions(&[1, 2, 3]).await;
-        cluster.stop(&[1, 2, 3, 4]).await;
-        for (node, backup) in &backups {
-            cluster.restore(*node, backup).await;
-        }
-        cluster.excuse_lost_metadata();
-        cluster.model().topics = Default::default();
-        cluster.start_only(&[4, 1, 2]).await;
-        cluster.write_to_all_partitions(&[1, 2]).await;
-        cluster.start_complete().await;
-        cluster.clock.sleep(SECOND).await;
-        let log = |node| {
-            let segments = cluster.segments(node, "t-0").into_iter();
-            Vec::from_iter(segments.flat_map(|path| cluster.files(node).read(&path).expect("read")))
-        };
-        assert_eq!(log(3), log(1));
-    });
+    // If broker 3 does not restart after the backup, only its epochs show that it is newer.
+    for restarted in [&[1, 2, 3][..], &[1, 2, 1, 2, 1, 2]] {
+        run(Topology::new(&[4], &[1, 2, 3]).replicated(3, 2), async |cluster| {
+            cluster.fill_topic("t").await;
+            let backups = [1, 2, 4].map(|node| (node, cluster.back_up(node)));
+            for node in restarted {
+                cluster.stop(&[*node]).await;
+                cluster.start_complete().await;
+                cluster.write_to_all_partitions(&[1, 2, 3]).await;
+            }
+            cluster.stop(&[1, 2, 3, 4]).await;
+            for (node, backup) in &backups {
+                cluster.restore(*node, backup).await;
+            }
+            cluster.excuse_lost_metadata();
+            cluster.model().topics = Default::default();
+            cluster.start_only(&[4, 1, 2]).await;
+            cluster.clock.sleep(cluster.topology.session_timeout + SECOND).await;
+            operator::elect_unclean(&mut cluster.client()).await;
+            for _ in restarted {
+                cluster.write_to_all_partitions(&[1, 2]).await;
+            }
+            cluster.start_complete().await;
+            cluster.clock.sleep(SECOND).await;
+            assert!(cluster.warnings.of(3).iter().any(|line| line.contains("logs are newer")));
+            for index in 0..cluster.image().topic("t").expect("created").partition_count() {
+                let log = |node| {
+                    let segments = cluster.segments(node, &format!("t-{index}")).into_iter();
+                    let read = |path: PathBuf| cluster.files(node).read(&path).expect("read");
+                    Vec::from_iter(segments.flat_map(read))
+                };
+                assert_eq!(log(3), log(1));
+            }
+        });
+    }
 }

@@ -165,7 +165,7 @@ fn a_recovery_on_an_outdated_survivor_keeps_the_logs_that_it_does_not_know() {
 }
 
 #[test]
-fn a_log_is_kept_if_the_recovered_metadata_lacks_the_reassignment_that_brought_it() {
+fn a_log_is_kept_if_the_restored_metadata_lacks_the_reassignment_that_brought_it() {
     run(Topology::new(&[1], &[2, 3]), async |cluster| {
         let mut client = cluster.client();
         client.insist();
@@ -181,7 +181,6 @@ fn a_log_is_kept_if_the_recovered_metadata_lacks_the_reassignment_that_brought_i
         cluster.kill(&[1, 2, 3]).await;
         cluster.restore(1, &backup).await;
         cluster.excuse_lost_metadata();
-        assert_eq!(cluster.recover_quorum(1, true).await.refusal, None);
         for node in [1, old, new.0] {
             cluster.start(node).await;
             let is_ready = |it: &SimCluster| it.status(node) == NodeStatus::Running;
