@@ -148,7 +148,8 @@ impl NodeError {
                  if most have lost their disks, run `ottla tools storage recover-quorum` on another"
             }
             Self::ForeignControllers { .. } => {
-                "name this cluster's controllers, or give an empty `--data-dir`"
+                "name this cluster's controllers, or, if they have lost their metadata, put their \
+                 disks or a backup back; this directory may have the only copy of its records"
             }
             Self::UnknownToCluster { .. } => {
                 "if the controllers have lost their metadata, restore it; if these partitions are \

@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 
 use ottla_base::env::Tasks;
 
+/// Emptying whole directories would destroy partitions that the cluster waits for.
+const RECOVERED_TWICE_ADVICE: &str = "If `recover-quorum` was executed on several nodes, keep all \
+    partitions, and move only the files in `__ottla_metadata` away on all of them but one";
+
 /// The reason why the quorum failed to start or has stopped. Every variant terminates the node and
 /// needs the operator's attention.
 #[derive(Debug, thiserror::Error)]
@@ -25,16 +29,18 @@ pub enum QuorumError {
     /// This node is the only voter of its cluster, and a configured voter has another cluster.
     #[error(
         "`{}` holds a cluster of its own, which the voter at {address} in controller.quorum.voters \
-         cannot join, because {reason}. Two clusters cannot be merged: keep the directories of one \
-         node and start the others with empty ones, or correct controller.quorum.voters",
+         cannot join, because {reason}. {RECOVERED_TWICE_ADVICE}. Two clusters cannot be merged: keep \
+         the directories of one node and start the others with empty ones, or correct \
+         controller.quorum.voters",
         path.display()
     )]
     RivalCluster { path: PathBuf, address: String, reason: String },
     /// Too many of the other voters belong to another cluster, which may have the same id.
     #[error(
-        "`{}` belongs to another cluster than the other voters: {reason}. Nothing was changed. To \
-         join them, start this node on empty directories; to go on with this node's cluster instead, \
-         stop them, give them their earlier directories or empty ones, and start all again",
+        "`{}` belongs to another cluster than the other voters: {reason}. Nothing was changed. \
+         {RECOVERED_TWICE_ADVICE}. Otherwise, to join them, start this node on empty directories; to \
+         go on with this node's cluster instead, stop them, give them their earlier directories or \
+         empty ones, and start all again",
         path.display()
     )]
     OtherFounding { path: PathBuf, reason: String },

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::QuorumError;
+use super::log_store::SharedRaftLog;
 use super::member::Member;
 use super::message::{HelloResponse, Message, Refusal, Request, Response};
 use super::node::Quorum;
@@ -26,6 +27,9 @@ use ottla_base::env::Files;
 pub(super) const RECOVERY_ADVICE: &str = "if a majority of the controllers have lost their disks \
     for good, stop the one with the newest metadata and run `ottla tools storage recover-quorum \
     --config FILE` there";
+
+const CONFLICT_PREFIX: &str = "conflict";
+const REPLACED_PREFIX: &str = "replaced";
 
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
 /// An election is over sooner than this.
@@ -83,6 +87,33 @@ impl Member {
         );
         self.report_conflict(HistoryConflict { reason, is_other_founding: false });
         Refusal::Inconsistent
+    }
+
+    /// Copies a log that no leader has matched, before the snapshot up to `covered` replaces it.
+    /// Nothing shows whether that has its commits, as the entries to compare are purged. Most such logs
+    /// are merely outdated, so a failure does not keep the member from catching up.
+    pub async fn keep_unverified_log(&self, covered: Option<LogId>) {
+        let is_replaced = {
+            let log = self.log.lock();
+            let last_index = log.last_log_id().map(|id| id.index);
+            last_index.is_some() && last_index < covered.map(|id| id.index)
+        };
+        if !is_replaced || *self.is_verified.borrow() {
+            return;
+        }
+        let (dir, log) = (self.dir.clone(), self.log.clone());
+        let copying =
+            self.writer.run(move |file| Ok(copy_aside(&file.files, &dir, REPLACED_PREFIX, &log)));
+        match copying.await.and_then(|copied| copied) {
+            Ok(path) => tracing::warn!(
+                copy = %path.display(),
+                "the leader's snapshot replaces this controller's metadata, which is too old to \
+                 compare; delete the copy unless the quorum was restored from backups"
+            ),
+            Err(error) => {
+                tracing::warn!(%error, "cannot copy the metadata that a snapshot replaces")
+            }
+        }
     }
 
     fn report_conflict(&self, conflict: HistoryConflict) {
@@ -198,9 +229,7 @@ impl Quorum {
         let origin = member.peers.local().origin;
         let (dir, log) = (member.dir.clone(), member.log.clone());
         let replacing = member.writer.run(move |file| {
-            let checkpoint = log.lock().checkpoint_id().map(|id| id.file_name());
-            let names = checkpoint.iter().map(String::as_str).chain([wal::FILE_NAME]);
-            let copy = copy_aside(&file.files, &dir, names)?;
+            let copy = copy_aside(&file.files, &dir, CONFLICT_PREFIX, &log)?;
             file.replace(&RaftLog { origin, ..RaftLog::default() }.encode_file(key))?;
             file.close(Vec::new()).map(|()| copy)
         });
@@ -211,27 +240,29 @@ impl Quorum {
     }
 }
 
-fn copy_paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    (1..u32::MAX).map(|number| dir.join(format!("conflict-{number}-stray")))
+fn copy_paths(dir: &Path, prefix: &str) -> impl Iterator<Item = PathBuf> {
+    (1..u32::MAX).map(move |number| dir.join(format!("{prefix}-{number}-stray")))
 }
 
 /// The directory of the log that was last set aside in the quorum's `dir`.
 pub fn last_set_aside_log(files: &Files, dir: &Path) -> Option<PathBuf> {
-    copy_paths(dir).take_while(|path| files.exists(path)).last()
+    copy_paths(dir, CONFLICT_PREFIX).take_while(|path| files.exists(path)).last()
 }
 
-/// Copies files into a new directory below `dir`, which keeps them as private as they were. The
-/// originals stay, so that a crash at any step leaves a log that opens.
-fn copy_aside<'a>(
-    files: &Files,
-    dir: &Path,
-    names: impl Iterator<Item = &'a str>,
-) -> io::Result<PathBuf> {
-    let copy = copy_paths(dir).find(|path| !files.exists(path));
+/// Copies the files of `log` into a new directory below `dir`, which keeps them as private as they
+/// were. The originals stay, so that a crash at any step leaves a log that opens.
+fn copy_aside(files: &Files, dir: &Path, prefix: &str, log: &SharedRaftLog) -> io::Result<PathBuf> {
+    let copy = copy_paths(dir, prefix).find(|path| !files.exists(path));
     let copy = copy.ok_or(io::ErrorKind::AlreadyExists)?;
     files.create_dir_all(&copy)?;
-    for name in names {
-        files.write_atomic(&copy.join(name), &files.read(&dir.join(name))?)?;
+    let checkpoint = log.lock().checkpoint_id().map(|id| id.file_name());
+    for name in checkpoint.iter().map(String::as_str).chain([wal::FILE_NAME]) {
+        let content = files.read(&dir.join(name));
+        if let Err(error) = content.and_then(|it| files.write_atomic(&copy.join(name), &it)) {
+            // Half a copy is of no use, and the disk may be full.
+            let _ = files.remove_dir_all(&copy);
+            return Err(error);
+        }
     }
     files.sync_dir(dir).map(|()| copy)
 }

@@ -27,6 +27,7 @@
 //! - `leader.rs`, `lease.rs`, `promise.rs`: heartbeats and resignation, and the two sides of the
 //!   lease. openraft 0.9 has no pre-vote and no way to step down, so all timers are ours.
 //! - `leader_watch.rs`: ends a promise when the leader's process has ended.
+//! - `process_watch.rs`: notices that, also for the controller's watch on brokers.
 //! - `membership.rs`: learners, voters and their addresses.
 //! - `rivals.rs`: stops a sole voter whose configured voters have a cluster of their own.
 //! - `origin.rs`, `divergence.rs`, `history.rs`: the id of a history, the signs of a log that has
@@ -86,6 +87,7 @@ mod node;
 mod observers;
 mod origin;
 mod peers;
+mod process_watch;
 mod promise;
 mod recovery;
 mod responder;
@@ -124,6 +126,7 @@ pub use membership::VoterChangeError;
 pub use node::Quorum;
 pub use observers::{FetchSnapshotError, MetadataFetchParams};
 pub use peers::{ConnectionEnd, QuorumTransport, TransportFuture};
+pub use process_watch::ProcessWatch;
 pub use recovery::{PeerFinding, RecoveryRefusal};
 pub use storage::QuorumStorage;
 pub use stored_log::StoredLog;

@@ -20,8 +20,6 @@ use ottla_base::env::{Env, Instant};
 
 /// The time limit of a call that is answered from memory.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_millis(500);
-/// The time limit of opening a connection, with its login.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// What is known about addresses is forgotten when there are this many.
 const KNOWN_ADDRESSES_MAX: usize = 256;
 
@@ -234,13 +232,11 @@ impl Peers {
     }
 
     /// Opens a silent connection that is known to lead to the member `key`.
-    pub async fn hold(&self, key: ReplicaKey) -> Result<ConnectionEnd, CallError> {
-        let target = self.targets([key]).pop().ok_or(Refusal::WrongRecipient)?;
-        let holding =
-            self.transport.hold(&target.address, self.encode_request(&target, Request::Hello));
-        let held = self.env.clock.timeout_at(self.env.clock.deadline_in(HOLD_TIMEOUT), holding);
-        let (answer, connection_end) = held.await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))?;
-        self.check_response(&target, answer).map(|_| connection_end)
+    pub async fn hold(&self, key: ReplicaKey) -> io::Result<ConnectionEnd> {
+        let target = self.targets([key]).pop().ok_or(io::ErrorKind::NotFound)?;
+        let hello = self.encode_request(&target, Request::Hello);
+        let (answer, connection_end) = self.transport.hold(&target.address, hello).await?;
+        self.check_response(&target, answer).map(|_| connection_end).map_err(io::Error::other)
     }
 
     fn encode_request(&self, target: &CallTarget, body: Request) -> Bytes {
@@ -305,18 +301,20 @@ impl Peers {
 
     fn report_foreign_node(&self, address: &str, peer: Sender) -> CallError {
         let own_id = self.local().cluster_id.unwrap_or_default();
+        let own_founding = self.local().origin.map(|it| it.founding_id);
         let difference = match peer.cluster_id.filter(|id| *id != own_id) {
             Some(id) => format!("has the id {id} and not {own_id}"),
-            None => format!(
-                "has the same id {own_id} but was founded separately, or recovered separately"
-            ),
+            None if peer.origin.map(|it| it.founding_id) == own_founding => {
+                "was recovered separately from the same one".to_owned()
+            }
+            None => format!("has the same id {own_id} but was founded separately"),
         };
         let has_log = peer.origin.is_some();
         let error = CallError::Foreign { node_id: peer.key.node_id, difference, has_log };
         if !self.with_history(address, |history| std::mem::replace(&mut history.has_warned, true)) {
             tracing::warn!(
                 "the controller at {address} is ignored, because {error}: correct the address, or \
-                 empty the directories of the node that is wrong"
+                 follow the error with which the node that is wrong stops"
             );
         }
         error

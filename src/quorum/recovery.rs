@@ -94,7 +94,13 @@ impl StoredLog {
                 Some(_) => PeerFinding::NoNewer(sender.key),
             },
             Ok(_) => PeerFinding::Unknown(CallError::InvalidResponse.to_string()),
-            Err(CallError::Unreachable(error)) if error.kind() != ErrorKind::PermissionDenied => {
+            // A port that refuses the login, or speaks another protocol, may belong to a leader.
+            Err(CallError::Unreachable(error))
+                if !matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::InvalidData
+                ) =>
+            {
                 PeerFinding::Absent(error.to_string())
             }
             Err(

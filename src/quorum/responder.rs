@@ -364,6 +364,7 @@ impl Member {
                 // Raft would stop at a snapshot that it cannot install.
                 let content = Bytes::from(content);
                 checkpoint::decode(&content).map_err(|_| Refusal::Inconsistent)?;
+                self.keep_unverified_log(meta.last_log_id).await;
                 Snapshot { meta, snapshot: Box::new(Cursor::new(content.into())) }
             }
             // Raft learns of the leader with the first chunk, so that this member can promise it.

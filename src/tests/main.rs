@@ -4,6 +4,7 @@
 mod common;
 mod local_cluster;
 mod rebalance;
+mod recover_quorum;
 mod secured;
 mod threads;
 mod zookeeper;

@@ -6,25 +6,20 @@
 //! a connection but not this node's login.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
 
 use super::RETRY_DELAY_MAX;
 use super::client::LocalController;
-use ottla_base::common::RetryBackoff;
+use super::raft_transport::to_io_error;
 use ottla_base::machine::Journal;
 use ottla_config::SecurityProtocol;
 use ottla_controller::FenceBrokerParams;
 use ottla_metadata::{BrokerRegistration, Publisher};
-use ottla_net::{PeerConnector, PeerError, PeerPool};
+use ottla_net::{PeerConnector, PeerPool};
 use ottla_protocol::messages::ApiVersionsRequest;
-
-/// The longest pause between connections to a broker that cannot be reached, or closes them at once.
-const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+use ottla_quorum::ProcessWatch;
 
 /// Watches the unfenced brokers of `publisher` on their `listener`, until the future is dropped.
 pub async fn watch_brokers(
@@ -82,36 +77,21 @@ async fn watch(controller: LocalController, target: FenceBrokerParams, route: Ro
     let mut leadership = controller.quorum.leadership();
     let pool = PeerPool::new(&connector, "ottla-watch", 1);
     let greeting = can_log_in.then(ApiVersionsRequest::default);
-    let mut was_reached = false;
-    let mut backoff = RetryBackoff::default();
+    let hold = || async {
+        let held = pool.hold(&address, greeting.as_ref(), 0).await;
+        held.map(|(_, connection_end)| connection_end).map_err(to_io_error)
+    };
+    let mut process = ProcessWatch::default();
     loop {
-        let started = clock.now();
-        let mut delay_max = RECONNECT_DELAY_MAX;
-        let holding = pool.hold(&address, greeting.as_ref(), 0);
-        match clock.timeout_at(started + CONNECT_TIMEOUT, holding).await {
-            Some(Ok((_, connection_end))) => {
-                was_reached = true;
-                connection_end.await;
-                if clock.now() - started > CONNECT_TIMEOUT {
-                    backoff = RetryBackoff::default();
-                }
-            }
-            Some(Err(PeerError::Connect(error)))
-                if was_reached && error.kind() == ErrorKind::ConnectionRefused =>
-            {
-                let is_active = leadership.borrow_and_update().is_leader;
-                was_reached = !is_active || controller.handle.submit(target).await.is_err();
-                // The broker may have been the active controller, whose successor is not known yet.
-                delay_max = RETRY_DELAY_MAX;
-            }
-            Some(Err(_)) | None => {}
+        process.wait_for_refusal(clock, hold).await;
+        let is_active = leadership.borrow_and_update().is_leader;
+        if is_active && controller.handle.submit(target).await.is_ok() {
+            process = ProcessWatch::default();
         }
-        let retry_at = clock.deadline_in(backoff.next_delay(delay_max));
-        if let Some(changed) = clock.timeout_at(retry_at, leadership.changed()).await {
-            if changed.is_err() {
-                return;
-            }
-            backoff = RetryBackoff::default();
+        // The broker may have been the active controller, whose successor is not known yet.
+        let retry_at = clock.deadline_in(RETRY_DELAY_MAX);
+        if let Some(Err(_)) = clock.timeout_at(retry_at, leadership.changed()).await {
+            return;
         }
     }
 }

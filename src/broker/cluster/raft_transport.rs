@@ -67,11 +67,11 @@ impl QuorumTransport for RaftTransport {
     }
 }
 
-fn to_io_error(error: PeerError) -> io::Error {
+pub(super) fn to_io_error(error: PeerError) -> io::Error {
     match error {
         PeerError::Connect(error) => error,
         PeerError::TimedOut => io::ErrorKind::TimedOut.into(),
         PeerError::Login(_) => io::Error::new(io::ErrorKind::PermissionDenied, error),
-        other => io::Error::other(other),
+        other => io::Error::new(io::ErrorKind::InvalidData, other),
     }
 }

@@ -118,6 +118,63 @@ fn a_member_with_commits_that_a_restored_majority_lacks_sets_them_aside_and_foll
 }
 
 #[test]
+fn a_log_that_is_too_old_to_compare_is_copied_before_a_snapshot_replaces_it() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        let newest = restore_majority(&mut cluster, 0, 5).await;
+        (1..=2).for_each(|id| cluster.start(id));
+        cluster.commit_many("after", 20).await;
+        for id in 1..=2 {
+            cluster.quorum(id).compact().await;
+        }
+        cluster.sleep(ms(3_000)).await;
+        cluster.start(3);
+        cluster.assert_whole().await;
+        let (copy, sink) =
+            (Path::new(DIR).join("replaced-1-stray"), Arc::<RecordingSink>::default());
+        StoredLog::read(&cluster.files(3), &copy, sink.clone()).expect("readable");
+        assert_eq!(sink.values(), newest);
+    });
+}
+
+#[test]
+fn a_founder_that_is_restored_to_when_it_was_alone_gives_way_to_the_quorum_it_grew_into() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::new(1);
+        cluster.add(1, bootstrap_servers(&[], true)).founding = Founding::Alone;
+        cluster.start(1);
+        cluster.commit_many("alone", 2).await;
+        let (backup, founding_id) = (cluster.back_up(1), cluster.quorum(1).founding_id());
+        for id in 2..=3 {
+            cluster.add(id, bootstrap_servers(&[1], true)).founding = Founding::Never;
+            cluster.start(id);
+        }
+        cluster.assert_whole().await;
+        cluster.kill(1).await;
+        let leader = cluster.commit().await;
+        assert_eq!(cluster.quorum(leader).founding_id(), founding_id);
+        let values = cluster.values.clone();
+        cluster.restore(1, &backup);
+        cluster.values = values;
+        cluster.isolate(1);
+        cluster.start(1);
+        cluster.sleep(ms(2_000)).await;
+        let alone = cluster.quorum(1);
+        alone.append(1, alone.end_offset(), batch(&["alone again".into()])).expect("it leads");
+        cluster.sleep(ms(100)).await;
+        cluster.heal();
+        cluster.sleep(ms(5_000)).await;
+        let conflict = alone.member.conflict.borrow().clone().expect("noticed");
+        assert!(matches!(alone.give_way(conflict).await, QuorumError::SetAside { .. }));
+        drop(alone);
+        cluster.kill(1).await;
+        cluster.node(1).voters = bootstrap_servers(&[2, 3], true);
+        cluster.start(1);
+        cluster.assert_whole().await;
+    });
+}
+
+#[test]
 fn the_newest_backup_leads_if_all_start_at_about_the_same_time() {
     for delay_ms in [0, 300, 1_500] {
         on_virtual_time(async {
@@ -231,5 +288,22 @@ fn a_recovered_survivor_does_not_start_beside_the_earlier_quorum() {
         let failure = lock(&cluster.failures).remove(&1).expect("it has stopped");
         assert!(failure.contains("the earlier one, which works"), "{failure}");
         assert_eq!(cluster.leader(), Some(leader));
+    });
+}
+
+#[test]
+fn of_two_nodes_that_were_recovered_separately_the_later_stops_and_names_only_its_metadata() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        cluster.kill_all().await;
+        for id in 1..=2 {
+            assert_eq!(cluster.recover(id).await, Ok(()));
+        }
+        for id in 1..=2 {
+            cluster.start(id);
+            cluster.sleep(ms(1_000)).await;
+        }
+        let failure = lock(&cluster.failures).remove(&2).expect("it has stopped");
+        assert!(failure.contains("recovered separately") && failure.contains("only the files"));
     });
 }
