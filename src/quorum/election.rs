@@ -15,7 +15,7 @@ use super::network::LaterTerm;
 use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget};
 use super::promise::Stance;
 use super::types::{ReplicaKey, empty_snapshot, is_majority, is_voter, vote_for_nobody};
-use ottla_base::common::RetryBackoff;
+use ottla_base::common::{RetryBackoff, lock};
 use ottla_base::env::Instant;
 
 /// Followers lose their leader at the same time, and wait up to this long so that one stands first.
@@ -152,6 +152,7 @@ impl Member {
         let voters = self.peers.targets(self.membership().membership().voter_ids());
         let mut addresses: BTreeSet<String> = others.map(|other| other.address.clone()).collect();
         addresses.extend(voters.into_iter().map(|voter| voter.address));
+        addresses.extend(lock(&self.former_peer).clone());
         addresses.remove(&local.address);
         addresses
     }

@@ -18,9 +18,10 @@ use super::log_store::SharedRaftLog;
 use super::member::Member;
 use super::message::{HelloResponse, Message, Refusal, Request, Response};
 use super::node::Quorum;
-use super::peers::{CallError, CallOutcome, CallTarget, Peers};
+use super::peers::{CallError, CallOutcome, CallTarget, Peers, is_usable_address};
 use super::types::{LogId, Membership, ReplicaKey, is_majority};
 use super::wal::{self, RaftLog};
+use ottla_base::common::lock;
 use ottla_base::env::Files;
 
 /// The advice of every controller that waits for a leader.
@@ -113,6 +114,23 @@ impl Member {
             Err(error) => {
                 tracing::warn!(%error, "cannot copy the metadata that a snapshot replaces")
             }
+        }
+    }
+
+    /// A founder's settings need not name any other controller. Once it has set its log aside, it finds
+    /// its quorum only by the calls that are meant for its old self.
+    pub fn note_former_peer(&self, request: &Message<Request>) {
+        let Message { sender, recipient, .. } = request;
+        if recipient.is_some_and(|key| key.node_id == self.key.node_id && key != self.key)
+            && is_usable_address(&sender.address)
+            && self
+                .log
+                .lock()
+                .origin
+                .zip(sender.origin)
+                .is_some_and(|(own, other)| own.founding_id == other.founding_id)
+        {
+            *lock(&self.former_peer) = Some(sender.address.clone());
         }
     }
 

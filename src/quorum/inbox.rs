@@ -60,6 +60,7 @@ impl QuorumInbox {
                     if request.sender.supersedes(&sender) {
                         member.on_later_history.notify_one();
                     }
+                    member.note_former_peer(&request);
                     result = match check_addressing(&request, &sender) {
                         Ok(()) => member.respond(request.sender, request.body).await,
                         Err(refusal) => Err(refusal),

@@ -63,6 +63,8 @@ pub(super) struct Member {
     pub is_verified: watch::Sender<bool>,
     pub conflict: watch::Sender<Option<HistoryConflict>>,
     pub on_later_history: Notify,
+    /// The address of the last member that called this one by the key that it has given up.
+    pub former_peer: Mutex<Option<String>>,
 
     is_stopped: watch::Sender<bool>,
 }
@@ -107,6 +109,7 @@ impl Member {
             is_verified: watch::Sender::new(false),
             conflict: watch::Sender::default(),
             on_later_history: Notify::new(),
+            former_peer: Mutex::default(),
             is_stopped: watch::Sender::new(false),
         })
     }

@@ -168,7 +168,6 @@ fn a_founder_that_is_restored_to_when_it_was_alone_gives_way_to_the_quorum_it_gr
         assert!(matches!(alone.give_way(conflict).await, QuorumError::SetAside { .. }));
         drop(alone);
         cluster.kill(1).await;
-        cluster.node(1).voters = bootstrap_servers(&[2, 3], true);
         cluster.start(1);
         cluster.assert_whole().await;
     });
