@@ -50,6 +50,15 @@ fn the_variables_of_the_zookeeper_images_make_a_controller() {
 }
 
 #[test]
+fn the_start_in_two_steps_fixes_only_the_internal_replicas_that_were_set() {
+    let variables = [("KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR", "1")];
+    let config = reloaded(&load(&sources(&variables, &[], Some(0))).unwrap().0);
+    assert!(config.is_explicit("transaction.state.log.replication.factor"));
+    assert!(!config.is_explicit("transaction.state.log.min.isr"));
+    assert!(!config.is_explicit("offsets.topic.replication.factor"));
+}
+
+#[test]
 fn a_broker_with_such_variables_stays_a_broker() {
     let port = ("ZOOKEEPER_CLIENT_PORT", "2181");
     for variables in [

@@ -200,11 +200,14 @@ impl BrokerConfig {
         })
     }
 
-    /// Defaults of Ottla's own keys are omitted: when read back, a default port would count as
-    /// explicitly requested.
+    /// Some defaults are omitted, because they would count as explicitly requested when read back: a
+    /// port of Ottla's own would have to be free, and an internal topic would keep one replica.
     fn format_statics(&self, is_hidden: fn(&str, &str) -> bool) -> String {
         let statics = &self.layers.statics;
-        let is_printed = |name: &str| statics.is_explicit(name) || !name.starts_with("ottla.");
+        let omitted_prefixes = ["ottla.", "offsets.topic.", "transaction.state.log."];
+        let is_printed = |name: &str| {
+            statics.is_explicit(name) || !omitted_prefixes.iter().any(|it| name.starts_with(it))
+        };
         let printed = statics.iter().filter(|(name, _, _)| is_printed(name));
         let line = |(name, value, _)| match is_hidden(name, value) {
             true => format!("# {}", format_line(name, "[hidden]")),
