@@ -59,11 +59,11 @@ pub enum NodeError {
     #[error("this node belongs to the cluster {cluster_id}, but its controllers to another")]
     ForeignControllers { cluster_id: String },
     #[error(
-        "{0}: the ZooKeeper service has started without its metadata, as it does after `docker \
+        "{cause}: the ZooKeeper service has started without its metadata, as it does after `docker \
          compose down` if it has no volume. This broker's records are untouched, but it cannot \
          serve them without that metadata"
     )]
-    ZooKeeperDataLost(Box<NodeError>),
+    ZooKeeperDataLost { cause: Box<NodeError>, cluster_id: String },
     #[error("{0}: this broker has joined a cluster at zookeeper.connect, and never runs alone")]
     ZooKeeperAbsent(Box<NodeError>),
     #[error("`{dir}` has a metadata log, but no `meta.properties` with the id of its cluster")]
@@ -73,6 +73,11 @@ pub enum NodeError {
          directory: their cluster was founded separately, under the same id"
     )]
     UnknownToCluster { dir: String },
+    #[error(
+        "log directory `{dir}` belongs to a broker that has joined a cluster, but the settings name \
+         none of its controllers"
+    )]
+    LeftCluster { dir: String },
     #[error("`{dir}` has no metadata; recover the quorum on a controller that has kept its disk")]
     NothingToRecover { dir: String },
     #[error("opening the logs did not finish: {0}")]
@@ -109,10 +114,10 @@ impl NodeError {
     }
 
     /// Puts the error in the terms of a broker whose settings were written for ZooKeeper.
-    pub(super) fn behind_zookeeper(self) -> Self {
+    pub(super) fn behind_zookeeper(self, cluster_id: String) -> Self {
         match self {
             Self::ForeignControllers { .. } | Self::UnknownToCluster { .. } => {
-                Self::ZooKeeperDataLost(Box::new(self))
+                Self::ZooKeeperDataLost { cause: Box::new(self), cluster_id }
             }
             Self::NoController { .. } => Self::ZooKeeperAbsent(Box::new(self)),
             _ => self,
@@ -151,16 +156,17 @@ impl NodeError {
                 "name this cluster's controllers, or, if they have lost their metadata, put their \
                  disks or a backup back; this directory may have the only copy of its records"
             }
+            Self::LeftCluster { .. } => {
+                "put back `zookeeper.connect` or `controller.quorum.*`; to run alone, give another \
+                 `--data-dir`"
+            }
             Self::UnknownToCluster { .. } => {
-                "if the controllers have lost their metadata, restore it; if these partitions are \
-                 not needed, empty the directory"
+                "to go back to this directory's cluster, stop the controllers, move the directories \
+                 of the new ones away, and run `ottla tools storage recover-quorum --config FILE` on \
+                 one that has its earlier disk or a backup; if these partitions are not needed, empty \
+                 the directory"
             }
-            Self::ZooKeeperDataLost(_) => {
-                "mount that service's earlier volume at /var/lib/zookeeper/data: `down` leaves it \
-                 behind, among those of `docker volume ls --filter dangling=true`, and it has a \
-                 folder `.controller`; to give the records up instead, run `docker compose down \
-                 --volumes` and mount a new volume there"
-            }
+            Self::ZooKeeperDataLost { cluster_id, .. } => &lost_volume_hint(cluster_id),
             Self::ZooKeeperAbsent(_) => {
                 "start the ZooKeeper service, with Ottla's image and its data"
             }
@@ -181,6 +187,21 @@ impl NodeError {
         };
         failure.hint(hint)
     }
+}
+
+/// Each `down` leaves another unnamed volume behind, so the command looks for the cluster's id.
+/// It must not use `--rm`, with which podman deletes the volumes that it has looked into.
+fn lost_volume_hint(cluster_id: &str) -> String {
+    format!(
+        "`down` has left that service's earlier volume behind. This prints its name:\n    \
+         for v in $(docker volume ls -qf dangling=true); do docker run --name ottla-search -v \
+         $v:/var/lib/kafka/data:ro,nocopy ottla grep -qsFe {cluster_id} \
+         /var/lib/kafka/data/.controller/meta.properties && echo $v; docker rm ottla-search > \
+         /dev/null; done\n \
+         Give the service `volumes: [metadata:/var/lib/zookeeper/data]`, add `metadata: {{external: \
+         true, name: NAME}}` to the file's own `volumes:`, and run `down` and `up` again. To give the \
+         records up instead, run `docker compose down --volumes`"
+    )
 }
 
 fn storage_hint(error: &LogDirError) -> &'static str {

@@ -65,8 +65,11 @@ impl Startup {
             }
             dirs => {
                 let replaces_zookeeper = self.context.config.node.replaces_zookeeper();
-                let servers = self.start_among_others(dirs).await;
-                servers.map_err(|it| if replaces_zookeeper { it.behind_zookeeper() } else { it })
+                let cluster_id = self.log_dirs.cluster_id().unwrap_or_default();
+                self.start_among_others(dirs).await.map_err(|error| match replaces_zookeeper {
+                    true => error.behind_zookeeper(cluster_id),
+                    false => error,
+                })
             }
         }
     }

@@ -39,8 +39,9 @@ pub enum QuorumError {
     #[error(
         "`{}` belongs to another cluster than the other voters: {reason}. Nothing was changed. \
          {RECOVERED_TWICE_ADVICE}. Otherwise, to join them, start this node on empty directories; to \
-         go on with this node's cluster instead, stop them, give them their earlier directories or \
-         empty ones, and start all again",
+         go on with this node's cluster instead, stop them and give them their earlier directories; \
+         if those are lost, give them empty ones, and run `ottla tools storage recover-quorum \
+         --config FILE` here",
         path.display()
     )]
     OtherFounding { path: PathBuf, reason: String },

@@ -55,6 +55,7 @@ fn the_broker_stops_instead_of_following_the_new_log_and_does_not_start_again() 
         let error =
             start_broker(process_env(env, &broker_disk)).await.err().expect("the startup fails");
         assert!(matches!(error, NodeError::UnknownToCluster { .. }), "{error}");
+        assert!(error.into_failure().to_string().contains("recover-quorum"));
     };
     TestHost::new().start(&[], scenario, Ending::Shutdown).unwrap();
 }

@@ -1,5 +1,6 @@
 //! The real binary as the services of a compose file that was written for ZooKeeper.
 
+use std::cell::RefCell;
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -47,11 +48,13 @@ fn ask(address: &str, word: &str) -> String {
 fn brokers_join_the_service_and_keep_their_records_when_it_has_lost_its_data() {
     let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
     let dir = dir.path();
+    let cluster_id = RefCell::default();
     let start_brokers = || {
         let mut brokers =
             [("a", "1"), ("b", "-1")].map(|(name, id)| spawn_broker(name, id, &address, dir));
         let [first, second] = brokers.each_mut().map(Process::ready_line);
         assert_eq!(first["cluster_id"], second["cluster_id"]);
+        cluster_id.replace(first["cluster_id"].as_str().unwrap().to_owned());
         (brokers, first["bootstrap"].as_str().unwrap().to_owned(), second["node_id"].to_string())
     };
     let service = start_service("zookeeper", &address, dir);
@@ -71,12 +74,32 @@ fn brokers_join_the_service_and_keep_their_records_when_it_has_lost_its_data() {
     let mut broker = spawn_broker("a", "1", &address, dir);
     let log = broker.log();
     assert!(!broker.0.wait().unwrap().success() && log.contains("without its metadata"), "{log}");
+    assert!(log.contains(&format!("grep -qsFe {} ", cluster_id.borrow())), "{log}");
     service.terminate();
 
     let _service = start_service("zookeeper", &address, dir);
     let (_brokers, bootstrap, id) = start_brokers();
     let consumer = "console-consumer --topic orders --from-beginning --max-messages 1";
     assert_eq!((run_tool(&bootstrap, consumer, ""), id), ("kept\n".into(), generated_id));
+}
+
+#[test]
+fn a_broker_that_has_joined_never_runs_alone_even_without_partitions() {
+    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let _service = start_service("zookeeper", &address, dir.path());
+    let variables =
+        [("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"), ("KAFKA_ZOOKEEPER_CONNECT", &*address)];
+    let join = || {
+        let mut broker = spawn("a", &variables, dir.path());
+        let ready = broker.ready_line();
+        broker.terminate();
+        (ready["node_id"].to_string(), ready["cluster_id"].clone())
+    };
+    let identity = join();
+    let mut broker = spawn("a", &[variables[0], ("KAFKA_BROKER_ID", &identity.0)], dir.path());
+    let log = broker.log();
+    assert!(log.contains("put back `zookeeper.connect`"), "{log}");
+    assert_eq!(join(), identity);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::{NodeContext, descriptors};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Files};
 use ottla_broker::cluster::StartMode;
-use ottla_config::{BrokerConfig, METADATA_DIR_NAME};
+use ottla_config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use ottla_metadata::Image;
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_quorum::Founding;
@@ -156,6 +156,14 @@ impl LockedDirs {
     fn check_empty(&self, parent: &Path) -> Result<(), NodeError> {
         match self.dirs.iter().find(|dir| dir.summary().has_logs) {
             Some(used) => Err(NodeError::no_metadata(parent, used.path())),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if a directory has served a cluster. Founding anew would make a second one with its id.
+    fn check_never_joined(&self, files: &Files) -> Result<(), NodeError> {
+        match self.dirs.iter().find(|dir| founding_mark::read(files, dir.path()).is_some()) {
+            Some(used) => Err(NodeError::LeftCluster { dir: used.path().display().to_string() }),
             None => Ok(()),
         }
     }
@@ -319,6 +327,9 @@ pub fn inspect(
         // Among others, a replaced metadata disk is filled again from theirs.
         let is_prepared = is_formatted || metadata.is_prepared || has_others;
         locked.check_unused(&env.files, &parent, is_prepared)?;
+        if !has_others && !env.files.exists(&parent.join(KAFKA_METADATA_DIR_NAME)) {
+            locked.check_never_joined(&env.files)?;
+        }
         imported = locked.import(&env.files, &parent, has_others)?;
     } else if is_dedicated && metadata.cluster_id().is_none() {
         locked.check_same_cluster(&metadata.image(), &parent)?;

@@ -31,7 +31,7 @@ pub fn write(files: &Files, dir: &Path, id: Uuid) {
     }
 }
 
-/// For a node that founds a cluster on these directories. There usually is no file.
+/// For a node that founds a cluster on directories that it takes over from Kafka. There usually is no file.
 pub fn remove(files: &Files, dir: &Path) {
     let _ = files.remove_file(&dir.join(FILE_NAME));
 }
