@@ -22,7 +22,7 @@ use arguments::{Arguments, Invocation};
 use ottla_base::common::{Failure, Secret};
 use ottla_base::env::{Files, Random};
 use ottla_config::{self as config, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
-use ottla_node::{NodeError, NodeOptions, TopicList, TopicSpec};
+use ottla_node::{NodeOptions, TopicList, TopicSpec};
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 
@@ -135,9 +135,7 @@ fn load_settings(
 ) -> Result<(BrokerConfig, ConfigWarnings), Failure> {
     let (config, mut notices) = config::load(sources)?;
     if let Some(connect) = config.undecided_zookeeper(sources).filter(|_| may_ask) {
-        let reason = zookeeper::reason_to_run_alone(&connect);
-        let Some(warning) = reason.map_err(|error| NodeError::Runtime(error).into_failure())?
-        else {
+        let Some(warning) = zookeeper::reason_to_run_alone(&connect)? else {
             sources.zookeeper_seed = Some(Random::Os.next_u64());
             return Ok(config::load(sources)?);
         };

@@ -1,21 +1,25 @@
 //! Finds out who is at the addresses of an empty broker's `zookeeper.connect`. It asks with `srvr`,
 //! the one word that a real ZooKeeper answers by default.
 
-use std::io;
+use std::convert::Infallible;
+use std::future::pending;
+use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use ottla_base::common::HostAndPort;
-use ottla_base::env::{Env, Net, Tasks};
+use ottla_base::common::{Failure, HostAndPort};
+use ottla_base::env::{Env, Net, Signals, Tasks, TerminationSignal};
 use ottla_config::ZooKeeperConnect;
+use ottla_node::NodeError;
 
 /// A container's name resolves once it is started, and people remove that service.
 const NAME_WAIT_MAX: Duration = Duration::from_secs(1);
 const PORT_WAIT_MAX: Duration = Duration::from_secs(15);
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const ANSWER_BYTES_MAX: u64 = 4096;
 
@@ -35,22 +39,65 @@ enum Finding {
 }
 
 /// Returns `None` if the broker is to join, and else the warning with which it runs alone.
-pub(super) fn reason_to_run_alone(connect: &ZooKeeperConnect) -> io::Result<Option<String>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+pub(super) fn reason_to_run_alone(connect: &ZooKeeperConnect) -> Result<Option<String>, Failure> {
+    let to_failure = |error| NodeError::Runtime(error).into_failure();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(to_failure)?;
     let findings = runtime.block_on(async {
-        ask_all(&Env::real(Net::default(), Tasks::current()), &connect.addresses).await
+        let env = Env::real(Net::default(), Tasks::current());
+        tokio::select! {
+            biased;
+            Ok(signal) = signal_to_init(&env) => {
+                let mut failure = Failure::runtime(format!("{signal} interrupted startup"));
+                failure.exit_code = signal.exit_code();
+                Err(failure)
+            }
+            findings = ask_all(&env, &connect.addresses) => Ok(findings),
+            never = announce_wait(&env, connect) => match never {},
+        }
     });
     // A lookup may still hang.
     runtime.shutdown_background();
-    Ok(findings.map(|findings| {
+    Ok(findings?.map(|findings| {
         format!(
             "this broker runs alone, and will as long as it keeps its data, because {findings}. If \
-             it is the only one, remove zookeeper.connect ({}). For one cluster of several, give \
-             the ZooKeeper service Ottla's `image:` and `ZOOKEEPER_CLIENT_PORT`, name it in the \
-             brokers' `depends_on`, and start them empty",
-            connect.origin
+             it is the only one, remove zookeeper.connect ({}). For one cluster of several, {}, \
+             name it in the brokers' `depends_on`, and start them empty",
+            connect.origin,
+            service_advice(connect)
         )
     }))
+}
+
+/// Some ZooKeeper images need no variables, and nothing else tells their service from a broker.
+fn service_advice(connect: &ZooKeeperConnect) -> String {
+    let first = connect.addresses.iter().find_map(|address| HostAndPort::parse(address));
+    let port = first.map(|address| format!(": {}", address.port)).unwrap_or_default();
+    format!(
+        "give the ZooKeeper service Ottla's `image:` and the variable `ZOOKEEPER_CLIENT_PORT{port}`"
+    )
+}
+
+/// The first process of a container ignores the signals that it has no handler for. Any other is
+/// ended by them.
+async fn signal_to_init(env: &Env) -> io::Result<TerminationSignal> {
+    if std::process::id() != 1 {
+        return pending().await;
+    }
+    Ok(Signals::install(&env.files)?.next().await)
+}
+
+/// The logger does not exist yet, because it depends on the settings.
+async fn announce_wait(env: &Env, connect: &ZooKeeperConnect) -> Infallible {
+    env.clock.sleep(ANNOUNCEMENT_DELAY).await;
+    let _ = writeln!(
+        io::stderr(),
+        "waiting up to {PORT_WAIT_MAX:?} for a controller at {} ({}); {}",
+        connect.addresses.join(","),
+        connect.origin,
+        service_advice(connect)
+    );
+    pending().await
 }
 
 /// Returns `None` as soon as one address leads to a controller, and else what was found.

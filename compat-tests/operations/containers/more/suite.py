@@ -12,7 +12,7 @@ from local_cluster import check_local_cluster
 from modules import STARTERS, check_module
 from podman import IMAGE, NUMBERED_IMAGE, podman
 from runner import FORGETFUL_START, Defect, Test, main
-from zookeeper import check_brokers_with_volumes
+from zookeeper import check_brokers_with_volumes, check_service_without_variables
 
 SHIPPED = f"{os.environ['REPOSITORY']}/deploy/compose"
 
@@ -74,6 +74,7 @@ TESTS: dict[str, Test] = {
         is_replicated=True,
     ).check,
     "compose: a ZooKeeper, and volumes only for the brokers": check_brokers_with_volumes,
+    "a broker that waits for ZooKeeper says why, and can be stopped": check_service_without_variables,
     "a local cluster in one container": check_local_cluster,
 }
 
