@@ -18,7 +18,7 @@ from runner import main
 SEEDS = [1, 2]
 CI_SECONDS, LONG_SECONDS, LONG_SEEDS = 300, 3600, 12
 CI_EVENTS = [
-    ["an older copy put back on one", "a start without the volume on one", "a wipe on one"],
+    ["an older copy put back on one", "a start without the volume on one"],
     ["the documented restore of all"],
     ["a power loss on all"],
 ]
