@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
+use std::process::Command;
 
 use crate::common::{leaders, run_tool};
 use crate::local_cluster::Process;
@@ -28,6 +29,7 @@ fn spawn_broker(name: &str, id: &str, connect: &str, dir: &Path) -> Process {
         ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
         ("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS", "0"),
         ("KAFKA_NUM_PARTITIONS", "4"),
+        ("KAFKA_DELETE_TOPIC_ENABLE", "false"),
         ("KAFKA_MIN_INSYNC_REPLICAS", "2"),
         ("KAFKA_CREATE_TOPICS", "orders:2:2"),
     ];
@@ -68,6 +70,9 @@ fn brokers_join_the_service_and_keep_their_records_when_it_has_lost_its_data() {
     assert!(description.contains("PartitionCount: 4"), "{description}");
     assert!(description.contains("min.insync.replicas=2"), "{description}");
     run_tool(&bootstrap, "console-producer --topic orders", "kept\n");
+    let delete = format!("tools topics --delete --topic orders --bootstrap-server {bootstrap}");
+    let output = Command::new(env!("CARGO_BIN_EXE_ottla")).args(delete.split(' ')).output();
+    assert!(format!("{output:?}").contains("deletion is disabled"), "{output:?}");
     drop((brokers.map(Process::terminate), service.terminate()));
 
     let service = start_service("empty", &address, dir);

@@ -2,12 +2,12 @@
 //! message.
 
 use super::{Call, Handler};
-use crate::ControllerApis;
 use crate::convert::{arc_str, wire_str};
 use crate::duplicates::any_occurs_once;
 use crate::error_mapping;
-use crate::forwarding::ForwardedHandler;
+use crate::forwarding::{ForwardedHandler, forward};
 use crate::throttling::throttle_time_ms;
+use crate::{Broker, ControllerApis};
 use ottla_base::common::TopicId;
 use ottla_controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use ottla_protocol::error::ErrorCode;
@@ -48,6 +48,16 @@ impl ForwardedHandler for DeleteTopicsRequest {
                 .with_error_code(code as i16)
         });
         DeleteTopicsResponse::default().with_responses(responses.collect())
+    }
+
+    /// Settings that were written for ZooKeeper forbid deletions on the brokers.
+    async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
+        let config = broker.config.load_full();
+        if config.node.replaces_zookeeper() && !config.topics.delete_topic_enable {
+            let error = ControllerError::DeletionDisabled;
+            return Self::error_response(call, error_code_for_version(&error, call.header.version));
+        }
+        forward(broker, call).await
     }
 }
 
