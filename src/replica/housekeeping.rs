@@ -164,6 +164,8 @@ impl Housekeeper {
             match partition.delete_old_segments(now_ms) {
                 Ok(segments) if segments.is_empty() => {}
                 Ok(segments) => {
+                    // The flush notes the new start, by which a startup tells retention from a loss.
+                    self.log_dirs.schedule_flush(&partition, FlushScope::SealedSegments);
                     let delay_ms = partition.config().file_delete_delay_ms;
                     let files = DeletedFiles::Segments(segments);
                     self.log_dirs.schedule_removal(partition.dir_index(), delay_ms, files);

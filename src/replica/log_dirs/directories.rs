@@ -422,6 +422,10 @@ impl LogDirectories {
         is_complete
     }
 
+    pub(super) fn now_ms(&self) -> i64 {
+        self.env.clock.wall_ms()
+    }
+
     /// Queues the partition with the flusher of its directory.
     pub(crate) fn schedule_flush(self: &Arc<Self>, partition: &Arc<Partition>, scope: FlushScope) {
         let Some(dir) = self.get(partition.dir_index()) else { return };

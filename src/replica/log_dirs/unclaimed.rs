@@ -112,7 +112,11 @@ impl UnclaimedLogs {
         let log_dirs = claim.log_dirs;
         let may_be_offline = claim.may_be_offline(self.changes.has_missing_dir);
         let candidates = self.logs.remove(claim.name).unwrap_or_default();
-        let (current, future) = claim.select_logs(candidates, may_be_offline);
+        let (mut current, future) = claim.select_logs(candidates, may_be_offline);
+        if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
+            *damaged_from =
+                log.settle_lost_start(claim.is_replicated, log_dirs.now_ms()).or(*damaged_from);
+        }
 
         let log_config = Arc::new(ArcSwap::from_pointee(config));
         let configure = |mut log: Log| {

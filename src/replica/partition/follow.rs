@@ -210,7 +210,7 @@ impl Partition {
                 _ => CutReason::Unconfirmed,
             };
             let cut = match truncation {
-                Truncation::RestartAt(_) => log.truncate_fully(offset, now_ms),
+                Truncation::RestartAt(_) => log.restart_at(offset, now_ms),
                 _ => log.set_aside_from(offset, reason, now_ms),
             };
             cut.map_err(|source| TruncationError { dir_index: self.dir_index(), source })?;

@@ -232,7 +232,11 @@ impl Partition {
             preferred_replica,
             is_throttled,
             purged_below: match reader {
-                FetchReader::Follower(_) if log.purged_below() > fetch_offset => log.purged_below(),
+                FetchReader::Follower(_) | FetchReader::Repair
+                    if log.purged_below() > fetch_offset =>
+                {
+                    log.purged_below()
+                }
                 _ => 0,
             },
         };

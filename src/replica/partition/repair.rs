@@ -33,6 +33,7 @@ pub struct RepairSources {
     pub in_sync_count: usize,
     pub start_offset: Offset,
     pub high_watermark: Offset,
+    pub purged_below: Offset,
     pub is_leader: bool,
 }
 
@@ -62,6 +63,7 @@ impl Partition {
                 replicas: [in_sync, behind].concat(),
                 start_offset: state.log().map_or(0, |log| log.start_offset()),
                 high_watermark: state.high_watermark(),
+                purged_below: state.log().map_or(0, |log| log.purged_below()),
                 is_leader: role.is_leader,
             }
         })
@@ -104,6 +106,16 @@ impl Partition {
         })?;
         self.repair_flags.was_repaired.fetch_or(old.is_some(), Ordering::Relaxed);
         Ok(old)
+    }
+
+    /// Moves the log start past an empty first segment at `base_offset`. Returns whether there is one.
+    pub(crate) fn skip_empty_start(&self, base_offset: Offset) -> bool {
+        self.with_state(|state, _| {
+            let Some(log) = state.log_mut() else { return false };
+            let first = log.segments().first().copied();
+            let empty = first.filter(|it| it.base_offset == base_offset && it.size_bytes == 0);
+            empty.is_some_and(|it| log.advance_start_offset(it.next_base_offset).is_ok())
+        })
     }
 
     /// Marks this replica as damaged from the segment with `offset` on, if another one in sync can

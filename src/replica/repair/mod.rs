@@ -47,9 +47,13 @@ pub struct RepairFetch {
 }
 
 /// Another replica's answer to a [`RepairFetch`].
+#[derive(Default)]
 pub struct ReplicaRecords {
     pub batches: Bytes,
     pub high_watermark: Offset,
+    pub purged_below: Offset,
+    /// The offset is not within that replica's log.
+    pub is_out_of_range: bool,
 }
 
 /// Resolves to `None` if the replica does not answer, or cannot read the offset.
@@ -73,6 +77,8 @@ struct RepairJob {
     base_offset: Offset,
     /// Kept between the attempts that only ask the other replicas.
     check: Option<SegmentCheck>,
+    /// The offset for which the last copy was given up. The next one begins when a replica has it.
+    stuck_at: Offset,
     first_failure_at: Option<Instant>,
     retry_at: Instant,
     is_overdue: bool,
@@ -145,6 +151,7 @@ impl LogRepairer {
                     partition: partition.clone(),
                     base_offset,
                     check: None,
+                    stuck_at: 0,
                     first_failure_at: None,
                     retry_at: Instant::default(),
                     is_overdue: false,
@@ -168,11 +175,10 @@ impl LogRepairer {
             None => self.check_segment(&partition, job.base_offset).await?,
         };
         let check = job.check.insert(check);
-        let missing = check.first_missing(partition.repair_sources().start_offset);
-        if let Some(missing) = missing.clone()
-            && !has_source(&partition, missing.start, fetch).await
-        {
-            return Err(RepairFailure::NoSource(missing));
+        let missing =
+            check.first_missing(partition.repair_sources().start_offset.max(job.stuck_at));
+        if let Some(missing) = missing.clone() {
+            find_source(&partition, job.base_offset, missing, fetch).await?;
         }
         let permit = partition.try_rewrite().ok_or(RepairFailure::Postponed)?;
         let begun = partition.begin_repair(check, self.env.clock.wall_ms());
@@ -180,17 +186,23 @@ impl LogRepairer {
         self.log_dirs.schedule_flush(&partition, FlushScope::SealedSegments);
         let result = self.rewrite(&partition, Rewrite { repair, _permit: permit }, fetch).await;
         // A follower may have cut the segment while it was read.
-        let is_current = job.check.take().is_some_and(|check| check.is_current());
+        let is_current = check.is_current();
+        let from = missing.map(|offsets| offsets.start);
         match result {
             Ok(()) => {
                 self.metrics.repaired_segments.inc();
                 let (partition, segment) = (partition.name(), job.base_offset);
-                let from = missing.map(|offsets| offsets.start);
+                (job.check, job.stuck_at) = (None, 0);
                 tracing::warn!(%partition, segment, from, "repaired a corrupt segment");
                 Ok(())
             }
             Err(_) if !is_current => Err(RepairFailure::Postponed),
+            Err(RepairFailure::NoSource(missing)) if Some(missing.start) != from => {
+                job.stuck_at = missing.start;
+                Err(RepairFailure::Postponed)
+            }
             Err(failure) => {
+                job.check = None;
                 job.retry_at = self.env.clock.deadline_in(REWRITE_RETRY_DELAY);
                 Err(failure)
             }
@@ -262,7 +274,12 @@ impl LogRepairer {
                 continue;
             };
             let committed_until = records.high_watermark.max(sources.high_watermark);
-            let offer = move |it: &mut Rewrite| it.repair.offer(&records.batches, committed_until);
+            // Its range may lack a tombstone or a marker for records that this log still has.
+            let is_purged = records.purged_below > sources.purged_below;
+            let offer = move |it: &mut Rewrite| match is_purged {
+                true => Ok(OfferOutcome::Different),
+                false => it.repair.offer(&records.batches, committed_until),
+            };
             let outcome;
             (rewrite, outcome) = self.run_blocking(rewrite, offer).await?;
             match outcome {
@@ -334,16 +351,26 @@ async fn fetch_from(
         .await
 }
 
-/// Whether a replica has the committed record at `offset`, so that a copy is worth beginning.
-async fn has_source(partition: &Partition, offset: Offset, fetch: &RepairFetchCallback) -> bool {
+/// Succeeds if a copy of the segment at `base_offset` is worth beginning: a replica has the first of
+/// the `missing` records as committed, or they were the log's first and every replica is past them.
+async fn find_source(
+    partition: &Partition,
+    base_offset: Offset,
+    missing: Range<Offset>,
+    fetch: &RepairFetchCallback,
+) -> Result<(), RepairFailure> {
     let sources = partition.repair_sources();
+    let mut is_gone_everywhere =
+        !sources.replicas.is_empty() && missing.start == sources.start_offset;
     for replica in sources.replicas {
-        if let Some(records) = fetch_from(partition, replica, offset, fetch).await
-            && !records.batches.is_empty()
-            && offset < records.high_watermark.max(sources.high_watermark)
-        {
-            return true;
+        let records =
+            fetch_from(partition, replica, missing.start, fetch).await.unwrap_or_default();
+        let committed_until = records.high_watermark.max(sources.high_watermark);
+        if !records.batches.is_empty() && missing.start < committed_until {
+            return Ok(());
         }
+        is_gone_everywhere &= records.is_out_of_range;
     }
-    false
+    let is_skipped = is_gone_everywhere && partition.skip_empty_start(base_offset);
+    is_skipped.then_some(()).ok_or(RepairFailure::NoSource(missing))
 }

@@ -56,7 +56,9 @@ impl Leader {
         Box::new(move |fetch| {
             let copy = copy.lock().unwrap().clone().filter(|_| fetch.replica.0 == 3);
             let batches = copy.map(|it| it.slice(it.len() / 3 * fetch.offset as usize..));
-            Box::pin(async move { Some(ReplicaRecords { batches: batches?, high_watermark }) })
+            Box::pin(async move {
+                Some(ReplicaRecords { batches: batches?, high_watermark, ..Default::default() })
+            })
         })
     }
 

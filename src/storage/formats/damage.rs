@@ -12,7 +12,8 @@ const DAMAGE_FILE: &str = ".ottla_damaged";
 
 impl LoadLogsResult {
     /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
-    /// which is missing, so they are damaged from their start, unless gaps show where to repair them.
+    /// which is missing. So a log that may have gaps is damaged from its start, and any other at its
+    /// end, unless its gaps account for all.
     pub(crate) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
         for entry in self.logs.iter_mut().filter(|entry| !entry.is_future) {
             let partition = entry.partition.to_string();
@@ -20,8 +21,11 @@ impl LoadLogsResult {
             let found = entry.log.filled_segment_count();
             if found < expected {
                 tracing::warn!(%partition, expected, found, "segments are gone since the shutdown");
-                if found + entry.log.mark_removed_segments() < expected {
+                let log = &entry.log;
+                if !log.is_never_compacted {
                     entry.damaged_from = Some(0);
+                } else if found + log.mark_removed_segments() < expected {
+                    entry.damaged_from.get_or_insert(log.end_offset());
                 }
             }
         }

@@ -69,6 +69,33 @@ impl Log {
         Ok(())
     }
 
+    /// Deals with first segments that the startup found removed. If other replicas may have them, an
+    /// empty segment stands for them, so that the log start does not move here or on any follower.
+    /// Returns its offset if no gap will show the loss. A sole replica begins with what it has.
+    pub fn settle_lost_start(&mut self, has_other_replicas: bool, now_ms: i64) -> Option<Offset> {
+        let (from, to) = (self.lost_start.take()?, self.first_base_offset());
+        tracing::warn!(dir = %self.location.dir().display(), from, to, "the first segments of a log are gone");
+        let empty = has_other_replicas.then(|| self.create_empty_segment(from..to, now_ms));
+        let Some(Ok(empty)) = empty else {
+            self.epochs.truncate_from_start(self.start_offset);
+            return has_other_replicas.then_some(from);
+        };
+        Arc::make_mut(&mut self.sealed).insert(0, empty);
+        self.start_offset = from;
+        (!self.is_never_compacted).then_some(from)
+    }
+
+    /// Creates a sealed segment that lacks all of `offsets`.
+    pub(super) fn create_empty_segment(
+        &mut self,
+        offsets: Range<Offset>,
+        now_ms: i64,
+    ) -> Result<Arc<SealedSegment>, DiskError> {
+        let mut empty = self.create_segment(offsets.start, now_ms)?;
+        empty.seal_indexes(&self.dir.files).inspect_err(|_| drop(empty.file.remove()))?;
+        Ok(Arc::new(SealedSegment::new(empty.file, 0, offsets.end)))
+    }
+
     /// Looks at the ends of the sealed segments, which takes a few KiB of each. If a gap is damage,
     /// those that end early are marked for a repair, and no read passes over what they lack.
     /// Otherwise this returns the base offset of the first one that has lost its end.
@@ -87,18 +114,15 @@ impl Log {
         self.sealed.iter().find(is_cut).map(|segment| segment.base_offset())
     }
 
-    /// Marks the whole segments that a gap follows, if that is damage, and returns their number.
+    /// Marks the whole segments that a gap follows, and returns the number of gaps.
     pub(crate) fn mark_removed_segments(&self) -> usize {
-        if !self.is_never_compacted {
-            return 0;
-        }
         let precedes_gap = |segment: &&Arc<SealedSegment>| {
             let is_marked = self.has_damaging_gap_after(segment);
             let precedes_gap = is_marked && !segment.is_cut_short().unwrap_or(true);
             segment.file.close();
             precedes_gap
         };
-        self.sealed.iter().filter(precedes_gap).count()
+        self.sealed.iter().filter(precedes_gap).count() + usize::from(self.lost_start.is_some())
     }
 
     fn has_damaging_gap_after(&self, segment: &SealedSegment) -> bool {

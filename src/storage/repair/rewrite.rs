@@ -147,9 +147,7 @@ impl Log {
             .files
             .write(&path, &producer_snapshot::encode(producers))
             .context("write", &path)?;
-        let mut empty = self.create_segment(offset, now_ms)?;
-        empty.seal_indexes(&self.dir.files).inspect_err(|_| drop(empty.file.remove()))?;
-        let empty = Arc::new(SealedSegment::new(empty.file, 0, repair.source.next_base_offset));
+        let empty = self.create_empty_segment(offset..repair.source.next_base_offset, now_ms)?;
         let copy = SealedSegment::new(repair.copy.file().clone(), repair.copy.size_bytes(), offset);
         let index = self.sealed.partition_point(|it| it.base_offset() < copy.base_offset());
         Arc::make_mut(&mut self.sealed).splice(index..=index, [Arc::new(copy), empty.clone()]);

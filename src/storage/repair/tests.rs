@@ -224,6 +224,40 @@ fn removed_segments_are_not_skipped_and_return_with_their_aborted_transactions()
 }
 
 #[test]
+fn removed_first_segments_return_unless_there_is_no_other_replica() {
+    let other = Replica::filled();
+    let [first, second, third] = [0, 1, 2].map(|index| other.log.segments()[index].base_offset);
+    let removal = |disk: &TestDisk| remove_segments(disk, &[first, second]);
+    let mut replica = Replica::filled().restart(removal);
+    assert_eq!(replica.log.settle_lost_start(true, NOW), None);
+    assert!(replica.log.read(first, 33, 200, true).is_err());
+    let mut replica = replica.restart(|_| {});
+    assert_eq!(replica.log.find_cut_segment(), None);
+    replica.repair_from(&other).unwrap();
+    assert!(replica.bytes() == other.bytes());
+
+    let mut alone = Replica::filled().restart(removal);
+    assert_eq!(alone.log.settle_lost_start(false, NOW), None);
+    assert_eq!(contents(&alone.log, alone.log.start_offset())[0].0, third);
+}
+
+#[test]
+fn retention_just_before_a_kill_is_no_loss() {
+    for are_files_removed in [false, true] {
+        let mut replica = Replica::filled();
+        let start = replica.log.segments()[2].base_offset;
+        let deleted = replica.log.delete_segments_below(start).unwrap();
+        if are_files_removed {
+            replica.log.flush().unwrap();
+            deleted.remove().unwrap();
+        }
+        let mut replica = replica.restart(|_| {});
+        replica.log.settle_lost_start(true, NOW);
+        assert_eq!((replica.log.start_offset(), replica.scan()), (start, 0));
+    }
+}
+
+#[test]
 fn a_gap_is_no_damage_once_the_log_may_have_been_compacted() {
     type Change = fn(&mut Replica);
     let changes: [(&str, Change); 2] = [

@@ -78,6 +78,7 @@ impl LogLoader {
         let has_epochs = epochs.is_some();
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = log.epochs.clone();
+        log.lost_start = self.find_lost_start(&listing, &log.epochs);
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
         } else {
@@ -87,6 +88,28 @@ impl LogLoader {
         // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
         Ok(log)
+    }
+
+    /// Where the log began, if its first segments are gone and the broker was not deleting them.
+    fn find_lost_start(
+        &self,
+        listing: &PartitionDirListing,
+        epochs: &LeaderEpochs,
+    ) -> Option<Offset> {
+        let first = listing.segments.first()?.base_offset;
+        let noted = match epochs.entries() {
+            // A log that was emptied notes the epoch of its last deleted record.
+            [(_, offset)] if *offset == first - 1 => None,
+            entries => entries.first().map(|entry| entry.1),
+        };
+        // Kafka and earlier releases may be far behind with the epochs when they crash. They have
+        // made no log that is on record as never compacted, and delete nothing of a compacted one.
+        let is_exact =
+            self.had_clean_shutdown || self.is_never_compacted || self.config.load().compacted;
+        let was_deleting = listing.first_deleted.is_some_and(|offset| offset < first)
+            && !(self.had_clean_shutdown && self.is_never_compacted);
+        let start = noted.into_iter().chain(listing.first_orphan).min()?.max(self.start_offset);
+        (start < first && is_exact && !was_deleting && !self.written_by_kafka).then_some(start)
     }
 
     /// Opens all segments after a clean shutdown. `has_epochs` says whether the leader epochs were
@@ -156,6 +179,7 @@ impl LogLoader {
             unsynced_from: base_offset,
             verified_from: base_offset,
             purged_below: 0,
+            lost_start: None,
             dir_unsynced: !self.had_clean_shutdown,
             metadata_unsynced: !self.had_clean_shutdown,
             snapshots_unsynced: Vec::new(),
@@ -305,11 +329,12 @@ impl LogLoader {
             start_offset = log.first_base_offset();
         }
         if log.end_offset < start_offset {
+            log.lost_start = None;
             return log.truncate_fully(start_offset, self.now_ms);
         }
         log.start_offset = start_offset;
         log.epochs.truncate_from_end(log.end_offset);
-        log.epochs.truncate_from_start(start_offset);
+        log.epochs.truncate_from_start(log.lost_start.unwrap_or(start_offset));
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use crate::formats::file_names::{
 };
 use crate::writing::set_aside::SetAsideSegment;
 use ottla_base::common::Offset;
-use ottla_base::env::{Files, OpenMode};
+use ottla_base::env::{DirEntry, Files, OpenMode};
 use ottla_protocol::batch::BatchHeader;
 
 /// The read-ahead size for batch headers.
@@ -28,6 +28,10 @@ pub(crate) struct PartitionDirListing {
     pub snapshots: BTreeSet<Offset>,
     pub has_epoch_checkpoint: bool,
     pub set_aside: BTreeSet<SetAsideSegment>,
+    /// The lowest base offset of an index without a data file.
+    pub first_orphan: Option<Offset>,
+    /// The lowest base offset of a segment that the broker itself was deleting.
+    pub first_deleted: Option<Offset>,
 }
 
 /// A segment whose data file exists.
@@ -47,7 +51,10 @@ pub(crate) fn clean_up_and_list(
     location: &LogLocation,
 ) -> Result<PartitionDirListing, DiskError> {
     let dir = location.dir();
-    let mut names = remove_obsolete_files(files, &dir)?;
+    let listed = files.list(&dir).context("list", &dir)?;
+    let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
+    let first_deleted = deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).min();
+    let mut names = remove_obsolete_files(files, &dir, listed)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, &dir, &mut names)?;
     }
@@ -57,8 +64,12 @@ pub(crate) fn clean_up_and_list(
     }
     let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
     let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
-    let mut listing =
-        PartitionDirListing { has_epoch_checkpoint, set_aside, ..PartitionDirListing::default() };
+    let mut listing = PartitionDirListing {
+        has_epoch_checkpoint,
+        set_aside,
+        first_deleted,
+        ..Default::default()
+    };
     let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
     let newest_snapshot = newest_snapshot.map(|(base_offset, _)| *base_offset);
     for (base_offset, kinds) in kinds {
@@ -72,6 +83,9 @@ pub(crate) fn clean_up_and_list(
             listing.segments.push(ListedSegment { base_offset, is_indexed });
             continue;
         }
+        if has(FileKind::OffsetIndex) || has(FileKind::TimeIndex) {
+            listing.first_orphan.get_or_insert(base_offset);
+        }
         // Without a data file these are orphans. Only the newest snapshot is still useful.
         for kind in kinds {
             if kind != FileKind::Snapshot || newest_snapshot != Some(base_offset) {
@@ -83,8 +97,11 @@ pub(crate) fn clean_up_and_list(
 }
 
 /// Removes temporary and deleted files and incomplete swaps. Returns the names of the other files.
-fn remove_obsolete_files(files: &Files, dir: &Path) -> Result<Vec<String>, DiskError> {
-    let listed = files.list(dir).context("list", dir)?;
+fn remove_obsolete_files(
+    files: &Files,
+    dir: &Path,
+    listed: Vec<DirEntry>,
+) -> Result<Vec<String>, DiskError> {
     let base_offset = |name: &str, suffix: &str| {
         name.strip_suffix(suffix).and_then(parse_segment_file).map(|(offset, _)| offset)
     };

@@ -300,7 +300,7 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
         (5,         true,      Some(0),      &[]),
         (10,        true,      Some(0),      &[]),
         (15,        true,      None,         &[]),
-        (5,         false,     Some(0),      &[]),
+        (5,         false,     None,         &[5]),
         (10,        false,     None,         &[5]),
     ];
     for (removed, compacted, damaged_from, corrupt) in table {
@@ -323,8 +323,10 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
             }
         }
         let dir = disk.open().unwrap();
-        let loaded = disk.load(&dir, Some(7)).logs.remove(0);
-        assert_eq!(loaded.damaged_from, damaged_from, "segment {removed}");
+        let mut loaded = disk.load(&dir, Some(7)).logs.remove(0);
+        let lost_start = loaded.log.settle_lost_start(true, NOW);
+        let found = loaded.log.find_cut_segment().or(lost_start).or(loaded.damaged_from);
+        assert_eq!(found, damaged_from, "segment {removed}");
         assert_eq!(loaded.log.corrupt_segments(), corrupt, "segment {removed}");
     }
 }

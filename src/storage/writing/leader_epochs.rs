@@ -15,7 +15,6 @@ pub struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    #[cfg(any(test, feature = "testing"))]
     pub fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.entries
     }

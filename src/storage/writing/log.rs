@@ -102,6 +102,8 @@ pub struct Log {
     pub(crate) start_offset: Offset,
     pub(crate) end_offset: Offset,
     pub(crate) purged_below: Offset,
+    /// Where the log began before its first segments were removed, until [`Log::settle_lost_start`].
+    pub(crate) lost_start: Option<Offset>,
     /// All records below this offset are durable.
     pub(crate) durable_until: Offset,
     /// The base offset of the first segment whose data, indexes or closing snapshot are unsynced.

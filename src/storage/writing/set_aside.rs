@@ -162,23 +162,15 @@ impl Log {
             CutLabel::Committed { .. } => false,
             // Unconfirmed cuts sort last, and by their times.
             CutLabel::Unconfirmed { time_ms } => {
-                labels.range(it.label..).count() > UNCONFIRMED_CUTS_MAX
+                labels.range(it.label..).nth(UNCONFIRMED_CUTS_MAX).is_some()
                     || now_ms.saturating_sub(time_ms) > UNCONFIRMED_AGE_MS_MAX
             }
         };
-        let obsolete: Vec<_> = self.set_aside.iter().copied().filter(is_obsolete).collect();
+        let obsolete: BTreeSet<_> = self.set_aside.iter().copied().filter(is_obsolete).collect();
         self.set_aside.retain(|it| !obsolete.contains(it));
         let mut files = Vec::new();
         for segment in obsolete {
-            let (dir, suffix) = (&self.dir, segment.label.suffix());
-            let (location, cache) = (self.location.clone(), dir.fd_cache.clone());
-            let file = SegmentFiles::with_suffix(
-                dir.files.clone(),
-                location,
-                segment.base_offset,
-                cache,
-                &suffix,
-            );
+            let file = self.cut_files(segment);
             match segment.label {
                 CutLabel::Refetch { end_offset, .. } if end_offset > self.start_offset => {
                     match self.keep_if_replaced(&file, end_offset, now_ms) {
@@ -193,6 +185,34 @@ impl Log {
             }
         }
         DeletedSegments(files)
+    }
+
+    /// Like [`Log::truncate_fully`], for a leader whose log starts at `offset`. What was cut to be
+    /// fetched again and lies below that will not come back, and may be the last copy.
+    ///
+    /// # Errors
+    /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
+    pub fn restart_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        let label = CutLabel::Unconfirmed { time_ms: self.new_cut_time(now_ms) };
+        let is_skipped = |it: &SetAsideSegment| {
+            it.label.time_ms().is_none() && (self.end_offset..offset).contains(&it.base_offset)
+        };
+        for segment in Vec::from_iter(self.set_aside.iter().copied().filter(is_skipped)) {
+            let file = self.cut_files(segment);
+            // The operator may have removed it.
+            if self.set_segment_aside(&file, label).is_ok() {
+                self.set_aside.remove(&segment);
+                let file = file.path(FileKind::Log);
+                tracing::warn!(file = %file.display(), "keeping cut records that the leader no longer has");
+            }
+        }
+        self.truncate_fully(offset, now_ms)
+    }
+
+    fn cut_files(&self, segment: SetAsideSegment) -> Arc<SegmentFiles> {
+        let (files, cache) = (self.dir.files.clone(), self.dir.fd_cache.clone());
+        let (location, suffix) = (self.location.clone(), segment.label.suffix());
+        SegmentFiles::with_suffix(files, location, segment.base_offset, cache, &suffix)
     }
 
     /// Keeps `file` for good, and returns `true`, if the log has got another batch in place of its
@@ -373,6 +393,18 @@ mod tests {
         assert!(log.take_obsolete_cuts(NOW).is_empty());
         log.advance_start_offset(15).unwrap();
         assert!(!log.take_obsolete_cuts(NOW).is_empty());
+    }
+
+    #[test]
+    fn a_segment_below_the_leaders_start_outlasts_the_repair() {
+        let disk = TestDisk::new(small_config());
+        let (_dir, mut log) = three_segments(&disk);
+        log.set_aside_from(0, CutReason::Refetch, NOW).unwrap();
+        log.restart_at(5, NOW).unwrap();
+        fill(&mut log, 10);
+        log.flush().unwrap();
+        log.take_obsolete_cuts(NOW).remove().unwrap();
+        assert_eq!(offsets_in(&disk, CUT_SUFFIX), Vec::from_iter(0..5));
     }
 
     #[test]

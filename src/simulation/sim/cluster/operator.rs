@@ -3,13 +3,17 @@
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
-    ElectLeadersRequest, ElectLeadersResponse, TopicName,
+    DeleteRecordsRequest, ElectLeadersRequest, ElectLeadersResponse, TopicName,
 };
 
 use super::client::{ClusterClient, Destination};
+use ottla_base::common::Offset;
 
 /// With fewer replicas, a wiped broker could take the only copy with it.
 const FACTOR_MIN: usize = 2;
@@ -70,6 +74,23 @@ pub async fn elect_unclean(client: &mut ClusterClient) {
         .with_topic_partitions(None)
         .with_timeout_ms(30_000);
     client.request(Destination::AnyBroker, &request, 2, |it| it.error_code).await;
+}
+
+/// Returns the new log start offset.
+pub async fn delete_records(
+    client: &mut ClusterClient,
+    leader: Destination,
+    topic: TopicName,
+    index: i32,
+    before: Offset,
+) -> Option<Offset> {
+    let partition =
+        DeleteRecordsPartition::default().with_partition_index(index).with_offset(before);
+    let topic = DeleteRecordsTopic::default().with_name(topic).with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    let response = client.request(leader, &request, 2, |it| it.topics[0].partitions[0].error_code);
+    let result = response.await?.topics.remove(0).partitions.remove(0);
+    (result.error_code == 0).then_some(result.low_watermark)
 }
 
 /// Without `replicas`, this cancels the partition's reassignment.

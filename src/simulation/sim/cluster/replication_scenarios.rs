@@ -5,10 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::DeleteRecordsRequest;
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
 use uuid::Uuid;
 
 use super::super::client::topic_name;
@@ -111,16 +107,9 @@ impl SimCluster {
         self.produce(topic_id).await;
         self.produce(topic_id).await;
         let offset = self.offsets(self.leader(), topic_id).end_offset - 1;
-        let partitions = vec![DeleteRecordsPartition::default().with_offset(offset)];
-        let topic =
-            DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(partitions);
-        let request =
-            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
         let (mut client, leader) = (self.insisting_client(), Destination::Broker(self.leader()));
-        let response =
-            client.request(leader, &request, 2, |it| it.topics[0].partitions[0].error_code);
-        let result = response.await.expect("served").topics.remove(0).partitions.remove(0);
-        assert_eq!((result.error_code, result.low_watermark), (0, offset));
+        let start = operator::delete_records(&mut client, leader, topic_name("t"), 0, offset).await;
+        assert_eq!(start, Some(offset));
         offset
     }
 

@@ -213,13 +213,18 @@ async fn remove(cluster: &mut SimCluster, victims: &[NodeId]) -> Remains {
     end(cluster, victims).await;
     for node in victims {
         let mut paths = Vec::from_iter(cluster.back_up(*node).files.into_keys());
-        let only_segments = cluster.random.below(2) == 0;
-        paths.retain(|path| match Records::is_own_dir(dir_name(path)) {
-            true => is_segment(path) || !only_segments,
-            false => !only_segments && path.to_string_lossy().ends_with("offset-checkpoint"),
+        // Without `partition.metadata` a gap may be compaction's, and gets only a warning.
+        let is_wanted = pick::<fn(&Path) -> bool>(
+            &cluster.random,
+            &[is_segment, |path| !is_segment(path), |path| !path.ends_with("partition.metadata")],
+        );
+        paths.retain(|path| {
+            let is_checkpoint = path.to_string_lossy().ends_with("offset-checkpoint");
+            (is_checkpoint || Records::is_own_dir(dir_name(path))) && is_wanted(path)
         });
         if let Some(path) = pick_metadata_log(cluster, victims) {
             paths = vec![path];
+            cluster.observer().forget_disk(*node);
         }
         for _ in 0..(1 + cluster.random.below(3)).min(paths.len() as u64) {
             let path = paths.remove(cluster.random.below(paths.len() as u64) as usize);

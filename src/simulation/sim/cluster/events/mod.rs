@@ -9,7 +9,7 @@
 //! - `course.rs`: what happens in each event, and what it excuses. Add new events here.
 //! - `records.rs`: the first half of the promise. `keys.rs`: the same for a compacted topic.
 //! - `remedies.rs`: the second half.
-//! - `seeds.rs`: the tests, and the list of the events that they draw.
+//! - `seeds.rs`: the tests.
 
 mod course;
 mod keys;
@@ -26,6 +26,9 @@ use super::{Workload, faults};
 use keys::KeyWriter;
 use ottla_base::env::Random;
 use records::Records;
+
+/// After this long, a broker has repaired a segment or says that it cannot.
+const REPAIR_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EventKind {
@@ -122,7 +125,13 @@ fn run_seed(event: Event, seed: u64) -> EventSimResult {
 
         tracing::info!(%event);
         course::run(event, cluster, &mut records).await;
-        let commands = remedies::bring_back(cluster).await;
+        let commands = remedies::bring_back(cluster, &records).await;
+        let mut may_have_gaps =
+            matches!(event, Event(EventKind::Remove | EventKind::Flip, Scope::All));
+        while may_have_gaps {
+            cluster.clock.sleep(REPAIR_TIME).await;
+            may_have_gaps = records.give_up_missing(cluster).await;
+        }
         cluster.verify_recovery().await;
 
         cluster.model().is_workload_over = true;

@@ -11,10 +11,12 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::super::super::client::topic_name;
 use super::super::super::model::RecordValue;
 use super::super::client::{ClusterClient, Destination};
 use super::super::disks::{dir_name, is_segment};
 use super::super::hosts::SimCluster;
+use super::super::operator;
 use super::super::topics::{self, OFFSET_NOT_AVAILABLE, READ_UNCOMMITTED};
 use super::super::topology::NodeId;
 use ottla_base::common::{Offset, TopicId, lock};
@@ -74,6 +76,9 @@ pub struct Records {
     partitions: Vec<PartitionId>,
     acknowledged: Acknowledged,
     writers: Vec<JoinHandle<()>>,
+    has_excused_loss: bool,
+    /// The offsets before which the operator has deleted the records.
+    given_up: Mutex<BTreeSet<(PartitionId, Offset)>>,
 }
 
 impl Records {
@@ -115,7 +120,8 @@ impl Records {
     }
 
     /// Forgets the records that no disk holds any more.
-    pub async fn excuse_loss(&self, cluster: &SimCluster, remains: Remains) {
+    pub async fn excuse_loss(&mut self, cluster: &SimCluster, remains: Remains) {
+        self.has_excused_loss = true;
         // Acknowledgements may still be on their way.
         cluster.clock.sleep(Duration::from_millis(50)).await;
         let mut held = BTreeSet::new();
@@ -136,6 +142,49 @@ impl Records {
             record.may_be_aside = remains == Remains::MayBeSetAside;
             held.contains(&(record.offset, *value))
         });
+    }
+
+    /// Deletes the records before an offset that the log names for that, if no replica has the
+    /// first missing one. Returns whether there was such an offset.
+    pub async fn give_up_missing(&self, cluster: &SimCluster) -> bool {
+        let (image, nodes) = (cluster.image(), cluster.topology.nodes());
+        let lines = nodes.iter().flat_map(|node| cluster.warnings.of(*node));
+        for line in lines.filter(|line| line.contains("kafka-delete-records")) {
+            let field = |name: &str| line.split_whitespace().find_map(|it| it.strip_prefix(name));
+            let offset = |name| field(name).and_then(|it| it.parse().ok()).expect("an offset");
+            let (name, from, to): (_, Offset, Offset) =
+                (field("partition="), offset("from="), offset("to="));
+            let Some(partition) = self.partitions.iter().find(|it| Some(&*it.name()) == name)
+            else {
+                continue;
+            };
+            let registration =
+                image.topic(partition.topic).and_then(|it| it.partition(partition.index));
+            let Some(leader) = registration.and_then(|it| it.leader) else { continue };
+            let mut files = nodes.iter().flat_map(|node| cluster.back_up(*node).files);
+            let is_held = files.any(|(path, content)| {
+                let has_record = || intact_records(&content).iter().any(|it| it.0 == from);
+                is_segment(&path) && Some(dir_name(&path)) == name && has_record()
+            });
+            if is_held || !lock(&self.given_up).insert((*partition, to)) {
+                continue;
+            }
+            tracing::info!(?partition, from, to, "delete records");
+            assert!(self.has_excused_loss, "a minority's fault has cost records: {line}");
+            lock(&self.acknowledged.0).retain(|value, record| {
+                // Then the only intact copy is in what a recovery has cut behind another bad batch.
+                if record.partition == *partition && record.offset == from {
+                    record.may_be_aside = true;
+                    assert_kept_aside(cluster, record, *value);
+                }
+                record.partition != *partition || record.offset >= to
+            });
+            let (leader, topic) = (Destination::Broker(leader.0), topic_name(partition.topic));
+            operator::delete_records(&mut cluster.client(), leader, topic, partition.index, to)
+                .await;
+            return true;
+        }
+        false
     }
 
     /// Asserts that a complete cluster takes writes and has kept the records. Returns how many it

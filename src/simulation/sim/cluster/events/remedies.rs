@@ -7,6 +7,7 @@ use super::super::super::DATA_DIR;
 use super::super::hosts::{NodeStatus, SimCluster};
 use super::super::topology::NodeId;
 use super::super::{RECOVERY_TIME, operator};
+use super::records::Records;
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
@@ -78,11 +79,14 @@ async fn wait_for_return(cluster: &mut SimCluster) -> Option<String> {
 
 /// Asserts that the cluster becomes complete, and returns how many commands that took. None of them
 /// may be needed twice.
-pub async fn bring_back(cluster: &mut SimCluster) -> usize {
+pub async fn bring_back(cluster: &mut SimCluster, records: &Records) -> usize {
     let mut applied = Vec::new();
     while let Some(defect) = wait_for_return(cluster).await {
         let Some(remedy) = Remedy::find_all(cluster).into_iter().find(|it| !applied.contains(it))
         else {
+            if records.give_up_missing(cluster).await {
+                continue;
+            }
             let nodes = cluster.topology.nodes().into_iter();
             let last: String = nodes.filter_map(|node| cluster.warnings.of(node).pop()).collect();
             panic!("the log names no command after {applied:?}, and {defect}\n{last}");

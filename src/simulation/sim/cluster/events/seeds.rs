@@ -11,16 +11,11 @@ use super::records::{Records, Remains};
 use super::{Event, EventSimResult, remedies, run_seed};
 use ottla_base::env::{LinkState, seeds};
 
-/// The events that seeds draw, unless `OTTLA_SIM_EVENTS` has a list like this one, or `all`.
-const DRAWN_EVENTS: &str = "restore-one,restore-all,unmount-one,unmount-all,wipe-one,\
-    wipe-all,full-all,flip-one,flip-all,crash-one,crash-all";
-const SEED_COUNT: u64 = 33;
+const SEED_COUNT: u64 = 32;
 
+/// All events, unless `OTTLA_SIM_EVENTS` has a list like `restore-all,flip-one`.
 fn drawn_events() -> Vec<Event> {
-    let names = std::env::var("OTTLA_SIM_EVENTS").unwrap_or(DRAWN_EVENTS.to_owned());
-    if names == "all" {
-        return Event::all().collect();
-    }
+    let Ok(names) = std::env::var("OTTLA_SIM_EVENTS") else { return Event::all().collect() };
     let known = Vec::from_iter(Event::all().map(|event| event.to_string()));
     let find = |name: &str| Event::all().find(|event| event.to_string() == name);
     names
@@ -74,13 +69,13 @@ fn run_with_planted_loss(remains: Remains, plant: impl Fn(&mut SimCluster, i32, 
     SimCluster::run(0, Topology::new(&[1], &[1]), async |cluster| {
         cluster.start_complete().await;
         cluster.model().is_workload_over = true;
-        let records = Records::start(cluster).await;
+        let mut records = Records::start(cluster).await;
         cluster.stop(&[1]).await;
         cluster.excuse_lost_records();
         records.excuse_loss(cluster, remains).await;
         let segment = cluster.segments(1, "kept-0").pop().expect("a segment");
         plant(cluster, 1, segment);
-        remedies::bring_back(cluster).await;
+        remedies::bring_back(cluster, &records).await;
         records.verify(cluster).await;
     });
 }
@@ -113,6 +108,6 @@ fn the_checks_catch_records_that_are_set_aside_without_need() {
 fn the_checks_catch_a_cluster_that_does_not_return() {
     SimCluster::run(0, Topology::new(&[1], &[2]), async |cluster| {
         cluster.set_links_from(2, LinkState::Held);
-        remedies::bring_back(cluster).await;
+        remedies::bring_back(cluster, &Records::default()).await;
     });
 }
