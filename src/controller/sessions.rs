@@ -83,7 +83,10 @@ impl BrokerSessions {
         self.check_clock(cx);
         let session = self.by_broker.entry(id).or_insert(BrokerSession::NEW);
         session.deadline = Some(cx.now + cx.inputs.session_timeout);
-        self.highest_offset = self.highest_offset.max(metadata_offset);
+        // An offset beyond the log is from a lost history, and no other broker could ever reach it.
+        if metadata_offset < cx.position.0 {
+            self.highest_offset = self.highest_offset.max(metadata_offset);
+        }
         let is_stuck = metadata_offset <= session.metadata_offset
             && session.metadata_offset < self.highest_offset;
         session.behind_since = is_stuck.then(|| session.behind_since.unwrap_or(cx.now));

@@ -82,6 +82,18 @@ fn a_broker_that_alone_applies_nothing_for_a_minute_is_fenced_until_it_has_caugh
 }
 
 #[test]
+fn an_offset_beyond_the_log_makes_no_other_broker_look_stalled() {
+    let mut fixture = ControllerFixture::new(2);
+    for second in 0..70 {
+        fixture.advance_to(second);
+        let ahead = BrokerHeartbeatParams { metadata_offset: 1_000_000, ..fixture.heartbeat(2) };
+        fixture.submit(ahead).unwrap();
+        fixture.keep_alive(&[1]);
+        assert!(!fixture.broker(1).is_fenced, "at second {second}");
+    }
+}
+
+#[test]
 fn a_broker_without_heartbeats_is_fenced_and_loses_its_leaderships() {
     #[rustfmt::skip] // columns
     let table = [
