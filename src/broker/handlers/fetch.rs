@@ -346,7 +346,7 @@ fn failed_partition(
     let mut response = partition_error(partition, code, is_unread(code as i16).then(Vec::new));
     // Kafka's followers ask for these in a second request.
     if let ReplicaError::Client(ReplicaClientError::OffsetOutOfRange { start, end, .. }) = *error
-        && call.request.replica_state.replica_epoch >= 0
+        && (call.request.replica_state.replica_epoch >= 0 || call.request.is_repair)
     {
         (response.log_start_offset, response.high_watermark) = (start, end);
     }

@@ -225,7 +225,9 @@ impl LogClaim<'_> {
         // the log been damaged before, its directory would say so.
         let has_returned = self.assigned_id == LOST_DIRECTORY_ID && changes.added.contains(&dir_id);
         let is_outdated = self.is_dir_gone() && !has_returned;
-        log.find_cut_segment().or(current.damaged_from).or(is_outdated.then(|| log.end_offset()))
+        let offsets =
+            [log.find_cut_segment(), current.damaged_from, is_outdated.then(|| log.end_offset())];
+        offsets.into_iter().flatten().min()
     }
 
     /// Whether the replica may have a log in a directory that is offline or no longer configured.

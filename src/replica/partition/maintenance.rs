@@ -158,9 +158,9 @@ fn deletable_until(
         return Ok((until, false));
     }
     let mut includes_active = false;
-    if let Ok(retention_bytes) = u64::try_from(config.retention_bytes) {
-        let size_bytes: u64 = segments[first_live..].iter().map(|segment| segment.size_bytes).sum();
-        let mut excess_bytes = size_bytes.saturating_sub(retention_bytes);
+    let size_bytes: u64 = segments[first_live..].iter().map(|segment| segment.size_bytes).sum();
+    let retention_bytes = u64::try_from(config.retention_bytes).ok();
+    if let Some(mut excess_bytes) = retention_bytes.and_then(|it| size_bytes.checked_sub(it)) {
         while let Some(oldest) = candidates.next_if(|segment| segment.size_bytes <= excess_bytes) {
             excess_bytes -= oldest.size_bytes;
             until = oldest.next_base_offset;
@@ -168,7 +168,10 @@ fn deletable_until(
         }
     }
     if config.retention_ms >= 0 {
-        for segment in candidates {
+        // Records that are missing have no timestamps, and expire with the segment after them.
+        let corrupt = log.corrupt_segments();
+        let is_missing = |it: &SegmentInfo| it.size_bytes == 0 && corrupt.contains(&it.base_offset);
+        for segment in candidates.filter(|segment| !is_missing(segment)) {
             let newest = log.segment_largest_timestamp(segment.base_offset)?;
             if newest
                 .is_none_or(|newest_ms| now_ms.saturating_sub(newest_ms) <= config.retention_ms)

@@ -108,13 +108,15 @@ impl Partition {
         Ok(old)
     }
 
-    /// Moves the log start past an empty first segment at `base_offset`. Returns whether there is one.
-    pub(crate) fn skip_empty_start(&self, base_offset: Offset) -> bool {
+    /// If the segment at `base_offset` is the first and empty, gives up those of its offsets that lie
+    /// before `others_start`, where all other replicas begin. Returns whether there were any.
+    pub(crate) fn skip_missing_start(&self, base_offset: Offset, others_start: Offset) -> bool {
         self.with_state(|state, _| {
             let Some(log) = state.log_mut() else { return false };
             let first = log.segments().first().copied();
             let empty = first.filter(|it| it.base_offset == base_offset && it.size_bytes == 0);
-            empty.is_some_and(|it| log.advance_start_offset(it.next_base_offset).is_ok())
+            let start = empty.map(|it| it.next_base_offset.min(others_start));
+            start.is_some_and(|start| log.advance_start_offset(start).unwrap_or(false))
         })
     }
 

@@ -52,11 +52,11 @@ pub struct ReplicaRecords {
     pub batches: Bytes,
     pub high_watermark: Offset,
     pub purged_below: Offset,
-    /// The offset is not within that replica's log.
-    pub is_out_of_range: bool,
+    /// That replica's log starts here or later.
+    pub start_offset: Offset,
 }
 
-/// Resolves to `None` if the replica does not answer, or cannot read the offset.
+/// Resolves to `None` if the replica does not answer, and to no batches if it cannot read the offset.
 pub type RepairFetchCallback = Box<
     dyn Fn(RepairFetch) -> Pin<Box<dyn Future<Output = Option<ReplicaRecords>> + Send>>
         + Send
@@ -351,8 +351,8 @@ async fn fetch_from(
         .await
 }
 
-/// Succeeds if a copy of the segment at `base_offset` is worth beginning: a replica has the first of
-/// the `missing` records as committed, or they were the log's first and every replica is past them.
+/// Succeeds if a replica has the first of the `missing` records as committed, so that a copy of the
+/// segment at `base_offset` is worth beginning.
 async fn find_source(
     partition: &Partition,
     base_offset: Offset,
@@ -360,8 +360,7 @@ async fn find_source(
     fetch: &RepairFetchCallback,
 ) -> Result<(), RepairFailure> {
     let sources = partition.repair_sources();
-    let mut is_gone_everywhere =
-        !sources.replicas.is_empty() && missing.start == sources.start_offset;
+    let mut starts = Vec::new();
     for replica in sources.replicas {
         let records =
             fetch_from(partition, replica, missing.start, fetch).await.unwrap_or_default();
@@ -369,8 +368,12 @@ async fn find_source(
         if !records.batches.is_empty() && missing.start < committed_until {
             return Ok(());
         }
-        is_gone_everywhere &= records.is_out_of_range;
+        starts.push(records.start_offset);
     }
-    let is_skipped = is_gone_everywhere && partition.skip_empty_start(base_offset);
-    is_skipped.then_some(()).ok_or(RepairFailure::NoSource(missing))
+    match starts.into_iter().min() {
+        Some(start) if partition.skip_missing_start(base_offset, start) => {
+            Err(RepairFailure::Postponed)
+        }
+        _ => Err(RepairFailure::NoSource(missing)),
+    }
 }

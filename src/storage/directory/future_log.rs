@@ -72,6 +72,8 @@ impl Log {
         self.producers = std::mem::take(&mut other.producers);
         self.producers.snapshot_offset = snapshot_offset;
         self.epochs = other.epochs.clone();
+        // The copy of a compacted log begins at its first remaining batch.
+        self.epochs.truncate_from_start(self.start_offset);
         self.config = other.config.clone();
     }
 

@@ -12,8 +12,7 @@ const DAMAGE_FILE: &str = ".ottla_damaged";
 
 impl LoadLogsResult {
     /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
-    /// which is missing. So a log that may have gaps is damaged from its start, and any other at its
-    /// end, unless its gaps account for all.
+    /// which is missing, so they are damaged from their start, unless gaps or a short end show where.
     pub(crate) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
         for entry in self.logs.iter_mut().filter(|entry| !entry.is_future) {
             let partition = entry.partition.to_string();
@@ -24,8 +23,15 @@ impl LoadLogsResult {
                 let log = &entry.log;
                 if !log.is_never_compacted {
                     entry.damaged_from = Some(0);
-                } else if found + log.mark_removed_segments() < expected {
-                    entry.damaged_from.get_or_insert(log.end_offset());
+                    continue;
+                }
+                let gap_count = log.mark_removed_segments();
+                if found + gap_count < expected {
+                    entry.damaged_from.get_or_insert(if gap_count > 0 {
+                        log.end_offset()
+                    } else {
+                        0
+                    });
                 }
             }
         }

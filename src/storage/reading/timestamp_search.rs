@@ -54,10 +54,19 @@ impl TimestampSearch {
             if max.timestamp >= self.timestamp
                 && let Some(record) = self.search_segment(segment)?
             {
-                return Ok(Some(record));
+                return self.judge_gap_before(record.offset).map(|()| Some(record));
             }
         }
         Ok(None)
+    }
+
+    /// Records that are missing just before `offset` may be the answer too.
+    fn judge_gap_before(&self, offset: Offset) -> Result<(), DiskError> {
+        let segment = self.view.segment(self.view.segment_index(offset - 1));
+        let is_suspect = segment.next_base_offset == offset && segment.file.is_corrupt();
+        let Some(sealed) = segment.sealed.filter(|_| is_suspect) else { return Ok(()) };
+        let gap = sealed.end_offset()?.max(self.start_offset)..offset;
+        if gap.is_empty() { Ok(()) } else { self.view.gap_meaning.judge(segment.file, gap) }
     }
 
     /// Returns where to start searching the active segment. Its time index may have been loaded

@@ -46,7 +46,7 @@ pub enum OfferOutcome {
     Taken,
     /// They are corrupt or not committed, or that replica lacks the records too.
     Useless,
-    /// They are of another epoch, or less compacted than this log.
+    /// They are of another epoch, or compacted otherwise than this log.
     Different,
 }
 
@@ -242,11 +242,16 @@ impl SegmentRepair {
             GapMeaning::Unknown => !is_beyond || self.taken_bytes == range.bytes.len(),
             GapMeaning::Compaction => true,
         };
-        if compute_crc(batch) != header.crc
-            || header.last_offset() < wanted.start
-            || (header.base_offset > wanted.start && !may_skip)
-        {
+        if compute_crc(batch) != header.crc || header.last_offset() < wanted.start {
             return OfferOutcome::Useless;
+        }
+        if header.base_offset > wanted.start && !may_skip {
+            // That replica has compacted its log, and this one has not had its turn yet.
+            return if self.config.compacted {
+                OfferOutcome::Different
+            } else {
+                OfferOutcome::Useless
+            };
         }
         let epoch = self.epochs.epoch_for_offset(header.last_offset()).map_or(-1, |it| it.0);
         let is_larger = self.gap_meaning != GapMeaning::Damage

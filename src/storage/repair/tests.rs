@@ -231,6 +231,7 @@ fn removed_first_segments_return_unless_there_is_no_other_replica() {
     let mut replica = Replica::filled().restart(removal);
     assert_eq!(replica.log.settle_lost_start(true, NOW), None);
     assert!(replica.log.read(first, 33, 200, true).is_err());
+    assert!(replica.log.plan_timestamp_search(0).first_at_or_after().is_err());
     let mut replica = replica.restart(|_| {});
     assert_eq!(replica.log.find_cut_segment(), None);
     replica.repair_from(&other).unwrap();
@@ -239,6 +240,25 @@ fn removed_first_segments_return_unless_there_is_no_other_replica() {
     let mut alone = Replica::filled().restart(removal);
     assert_eq!(alone.log.settle_lost_start(false, NOW), None);
     assert_eq!(contents(&alone.log, alone.log.start_offset())[0].0, third);
+}
+
+#[test]
+fn a_compacted_log_that_lacks_its_first_data_file_is_damaged_from_its_start() {
+    let mut replica = Replica::filled();
+    replica.log.allow_gaps().unwrap();
+    let path = replica.path(0);
+    let mut replica = replica.restart(|disk| disk.files.remove_file(&path).unwrap());
+    assert_eq!(replica.log.settle_lost_start(true, NOW), Some(0));
+}
+
+#[test]
+fn a_log_that_awaits_its_first_compaction_takes_no_gap_from_a_compacted_one() {
+    let mut replica = Replica::empty(LogConfig { compacted: true, ..small_config() });
+    fill(&mut replica.log, 7);
+    replica.edit(0, |bytes| bytes[0] ^= 1);
+    replica.scan();
+    let other = Replica::compacted([None, None, Some("v")]);
+    assert_eq!(replica.repair_from(&other), Err(OfferOutcome::Different));
 }
 
 #[test]
@@ -251,7 +271,7 @@ fn retention_just_before_a_kill_is_no_loss() {
             replica.log.flush().unwrap();
             deleted.remove().unwrap();
         }
-        let mut replica = replica.restart(|_| {});
+        let mut replica = replica.restart(|_| {}).restart(|_| {});
         replica.log.settle_lost_start(true, NOW);
         assert_eq!((replica.log.start_offset(), replica.scan()), (start, 0));
     }

@@ -79,12 +79,17 @@ impl LogLoader {
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = log.epochs.clone();
         log.lost_start = self.find_lost_start(&listing, &log.epochs);
+        let was_deleting = listing.was_deleting_start();
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
         } else {
             self.recover(&mut log, listing, has_epochs)?;
         }
         self.restore_start_offset(&mut log)?;
+        // The files that showed the deletion are gone, so the epochs must show it to the next startup.
+        if was_deleting && self.is_never_compacted && !self.had_clean_shutdown {
+            log.flush().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
+        }
         // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
         Ok(log)
@@ -98,18 +103,15 @@ impl LogLoader {
     ) -> Option<Offset> {
         let first = listing.segments.first()?.base_offset;
         let noted = match epochs.entries() {
+            // Any other log may be from Kafka or an earlier release, whose epochs can lag.
+            _ if !self.is_never_compacted => None,
             // A log that was emptied notes the epoch of its last deleted record.
             [(_, offset)] if *offset == first - 1 => None,
             entries => entries.first().map(|entry| entry.1),
         };
-        // Kafka and earlier releases may be far behind with the epochs when they crash. They have
-        // made no log that is on record as never compacted, and delete nothing of a compacted one.
-        let is_exact =
-            self.had_clean_shutdown || self.is_never_compacted || self.config.load().compacted;
-        let was_deleting = listing.first_deleted.is_some_and(|offset| offset < first)
-            && !(self.had_clean_shutdown && self.is_never_compacted);
         let start = noted.into_iter().chain(listing.first_orphan).min()?.max(self.start_offset);
-        (start < first && is_exact && !was_deleting && !self.written_by_kafka).then_some(start)
+        let was_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
+        (start < first && !was_deleting && !self.written_by_kafka).then_some(start)
     }
 
     /// Opens all segments after a clean shutdown. `has_epochs` says whether the leader epochs were

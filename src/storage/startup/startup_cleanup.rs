@@ -31,7 +31,15 @@ pub(crate) struct PartitionDirListing {
     /// The lowest base offset of an index without a data file.
     pub first_orphan: Option<Offset>,
     /// The lowest base offset of a segment that the broker itself was deleting.
-    pub first_deleted: Option<Offset>,
+    first_deleted: Option<Offset>,
+}
+
+impl PartitionDirListing {
+    /// Whether the broker had begun to delete segments before the first.
+    pub fn was_deleting_start(&self) -> bool {
+        let first = self.segments.first().map(|segment| segment.base_offset);
+        self.first_deleted.is_some_and(|offset| Some(offset) < first)
+    }
 }
 
 /// A segment whose data file exists.

@@ -235,6 +235,11 @@ impl Log {
         let sealed = std::mem::take(&mut self.sealed);
         sealed.iter().rev().try_for_each(|segment| segment.file.delete_now())?;
         self.remove_snapshots_above(-1)?;
+        // After a crash, the old checkpoint would name an epoch for the records before `offset`.
+        let path = self.location.file_path(EPOCH_CHECKPOINT);
+        if self.dir.files.exists(&path) {
+            self.dir.files.remove_file(&path).context("remove", &path)?;
+        }
         self.preallocation = None;
         self.active = self.create_segment(offset, now_ms)?;
         self.start_offset = offset;
@@ -243,11 +248,6 @@ impl Log {
         self.unsynced_from = offset;
         self.snapshots_unsynced.clear();
         self.epochs = LeaderEpochs::default();
-        // After a crash, the old checkpoint would name an epoch for the records before `offset`.
-        let path = self.location.file_path(EPOCH_CHECKPOINT);
-        if self.dir.files.exists(&path) {
-            self.dir.files.remove_file(&path).context("remove", &path)?;
-        }
         self.checkpointed_epochs = LeaderEpochs::default();
         self.producers = ProducerTable::new(offset);
         self.sync_dir()

@@ -58,14 +58,14 @@ async fn fetch_records(
         request.replica_state = ReplicaState::default();
         data = call(&peers, fetch.replica, &request).await?;
     }
-    if data.error_code == ErrorCode::OffsetOutOfRange as i16 {
-        return Some(ReplicaRecords { is_out_of_range: true, ..ReplicaRecords::default() });
+    let PartitionData { high_watermark, purged_below, log_start_offset: start_offset, .. } = data;
+    match (data.error_code, data.records) {
+        (0, Some(ResponseRecords::InMemory(batches))) => {
+            Some(ReplicaRecords { batches, high_watermark, purged_below, start_offset })
+        }
+        // After an error, the field for the high watermark may have the log end.
+        _ => Some(ReplicaRecords { start_offset, ..ReplicaRecords::default() }),
     }
-    let (0, Some(ResponseRecords::InMemory(batches))) = (data.error_code, data.records) else {
-        return None;
-    };
-    let PartitionData { high_watermark, purged_below, .. } = data;
-    Some(ReplicaRecords { batches, high_watermark, purged_below, is_out_of_range: false })
 }
 
 async fn call(peers: &BrokerPeers, id: BrokerId, request: &FetchRequest) -> Option<PartitionData> {

@@ -1,5 +1,6 @@
-//! Replicas whose disks rot while they serve.
+//! Replicas whose disks rot or lose files.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::super::DATA_DIR;
@@ -46,4 +47,41 @@ fn two_replicas_that_rot_in_different_places_heal_each_other_under_writes_in_the
         }
         assert_eq!(registration(cluster), before);
     });
+}
+
+#[test]
+fn removed_first_segments_return_as_far_as_a_replica_that_comes_late_has_them() {
+    for first_on_other in [0, 1] {
+        run(Topology::new(&[1], &[2, 3]).replicated(2, 1), async |cluster| {
+            let mut client = cluster.client();
+            client.insist();
+            let configs = [("internal.segment.bytes", "300"), ("retention.bytes", "1000000")];
+            let topic_id = topics::create_unmodelled(&mut client, "kept", 1, &configs).await;
+            for _ in 0..16 {
+                topics::write_values(&mut client, topic_id, 0).await;
+            }
+            cluster.clock.sleep(10 * SECOND).await;
+            cluster.kill(&[2, 3]).await;
+            cluster.excuse_lost_records();
+            let (segments, intact) = (cluster.segments(3, "kept-0"), cluster.back_up(3).files);
+            segments[..2].iter().for_each(|path| cluster.remove_file(2, path));
+            if first_on_other == 1 {
+                // This is how the log looks after its own retention.
+                for extension in ["log", "index", "timeindex"] {
+                    cluster.remove_file(3, &segments[0].with_extension(extension));
+                }
+                cluster.remove_file(3, &segments[0].with_file_name("leader-epoch-checkpoint"));
+            }
+            cluster.start(2).await;
+            cluster.clock.sleep(40 * SECOND).await;
+            cluster.start_complete().await;
+            cluster.clock.sleep(5 * SECOND).await;
+            let files = cluster.back_up(2).files;
+            let content = |files: &BTreeMap<PathBuf, Vec<u8>>, paths: &[PathBuf]| {
+                Vec::from_iter(paths.iter().filter_map(|it| files.get(it)).flatten().copied())
+            };
+            let expected = content(&intact, &segments[first_on_other..]);
+            assert!(content(&files, &cluster.segments(2, "kept-0")) == expected);
+        });
+    }
 }
