@@ -262,6 +262,16 @@ fn a_log_that_awaits_its_first_compaction_takes_no_gap_from_a_compacted_one() {
 }
 
 #[test]
+fn recovery_marks_a_batch_whose_leader_epoch_is_too_high() {
+    let [mut replica, mut other] = [(); 2].map(|()| Replica::empty(small_config()));
+    [&mut replica, &mut other].into_iter().for_each(|it| fill(&mut it.log, 3));
+    replica.edit(0, |bytes| bytes[14] ^= 1);
+    let mut replica = replica.restart(|_| {});
+    assert_eq!(replica.repair_from(&other), Ok(vec![0]));
+    assert!(replica.bytes() == other.bytes());
+}
+
+#[test]
 fn retention_just_before_a_kill_is_no_loss() {
     for are_files_removed in [false, true] {
         let mut replica = Replica::filled();

@@ -113,6 +113,10 @@ impl LogLoader {
                 header.size_bytes() as u32,
                 interval_bytes,
             );
+            if self.is_never_compacted && log.epochs.latest() > Some(header.leader_epoch) {
+                report_falling_epoch(log, header.base_offset);
+                log.epochs.assign(header.leader_epoch, log.epochs.latest_start_offset());
+            }
             log.epochs.assign(header.leader_epoch, header.base_offset);
             // A recovery point can lie inside a batch, where no high watermark may stop. Batches
             // are flushed whole.
@@ -237,4 +241,13 @@ impl LogLoader {
         }
         Ok(label)
     }
+}
+
+/// No CRC covers a batch's leader epoch, and one that is too high would stop every follower at that
+/// batch. So the segment of the batch before `offset` is marked for a repair.
+fn report_falling_epoch(log: &Log, offset: Offset) {
+    let previous = log.sealed.last().filter(|_| offset == log.active.base_offset());
+    let file = previous.map_or(&log.active.file, |segment| &segment.file);
+    let reason = format!("the leader epoch falls at offset {offset}");
+    file.report_corruption(&DiskError::corrupt(&file.path(FileKind::Log), reason));
 }

@@ -38,7 +38,7 @@ impl LeaderEpochs {
         true
     }
 
-    fn latest_start_offset(&self) -> Offset {
+    pub(crate) fn latest_start_offset(&self) -> Offset {
         self.entries.last().map_or(NO_OFFSET, |entry| entry.1)
     }
 

@@ -144,12 +144,13 @@ impl Records {
         });
     }
 
-    /// Deletes the records before an offset that the log names for that, if no replica has the
+    /// Deletes the records before an offset that the log names for that, if no other replica has the
     /// first missing one. Returns whether there was such an offset.
     pub async fn give_up_missing(&self, cluster: &SimCluster) -> bool {
         let (image, nodes) = (cluster.image(), cluster.topology.nodes());
-        let lines = nodes.iter().flat_map(|node| cluster.warnings.of(*node));
-        for line in lines.filter(|line| line.contains("kafka-delete-records")) {
+        let lines_of = |node| cluster.warnings.of(node).into_iter().map(move |line| (node, line));
+        let lines = nodes.iter().copied().flat_map(lines_of);
+        for (asker, line) in lines.filter(|(_, line)| line.contains("kafka-delete-records")) {
             let field = |name: &str| line.split_whitespace().find_map(|it| it.strip_prefix(name));
             let offset = |name| field(name).and_then(|it| it.parse().ok()).expect("an offset");
             let (name, from, to): (_, Offset, Offset) =
@@ -161,7 +162,8 @@ impl Records {
             let registration =
                 image.topic(partition.topic).and_then(|it| it.partition(partition.index));
             let Some(leader) = registration.and_then(|it| it.leader) else { continue };
-            let mut files = nodes.iter().flat_map(|node| cluster.back_up(*node).files);
+            let others = nodes.iter().filter(|node| **node != asker);
+            let mut files = others.flat_map(|node| cluster.back_up(*node).files);
             let is_held = files.any(|(path, content)| {
                 let has_record = || intact_records(&content).iter().any(|it| it.0 == from);
                 is_segment(&path) && Some(dir_name(&path)) == name && has_record()
