@@ -191,7 +191,9 @@ impl Partition {
                 return Err(ReplicaClientError::NotDeletable.into());
             }
             let before = if before == NO_OFFSET { high_watermark } else { before };
-            if before < 0 || before > high_watermark {
+            // No follower gets past records that cannot be repaired, so they may never be committed.
+            let limit = if self.is_repair_overdue() { log.end_offset() } else { high_watermark };
+            if before < 0 || before > limit {
                 let start = log.start_offset();
                 let end = high_watermark;
                 return Err(
@@ -200,6 +202,7 @@ impl Partition {
             }
             log.advance_start_offset(before).map_err(ReplicaError::from_storage_error)?;
             let start_offset = log.start_offset();
+            state.set_high_watermark(high_watermark);
             state.unpark_followers();
             Ok(start_offset)
         })

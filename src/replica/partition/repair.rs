@@ -71,8 +71,11 @@ impl Partition {
 
     /// Whether a reader that has met corruption should try again, because a repair is likely.
     pub(crate) fn expects_repair(&self) -> bool {
-        !self.repair_flags.is_overdue.load(Ordering::Relaxed)
-            && self.repair_sources().in_sync_count > 0
+        !self.is_repair_overdue() && self.repair_sources().in_sync_count > 0
+    }
+
+    pub(super) fn is_repair_overdue(&self) -> bool {
+        self.repair_flags.is_overdue.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_repair_overdue(&self, is_overdue: bool) {

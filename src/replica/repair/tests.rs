@@ -11,7 +11,9 @@ use super::{PATIENCE, RepairFetchCallback, ReplicaRecords};
 use crate::error::ReplicaError;
 use crate::fetch::FetchParams;
 use crate::partition::FetchReader;
-use crate::testing::{TestNode, batch, error_label, partition_change, partition_record};
+use crate::testing::{
+    TestNode, batch, config_record, error_label, partition_change, partition_record,
+};
 use ottla_base::common::Offset;
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
@@ -119,6 +121,16 @@ async fn a_leader_resigns_if_the_corrupt_record_can_never_be_committed() {
     let leader = Leader::new(&[1, 2, 3], 1).await;
     leader.node.env.clock.sleep(65 * SECOND).await;
     assert!(!leader.is_leader());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_successor_lets_the_operator_delete_uncommitted_corrupt_records() {
+    let mut leader = Leader::new(&[1, 2, 3], 1).await;
+    let min_isr = config_record("t", "min.insync.replicas", Some("2"));
+    leader.node.apply([min_isr, partition_change(1, 0, 1, Some(&[1]))]);
+    assert!(leader.node.partition(0).delete_records(2).is_err());
+    leader.node.env.clock.sleep(75 * SECOND).await;
+    assert_eq!(leader.node.partition(0).delete_records(2).unwrap(), 2);
 }
 
 #[tokio::test(start_paused = true)]
