@@ -196,7 +196,7 @@ impl Partition {
         let high_watermark = state.high_watermark();
         let epoch = params.current_leader_epoch;
         let (mut preferred_replica, mut is_throttled) = (None, false);
-        let mut damaged_from = None;
+        let (mut damaged_from, epoch_max) = (None, state.role().batch_epoch_max());
         let log = match reader {
             FetchReader::Repair => {
                 damaged_from = state.damaged_from();
@@ -220,6 +220,8 @@ impl Partition {
             }
         };
         let last_stable_offset = last_stable_offset(log, high_watermark);
+        let is_peer = matches!(reader, FetchReader::Follower(_) | FetchReader::Repair);
+        let is_purged = is_peer && log.purged_below() > fetch_offset;
         let read = LogReadInfo {
             fetch_offset,
             high_watermark,
@@ -231,14 +233,7 @@ impl Partition {
             is_cold: false,
             preferred_replica,
             is_throttled,
-            purged_below: match reader {
-                FetchReader::Follower(_) | FetchReader::Repair
-                    if log.purged_below() > fetch_offset =>
-                {
-                    log.purged_below()
-                }
-                _ => 0,
-            },
+            purged_below: if is_purged { log.purged_below() } else { 0 },
         };
         let max_offset = match (reader, isolation) {
             (FetchReader::Follower(it), _) if is_throttled && it.is_over_quota => fetch_offset,
@@ -259,7 +254,7 @@ impl Partition {
                 log.plan_read_committed(fetch_offset, max_offset, max_bytes)
             }
         };
-        Ok((read, Some(plan.map_err(ReplicaError::from_storage_error)?)))
+        Ok((read, Some(plan.map_err(ReplicaError::from_storage_error)?.with_epoch_max(epoch_max))))
     }
 
     /// Names the leader, if this follower is out of sync and has no more records for a consumer,

@@ -44,6 +44,12 @@ impl ReplicaRole {
         self.partition.replicas.len() > 1
     }
 
+    /// The highest leader epoch that a batch may have. A sole replica has nobody to stop at a wrong one.
+    #[inline]
+    pub fn batch_epoch_max(&self) -> LeaderEpoch {
+        if self.is_replicated() { self.leader_epoch } else { LeaderEpoch(i32::MAX) }
+    }
+
     /// The ISR size that acks=all requires: `min.insync.replicas`, capped at the replica count.
     #[inline]
     pub fn min_isr(&self, config: &TopicConfig) -> usize {

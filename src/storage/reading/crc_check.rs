@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::segments::batch_reader::FileWindow;
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{LeaderEpoch, Offset, lock};
 use ottla_base::env::File;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
@@ -53,6 +53,7 @@ pub(crate) struct SegmentBounds {
     pub end_offset: Offset,
     pub size_bytes: u64,
     pub allows_gaps: bool,
+    pub epoch_max: LeaderEpoch,
 }
 
 /// A batch that failed verification.
@@ -202,6 +203,9 @@ fn verify_batches(
         }
         if window.batch_crc(position..end)? != header.crc {
             return corrupt(verified, "the CRC is wrong".to_owned());
+        }
+        if header.leader_epoch > bounds.epoch_max && !bounds.allows_gaps {
+            return corrupt(verified, "its leader epoch has not begun".to_owned());
         }
         confirmed =
             (base != verified.end_offset || verified.bytes.is_empty()).then(|| verified.clone());

@@ -19,7 +19,7 @@ use crate::segments::batch_reader::{BatchLocation, PositionedHeader, find_batch}
 use crate::segments::segment::PositionHint;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
-use ottla_base::common::Offset;
+use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::{File, FileSlice};
 
 /// The size limit of a read that must be copied into memory, unless its first batch is larger.
@@ -38,6 +38,14 @@ pub struct ReadPlan {
 }
 
 impl ReadPlan {
+    /// Makes a batch of a later leader epoch count as corrupt on its first read, if the log was never
+    /// compacted. No CRC covers that field, and a follower would stop at such a batch.
+    #[inline]
+    pub fn with_epoch_max(mut self, epoch: LeaderEpoch) -> Self {
+        self.view.epoch_max = epoch;
+        self
+    }
+
     /// Locates up to `max_bytes` within one segment, starting at the batch that contains `from`. As
     /// in Kafka, the last batch may be partial. If the first batch alone exceeds the limit, it is
     /// returned whole when `min_one_batch` is set; otherwise the result is empty.
@@ -148,6 +156,7 @@ impl ReadPlan {
             end_offset: segment.next_base_offset,
             size_bytes: u64::from(segment.size_bytes),
             allows_gaps: self.view.gap_meaning != GapMeaning::Damage,
+            epoch_max: self.view.epoch_max,
         };
         let is_verified = (first.base_offset >= self.view.verified_from
             && !segment.file.is_corrupt())

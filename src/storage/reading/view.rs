@@ -7,7 +7,7 @@ use crate::repair::gaps::GapMeaning;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
-use ottla_base::common::Offset;
+use ottla_base::common::{LeaderEpoch, Offset};
 
 /// The segments of a log at one point in time.
 #[derive(Clone)]
@@ -19,6 +19,8 @@ pub(crate) struct LogView {
     /// See [`Log::verified_from`].
     pub verified_from: Offset,
     pub gap_meaning: GapMeaning,
+    /// See [`ReadPlan::with_epoch_max`](super::read::ReadPlan::with_epoch_max).
+    pub epoch_max: LeaderEpoch,
     /// See [`Log::truncation_count`].
     pub truncation_count: u32,
 }
@@ -42,6 +44,7 @@ impl LogView {
             end_offset: log.end_offset,
             verified_from: log.verified_from,
             gap_meaning: log.gap_meaning(),
+            epoch_max: LeaderEpoch(i32::MAX),
             truncation_count: log.truncation_count(),
         }
     }

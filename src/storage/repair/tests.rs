@@ -272,6 +272,15 @@ fn recovery_marks_a_batch_whose_leader_epoch_is_too_high() {
 }
 
 #[test]
+fn the_first_read_finds_a_leader_epoch_that_has_not_begun() {
+    let replica = Replica::filled().restart(|_| {});
+    replica.edit(0, |bytes| bytes[14] ^= 1);
+    let plan = replica.log.plan_read(0, 33).unwrap().with_epoch_max(EPOCH);
+    assert!(plan.locate(200, true).and_then(|slices| slices.read()).is_err());
+    assert_eq!(replica.log.corrupt_segments(), [0]);
+}
+
+#[test]
 fn retention_just_before_a_kill_is_no_loss() {
     for are_files_removed in [false, true] {
         let mut replica = Replica::filled();
