@@ -183,7 +183,7 @@ async fn flip(cluster: &mut SimCluster, victims: &[NodeId]) -> Remains {
         cluster.flip_byte(victims[0], &path, cluster.random.below(size) as usize);
         return Remains::MustBeServed;
     }
-    let mut flipped = Vec::new();
+    let (mut flipped, mut cut_count) = (Vec::new(), 0);
     for node in victims {
         let mut intact = Vec::new();
         for (path, content) in cluster.back_up(*node).files {
@@ -202,11 +202,13 @@ async fn flip(cluster: &mut SimCluster, victims: &[NodeId]) -> Remains {
             let (batch, path, byte) = intact.remove(cluster.random.below(intact.len() as u64) as _);
             tracing::info!(node, ?path, byte, "flip");
             cluster.flip_byte(*node, &path, byte);
+            cut_count += usize::from(cluster.segments(*node, &batch.0).last() == Some(&path));
             flipped.push(batch);
         }
     }
-    // After a kill, a corrupt batch cannot be told from the torn end of a log.
-    if is_orderly { Remains::MustBeServed } else { Remains::MayBeSetAside }
+    // After a kill, a corrupt batch cannot be told from the torn end of a log. A startup may also cut
+    // a corrupt last segment, and then needs another replica that has all of it.
+    if is_orderly && cut_count < 2 { Remains::MustBeServed } else { Remains::MayBeSetAside }
 }
 
 async fn remove(cluster: &mut SimCluster, victims: &[NodeId]) -> Remains {
