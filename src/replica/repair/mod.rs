@@ -28,8 +28,8 @@ use ottla_storage::{DiskError, OfferOutcome, RepairStep, SegmentCheck, SegmentRe
 
 /// The pause before the other replicas are asked again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The pause after an attempt that may have copied most of a segment.
-const REWRITE_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The pause after an attempt that may have copied most of a segment doubles up to this.
+const REWRITE_RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 /// For this long, readers are told to try again instead of that the records are corrupt.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long a leader waits for bad records to be committed. Followers that lack them never will.
@@ -203,7 +203,9 @@ impl LogRepairer {
             }
             Err(failure) => {
                 job.check = None;
-                job.retry_at = self.env.clock.deadline_in(REWRITE_RETRY_DELAY);
+                let now = self.env.clock.now();
+                let waited = now - job.first_failure_at.unwrap_or(now);
+                job.retry_at = now + waited.min(REWRITE_RETRY_DELAY_MAX);
                 Err(failure)
             }
         }
@@ -325,8 +327,6 @@ impl LogRepairer {
             return self.log_dirs.notify_placement_changed();
         }
         let is_overdue = waited >= PATIENCE || sources.replicas.is_empty();
-        // A failed rewrite is not tried again before the patience is over.
-        let is_overdue = is_overdue || job.retry_at > now;
         let was_overdue = std::mem::replace(&mut job.is_overdue, is_overdue);
         if let RepairFailure::NoSource(Range { start: from, end: to }) = failure
             && is_overdue
@@ -351,7 +351,7 @@ async fn fetch_from(
         .await
 }
 
-/// Succeeds if a replica has the first of the `missing` records as committed, so that a copy of the
+/// Succeeds if the `missing` records are committed and a replica has the first, so that a copy of the
 /// segment at `base_offset` is worth beginning.
 async fn find_source(
     partition: &Partition,
@@ -365,7 +365,7 @@ async fn find_source(
         let records =
             fetch_from(partition, replica, missing.start, fetch).await.unwrap_or_default();
         let committed_until = records.high_watermark.max(sources.high_watermark);
-        if !records.batches.is_empty() && missing.start < committed_until {
+        if !records.batches.is_empty() && missing.end <= committed_until {
             return Ok(());
         }
         starts.push(records.start_offset);

@@ -180,9 +180,10 @@ impl SegmentCheck {
         let first_bad = self.checked.offset;
         if let Some(bad) = bad {
             let position = position.saturating_add(bad.size_bytes() as u32);
-            let expected = first_bad + i64::from(bad.last_offset_delta) + 1;
+            // Without compaction both fields give the number of offsets, and one may be the bad one.
+            let counts = [i64::from(bad.last_offset_delta) + 1, bad.records_count.into()];
             let is_next = |offset: &Offset| match self.gap_meaning {
-                GapMeaning::Damage => *offset == expected && expected > first_bad,
+                GapMeaning::Damage => *offset > first_bad && counts.contains(&(offset - first_bad)),
                 GapMeaning::Unknown | GapMeaning::Compaction => *offset > first_bad,
             };
             let next = self.read_intact(window, position)?.map(|next| next.base_offset);

@@ -281,6 +281,14 @@ fn the_first_read_finds_a_leader_epoch_that_has_not_begun() {
 }
 
 #[test]
+fn a_wrong_number_of_offsets_makes_only_its_own_batch_bad() {
+    let (mut replica, other) = (Replica::filled(), Replica::filled());
+    replica.edit(0, |bytes| bytes[24] ^= 1);
+    assert_eq!(replica.check(0).first_missing(0), Some(0..1));
+    assert_eq!(replica.repair_from(&other), Ok(vec![0]));
+}
+
+#[test]
 fn retention_just_before_a_kill_is_no_loss() {
     for are_files_removed in [false, true] {
         let mut replica = Replica::filled();
