@@ -14,6 +14,7 @@ use super::super::topology::NodeId;
 use super::super::{RECOVERY_TIME, topics};
 use super::records::{Records, Remains};
 use super::{Event, EventKind, Scope, keys};
+use ottla_base::common::Offset;
 use ottla_protocol::batch::batches;
 
 pub async fn run(event: Event, cluster: &mut SimCluster, records: &mut Records) {
@@ -176,6 +177,24 @@ fn pick_metadata_log(cluster: &SimCluster, victims: &[NodeId]) -> Option<PathBuf
     (is_spare && cluster.random.below(4) == 0).then(|| dir.join(ottla_quorum::LOG_FILE_NAME))
 }
 
+/// The length and the format of a batch. Without them the next one is found only by the index.
+const FRAMING_BYTES: [usize; 5] = [8, 9, 10, 11, 16];
+
+struct Flip {
+    path: PathBuf,
+    byte: usize,
+    /// The partition and the base offset.
+    batch: (String, Offset),
+    hides_rest: bool,
+}
+
+impl Flip {
+    fn overlaps(&self, other: &Self) -> bool {
+        self.batch == other.batch
+            || (self.path == other.path && (self.hides_rest || other.hides_rest))
+    }
+}
+
 async fn flip(cluster: &mut SimCluster, victims: &[NodeId]) -> Remains {
     let is_orderly = end(cluster, victims).await;
     if let Some(path) = pick_metadata_log(cluster, victims) {
@@ -194,16 +213,19 @@ async fn flip(cluster: &mut SimCluster, victims: &[NodeId]) -> Remains {
             for (header, _) in batches(&Bytes::from(content)).flatten() {
                 let batch = (dir_name(&path).to_owned(), header.base_offset);
                 let byte = position + cluster.random.below(header.size_bytes() as u64) as usize;
-                intact.extend((!flipped.contains(&batch)).then(|| (batch, path.clone(), byte)));
+                let hides_rest = FRAMING_BYTES.contains(&(byte - position));
+                let flip = Flip { path: path.clone(), byte, batch, hides_rest };
+                intact.extend((!flipped.iter().any(|it| flip.overlaps(it))).then_some(flip));
                 position += header.size_bytes();
             }
         }
         if !intact.is_empty() {
-            let (batch, path, byte) = intact.remove(cluster.random.below(intact.len() as u64) as _);
+            let flip = intact.remove(cluster.random.below(intact.len() as u64) as usize);
+            let Flip { path, byte, batch, .. } = &flip;
             tracing::info!(node, ?path, byte, "flip");
-            cluster.flip_byte(*node, &path, byte);
-            cut_count += usize::from(cluster.segments(*node, &batch.0).last() == Some(&path));
-            flipped.push(batch);
+            cluster.flip_byte(*node, path, *byte);
+            cut_count += usize::from(cluster.segments(*node, &batch.0).last() == Some(path));
+            flipped.push(flip);
         }
     }
     // After a kill, a corrupt batch cannot be told from the torn end of a log. A startup may also cut
