@@ -289,6 +289,16 @@ fn a_wrong_number_of_offsets_makes_only_its_own_batch_bad() {
 }
 
 #[test]
+fn a_log_that_lacks_its_first_segment_and_was_never_flushed_is_damaged() {
+    let Replica { disk, dir, mut log } = Replica::empty(small_config());
+    fill(&mut log, 20);
+    drop((dir, log));
+    disk.sim.kill();
+    disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.log", 0))).unwrap();
+    assert_eq!(disk.load(&disk.open().unwrap(), None).logs[0].damaged_from, Some(0));
+}
+
+#[test]
 fn retention_just_before_a_kill_is_no_loss() {
     for are_files_removed in [false, true] {
         let mut replica = Replica::filled();

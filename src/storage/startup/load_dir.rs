@@ -273,7 +273,9 @@ impl LogDir {
         let scanned_from =
             loader.recovery_point.filter(|_| !was_marked_clean && !loader.written_by_kafka);
         let gap = scanned_from.and_then(|offset| log.find_unflushed_gap(offset));
-        let damaged_from = gap.or(damaged_from);
+        // The next recovery would end the log at a gap that is not below its recovery point.
+        let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
+        let damaged_from = log.lost_start.filter(|_| !is_start_flushed).or(gap).or(damaged_from);
         let committed_offset = high_watermark;
         let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
         Ok(LoadedLog {
