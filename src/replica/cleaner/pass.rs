@@ -146,8 +146,13 @@ impl CleanerHooks for PartitionPass<'_> {
 
     fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
         let log_dirs = &self.cleaner.log_dirs;
-        if self.partition.prepare_purge(cleaned.purged_below) {
-            log_dirs.write_checkpoints();
+        if cleaned.purged_below > 0 {
+            // After a crash, a purge that is not on record would go unnoticed by old copies.
+            let is_recorded =
+                self.partition.prepare_purge(cleaned.purged_below) && log_dirs.write_checkpoints();
+            if !is_recorded {
+                return Ok(false);
+            }
         }
         let Some(old) = self.partition.swap_in_cleaned(cleaned)? else { return Ok(false) };
         let delay_ms = self.partition.config().file_delete_delay_ms;

@@ -123,35 +123,52 @@ async fn a_pass_purges_nothing_after_a_replica_has_left_the_isr() {
     assert_eq!(offsets_of_key(&hooks.0), [0]);
 }
 
+fn may_go_on(node: &TestNode, purged_below: i64) -> bool {
+    let (follower, partition) = (&node.replicas.follower, node.partition(0));
+    let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
+        panic!("the replica does not follow")
+    };
+    follower.check_leader_purges(&partition, position, purged_below)
+}
+
+async fn cut_whole_log(node: &TestNode) {
+    let (follower, partition) = (&node.replicas.follower, node.partition(0));
+    let FollowerStep::Repair { position, offset: 0 } = follower.next_step(&partition) else {
+        panic!("the log stays")
+    };
+    let cut = PendingTruncation { partition, position, truncation: Truncation::To(0) };
+    assert!(follower.truncate(vec![cut]).await);
+    assert!(offsets_of_key(node).is_empty());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_ends_before_a_purge_keeps_only_what_this_leader_has_sent() {
-    let check = |node: &TestNode, purged_below| {
-        let partition = node.partition(0);
-        let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition)
-        else {
-            panic!("the replica does not follow")
-        };
-        let truncation = partition.check_leader_purges(position, purged_below)?;
-        Some(PendingTruncation { partition, position, truncation })
-    };
     for has_other_leader in [false, true] {
         let mut node = start_empty(2, &[2, 3]);
         replicate(&node, "k", Some("deleted since"));
-        let cut = check(&node, 9).expect("an old copy");
-        assert_eq!(cut.truncation, Truncation::To(0));
-        assert!(node.replicas.follower.truncate(vec![cut]).await);
-        assert!(offsets_of_key(&node).is_empty());
+        assert!(!may_go_on(&node, 9), "an old copy");
+        cut_whole_log(&node).await;
 
-        assert!(check(&node, 9).is_none(), "an empty log");
+        assert!(may_go_on(&node, 9), "an empty log");
         replicate(&node, "other", Some("v"));
-        assert!(check(&node, 9).is_none(), "the copy goes on");
+        assert!(may_go_on(&node, 9), "the copy goes on");
         if has_other_leader {
             node.apply([partition_change(1, 0, 3, None)]);
-            assert!(check(&node, 9).is_some(), "it may have purged other markers");
+            assert!(!may_go_on(&node, 9), "it may have purged other markers");
         } else {
-            assert!(check(&node, 10).is_some(), "the leader has purged meanwhile");
+            assert!(!may_go_on(&node, 10), "the leader has purged meanwhile");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_that_still_counts_as_in_sync_is_replaced_once_it_has_left_the_isr() {
+    let mut node = start_empty(2, &[1, 2, 3]);
+    replicate(&node, "k", Some("deleted since"));
+    assert!(!may_go_on(&node, 9));
+    assert_eq!(node.replicas.follower.next_step(&node.partition(0)), FollowerStep::Idle);
+    node.apply([partition_change(1, 0, UNCHANGED, Some(&[2, 3]))]);
+    cut_whole_log(&node).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -260,7 +260,7 @@ fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
     Some(FetchPosition { leader_epoch: state.role().leader_epoch, end_offset, last_epoch })
 }
 
-fn log_at(state: &mut PartitionState, position: FetchPosition) -> Option<&mut Log> {
+pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Option<&mut Log> {
     let is_current = fetch_position(state) == Some(position);
     state.log_mut().filter(|_| is_current)
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::Partition;
-use super::follow::{FetchPosition, Truncation};
+use super::follow::{FetchPosition, log_at};
 use super::state::PartitionState;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::Instant;
@@ -37,47 +37,39 @@ impl Partition {
     }
 
     /// Notes that the log is about to be purged below `offset`, unless that is no longer allowed.
-    /// Returns whether the checkpoints have to be written.
+    /// Returns whether it is.
     pub(crate) fn prepare_purge(&self, offset: Offset) -> bool {
         self.with_state(|state, _| {
             let is_allowed = may_purge(state);
-            let log = state.cleanable_log().filter(|log| is_allowed && log.purged_below() < offset);
-            log.map(|log| log.set_purged_below(offset)).is_some()
+            let log = state.cleanable_log().filter(|_| is_allowed);
+            log.map(|log| log.set_purged_below(offset.max(log.purged_below()))).is_some()
         })
     }
 
-    /// For a follower whose leader has purged beyond `position`. Returns the cut that must come
-    /// before any append, unless the log has only what this very leader has sent.
-    pub fn check_leader_purges(
+    /// For a follower whose leader has purged beyond `position`. Unless the log has only what this
+    /// very leader has sent, it counts as damaged from its start, and `false` is returned.
+    pub(crate) fn check_leader_purges(
         &self,
         position: FetchPosition,
         purged_below: Offset,
-    ) -> Option<Truncation> {
+    ) -> bool {
         self.with_state(|state, _| {
-            let (role, log) = (state.role(), state.log()?);
-            if role.leader_epoch != position.leader_epoch || log.end_offset() != position.end_offset
-            {
-                return None;
-            }
-            let source = Some(CopySource { leader: role.partition.leader, purged_below });
-            // A replica that can be elected is trusted to have all committed records.
-            let is_electable = role.isr().contains(&self.broker_id)
-                || role.partition.elr.contains(&self.broker_id);
-            if log.size_bytes() > 0 && state.copy_source != source && !is_electable {
+            let source = Some(CopySource { leader: state.role().partition.leader, purged_below });
+            let is_same_source = state.copy_source == source;
+            let Some(log) = log_at(state, position) else { return true };
+            if log.size_bytes() > 0 && !is_same_source {
                 tracing::warn!(
                     partition = %self.name(), end = position.end_offset, purged_below,
                     "fetching the whole log anew, because the leader has compacted away tombstones \
                      or markers that this replica lacks"
                 );
-                // As a damaged log, it is kept aside until its replacement is there.
                 let first_offset = log.segment_base_for(0);
                 state.set_damaged_from(Some(first_offset));
-                return Some(Truncation::To(first_offset));
+                return false;
             }
-            let purged_below = purged_below.max(log.purged_below());
-            state.log_mut()?.set_purged_below(purged_below);
+            log.set_purged_below(purged_below.max(log.purged_below()));
             state.copy_source = source;
-            None
+            true
         })
     }
 }

@@ -101,7 +101,7 @@ pub struct LogReadInfo {
     pub preferred_replica: Option<BrokerId>,
     /// The records count against `leader.replication.throttled.rate`.
     pub is_throttled: bool,
-    /// See [`Log::purged_below`]. It is 0 unless the reader is a follower whose log ends earlier.
+    /// See [`Log::purged_below`]. It is 0 unless another replica reads from an earlier offset.
     pub purged_below: Offset,
 }
 

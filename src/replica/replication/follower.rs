@@ -8,6 +8,7 @@ use crate::log_dirs::LogDirectories;
 use crate::partition::{
     FetchPosition, FlushScope, FollowerStep, LeaderRecords, Partition, Truncation,
 };
+use ottla_base::common::Offset;
 use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
 use ottla_storage::DiskError;
@@ -83,6 +84,21 @@ impl ReplicaFollower {
             self.log_dirs.notify_placement_changed();
         }
         true
+    }
+
+    /// Whether the replica may go on from `position`, although its leader has removed tombstones or
+    /// markers below `purged_below`. If not, its next steps replace the log.
+    pub fn check_leader_purges(
+        &self,
+        partition: &Partition,
+        position: FetchPosition,
+        purged_below: Offset,
+    ) -> bool {
+        let is_usable = partition.check_leader_purges(position, purged_below);
+        if !is_usable {
+            self.log_dirs.notify_placement_changed();
+        }
+        is_usable
     }
 
     /// Cuts the logs on the blocking pool. Returns `false` if that has to be tried again later.

@@ -364,11 +364,11 @@ impl Fetcher {
     ) -> bool {
         let Some(followed) = self.partitions.get_mut(&key) else { return true };
         let partition = followed.partition.clone();
+        let follower = &self.context.replicas.follower;
         if data.purged_below > position.end_offset
-            && let Some(truncation) = partition.check_leader_purges(position, data.purged_below)
+            && !follower.check_leader_purges(&partition, position, data.purged_below)
         {
-            self.truncations.push(PendingTruncation { partition, position, truncation });
-            return true;
+            return false;
         }
         let first_batch = BatchHeader::parse(batches).ok();
         let first_offset = first_batch.map_or(position.end_offset, |header| header.base_offset);
@@ -384,8 +384,7 @@ impl Fetcher {
             Ok(()) => {
                 let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
                 let records = LeaderRecords { batches, high_watermark, start_offset };
-                let is_appended =
-                    self.context.replicas.follower.append(&partition, position, &records);
+                let is_appended = follower.append(&partition, position, &records);
                 if is_appended {
                     followed.backoff = RetryBackoff::default();
                 }
