@@ -123,14 +123,7 @@ async fn start_node(dir: &str) -> Result<Node, String> {
     let sources = StartupSources { arguments, port: Some(0), ..StartupSources::default() };
     let (config, notices) = ottla_config::load(&sources).map_err(|error| error.to_string())?;
     let topics = vec![format!("{TOPIC}:1").parse()?];
-    let options = NodeOptions {
-        config,
-        notices,
-        topics,
-        is_ephemeral: false,
-        is_image: false,
-        is_embedded: false,
-    };
+    let options = NodeOptions { topics, ..NodeOptions::new(config, notices) };
     let env = Env {
         clock: Clock::real(),
         random: Random::seeded(1),

@@ -148,12 +148,10 @@ impl Builder {
         };
         let (config, notices) = config::load(&sources).map_err(Error::new)?;
         Ok(NodeOptions {
-            config,
-            notices,
             topics,
             is_ephemeral,
-            is_image: false,
             is_embedded: true,
+            ..NodeOptions::new(config, notices)
         })
     }
 }
@@ -243,7 +241,8 @@ impl EmbeddedCluster {
 
     /// The address to which the node's client listener is bound. A restart does not change it.
     pub fn address(&self, node_id: i32) -> Option<SocketAddr> {
-        (1..).zip(&self.handle.addresses).find(|(id, _)| *id == node_id).map(|(_, it)| *it)
+        let index = self.handle.nodes.describe().iter().position(|node| node.node_id == node_id)?;
+        self.handle.addresses.get(index).copied()
     }
 
     /// See [`EmbeddedBroker::security_dir`]. The files are the same for all nodes.

@@ -68,7 +68,9 @@ pub fn run_program() -> ExitCode {
 fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
     let context = ProcessContext::current(Files::Real, &Random::Os);
     match cli::parse(std::env::args_os(), &context)? {
-        Command::Run(options) => return run_until_signal(*options, streams),
+        Command::Run { options, stops_with_stdin } => {
+            return run_until_signal(*options, stops_with_stdin, streams);
+        }
         Command::Healthcheck { bootstrap } => run_healthcheck(&bootstrap, &streams.stdout)?,
         Command::Daemon { arguments, log } => {
             process::spawn_daemon(&arguments, &log).map_err(|error| {
@@ -91,11 +93,18 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
 
 /// Runs the node on the control thread while this thread waits for signals, so that a hanging disk
 /// cannot keep the process from reacting to one.
-fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<ExitCode, Failure> {
+fn run_until_signal(
+    options: NodeOptions,
+    stops_with_stdin: bool,
+    streams: &StandardStreams,
+) -> Result<ExitCode, Failure> {
     let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
     let signals = data
         .block_on(async { Signals::install(&Files::Real) })
         .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))?;
+    if stops_with_stdin {
+        process::terminate_at_end_of_stdin(2 * SHUTDOWN_GRACE).map_err(runtime_failure)?;
+    }
     let lifecycle = Arc::new(Lifecycle::default());
     let ephemeral_dir = options.ephemeral_dir();
     // Exiting at once would leave an ephemeral directory behind.

@@ -25,6 +25,7 @@
 //! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
+//! - `test_hooks/`: what `--test` puts in the way of requests.
 //!
 //! Invariants: a handler receives only the parts of a request that the client is authorized for.
 //! Every address that a client should connect to comes from `Role::endpoint_for`.
@@ -53,6 +54,7 @@ mod partition_memory;
 mod repeats;
 mod request_metrics;
 mod role;
+mod test_hooks;
 mod throttling;
 mod transactions;
 mod voters;
@@ -83,6 +85,7 @@ pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
+pub use test_hooks::TestHooks;
 pub use transactions::{LocalMarkerWriter, MarkerChannel};
 
 /// Tries the files that a proposed configuration names, and says what is wrong. It blocks.
@@ -115,6 +118,8 @@ pub struct Broker {
     pub partition_memory: PartitionMemoryLimit,
     /// `None` without a memory ceiling.
     pub fetch_memory: Option<FetchMemoryLimit>,
+    /// `None` without `--test`.
+    pub test_hooks: Option<Arc<TestHooks>>,
 }
 
 impl Broker {

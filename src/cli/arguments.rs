@@ -46,6 +46,21 @@ pub(super) struct Arguments {
     /// Keep data in a new directory that a clean shutdown removes
     #[arg(long, conflicts_with = "data_dir")]
     pub ephemeral: bool,
+    /// Let tests reset the broker, inject faults and move time, and shorten its waits (OTTLA_TEST)
+    #[arg(long)]
+    test: bool,
+    /// With --test, start with the records of this JSON Lines file (OTTLA_TEST_SEED)
+    #[arg(long, value_name = "FILE")]
+    seed: Option<String>,
+    /// With --test, start from this snapshot of another broker (OTTLA_TEST_FROM)
+    #[arg(long, value_name = "PATH")]
+    from: Option<String>,
+    /// With --test, offer the APIs and features of an older Kafka, such as 3.9 (OTTLA_TEST_AS_KAFKA)
+    #[arg(long, value_name = "VERSION")]
+    as_kafka: Option<String>,
+    /// Stop when stdin ends, so that the broker never outlives a parent that holds its pipe
+    #[arg(long)]
+    pub stop_with_stdin: bool,
     /// Ask for a login with PLAIN or SCRAM as one of these users; the first may do all (OTTLA_SASL)
     #[arg(long, value_name = "USER:PASSWORD,...")]
     sasl: Option<String>,
@@ -159,6 +174,10 @@ impl Arguments {
         let shorthands = [
             ("--data-dir", "log.dirs", self.data_dir.clone()),
             ("--brokers", "ottla.brokers", self.brokers.clone()),
+            ("--test", "ottla.test", self.test.then(|| "true".to_owned())),
+            ("--seed", "ottla.test.seed", self.seed.clone()),
+            ("--from", "ottla.test.from", self.from.clone()),
+            ("--as-kafka", "ottla.test.as.kafka", self.as_kafka.clone()),
             ("--sasl", "ottla.sasl", self.sasl.clone()),
             ("--tls", "ottla.tls", self.tls.clone()),
             ("--http-port", "ottla.http.port", self.http_port.map(|port| port.to_string())),

@@ -29,7 +29,10 @@ const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 /// What the program is asked to do.
 #[derive(Debug)]
 pub enum Command {
-    Run(Box<NodeOptions>),
+    Run {
+        options: Box<NodeOptions>,
+        stops_with_stdin: bool,
+    },
     /// Check the broker at this address; see [`healthcheck()`].
     Healthcheck {
         bootstrap: String,
@@ -107,12 +110,10 @@ pub fn parse(
         image::check_volumes(&config, &context.files)?;
     }
     let options = NodeOptions {
-        config,
-        notices,
         topics,
         is_ephemeral: arguments.ephemeral,
         is_image,
-        is_embedded: false,
+        ..NodeOptions::new(config, notices)
     };
     let warnings = || format_warnings(&options.notices);
     if let Some(path) = arguments.write_config {
@@ -124,7 +125,9 @@ pub fn parse(
             Command::Show(warnings() + &options.config.printable_properties())
         }
         Some(arguments) => Command::Daemon { arguments, log },
-        None => Command::Run(Box::new(options)),
+        None => {
+            Command::Run { options: Box::new(options), stops_with_stdin: arguments.stop_with_stdin }
+        }
     })
 }
 

@@ -250,6 +250,7 @@ fn assemble_broker(
         fetch_memory: budget.fetch_memory(),
         config_check: context.security.config_check(live_config.clone()),
         quotas,
+        test_hooks: context.test_control.as_ref().map(|control| control.hooks()),
     })
 }
 

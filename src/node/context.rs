@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use uuid::Uuid;
 
 use super::security::NodeSecurity;
-use super::{MemoryBudget, NodeError, client_quotas, descriptors, settings};
+use super::{MemoryBudget, NodeError, TestControl, client_quotas, descriptors, settings};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Headroom};
 use ottla_base::telemetry::Metrics;
@@ -28,6 +28,7 @@ pub struct NodeContext {
     /// The static settings with the dynamic ones on top, once the metadata is known.
     pub live_config: Arc<ArcSwap<BrokerConfig>>,
     pub is_embedded: bool,
+    pub test_control: Option<Arc<TestControl>>,
     pub metrics: Arc<Metrics>,
     pub request_counters: Arc<RequestCounters>,
     pub budget: MemoryBudget,
@@ -42,7 +43,12 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
-    pub fn new(config: BrokerConfig, env: Env, is_embedded: bool) -> Result<Arc<Self>, NodeError> {
+    pub fn new(
+        config: BrokerConfig,
+        env: Env,
+        is_embedded: bool,
+        test_control: Option<Arc<TestControl>>,
+    ) -> Result<Arc<Self>, NodeError> {
         let security = NodeSecurity::load(&config, &env)?;
         let metrics = Arc::new(Metrics::new());
         security.certificates.register_metrics(&metrics);
@@ -57,6 +63,7 @@ impl NodeContext {
             incarnation_id: env.random.uuid(),
             live_config: Arc::new(ArcSwap::new(config.clone())),
             is_embedded,
+            test_control,
             metrics,
             request_counters: Arc::default(),
             budget,

@@ -80,6 +80,10 @@ pub enum NodeError {
     LeftCluster { dir: String },
     #[error("`{dir}` has no metadata; recover the quorum on a controller that has kept its disk")]
     NothingToRecover { dir: String },
+    #[error("`{dir}` has data that was written without `--test`, which a test could delete")]
+    NoTestDirectory { dir: String },
+    #[error(transparent)]
+    Test(#[from] crate::TestError),
     #[error("opening the logs did not finish: {0}")]
     Open(tokio::task::JoinError),
     #[error("the controller does not answer: {0}")]
@@ -170,6 +174,7 @@ impl NodeError {
             Self::ZooKeeperAbsent(_) => {
                 "start the ZooKeeper service, with Ottla's image and its data"
             }
+            Self::NoTestDirectory { .. } => "add `--ephemeral`, or give an empty `--data-dir`",
             Self::NoClusterId { .. } => "restore that file, or set `ottla.cluster.id`",
             Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",
             Self::EmptyDirectory { .. } => {

@@ -21,7 +21,8 @@
 //! metrics, and `http/` serves them. `coordinators.rs` builds the coordinators, `topics.rs` creates
 //! the topics of `--topic`, and `dir_reports.rs` tells the controller about the log directories.
 //! `host/` gives a node threads of its own, and runs the local cluster of `--brokers`.
-//! `recovery.rs` brings back a quorum that has lost its majority.
+//! `recovery.rs` brings back a quorum that has lost its majority. `test_control/` has the calls of
+//! `--test`.
 
 mod broker_server;
 mod client_quotas;
@@ -45,6 +46,7 @@ mod recovery;
 mod security;
 mod settings;
 mod startup;
+mod test_control;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod topic_spec;
@@ -75,6 +77,7 @@ pub use host::runtimes::Runtimes;
 pub use memory::MemoryBudget;
 pub use options::NodeOptions;
 pub use recovery::{RecoveryReport, recover_quorum};
+pub use test_control::{TestControl, TestError};
 pub use topic_spec::{TopicList, TopicSpec};
 
 /// How long connections may take to finish their requests at shutdown.
@@ -95,6 +98,7 @@ pub struct Node {
     advertised: Option<Endpoint>,
     http_address: Option<SocketAddr>,
     is_ephemeral: bool,
+    attachment: Option<test_control::Attachment>,
 }
 
 impl Node {
@@ -116,10 +120,15 @@ impl Node {
 
     async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
-        let NodeOptions { config, topics, is_ephemeral, is_embedded, .. } = options;
+        let NodeOptions { config, topics, is_ephemeral, is_embedded, test_control, .. } = options;
+        let own_control = match test_control {
+            Some(_) => None,
+            None => TestControl::open(&config, &env)?,
+        };
         switches::write_files(&config, &env)?;
-        let context = NodeContext::new(config, env, is_embedded)?;
-        let NodeContext { env, config, metrics, security, .. } = &*context;
+        let context =
+            NodeContext::new(config, env, is_embedded, test_control.or(own_control.clone()))?;
+        let NodeContext { env, config, metrics, security, test_control, .. } = &*context;
         let bound_listeners = listeners::bind_all(&context)?;
         for listener in &bound_listeners {
             listener.fetch_keys().await?;
@@ -150,13 +159,27 @@ impl Node {
             () = security.to_controllers.lockout().wait() => (open_http()?, running.await?),
         };
 
+        let controlled = test_control.as_ref().zip(servers.broker.as_ref());
+        let attachment = controlled.map(|(control, server)| control.attach(&server.broker));
+        if let Some(control) = own_control {
+            control.prepare().await?;
+        }
         gauges::register_process(metrics, env);
         view.get_or_init(|| ClusterView::new(&servers));
         let (http, http_address) = early_http.or(open_http()?).unzip();
         if let Some(broker) = &mut servers.broker {
             broker.open_dynamic_listeners().await;
         }
-        Ok(Self { context, servers, http, address, advertised, http_address, is_ephemeral })
+        Ok(Self {
+            context,
+            servers,
+            http,
+            address,
+            advertised,
+            http_address,
+            is_ephemeral,
+            attachment,
+        })
     }
 
     /// The `ottla ready {…}` line, which scripts read from stdout.
@@ -208,6 +231,10 @@ impl Node {
         self.servers.metadata()
     }
 
+    pub fn test_control(&self) -> Option<&Arc<TestControl>> {
+        self.context.test_control.as_ref()
+    }
+
     /// Creates those of `topics` that do not exist, as `--topic` does.
     pub async fn create_topics(&self, topics: Vec<TopicSpec>) -> Result<(), NodeError> {
         let Some(server) = &self.servers.broker else { return Ok(()) };
@@ -245,6 +272,7 @@ impl Node {
         let NodeContext { env, config, draining, .. } = &*self.context;
         let deadline = env.clock.deadline_in(grace);
         draining.store(true, Ordering::Relaxed);
+        self.attachment = None;
         let Servers { broker, controller } = &mut self.servers;
         if let Some(broker) = broker {
             broker.stop_serving(deadline).await;

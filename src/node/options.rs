@@ -1,8 +1,9 @@
 //! What a node is started with.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use super::{NodeError, TopicSpec};
+use super::{NodeError, TestControl, TopicSpec};
 use ottla_base::env::Files;
 use ottla_config::{BrokerConfig, ConfigWarnings};
 
@@ -20,9 +21,24 @@ pub struct NodeOptions {
     pub is_image: bool,
     /// Whether the node shares its process with another program.
     pub is_embedded: bool,
+    /// What this node shares with the others of its process. A single node makes its own.
+    pub test_control: Option<Arc<TestControl>>,
 }
 
 impl NodeOptions {
+    /// A node of its own, without topics.
+    pub fn new(config: BrokerConfig, notices: ConfigWarnings) -> Self {
+        Self {
+            config,
+            notices,
+            topics: Vec::new(),
+            is_ephemeral: false,
+            is_image: false,
+            is_embedded: false,
+            test_control: None,
+        }
+    }
+
     /// The data directory, if it is to be removed at the end.
     pub fn ephemeral_dir(&self) -> Option<PathBuf> {
         self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))

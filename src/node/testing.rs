@@ -53,14 +53,7 @@ pub fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
         config::load(&StartupSources { arguments, ..StartupSources::default() })
             .expect("a configuration");
     let topics = vec![topic.parse().expect("a topic")];
-    NodeOptions {
-        config,
-        notices,
-        topics,
-        is_ephemeral: false,
-        is_image: false,
-        is_embedded: false,
-    }
+    NodeOptions { topics, ..NodeOptions::new(config, notices) }
 }
 
 /// A side of a starting node. The references are weak, so that being observed keeps nothing alive.

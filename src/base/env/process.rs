@@ -1,14 +1,15 @@
-//! The process's user and group, its core dumps, and restarting the program as a daemon.
+//! The process's user and group, its core dumps, its end with its parent, and restarting the program as a daemon.
 
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use rustix::fs::{Access, access, stat};
 use rustix::io::Errno;
-use rustix::process::{Resource, Rlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getpid, kill_process, setrlimit};
 
 pub fn user_and_group() -> (u32, u32) {
     (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw())
@@ -30,6 +31,21 @@ pub fn forbid_core_dumps() -> io::Result<()> {
     // Linux ignores the limit if dumps go to a program, but not this filter. Other systems lack it.
     let _ = std::fs::write("/proc/self/coredump_filter", "0");
     Ok(setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?)
+}
+
+/// Sends this process SIGTERM when its stdin ends, as a pipe does however its writer dies. Nobody
+/// is left then to end a shutdown that hangs, so a second signal follows after `patience`.
+///
+/// # Errors
+/// Fails if the system refuses a thread.
+pub fn terminate_at_end_of_stdin(patience: Duration) -> io::Result<()> {
+    let watch = move || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        let _ = kill_process(getpid(), Signal::TERM);
+        std::thread::sleep(patience);
+        let _ = kill_process(getpid(), Signal::TERM);
+    };
+    std::thread::Builder::new().name("ottla-stdin".to_owned()).spawn(watch).map(drop)
 }
 
 /// Starts this program in the background with its output appended to `log`. It gets its own process

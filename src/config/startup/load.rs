@@ -1,7 +1,7 @@
 //! Turns the sources into a validated configuration at startup.
 
 use super::sources::StartupSources;
-use super::{legacy, local_cluster, providers, switches, variables};
+use super::{legacy, local_cluster, providers, switches, test_mode, variables};
 use crate::access;
 use crate::error::ConfigError;
 use crate::image::{ImageConventions, aliases};
@@ -51,6 +51,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         sources.apply_port_and_defaults(&mut statics)?;
     }
     switches::expand(&mut statics)?;
+    test_mode::apply_defaults(&mut statics);
     let config = validate(&statics).or_else(|error| {
         let single_node = legacy::without_bootstrap_servers(&statics, sources);
         let Some(Ok(config)) = single_node.map(BrokerConfig::from_statics) else {
@@ -60,6 +61,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         Ok(config)
     })?;
     access::check_sources(&config, sources)?;
+    test_mode::check(&config)?;
     local_cluster::check(&config, &sources.files)?;
     warnings.cluster.extend(roles::warnings(&config));
     warnings.add_undefined_listeners(&config);

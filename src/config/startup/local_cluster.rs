@@ -3,6 +3,7 @@
 //! The operator's settings describe the cluster as if it were a single node. Each node's own are
 //! derived from them, with its id, roles, ports and directory.
 
+use std::ops::Range;
 use std::path::Path;
 
 use super::switches::{SASL_KEY, TLS_KEY};
@@ -52,30 +53,67 @@ impl BrokerConfig {
         self.ottla.brokers.map_or(1, |count| count as usize)
     }
 
+    /// The ids of those nodes.
+    pub fn process_node_ids(&self) -> Range<i32> {
+        match self.ottla.brokers {
+            Some(count) => self.ottla.brokers_first_id..self.ottla.brokers_first_id + count,
+            None => self.node.node_id..self.node.node_id.saturating_add(1),
+        }
+    }
+
+    /// The port at which each node of the local cluster is to listen for clients. 0 is any.
+    pub fn local_client_ports(&self) -> Result<Vec<u16>, ConfigError> {
+        let (count, listed) = (self.process_node_count(), &self.ottla.brokers_ports);
+        if !listed.is_empty() {
+            let ports: Option<Vec<u16>> = listed.iter().map(|port| port.parse().ok()).collect();
+            let is_distinct = |ports: &Vec<u16>| {
+                ports.iter().enumerate().all(|(at, port)| *port == 0 || !ports[..at].contains(port))
+            };
+            return ports.filter(|it| it.len() == count && is_distinct(it)).ok_or_else(|| {
+                ConfigError::rule_with_hint(
+                    format!("`ottla.brokers.ports` must be {count} different ports"),
+                    "give each node a number up to 65535, or 0 for a free port",
+                )
+            });
+        }
+        let first = self.listeners.client[0].port;
+        let highest = first.max(self.listeners.advertised[0].port);
+        if usize::from(highest) + count - 1 > usize::from(u16::MAX) {
+            return Err(ConfigError::rule_with_hint(
+                format!("{count} consecutive ports from {highest} would exceed {}", u16::MAX),
+                "give a lower `--port`, or 0 for free ones",
+            ));
+        }
+        Ok((0..count as u16).map(|index| if first == 0 { 0 } else { first + index }).collect())
+    }
+
     /// How many nodes of the local cluster are voters. Two would survive no more than one does.
     pub fn local_voter_count(&self) -> usize {
         if self.process_node_count() < 3 { 1 } else { 3 }
     }
 
-    /// Derives the settings of the local cluster's nodes, in the order of their ids from 1.
+    /// Derives the settings of the local cluster's nodes, in the order of their ids.
     pub fn local_nodes(&self, ports: &[LocalNodePorts]) -> Result<Vec<Self>, ConfigError> {
-        let voters = (1..).zip(ports).filter_map(|(id, ports)| {
+        let nodes = self.process_node_ids().zip(ports);
+        let voters = nodes.clone().filter_map(|(id, ports)| {
             ports.controller.map(|port| format!("{id}@{LOCAL_PEER_HOST}:{port}"))
         });
         let voters = voters.collect::<Vec<_>>().join(",");
-        (1..).zip(ports).map(|(id, ports)| self.local_node(id, *ports, &voters)).collect()
+        nodes.map(|(id, ports)| self.local_node(id, *ports, &voters)).collect()
     }
 
     fn local_node(
         &self,
-        id: u16,
+        id: i32,
         ports: LocalNodePorts,
         voters: &str,
     ) -> Result<Self, ConfigError> {
         let client = EndPoint { port: ports.client, ..self.listeners.client[0].clone() };
         let mut advertised = self.listeners.advertised[0].clone();
-        advertised.port =
-            if advertised.port == 0 { client.port } else { advertised.port + (id - 1) };
+        advertised.port = match advertised.port == 0 || !self.ottla.brokers_ports.is_empty() {
+            true => client.port,
+            false => advertised.port + (id - self.ottla.brokers_first_id) as u16,
+        };
         let peers = format!("PEERS://{LOCAL_PEER_HOST}:{}", ports.inter_broker);
         let (roles, controller) = match ports.controller {
             Some(port) => ("broker,controller", format!(",CONTROLLER://{LOCAL_PEER_HOST}:{port}")),
@@ -144,7 +182,12 @@ impl BrokerConfig {
 /// Rejects the settings that a local cluster would have to override.
 pub(crate) fn check_per_node_keys(statics: &StaticConfig) -> Result<(), ConfigError> {
     if !statics.contains(BROKERS_KEY) {
-        return Ok(());
+        let Some((name, _, origin)) = statics.iter().find(|it| it.0.starts_with("ottla.brokers."))
+        else {
+            return Ok(());
+        };
+        let reason = format!("`{name}` describes a local cluster");
+        return Err(ConfigError::rule_with_hint(reason, "add `--brokers N`").with_origin(origin));
     }
     for (name, harmless) in PER_NODE_KEYS {
         if let (Some(value), Some(origin)) = (statics.raw_value(name), statics.origin(name))
@@ -169,21 +212,13 @@ pub(crate) fn check(config: &BrokerConfig, files: &Files) -> Result<(), ConfigEr
 
 fn check_listeners(config: &BrokerConfig) -> Result<(), ConfigError> {
     let listeners = &config.listeners;
-    let ([client], []) = (&listeners.client[..], &listeners.controller[..]) else {
+    let ([_], []) = (&listeners.client[..], &listeners.controller[..]) else {
         return Err(ConfigError::rule_with_hint(
             "`--brokers` needs `listeners` to be one listener for clients, that of node 1",
             "remove the others; the nodes get their own listeners for talking to each other",
         ));
     };
-    let count = config.process_node_count();
-    let first_port = client.port.max(listeners.advertised[0].port);
-    if usize::from(first_port) + count - 1 > usize::from(u16::MAX) {
-        return Err(ConfigError::rule_with_hint(
-            format!("{count} consecutive ports from {first_port} would exceed {}", u16::MAX),
-            "give a lower `--port`, or 0 for free ones",
-        ));
-    }
-    Ok(())
+    config.local_client_ports().map(drop)
 }
 
 fn check_directory(dir: &str, config: &BrokerConfig, files: &Files) -> Result<(), ConfigError> {
@@ -200,23 +235,31 @@ fn check_directory(dir: &str, config: &BrokerConfig, files: &Files) -> Result<()
             ),
         )
     } else {
-        let Some(stored) = highest_node_id(path, files) else { return Ok(()) };
-        if config.ottla.brokers.is_some_and(|count| count >= stored) {
+        let (stored, ids) = (stored_node_ids(path, files), config.process_node_ids());
+        let (Some(&lowest), Some(&last)) = (stored.iter().min(), stored.iter().max()) else {
+            return Ok(());
+        };
+        if config.ottla.brokers.is_some() && ids.contains(&lowest) && ids.contains(&last) {
             return Ok(());
         }
+        let first = lowest.min(config.ottla.brokers_first_id);
+        let mut arguments = format!("--brokers {}", last - first + 1);
+        if first != 1 {
+            arguments += &format!(" --set ottla.brokers.first.id={first}");
+        }
         (
-            format!("`{dir}` has the data of a local cluster with the nodes 1 to {stored}"),
-            format!("start it with `--brokers {stored}`, or give another `--data-dir`"),
+            format!("`{dir}` has the data of a local cluster with the nodes {first} to {last}"),
+            format!("start it with `{arguments}`, or give another `--data-dir`"),
         )
     };
     Err(ConfigError::rule_with_hint(reason, hint))
 }
 
-/// The highest id among the nodes that have run in `dir`.
-fn highest_node_id(dir: &Path, files: &Files) -> Option<i32> {
+/// The ids of the nodes that have run in `dir`.
+fn stored_node_ids(dir: &Path, files: &Files) -> Vec<i32> {
     let id_of = |name: String| {
         let id = name.strip_prefix(NODE_DIR_PREFIX)?.parse().ok()?;
         files.exists(&dir.join(name).join("meta.properties")).then_some(id)
     };
-    files.list(dir).ok()?.into_iter().filter_map(|entry| id_of(entry.name)).max()
+    files.list(dir).into_iter().flatten().filter_map(|entry| id_of(entry.name)).collect()
 }

@@ -1,7 +1,7 @@
 //! The static configuration. `sources` merges the file, the `variables`, the arguments and the
 //! `java_options`. `load` then resolves `providers`, expands the security `switches` and validates.
 //! `legacy` keeps a node on its data, and `local_cluster` derives the settings of each node of
-//! `--brokers`.
+//! `--brokers`. `test_mode` has the defaults of `--test`.
 
 pub(crate) mod java_options;
 pub(crate) mod legacy;
@@ -10,4 +10,5 @@ pub(crate) mod local_cluster;
 pub(crate) mod providers;
 pub(crate) mod sources;
 pub(crate) mod switches;
+pub(crate) mod test_mode;
 pub(crate) mod variables;

@@ -7,13 +7,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 
 use super::nodes::error_response;
-use super::{ALIVE_PATH, HEALTH_PATH, METRICS_PATH, RESTART_PATH};
+use super::{ALIVE_PATH, HEALTH_PATH, METRICS_PATH, PeerAddress, RESTART_PATH};
 use ottla_base::common::quoted;
 use ottla_base::env::Clock;
 use ottla_base::telemetry::RateLimit;
@@ -101,4 +101,18 @@ pub(super) async fn refuse_web_pages(
         tracing::warn!(reason, suppressed, "HTTP request refused");
     }
     error_response(StatusCode::FORBIDDEN, &reason)
+}
+
+/// For the routes that control nodes, which need no login without SASL or an authorizer.
+pub(super) async fn refuse_remote_peers(
+    ConnectInfo(peer): ConnectInfo<PeerAddress>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let reason =
+        "nodes are controlled only over loopback, unless ottla.http.remote.control is true";
+    match is_loopback(peer.0) {
+        true => next.run(request).await,
+        false => error_response(StatusCode::FORBIDDEN, reason),
+    }
 }

@@ -1,4 +1,5 @@
-//! The HTTP server for operators: `/health`, `/metrics`, and for a local cluster `/nodes`.
+//! The HTTP server for operators: `/health`, `/metrics`, for a local cluster `/nodes`, and with
+//! `--test` the `test_routes`.
 //!
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
@@ -13,6 +14,7 @@ mod guard;
 mod login;
 mod nodes;
 mod renderer;
+mod test_routes;
 mod tls;
 
 use std::convert::Infallible;
@@ -32,11 +34,12 @@ use axum::serve::IncomingStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::test_control::TestControl;
 use connections::HttpConnections;
-use guard::{BrowserGuard, refuse_web_pages};
+use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
 pub use login::{HttpLogin, HttpUsers};
 use login::{LoginGuard, require_login};
-pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl, NodeRoutes};
+pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
 use ottla_base::env::{Env, Listener};
 use renderer::MetricsRenderer;
 use tls::HttpStream;
@@ -90,7 +93,8 @@ pub struct HttpRoutes {
     pub under_replicated: ReplicationProbe,
     pub quorum: QuorumProbe,
     /// Only a local cluster has these.
-    pub nodes: Option<NodeRoutes>,
+    pub nodes: Option<Arc<dyn NodeControl>>,
+    pub test_control: Option<Arc<TestControl>>,
 }
 
 /// Returns the current configuration of TLS. It is called for every connection.
@@ -103,6 +107,7 @@ pub struct HttpSecurity {
     /// Where the port listens, and by which other names it may be asked if that is loopback.
     pub address: IpAddr,
     pub allowed_hosts: Vec<String>,
+    pub allows_remote_control: bool,
 }
 
 #[derive(Clone)]
@@ -130,12 +135,18 @@ pub fn serve(
     routes: HttpRoutes,
     security: HttpSecurity,
 ) -> HttpServer {
-    let HttpSecurity { tls, login, address, allowed_hosts } = security;
-    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes } = routes;
+    let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control } = security;
+    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control } = routes;
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let mut router = router(HttpContext { renderer, probe, under_replicated, quorum })
-        .merge(nodes.map(NodeRoutes::into_router).unwrap_or_default());
+    let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
+    let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
+    for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
+        router = router.merge(match allows_remote_control {
+            true => routes,
+            false => routes.route_layer(axum::middleware::from_fn(refuse_remote_peers)),
+        });
+    }
     if let Some(login) = login {
         let guard = LoginGuard::new(login, env);
         router = router.layer(axum::middleware::from_fn_with_state(guard, require_login));

@@ -116,6 +116,7 @@ impl HttpPort {
             under_replicated: Arc::new(move || counted.get().map_or(0, count)),
             quorum: Arc::new(move || Box::pin(probe_quorum(client()))),
             nodes: None,
+            test_control: context.test_control.clone(),
         };
         let images = Arc::new(move || Some(read.get()?.committed_metadata.image()));
         self.serve(config, env, routes, images)
@@ -145,7 +146,13 @@ impl HttpPort {
         let allowed_hosts =
             keys.http_allowed_hosts.iter().chain([&keys.http_host]).cloned().collect();
         let login = login(config, env, images);
-        let security = http::HttpSecurity { tls, login, address: address.ip(), allowed_hosts };
+        let security = http::HttpSecurity {
+            tls,
+            login,
+            address: address.ip(),
+            allowed_hosts,
+            allows_remote_control: keys.http_remote_control,
+        };
         Ok((http::serve(listener, env, routes, security), address))
     }
 }

@@ -38,7 +38,8 @@ fn serve(env: &Env, settings: Settings<'_>) -> (http::HttpServer, String) {
         probe: Arc::new(|| http::Health::Running),
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),
-        nodes: Some(http::NodeRoutes { control: Arc::new(NoNodes), allows_remote_peers: true }),
+        nodes: Some(Arc::new(NoNodes)),
+        test_control: None,
     };
     let port = HttpPort::reserve(&config, env).unwrap().unwrap();
     let (server, address) = port.serve(&config, env, routes, Arc::new(|| None)).unwrap();

@@ -388,12 +388,5 @@ fn node_options(keys: &[(&str, &str)]) -> NodeOptions {
     let (config, notices) =
         config::load(&StartupSources { arguments, ..StartupSources::default() })
             .expect("a configuration");
-    NodeOptions {
-        config,
-        notices,
-        topics: Vec::new(),
-        is_ephemeral: false,
-        is_image: false,
-        is_embedded: false,
-    }
+    NodeOptions::new(config, notices)
 }

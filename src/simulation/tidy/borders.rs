@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("src/base/machine",   &["common", "invariant", "env", "machine"]),
     ("src/base/telemetry", &["common", "invariant", "env", "telemetry"]),
     ("src/broker/cluster", &["cluster"]),
-    ("src/node/http",      &["http"]),
+    ("src/node/http",      &["http", "test_control"]),
     ("src/security/quota", &["quota"]),
 ];
 

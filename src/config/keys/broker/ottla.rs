@@ -11,6 +11,25 @@ config_keys! {
     /// node.
     brokers: Option<i32> = null, Between(1, 32);
         key "ottla.brokers", dynamic ReadOnly;
+    /// Id of a local cluster's first node. The others get the ids that follow it.
+    brokers_first_id: i32 = "1", Between(0, 1_000_000);
+        key "ottla.brokers.first.id", dynamic ReadOnly;
+    /// The client port of each node of a local cluster, if they are not to follow that of
+    /// `listeners`. 0 picks a free port.
+    brokers_ports: Vec<String> = "", Any;
+        key "ottla.brokers.ports", dynamic ReadOnly;
+    /// Whether tests may control the broker, and so delete all its records. It also shortens waits.
+    test: bool = "false", Any;
+        key "ottla.test", dynamic ReadOnly;
+    /// With `ottla.test`, the path of a snapshot to start from.
+    test_from: Option<String> = null, NotEmpty;
+        key "ottla.test.from", dynamic ReadOnly;
+    /// With `ottla.test`, a JSON Lines file of records to start with.
+    test_seed: Option<String> = null, NotEmpty;
+        key "ottla.test.seed", dynamic ReadOnly;
+    /// With `ottla.test`, an older release of Kafka, such as 3.9, whose APIs and features to offer.
+    test_as_kafka: Option<String> = null, NotEmpty;
+        key "ottla.test.as.kafka", dynamic ReadOnly;
     /// Host of the HTTP listener for `/health` and `/metrics`.
     http_host: String = "localhost", NotEmpty;
         key "ottla.http.host", dynamic ReadOnly;
@@ -21,8 +40,7 @@ config_keys! {
     /// Port of the HTTP listener. 0 picks a free port, and -1 disables HTTP.
     http_port: i32 = "9664", Between(-1, 65_535);
         key "ottla.http.port", dynamic ReadOnly;
-    /// Whether a local cluster's nodes may be stopped and started over HTTP from other addresses
-    /// than loopback.
+    /// Whether the routes below `/nodes` and `/test/` answer other addresses than loopback.
     http_remote_control: bool = "false", Any;
         key "ottla.http.remote.control", dynamic ReadOnly;
     /// Whether the HTTP listener speaks TLS. It uses the `ssl.*` keys, which

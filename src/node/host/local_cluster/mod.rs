@@ -18,7 +18,7 @@ use crate::NodeOptions;
 use crate::http::HttpServer;
 use crate::ports::http_port::HttpPort;
 use crate::security::switches;
-use crate::{HTTP_GRACE, MemoryBudget, NodeError};
+use crate::{HTTP_GRACE, MemoryBudget, NodeError, TestControl};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 
@@ -44,13 +44,17 @@ impl LocalCluster {
         let ports = ReservedPorts::reserve(&config, &env)?;
         switches::write_files(&config, &env)?;
         let http_port = HttpPort::reserve(&config, &env)?;
-        let nodes = LocalNodes::new(config.local_nodes(&ports.numbers)?, is_embedded);
+        let test_control = TestControl::open(&config, &env)?;
+        let nodes = LocalNodes::new(config.local_nodes(&ports.numbers)?, is_embedded, test_control);
         let mut cluster = Self { nodes, ports, http: None, http_address: None, config };
         cluster.nodes.start_all(topics).await?;
         let Self { nodes, config, .. } = &cluster;
+        if let Some(control) = nodes.test_control() {
+            control.prepare().await?;
+        }
         let running = nodes.clone();
         let images = Arc::new(move || running.image());
-        let open = |port: HttpPort| port.serve(config, &env, routes::new(nodes, config), images);
+        let open = |port: HttpPort| port.serve(config, &env, routes::new(nodes), images);
         (cluster.http, cluster.http_address) = http_port.map(open).transpose()?.unzip();
         Ok(cluster)
     }
@@ -70,7 +74,7 @@ impl LocalCluster {
             "bootstrap": self.nodes.bootstrap_servers(),
             "http": self.http_address,
             "cluster_id": self.nodes.cluster_id(),
-            "node_id": 1,
+            "node_id": self.config.ottla.brokers_first_id,
             "data_dir": self.config.log.directories()[0],
             "nodes": self.nodes.describe(),
         });
@@ -83,7 +87,9 @@ impl LocalCluster {
     /// # Errors
     /// A node could not make something durable. It recovers as after a crash.
     pub async fn shut_down(mut self) -> Result<(), NodeError> {
+        let turn = self.nodes.take_turn().await;
         self.nodes.close();
+        drop(turn);
         self.nodes.wait_until_stopped().await;
         if let Some(http) = self.http.take() {
             http.close(HTTP_GRACE).await;

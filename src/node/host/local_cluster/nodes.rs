@@ -6,7 +6,7 @@ use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
 use crate::{ControlThread, Node, NodeError, StopMode, StopSignal};
-use crate::{NodeOptions, TopicSpec};
+use crate::{NodeOptions, TestControl, TopicSpec};
 use ottla_base::common::lock;
 use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
@@ -51,10 +51,11 @@ pub enum NodeActionError {
     Failure { id: i32, reason: String },
 }
 
-/// The nodes of a local cluster, in the order of their ids from 1.
+/// The nodes of a local cluster, in the order of their ids.
 pub struct LocalNodes {
     nodes: Vec<LocalNode>,
     is_embedded: bool,
+    test_control: Option<Arc<TestControl>>,
     cluster_id: OnceLock<String>,
     status: Mutex<ClusterStatus>,
     /// Signals each change of `status`.
@@ -89,7 +90,11 @@ impl Drop for NodeRun {
 }
 
 impl LocalNodes {
-    pub(super) fn new(configs: Vec<BrokerConfig>, is_embedded: bool) -> Arc<Self> {
+    pub(super) fn new(
+        configs: Vec<BrokerConfig>,
+        is_embedded: bool,
+        test_control: Option<Arc<TestControl>>,
+    ) -> Arc<Self> {
         let runs = configs.iter().map(|_| NodeRun::default()).collect();
         let to_node = |config| LocalNode {
             config,
@@ -99,6 +104,7 @@ impl LocalNodes {
         Arc::new(Self {
             nodes: configs.into_iter().map(to_node).collect(),
             is_embedded,
+            test_control,
             cluster_id: OnceLock::new(),
             status: Mutex::new(ClusterStatus { is_closed: false, runs }),
             changes: watch::Sender::new(()),
@@ -129,6 +135,7 @@ impl LocalNodes {
     /// While too few voters are up for that it does not wait, so that the next can be started.
     pub async fn start(self: &Arc<Self>, id: i32) -> Result<(), NodeActionError> {
         let index = self.index_of(id)?;
+        let _turn = self.take_turn().await;
         self.wait_for(|status| status.runs[index].state != NodeState::Stopping).await;
         self.update(|status| match status.runs[index].state {
             _ if status.is_closed => Err(NodeActionError::ShuttingDown),
@@ -147,11 +154,21 @@ impl LocalNodes {
     /// Ends a node unless it is stopped, and waits until nothing of it is left.
     pub async fn stop(&self, id: i32, mode: StopMode) -> Result<(), NodeActionError> {
         let index = self.index_of(id)?;
+        let _turn = self.take_turn().await;
         if !self.update(|status| status.runs[index].request_stop(mode)) {
             return Ok(());
         }
         self.wait_for(|status| status.runs[index].state != NodeState::Stopping).await;
         self.outcome(id, index)
+    }
+
+    pub fn test_control(&self) -> Option<&Arc<TestControl>> {
+        self.test_control.as_ref()
+    }
+
+    /// A test's call must not lose a node halfway.
+    pub(super) async fn take_turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        Some(self.test_control.as_ref()?.take_turn().await)
     }
 
     /// Begins to shut all nodes down, for good.
@@ -235,8 +252,8 @@ impl LocalNodes {
 
     /// The id and the metrics of each node that runs.
     pub(super) fn metrics(&self) -> impl Iterator<Item = (i32, Arc<Metrics>)> {
-        let nodes = (1..).zip(&self.nodes);
-        nodes.filter_map(|(id, node)| Some((id, node.running().as_ref()?.context.metrics.clone())))
+        let of_node = |node: &Node| (node.context.id.0, node.context.metrics.clone());
+        self.nodes.iter().filter_map(move |node| node.running().as_ref().map(of_node))
     }
 
     fn spawn(
@@ -249,12 +266,9 @@ impl LocalNodes {
         // At this level no filter of levels hides the span.
         let span = tracing::error_span!(parent: None, "node", id = config.node.node_id);
         let options = NodeOptions {
-            config,
-            notices: ConfigWarnings::default(),
-            topics: Vec::new(),
-            is_ephemeral: false,
-            is_image: false,
             is_embedded: self.is_embedded,
+            test_control: self.test_control.clone(),
+            ..NodeOptions::new(config, ConfigWarnings::default())
         };
         let nodes = self.clone();
         let work =

@@ -4,6 +4,7 @@
 //! asks for a free one. The node binds the port a second time, which `SO_REUSEADDR` allows. While
 //! the node is down, connections to it are refused.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::NodeError;
@@ -22,13 +23,13 @@ pub struct ReservedPorts {
 impl ReservedPorts {
     pub fn reserve(config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
         let mut reserved = Self::default();
-        let first = &config.listeners.client[0];
+        let (host, ports) = (&config.listeners.client[0].host, config.local_client_ports()?);
         // The configured ports come first, so that none of them is drawn as a free one.
-        for index in 0..config.process_node_count() as u16 {
-            let port = if first.port == 0 { 0 } else { first.port + index };
-            let address = reserved.bind(&first.host, port, env)?;
-            reserved.client_addresses.push(address);
-        }
+        let mut by_port = Vec::from_iter(ports.into_iter().enumerate());
+        by_port.sort_by_key(|(_, port)| *port == 0);
+        let bind = |(index, port)| Ok((index, reserved.bind(host, port, env)?));
+        let addresses: Result<BTreeMap<_, _>, NodeError> = by_port.into_iter().map(bind).collect();
+        reserved.client_addresses = addresses?.into_values().collect();
         for index in 0..config.process_node_count() {
             let client = reserved.client_addresses[index].port();
             let mut free_port = || reserved.bind(LOCAL_PEER_HOST, 0, env).map(|it| it.port());

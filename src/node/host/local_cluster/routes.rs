@@ -6,14 +6,11 @@ use serde_json::Value;
 
 use super::nodes::{LocalNodes, NodeActionError, NodeState};
 use crate::StopMode;
-use crate::http::{
-    ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl, NodeRoutes,
-};
+use crate::http::{ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl};
 use crate::ports::http_port::probe_quorum;
 use ottla_base::telemetry::merge_node_pages;
-use ottla_config::BrokerConfig;
 
-pub fn new(nodes: &Arc<LocalNodes>, config: &BrokerConfig) -> HttpRoutes {
+pub fn new(nodes: &Arc<LocalNodes>) -> HttpRoutes {
     let (measured, probed, counted) = (nodes.clone(), nodes.clone(), nodes.clone());
     let asked = nodes.clone();
     let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
@@ -22,10 +19,8 @@ pub fn new(nodes: &Arc<LocalNodes>, config: &BrokerConfig) -> HttpRoutes {
         probe: Arc::new(move || health(&probed)),
         under_replicated: Arc::new(move || counted.under_replicated_count()),
         quorum: Arc::new(move || Box::pin(probe_quorum(asked.controller_client()))),
-        nodes: Some(NodeRoutes {
-            control: nodes.clone(),
-            allows_remote_peers: config.ottla.http_remote_control,
-        }),
+        nodes: Some(nodes.clone()),
+        test_control: nodes.test_control().cloned(),
     }
 }
 

@@ -1,0 +1,58 @@
+//! `--test` (`ottla.test`): the defaults that spare tests their waits, and where it is refused.
+
+use crate::error::ConfigError;
+use crate::keys::broker::BrokerConfig;
+use crate::static_config::{ConfigOrigin, StaticConfig};
+
+const TEST_KEY: &str = "ottla.test";
+
+/// Each default with the key that it must agree with. It applies only if neither is given.
+#[rustfmt::skip]
+const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
+    ("group.initial.rebalance.delay.ms",         "0",    None),
+    ("group.consumer.assignment.interval.ms",    "0",    Some("group.consumer.min.assignment.interval.ms")),
+    ("group.consumer.heartbeat.interval.ms",     "100",  Some("group.consumer.min.heartbeat.interval.ms")),
+    ("group.consumer.min.heartbeat.interval.ms", "1",    None),
+    ("broker.heartbeat.interval.ms",             "300",  None),
+    ("broker.session.timeout.ms",                "3000", Some("broker.heartbeat.interval.ms")),
+];
+
+pub(crate) fn apply_defaults(statics: &mut StaticConfig) {
+    let Some((text, origin)) = statics.remove(TEST_KEY) else { return };
+    // `OTTLA_TEST=1` is how people write a switch in the environment.
+    let text = match text.trim() {
+        "1" => "true",
+        "0" => "false",
+        text => text,
+    };
+    statics.set(TEST_KEY, text, origin);
+    if !text.eq_ignore_ascii_case("true") {
+        return;
+    }
+    for (name, value, related) in DEFAULTS {
+        if !related.is_some_and(|related| statics.is_explicit(related)) {
+            statics.set_if_absent(name, value, ConfigOrigin::OttlaDefault);
+        }
+    }
+}
+
+pub(crate) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
+    let statics = &config.layers.statics;
+    if config.ottla.test {
+        return match config.node.needs_other_nodes() {
+            true => Err(ConfigError::rule_with_hint(
+                "`--test` controls one process, but the settings describe a node of several",
+                "run all nodes in this process with `--brokers N`, or drop `--test`",
+            )),
+            false => Ok(()),
+        };
+    }
+    match statics.iter().find(|(name, ..)| name.starts_with("ottla.test.")) {
+        Some((name, _, origin)) => Err(ConfigError::rule_with_hint(
+            format!("`{name}` is for tests only"),
+            "add `--test`, or in a container OTTLA_TEST=true",
+        )
+        .with_origin(origin)),
+        None => Ok(()),
+    }
+}
