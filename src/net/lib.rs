@@ -59,6 +59,7 @@ use ottla_security::Session;
 pub use advertising::AdvertisedHost;
 pub use connection::{ListenerSecurity, NetworkContext};
 pub use connector::{AddressRouter, PeerConnector};
+pub use error_response::write_error_response;
 pub use events::WarningRateLimits;
 pub use handshake_workers::HandshakeWorkers;
 pub use limits::{
@@ -83,6 +84,7 @@ pub struct ListenerInfo {
 }
 
 /// A validated request whose body is not decoded yet.
+#[derive(Clone)]
 pub struct IncomingRequest {
     pub header: RequestHeader,
     /// The bytes after the header, as a slice of the frame.
@@ -142,6 +144,8 @@ pub enum CloseReason {
     SessionExpired,
     #[error("this broker is fenced because its metadata has stalled")]
     MetadataStalled,
+    #[error("a test has injected this fault")]
+    Injected,
 }
 
 /// Serves validated requests. `broker::Dispatcher` implements it.

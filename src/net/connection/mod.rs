@@ -402,6 +402,8 @@ impl<S: Service> Connection<S> {
             Ok(RequestProgress::Done(reply)) if self.pending_acks.is_empty() => {
                 self.enqueue_reply(reply)
             }
+            // Queued behind the acknowledgements, this would let later requests start.
+            Ok(RequestProgress::Done(Reply::Close(reason))) => Err(reason.into()),
             Ok(RequestProgress::Done(reply)) => {
                 let reply = Box::pin(std::future::ready(reply));
                 self.pending_acks.push_back(PendingReply { reply, _frame_charge: None });

@@ -31,6 +31,8 @@ type HeldRequests = Arc<Mutex<Vec<(i32, oneshot::Receiver<()>)>>>;
 const PANICKING_ID: i32 = -1;
 /// The correlation id of a request that uses up a whole turn.
 const SLOW_ID: i32 = -2;
+/// The correlation id on which the service closes the connection.
+const CLOSING_ID: i32 = -3;
 
 struct FakeService {
     events: EventLog,
@@ -75,6 +77,9 @@ impl Service for FakeService {
         if id == SLOW_ID {
             let clock = Clock::real();
             while clock.now().0 < TIME_PER_TURN {}
+        }
+        if id == CLOSING_ID {
+            return RequestProgress::Done(Reply::Close(CloseReason::Injected));
         }
         let held = {
             let mut held = self.held.lock().expect("held");
@@ -286,6 +291,21 @@ fn a_request_starts_when_all_earlier_ones_are_answered() {
         first.send(()).expect("the request is pending");
         assert_eq!((client.read_response_id().await, client.read_response_id().await), (1, 2));
         assert_eq!(client.take_events().await, ["started 2"]);
+    });
+}
+
+#[test]
+fn no_request_starts_behind_one_that_closes_the_connection() {
+    run_in_paused_time(async {
+        let mut client = connect();
+        let first = client.hold(1);
+        for id in [1, CLOSING_ID, 3] {
+            client.send(ApiKey::Produce, id).await;
+        }
+        assert_eq!(client.take_events().await, ["started 1", "started -3"]);
+        first.send(()).expect("the request is pending");
+        assert_eq!(client.read_response_id().await, 1);
+        assert_eq!(client.stream.read(&mut [0]).await.expect("an orderly close"), 0);
     });
 }
 
