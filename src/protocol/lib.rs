@@ -6,6 +6,7 @@
 //! [`messages`].
 //!
 //! - [`api`], [`error`]: the tables of API keys and error codes.
+//! - [`feature_levels`], [`releases`]: Kafka's features, and what its older releases offer.
 //! - [`schema`]: the schema table, which describes every message as data. It is declared with the
 //!   macros of `dsl.rs` in `messages/`, `schemas/` and `records/`.
 //! - `codec.rs`, [`text`]: the encoding of primitive types, and the handling of invalid UTF-8.
@@ -33,6 +34,7 @@ mod codec_tests;
 mod dsl;
 pub mod error;
 pub mod error_codes;
+pub mod feature_levels;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod guard;
@@ -42,6 +44,7 @@ pub mod header;
 pub mod messages;
 pub mod peer;
 pub mod records;
+pub mod releases;
 #[cfg(test)]
 mod sample;
 pub mod schema;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use super::admin::{Admin, RequestTarget, str_bytes};
 use super::argparse::{self, ConnectionArgs};
 use super::feature_levels::{
-    self, FEATURES, METADATA_VERSION, MetadataVersion, parse_name_and_level,
+    self, FEATURES, METADATA_VERSION, MetadataVersion, parse_metadata_version, parse_name_and_level,
 };
 use super::{Exception, Output, ToolError, ToolResult, ensure, java};
 
@@ -144,7 +144,7 @@ fn level_name(feature: &str, level: i16) -> String {
 
 impl LevelArgs {
     fn to_update(&self, action: UpdateAction, out: &mut Output) -> ToolResult<UpdatePlan> {
-        let version = |release| MetadataVersion::parse(release, MetadataVersion::LATEST_TESTING);
+        let version = |release| parse_metadata_version(release, MetadataVersion::LATEST_TESTING);
         let mut update = UpdatePlan::new(action, self.dry_run);
         if let Some(release) = &self.release_version {
             if self.metadata.is_some() || !self.feature.is_empty() {

@@ -9,7 +9,8 @@ use uuid::Uuid;
 use super::format::FormatOptions;
 use super::{random_uuid, scram};
 use crate::feature_levels::{
-    FEATURES, Feature, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, parse_name_and_level,
+    FEATURES, Feature, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, parse_metadata_version,
+    parse_name_and_level,
 };
 use crate::{ToolError, ToolResult, java};
 use ottla_base::common::parse_uuid;
@@ -117,7 +118,7 @@ fn metadata_version(release: Option<&str>, level: Option<i16>) -> ToolResult<Met
     let newest = MetadataVersion::LATEST_PRODUCTION;
     match (release, level) {
         (None, None) => Ok(newest),
-        (Some(release), None) => MetadataVersion::parse(release, newest),
+        (Some(release), None) => parse_metadata_version(release, newest),
         (Some(_), Some(_)) => Err(ToolError::message(
             "Use --release-version instead of --feature metadata.version=X to avoid ambiguity.",
         )),
