@@ -9,7 +9,8 @@ use bytes::BufMut;
 use tracing::error;
 
 use super::authorization::{
-    AccessContext, AccessDecision, Authorize, authorize_fetch, authorize_fetch_session,
+    AccessContext, AccessDecision, Authorize, InjectedError, NoRestrictions, authorize_fetch,
+    authorize_fetch_session,
 };
 use super::handlers::{self, AnyCall, Call, Handler, Serving, api_versions, fetch, produce};
 use super::request_metrics::{RequestMeasurement, RequestSample};
@@ -30,12 +31,19 @@ use ottla_security::Authorizer;
 pub struct Dispatcher<S = Broker> {
     pub(super) role: Arc<S>,
     authorizer: Option<Arc<dyn Authorizer>>,
+    injected: Option<Arc<InjectedError>>,
 }
 
 impl<S: Role> Dispatcher<S> {
     /// Without an `authorizer` every request is allowed.
     pub fn new(role: Arc<S>, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
-        Self { role, authorizer }
+        Self { role, authorizer, injected: None }
+    }
+
+    /// A dispatcher for one request, whose authorization step also injects `error`.
+    pub(super) fn with_injected_error(&self, error: InjectedError) -> Self {
+        let authorizer = self.authorizer.clone().or_else(|| Some(Arc::new(NoRestrictions)));
+        Self { role: self.role.clone(), authorizer, injected: Some(Arc::new(error)) }
     }
 
     /// The authorization step of every API: applies the API's `rule` to the request.
@@ -46,7 +54,7 @@ impl<S: Role> Dispatcher<S> {
         rule: impl FnOnce(&mut R, AccessContext) -> AccessDecision<T>,
     ) -> AccessDecision<T> {
         let Some(authorizer) = &self.authorizer else { return AccessDecision::allow() };
-        let access = AccessContext::new(self.role.clone(), authorizer, call);
+        let access = AccessContext::new(self.role.clone(), authorizer, self.injected.clone(), call);
         rule(&mut call.request, access)
     }
 
@@ -118,7 +126,7 @@ impl<S: Role> Dispatcher<S> {
 
     /// Responds to an unsupported version of ApiVersions.
     pub(super) fn reject_version(&self, header: &RequestHeader) -> RequestProgress {
-        let response = api_versions::unsupported_version_response();
+        let response = api_versions::unsupported_version_response(&*self.role);
         let v0_header = RequestHeader { version: 0, ..header.clone() };
         RequestProgress::Done(encode_response(&*self.role, &v0_header, &response))
     }
@@ -173,6 +181,21 @@ impl Dispatcher {
         Box::pin(ottla_net::serve(acceptor, self.clone()))
     }
 
+    /// The answer to a request that no handler gets.
+    #[inline(always)]
+    pub(super) fn refusal(&self, incoming: &IncomingRequest) -> Option<RequestProgress> {
+        if !incoming.is_version_supported {
+            return Some(self.reject_version(&incoming.header));
+        }
+        // A client that is new here must still learn of the other brokers.
+        if self.role.controller.stall().is_fenced()
+            && !matches!(incoming.header.key, ApiKey::ApiVersions | ApiKey::Metadata)
+        {
+            return Some(RequestProgress::Done(Reply::Close(CloseReason::MetadataStalled)));
+        }
+        None
+    }
+
     /// Serves a Produce. Its handler encodes the response, which may be deferred or not sent.
     pub(super) async fn serve_produce(&self, incoming: IncomingRequest) -> RequestProgress {
         let start = self.start_measuring();
@@ -215,9 +238,8 @@ impl Dispatcher {
             }
         };
         params.max_bytes = params.max_bytes.min(meter.fetch_bytes_max());
-        let decision = self.authorize(&mut call, |request, access| {
-            authorize_fetch(request, &mut params.partitions, access)
-        });
+        let decision = self
+            .authorize(&mut call, |request, access| authorize_fetch(request, &mut params, access));
         let result = match decision {
             AccessDecision::Proceed(amendment) => {
                 let reader = &broker.replicas.reader;
@@ -253,16 +275,13 @@ impl Dispatcher {
 
 impl Service for Dispatcher {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
+        if let Some(hooks) = &self.role.test_hooks {
+            return self.serve_under_test(hooks, incoming).await;
+        }
+        if let Some(refusal) = self.refusal(&incoming) {
+            return refusal;
+        }
         let header = &incoming.header;
-        if !incoming.is_version_supported {
-            return self.reject_version(header);
-        }
-        // A client that is new here must still learn of the other brokers.
-        if self.role.controller.stall().is_fenced()
-            && !matches!(header.key, ApiKey::ApiVersions | ApiKey::Metadata)
-        {
-            return RequestProgress::Done(Reply::Close(CloseReason::MetadataStalled));
-        }
         match self.count(header) {
             // Produce is the hottest request, so it avoids the allocation in `route`.
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,

@@ -409,11 +409,17 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     }
 }
 
+/// The error with a number that authorization has given, which is always in the table.
+pub fn code_from_number(code: i16) -> ErrorCode {
+    ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
 fn replica_client_code(error: &ReplicaClientError) -> ErrorCode {
     match error {
         ReplicaClientError::UnknownTopicId => ErrorCode::UnknownTopicId,
         ReplicaClientError::InconsistentTopicId => ErrorCode::InconsistentTopicId,
         ReplicaClientError::TopicAuthorizationFailed => ErrorCode::TopicAuthorizationFailed,
+        ReplicaClientError::Injected(code) => code_from_number(*code),
         ReplicaClientError::InvalidRequiredAcks(_) => ErrorCode::InvalidRequiredAcks,
         ReplicaClientError::InternalTopic => ErrorCode::InvalidTopicException,
         ReplicaClientError::Batch(error) => batch_code(error),

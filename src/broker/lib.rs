@@ -63,6 +63,7 @@ mod zookeeper_words;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
 use ottla_base::common::BrokerId;
@@ -85,7 +86,10 @@ pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
-pub use test_hooks::TestHooks;
+pub use test_hooks::{
+    Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult,
+    RequestMatch, TestHooks,
+};
 pub use transactions::{LocalMarkerWriter, MarkerChannel};
 
 /// Tries the files that a proposed configuration names, and says what is wrong. It blocks.
@@ -120,6 +124,8 @@ pub struct Broker {
     pub fetch_memory: Option<FetchMemoryLimit>,
     /// `None` without `--test`.
     pub test_hooks: Option<Arc<TestHooks>>,
+    /// Cancelled when the broker stops serving, which ends the delays that a test has injected.
+    pub stopping: CancellationToken,
 }
 
 impl Broker {

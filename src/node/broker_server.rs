@@ -200,6 +200,7 @@ impl BrokerServer {
     /// Closes the listeners, waits until `deadline` for requests in progress, and stops the
     /// coordinators.
     pub async fn stop_serving(&mut self, deadline: Instant) {
+        self.broker.stopping.cancel();
         self.socket_server.listeners.close(deadline).await;
         self.fetchers.stop();
         self.lifecycle.stop();
@@ -251,6 +252,7 @@ fn assemble_broker(
         config_check: context.security.config_check(live_config.clone()),
         quotas,
         test_hooks: context.test_control.as_ref().map(|control| control.hooks()),
+        stopping: Default::default(),
     })
 }
 

@@ -195,7 +195,9 @@ fn bootstrap_batches(
     // A single node leaves the level at 0, so that its log stays one that earlier releases read.
     let is_dynamic =
         own_broker.is_none() && context.config.node.controller_quorum_voters.is_empty();
-    let first_records = |mut levels: FeatureLevels, credentials: &[_]| {
+    let first_records = |levels: FeatureLevels, credentials: &[_]| {
+        let mut levels =
+            crate::test_control::release_feature_levels(&context.config).unwrap_or(levels);
         levels.insert(KRAFT_FEATURE, i16::from(is_dynamic));
         bootstrap(own_broker, min_isr, &levels, credentials)
     };

@@ -76,8 +76,11 @@ pub use host::local_cluster::{LocalCluster, LocalNodes, NodeActionError};
 pub use host::runtimes::Runtimes;
 pub use memory::MemoryBudget;
 pub use options::NodeOptions;
+pub use ottla_broker::{
+    Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, JournalResult, RequestMatch,
+};
 pub use recovery::{RecoveryReport, recover_quorum};
-pub use test_control::{TestControl, TestError};
+pub use test_control::{ClearFaultsParams, InjectedFault, TestControl, TestError};
 pub use topic_spec::{TopicList, TopicSpec};
 
 /// How long connections may take to finish their requests at shutdown.

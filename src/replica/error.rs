@@ -30,6 +30,9 @@ pub enum ReplicaClientError {
     /// Set by the broker's authorization step, so that the fetch session records the error.
     #[error("the client is not authorized to read this topic")]
     TopicAuthorizationFailed,
+    /// Set by the same step. The number means nothing to this crate.
+    #[error("a test has injected the error {0}")]
+    Injected(i16),
     #[error("acks={0} is invalid; use -1, 0 or 1")]
     InvalidRequiredAcks(i16),
     #[error("clients may not write to an internal topic")]

@@ -10,6 +10,7 @@
 mod api_tests;
 mod authorization_tests;
 mod dirs_tests;
+mod fault_tests;
 mod fuzz_targets;
 mod fuzz_tests;
 mod memory_tests;

@@ -8,7 +8,8 @@
 //!
 //! The rules are grouped by subject: `records.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
 //! `transactions.rs`, `configs.rs`, `cluster.rs`, `nodes.rs` and `rights.rs`. Their tests need a
-//! whole node and are in `simulation/authorization_tests/`.
+//! whole node and are in `simulation/authorization_tests/`. With `injection.rs` they also carry the
+//! errors of tests, for which they run even without an authorizer.
 //!
 //! Invariants, given an authorizer:
 //!
@@ -23,6 +24,7 @@
 mod cluster;
 mod configs;
 mod groups;
+mod injection;
 mod nodes;
 mod offsets;
 mod records;
@@ -45,6 +47,7 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::wire::WireRequest;
 use ottla_security::{AclOperation, Authorizer, ClientIdentity, Resource};
 
+pub use injection::{ErrorTarget, InjectedError, NoRestrictions};
 pub use nodes::authorize_quorum_message;
 pub use records::{authorize_fetch, authorize_fetch_session};
 
@@ -136,9 +139,11 @@ impl<R> Amendment<R> {
 }
 
 /// Checks the permissions of the client that sent one request.
+#[derive(Clone)]
 pub struct AccessContext {
     role: Arc<dyn Role>,
     authorizer: Arc<dyn Authorizer>,
+    injected: Option<Arc<InjectedError>>,
     client: ClientIdentity,
     api: ApiKey,
     version: i16,
@@ -148,10 +153,16 @@ pub struct AccessContext {
 }
 
 impl AccessContext {
-    pub fn new(role: Arc<dyn Role>, authorizer: &Arc<dyn Authorizer>, call: &AnyCall) -> Self {
+    pub fn new(
+        role: Arc<dyn Role>,
+        authorizer: &Arc<dyn Authorizer>,
+        injected: Option<Arc<InjectedError>>,
+        call: &AnyCall,
+    ) -> Self {
         Self {
             role,
             authorizer: authorizer.clone(),
+            injected,
             client: call.session.identity(call.peer),
             api: call.header.key,
             version: call.header.version,
@@ -179,7 +190,7 @@ impl AccessContext {
             }
         };
         let is_allowed = self.authorizer.authorize(&self.client, operation, resource, self.api);
-        (!is_allowed).then_some(code as i16)
+        if is_allowed { self.injected_code(resource) } else { Some(code as i16) }
     }
 
     /// Like [`Self::denial`] on the cluster, for an API that Ottla's nodes send and Kafka's do not.

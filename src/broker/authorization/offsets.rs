@@ -35,7 +35,10 @@ impl Authorize for OffsetCommitRequest {
         });
         let denied =
             merge_topics(denied, |it| (it.name.clone(), it.topic_id), |it| &mut it.partitions);
-        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
+        let injected = access.take_injected(&mut self.topics, commit_error);
+        AccessDecision::append_with_injected(denied, injected, |it: &mut Self::Response| {
+            &mut it.topics
+        })
     }
 }
 
@@ -143,6 +146,7 @@ fn take_denied_topics(
     group: &mut OffsetFetchRequestGroup,
     access: &AccessContext,
 ) -> Option<Vec<OffsetFetchResponseTopics>> {
+    let access = access.within_group(&group.group_id);
     Some(take_denied(group.topics.as_mut()?, |topic| {
         let id = (access.version >= 10).then_some(topic.topic_id);
         let error_code = access.topic_denial(Describe, &topic.name, id)?;

@@ -1,5 +1,7 @@
 //! Authorization of the APIs that write, read or inspect a partition's log.
 
+use std::time::Duration;
+
 use super::{AccessContext, AccessDecision, Authorize, denial_message, take_denied};
 use crate::duplicates::merge_partitions;
 use crate::handlers::{fetch, produce};
@@ -10,7 +12,7 @@ use ottla_protocol::messages::delete_records_response::{
 };
 use ottla_protocol::messages::describe_producers_response::{PartitionResponse, TopicResponse};
 use ottla_protocol::messages::list_offsets::{
-    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+    ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
 use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
@@ -20,7 +22,9 @@ use ottla_protocol::messages::{
     DeleteRecordsRequest, DescribeProducersRequest, FetchRequest, ListOffsetsRequest,
     OffsetForLeaderEpochRequest, ProduceRequest,
 };
-use ottla_replica::{FetchPartition, FetchResult, FetchedPartition, ReplicaClientError, TopicRef};
+use ottla_replica::{
+    FetchParams, FetchPartition, FetchResult, FetchedPartition, ReplicaClientError, TopicRef,
+};
 use ottla_security::AclOperation::{ClusterAction, Delete, Describe, Read, Write};
 use ottla_security::Resource::{Cluster, Topic, TransactionalId};
 
@@ -42,11 +46,16 @@ impl Authorize for ProduceRequest {
             let code = access.topic_denial(Write, &topic.name, id)?;
             Some(produce::topic_error(topic, code, None))
         });
-        if denied.is_empty() {
+        if denied.is_empty() && access.injected.is_none() {
             return AccessDecision::allow();
         }
         let denied = merge_produce_errors(denied);
-        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.responses)
+        let injected = access.take_injected(&mut self.topic_data, |topic, code| {
+            produce::topic_error(topic, code, None)
+        });
+        AccessDecision::append_with_injected(denied, injected, |it: &mut Self::Response| {
+            &mut it.responses
+        })
     }
 }
 
@@ -81,18 +90,24 @@ fn names_readable_topic(request: &FetchRequest, access: &AccessContext) -> bool 
     })
 }
 
-/// The rule for Fetch. It applies to `partitions`, which include those that only the fetch session
-/// names. Denied partitions stay in the session, so they resume when the permission is granted.
+/// The rule for Fetch. It applies to the partitions of `params`, which include those that only the
+/// fetch session names. Denied partitions stay in the session, so they resume when the permission is
+/// granted. An injected error ends the wait, as one of the replica would.
 pub fn authorize_fetch(
     request: &FetchRequest,
-    partitions: &mut Vec<FetchPartition>,
+    params: &mut FetchParams,
     access: AccessContext,
 ) -> AccessDecision<FetchResult> {
     let mut check = FetchCheck { access, is_follower: fetch::is_follower(request), last: None };
     let (mut denied, mut position) = (Vec::new(), 0);
-    partitions.retain(|FetchPartition { topic, partition, .. }| {
+    params.partitions.retain(|FetchPartition { topic, partition, .. }| {
         position += 1;
-        let Some(error) = check.error_for(topic) else { return true };
+        let error = check.error_for(topic).or_else(|| {
+            let code = check.access.injected_partition_code(|| topic.name(), *partition)?;
+            params.max_wait = Duration::ZERO;
+            Some(ReplicaClientError::Injected(code))
+        });
+        let Some(error) = error else { return true };
         let (topic, partition) = (topic.clone(), *partition);
         denied
             .push((position - 1, FetchedPartition { topic, partition, result: Err(error.into()) }));
@@ -157,17 +172,23 @@ impl FetchCheck {
 impl Authorize for ListOffsetsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let denied = take_denied(&mut self.topics, |topic| {
-            let error_code = access.denial(Describe, Topic(&topic.name))?;
-            let partitions = topic.partitions.iter().map(|partition| {
-                ListOffsetsPartitionResponse::default()
-                    .with_partition_index(partition.partition_index)
-                    .with_error_code(error_code)
-            });
-            let result = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
-            Some(result.with_partitions(partitions.collect()))
+            Some(list_offsets_error(topic, access.denial(Describe, Topic(&topic.name))?))
         });
-        AccessDecision::append(denied, |response: &mut Self::Response| &mut response.topics)
+        let injected = access.take_injected(&mut self.topics, list_offsets_error);
+        AccessDecision::append_with_injected(denied, injected, |it: &mut Self::Response| {
+            &mut it.topics
+        })
     }
+}
+
+fn list_offsets_error(topic: &ListOffsetsTopic, error_code: i16) -> ListOffsetsTopicResponse {
+    let partitions = topic.partitions.iter().map(|partition| {
+        ListOffsetsPartitionResponse::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(error_code)
+    });
+    let result = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
+    result.with_partitions(partitions.collect())
 }
 
 impl Authorize for DeleteRecordsRequest {
@@ -192,9 +213,9 @@ impl Authorize for DeleteRecordsRequest {
 
 impl Authorize for OffsetForLeaderEpochRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if access.allows(ClusterAction, Cluster) {
+        let Some(access) = access.unless_allowed_on_cluster(ClusterAction) else {
             return AccessDecision::allow();
-        }
+        };
         let denied = take_denied(&mut self.topics, |topic| {
             let code = access.denial(Describe, Topic(&topic.topic))?;
             let partitions = topic.partitions.iter().map(|partition| {

@@ -114,7 +114,10 @@ fn take_uncreatable_topics(
 }
 
 fn creation_denial(topic: &str, access: &AccessContext) -> Option<i16> {
-    if access.allows(Create, Cluster) { None } else { access.denial(Create, Topic(topic)) }
+    match access.allows(Create, Cluster) {
+        true => access.injected_code(Topic(topic)),
+        false => access.denial(Create, Topic(topic)),
+    }
 }
 
 /// A request for all topics becomes one for the visible topics. Filtering the response instead
@@ -174,7 +177,9 @@ impl Authorize for CreateTopicsRequest {
             let result = CreatableTopicResult::default()
                 .with_name(topic.name.clone())
                 .with_error_code(code)
-                .with_error_message(Some(wire_str("Authorization failed.")));
+                .with_error_message(
+                    denial_message(code).map(|_| wire_str("Authorization failed.")),
+                );
             Some(result)
         });
         AccessDecision::amend(move |response: &mut Self::Response| {
@@ -204,9 +209,9 @@ impl Authorize for CreatePartitionsRequest {
 
 impl Authorize for DeleteTopicsRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if access.allows(Delete, Cluster) {
+        let Some(access) = access.unless_allowed_on_cluster(Delete) else {
             return AccessDecision::allow();
-        }
+        };
         let mut denied =
             take_denied(&mut self.topic_names, |name| deny_deletion_by_name(name, &access));
         denied.extend(take_denied(&mut self.topics, |topic| match &topic.name {

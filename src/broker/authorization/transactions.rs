@@ -1,8 +1,9 @@
 //! Authorization of the APIs for producer ids and transactions.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use super::{AccessContext, AccessDecision, Authorize, take_denied};
+use crate::error_mapping::code_from_number;
 use crate::handlers::{add_partitions_to_txn, write_txn_markers};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
@@ -17,7 +18,9 @@ impl Authorize for InitProducerIdRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let code = match &self.transactional_id {
             Some(id) => access.denial(Write, TransactionalId(id)),
-            None if access.authorizer.allows_writing_any_topic(&access.client) => None,
+            None if access.authorizer.allows_writing_any_topic(&access.client) => {
+                access.injected_code(Cluster)
+            }
             None => access.denial(IdempotentWrite, Cluster),
         };
         AccessDecision::deny_if(code, |code| {
@@ -35,23 +38,23 @@ impl Authorize for AddPartitionsToTxnRequest {
             return AccessDecision::deny_if(code, |code| response.with_error_code(code));
         }
         let topics = &self.v3_and_below_topics;
-        if access.denial(Write, TransactionalId(&self.v3_and_below_transactional_id)).is_some() {
-            let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            let results = add_partitions_to_txn::topic_results(topics, |_| code);
+        let id = &self.v3_and_below_transactional_id;
+        if let Some(code) = access.denial(Write, TransactionalId(id)) {
+            let results = add_partitions_to_txn::topic_results(topics, |_| code_from_number(code));
             return AccessDecision::Deny(response.with_results_by_topic_v3_and_below(results));
         }
         // Kafka judges partitions, so a topic without any is not denied.
         let topics = &add_partitions_to_txn::dedup_topics(topics);
         let names = topics.iter().map(|topic| topic.name.as_str());
-        let denied: HashSet<_> =
-            names.filter(|name| access.denial(Write, Topic(name)).is_some()).collect();
+        let denied: HashMap<_, _> =
+            names.filter_map(|name| Some((name, access.denial(Write, Topic(name))?))).collect();
         if denied.is_empty() {
             return AccessDecision::allow();
         }
         let image = access.role.image();
         let results = add_partitions_to_txn::topic_results(topics, |partition| {
-            if denied.contains(&*partition.topic) {
-                return ErrorCode::TopicAuthorizationFailed;
+            if let Some(code) = denied.get(&*partition.topic) {
+                return code_from_number(*code);
             }
             add_partitions_to_txn::partition_error(&image, &partition, access.version)
                 .unwrap_or(ErrorCode::OperationNotAttempted)
@@ -78,11 +81,11 @@ impl Authorize for EndTxnRequest {
 
 impl Authorize for WriteTxnMarkersRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        if access.allows(Alter, Cluster) || access.denial(ClusterAction, Cluster).is_none() {
-            return AccessDecision::allow();
-        }
-        let codes = std::iter::repeat(ErrorCode::ClusterAuthorizationFailed);
-        AccessDecision::Deny(write_txn_markers::to_response(&self.markers, codes))
+        let access = access.unless_allowed_on_cluster(Alter);
+        let code = access.and_then(|access| access.denial(ClusterAction, Cluster));
+        AccessDecision::deny_if(code, |code| {
+            write_txn_markers::to_response(&self.markers, std::iter::repeat(code_from_number(code)))
+        })
     }
 }
 

@@ -8,12 +8,13 @@ use crate::convert::wire_str;
 use ottla_base::common::{java_hash, sort_in_hash_order, sort_in_sized_hash_order};
 use ottla_controller::FEATURES;
 use ottla_metadata::{Image, REPLICATION_FEATURE, SECURITY_FEATURE};
-use ottla_protocol::api::{self, ApiKey};
+use ottla_protocol::api::{self, ApiKey, ApiSpec};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::releases::KafkaRelease;
 
 impl<S: Role> Handler<S> for ApiVersionsRequest {
     async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
@@ -25,26 +26,42 @@ impl<S: Role> Handler<S> for ApiVersionsRequest {
             true => spec.scope.has_controller(),
             false => spec.scope.has_broker(),
         });
-        let api_keys = served.map(|spec| {
-            ApiVersion::default()
-                .with_api_key(spec.key as i16)
-                .with_min_version(spec.advertised_min_version())
-                .with_max_version(spec.max_version)
-        });
-        with_features(&role.image(), version).with_api_keys(api_keys.collect())
+        let release = imitated_release(role).filter(|_| !call.listener.is_controller);
+        let api_keys = served.filter_map(|spec| version_range(spec, release));
+        let mut response = with_features(&role.image(), version).with_api_keys(api_keys.collect());
+        if let Some(release) = release {
+            limit_features(&mut response, release);
+        }
+        response
     }
+}
+
+/// The release of `--as-kafka`.
+fn imitated_release(role: &impl Role) -> Option<KafkaRelease> {
+    role.config().ottla.test_as_kafka.as_deref()?.parse().ok()
+}
+
+/// `None` if the `release` does not have the API.
+fn version_range(spec: &ApiSpec, release: Option<KafkaRelease>) -> Option<ApiVersion> {
+    let max_version = release.map_or(Some(spec.max_version), |it| it.max_version(spec.key))?;
+    let range = ApiVersion::default().with_api_key(spec.key as i16);
+    Some(range.with_min_version(spec.advertised_min_version()).with_max_version(max_version))
+}
+
+/// Leaves out the features and levels that the `release` does not know, and so Ottla's own.
+fn limit_features(response: &mut ApiVersionsResponse, release: KafkaRelease) {
+    response.finalized_features.retain(|feature| release.max_level(&feature.name) > 0);
+    response.supported_features.retain_mut(|feature| {
+        feature.max_version = feature.max_version.min(release.max_level(&feature.name));
+        feature.max_version > 0
+    });
 }
 
 /// The response to an unsupported version. It is encoded as v0 and lists the supported versions of
 /// ApiVersions (KIP-511).
-pub fn unsupported_version_response() -> ApiVersionsResponse {
+pub fn unsupported_version_response(role: &impl Role) -> ApiVersionsResponse {
     let spec = ApiKey::ApiVersions.spec();
-    let api_keys = spec.map(|spec| {
-        ApiVersion::default()
-            .with_api_key(spec.key as i16)
-            .with_min_version(spec.min_version)
-            .with_max_version(spec.max_version)
-    });
+    let api_keys = spec.and_then(|spec| version_range(spec, imitated_release(role)));
     ApiVersionsResponse::default()
         .with_error_code(ErrorCode::UnsupportedVersion as i16)
         .with_api_keys(api_keys.into_iter().collect())

@@ -1,5 +1,90 @@
-//! What a test can put in the way of clients' requests, under `--test`.
+//! What a test can put in the way of clients' requests, under `--test` (D33).
+//!
+//! - `serving.rs`: the path of a request. `observed.rs` follows it until its entry is written.
+//! - `params.rs`: the public types. `selection.rs` checks and tries their `match`, on the topics,
+//!   partitions and groups that `items.rs` finds in a message.
+//! - `rules.rs`: the faults. `held_batches.rs` keeps a producer's batches in order around one.
+//! - `journal.rs`: the requests that have ended.
+//!
+//! Invariant: the requests of other nodes meet no rule, have no entry, and may have any version.
+
+mod held_batches;
+mod items;
+mod journal;
+mod observed;
+mod params;
+mod rules;
+mod selection;
+mod serving;
+
+use held_batches::HeldBatches;
+use journal::RequestJournal;
+use ottla_base::env::Clock;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::releases::KafkaRelease;
+use rules::Rules;
+use selection::Selection;
+
+pub use params::{
+    Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult,
+    RequestMatch,
+};
 
 /// All nodes of a process share one, which outlasts their restarts.
 #[derive(Default)]
-pub struct TestHooks {}
+pub struct TestHooks {
+    /// That of `--as-kafka`.
+    release: Option<KafkaRelease>,
+    rules: Rules,
+    held_batches: HeldBatches,
+    journal: RequestJournal,
+}
+
+impl TestHooks {
+    pub fn new(release: Option<KafkaRelease>) -> Self {
+        Self { release, ..Self::default() }
+    }
+
+    /// Adds a rule behind the others, and returns its id.
+    ///
+    /// # Errors
+    /// The rule cannot take effect.
+    pub fn inject(&self, fault: &Fault) -> Result<u64, InvalidParams> {
+        self.rules.add(fault, |key| self.check_offered(key))
+    }
+
+    /// Removes the rule with this `id`, or all rules, and ends their delays.
+    ///
+    /// # Errors
+    /// No rule has ever had this id.
+    pub fn clear_faults(&self, id: Option<u64>) -> Result<(), InvalidParams> {
+        id.map_or(Ok(()), |id| self.rules.check_id(id)).map(|()| self.rules.clear(id))
+    }
+
+    /// Removes all rules and entries. Held batches stay held, because their producers live on.
+    pub fn clear_faults_and_journal(&self) {
+        self.rules.clear(None);
+        self.journal.clear();
+    }
+
+    /// # Errors
+    /// The query cannot match anything.
+    pub async fn requests(
+        &self,
+        query: &JournalQuery,
+        clock: &Clock,
+    ) -> Result<JournalResult, InvalidParams> {
+        query.fault.map_or(Ok(()), |id| self.rules.check_id(id))?;
+        let selection = Selection::new(query.matching.clone(), |key| self.check_offered(key))?;
+        self.journal.search(query, &selection, clock).await
+    }
+
+    fn check_offered(&self, key: ApiKey) -> Result<(), String> {
+        match self.release.filter(|release| release.max_version(key).is_none()) {
+            Some(release) => {
+                Err(format!("Kafka {release}, which `--as-kafka` names, has no {key}"))
+            }
+            None => Ok(()),
+        }
+    }
+}

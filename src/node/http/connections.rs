@@ -6,6 +6,8 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -15,20 +17,42 @@ use ottla_base::env::Stream;
 
 /// At this limit a new connection evicts the oldest one, so that new clients are always served.
 const CONNECTIONS_MAX: usize = 16;
+/// Parallel tests each have a call that waits for the journal.
+const TEST_CONNECTIONS_MAX: usize = 256;
 
-/// The open connections, oldest first. Dropping a sender evicts its connection.
 #[derive(Default)]
-pub struct HttpConnections(VecDeque<oneshot::Sender<Infallible>>);
+pub struct HttpConnections {
+    /// Oldest first.
+    open: VecDeque<OpenConnection>,
+    /// With `--test` the limit is higher, and a connection that awaits a response yields last.
+    is_test: bool,
+}
+
+struct OpenConnection {
+    /// Dropping it evicts the connection.
+    eviction: oneshot::Sender<Infallible>,
+    awaits_response: Arc<AtomicBool>,
+}
 
 impl HttpConnections {
+    pub fn new(is_test: bool) -> Self {
+        Self { is_test, ..Self::default() }
+    }
+
     pub fn register(&mut self, stream: Stream) -> HttpConnection {
-        self.0.retain(|connection| !connection.is_closed());
-        while self.0.len() >= CONNECTIONS_MAX {
-            self.0.pop_front();
+        self.open.retain(|connection| !connection.eviction.is_closed());
+        if self.open.len() >= if self.is_test { TEST_CONNECTIONS_MAX } else { CONNECTIONS_MAX } {
+            let may_yield =
+                |it: &OpenConnection| !(self.is_test && it.awaits_response.load(Ordering::Relaxed));
+            self.open.remove(self.open.iter().position(may_yield).unwrap_or(0));
         }
         let (sender, eviction) = oneshot::channel();
-        self.0.push_back(sender);
-        HttpConnection { stream, eviction: Some(eviction) }
+        let awaits_response = Arc::<AtomicBool>::default();
+        self.open.push_back(OpenConnection {
+            eviction: sender,
+            awaits_response: awaits_response.clone(),
+        });
+        HttpConnection { stream, eviction: Some(eviction), awaits_response }
     }
 }
 
@@ -37,6 +61,8 @@ pub struct HttpConnection {
     stream: Stream,
     /// Completes on eviction, and is `None` afterwards.
     eviction: Option<oneshot::Receiver<Infallible>>,
+    /// Whether bytes were read since the last write.
+    awaits_response: Arc<AtomicBool>,
 }
 
 impl HttpConnection {
@@ -63,7 +89,10 @@ impl AsyncRead for HttpConnection {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_read(cx, buf)
+        let this = self.get_mut();
+        let result = Pin::new(this.stream_unless_evicted(cx)?).poll_read(cx, buf);
+        this.awaits_response.fetch_or(result.is_ready(), Ordering::Relaxed);
+        result
     }
 }
 
@@ -73,6 +102,7 @@ impl AsyncWrite for HttpConnection {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.awaits_response.store(false, Ordering::Relaxed);
         Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_write(cx, buf)
     }
 
@@ -115,5 +145,23 @@ mod tests {
         );
         assert!(open[0].1.write_all(b"!").await.is_err());
         newest.write_all(b"!").await.expect("not evicted");
+    }
+
+    #[tokio::test]
+    async fn under_test_a_connection_that_awaits_its_response_outlasts_idle_ones() {
+        let mut connections = HttpConnections::new(true);
+        let mut connect = || {
+            let (client, server) = Stream::pair(100);
+            (client, connections.register(server))
+        };
+        let (mut waiting, mut answered) = (connect(), connect());
+        for (client, server) in [&mut waiting, &mut answered] {
+            client.write_all(b"?").await.expect("open");
+            server.read_u8().await.expect("open");
+        }
+        answered.1.write_all(b"!").await.expect("open");
+        let _idle: Vec<_> = (0..2 * TEST_CONNECTIONS_MAX).map(|_| connect()).collect();
+        assert!(answered.1.write_all(b"!").await.is_err());
+        waiting.1.write_all(b"!").await.expect("not evicted");
     }
 }

@@ -140,6 +140,7 @@ pub fn serve(
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
     let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
+    let connections = HttpConnections::new(test_control.is_some());
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
     for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
         router = router.merge(match allows_remote_control {
@@ -155,8 +156,7 @@ pub fn serve(
     let guard = BrowserGuard::new(address, &allowed_hosts, &env.clock);
     let router = router.layer(axum::middleware::from_fn_with_state(guard, refuse_web_pages));
     let router = router.into_make_service_with_connect_info::<PeerAddress>();
-    let incoming =
-        HttpListener { listener, tls, env: env.clone(), connections: HttpConnections::default() };
+    let incoming = HttpListener { listener, tls, env: env.clone(), connections };
     let task = env.tasks.spawn_control(async move {
         let shutdown = async move {
             let _ = stopped.await;

@@ -30,8 +30,9 @@ struct TestRoutes {
 pub(super) fn router(control: Arc<TestControl>, tasks: &Tasks) -> Router {
     let routes = TestRoutes { control, tasks: tasks.clone() };
     let table: Vec<(&str, MethodRouter)> = vec![
-        // A line for each route, such as:
-        // ("reset", routes.json(async |control, params| control.reset(params).await)),
+        ("faults", routes.json(async |control, fault| control.inject(&fault))),
+        ("faults/clear", routes.json(async |control, params| control.clear_faults(params))),
+        ("requests", routes.requests()),
     ];
     let names = Vec::from_iter(table.iter().map(|(name, _)| *name)).join(", ");
     let reason = format!("there is no such route; those below /test/ are {names}");
@@ -55,6 +56,14 @@ impl TestRoutes {
         F: Future<Output = Result<R, TestError>> + Send + 'static,
     {
         self.raw(move |control, body| async move { call(control, read_json(body).await?).await })
+    }
+
+    /// This call may wait for long, so it ends when its client goes away.
+    fn requests(&self) -> MethodRouter {
+        let control = self.control.clone();
+        post(async move |body: Body| {
+            respond(async { control.requests(&read_json(body).await?).await }.await)
+        })
     }
 
     /// The call runs as a task of its own, so that it ends even if its client goes away.

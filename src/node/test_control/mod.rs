@@ -4,7 +4,12 @@
 //! Its calls take turns with each other and with the starts and stops of nodes. A caller must poll
 //! a call to its end, because half of one may leave the brokers between two states.
 //!
+//! `faults.rs` has the faults and the journal, and `release.rs` has `--as-kafka`.
+//!
 //! HTTP and the library's interface only translate, and do not belong here.
+
+mod faults;
+mod release;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,6 +21,9 @@ use ottla_base::common::{BrokerId, lock};
 use ottla_base::env::{Env, Files};
 use ottla_broker::{Broker, TestHooks};
 use ottla_config::BrokerConfig;
+
+pub use faults::{ClearFaultsParams, InjectedFault};
+pub(crate) use release::release_feature_levels;
 
 /// Marks a data directory as made for tests, and holds the snapshots.
 const DIR_NAME: &str = ".ottla-test";
@@ -78,6 +86,7 @@ impl TestControl {
         if !config.ottla.test {
             return Ok(None);
         }
+        let hooks = Arc::new(TestHooks::new(release::configured_release(config)?));
         let dirs = config.log.directories();
         let dir = Path::new(&dirs[0]).join(DIR_NAME);
         if !env.files.exists(&dir) {
@@ -91,7 +100,7 @@ impl TestControl {
             config: config.clone(),
             env: env.clone(),
             dir: env.files.absolute(&dir).map_err(NodeError::directory(&dir))?,
-            hooks: Arc::default(),
+            hooks,
             brokers: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })))
@@ -99,7 +108,8 @@ impl TestControl {
 
     /// The last step of the startup, once all nodes run and before the ready line.
     pub async fn prepare(&self) -> Result<(), TestError> {
-        self.running_brokers().await.map(drop)
+        let image = self.running_brokers().await?.brokers[0].image();
+        release::check_feature_levels(&self.config, &image)
     }
 
     pub(crate) fn hooks(&self) -> Arc<TestHooks> {

@@ -275,6 +275,12 @@ impl FetchSessionCache {
         count_partitions(&lock(&self.by_id))
     }
 
+    /// The partitions of a consumer's session, which are none if it does not exist.
+    pub fn partitions_of(&self, id: i32) -> Vec<FetchPartition> {
+        let Some(session) = lock(&self.by_id).get(&id).cloned() else { return Vec::new() };
+        lock(&session).partitions.values().map(|cached| cached.request.clone()).collect()
+    }
+
     /// Applies the request to its session and returns the partitions to fetch.
     ///
     /// # Errors
