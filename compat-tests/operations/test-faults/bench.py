@@ -1,0 +1,144 @@
+"""A broker under `--test`, the three clients, and the runner. Every process here ends when its stdin does."""
+
+import json
+import os
+import re
+import select
+import subprocess
+import sys
+import traceback
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+WORK = Path(os.environ["WORK"])
+PATIENCE_SECONDS = 60
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+JAVA_LIBS = f"{os.environ['OTTLA_CACHE']}/java-client-{os.environ['JAVA_CLIENT_NEW']}/libs/*"
+COMMANDS = {
+    "java": [*JAVA, "-cp", f"{os.environ['CLIENTS']}:{JAVA_LIBS}", "Client"],
+    "librdkafka": [sys.executable, "-B", Path(__file__).parent / "clients/client.py"],
+    "franz-go": [f"{os.environ['CLIENTS']}/client"],
+}
+SMALL_INTERNAL_TOPICS = ["--set=offsets.topic.num.partitions=1", "--set=transaction.state.log.num.partitions=1"]
+HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def expect(actual: object, expected: object, what: str) -> None:
+    assert actual == expected, f"{what}: {actual} instead of {expected}"
+
+
+class Process:
+    def __init__(self, name: str, command: list) -> None:
+        with open(WORK / f"{name}.log", "a") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0, cwd=WORK)
+
+    def read_line(self) -> str:
+        if not select.select([self.process.stdout], [], [], PATIENCE_SECONDS)[0]:
+            self.process.kill()
+        line = self.process.stdout.readline().decode()
+        assert line, "the process has ended, or did not answer in time"
+        return line.strip()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_) -> None:
+        self.process.stdin.close()
+        self.process.wait(PATIENCE_SECONDS)
+
+
+class Client(Process):
+    """See clients/client.py for the verbs."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name, COMMANDS[name])
+        self.name = name
+
+    def run(self, verb: str, broker: "Broker", name: str, count: int) -> str:
+        self.process.stdin.write(f"{verb} {broker.bootstrap} {name} {count}\n".encode())
+        return self.read_line()
+
+
+class Broker(Process):
+    def __init__(self, node_count: int, *arguments: str) -> None:
+        self.node_count = node_count
+        cluster = [f"--brokers={node_count}"] if node_count > 1 else []
+        fixed = ["--test", "--ephemeral", "--stop-with-stdin", "--port=0", "--http-port=0", *SMALL_INTERNAL_TOPICS]
+        super().__init__("ottla", [os.environ["OTTLA_BINARY"], *fixed, *cluster, *arguments])
+        while not (line := self.read_line()).startswith("ottla ready "):
+            pass
+        ready = json.loads(line.removeprefix("ottla ready "))
+        self.bootstrap, self.http = ready["bootstrap"], ready["http"]
+        host, port = self.bootstrap.split(",")[0].rsplit(":", 1)
+        self.address = (host, int(port))
+
+    def post(self, path: str, body: object) -> tuple[int, dict]:
+        request = urllib.request.Request(f"http://{self.http}/{path}", json.dumps(body).encode())
+        try:
+            with HTTP.open(request, timeout=2 * PATIENCE_SECONDS) as response:
+                return response.status, json.load(response)
+        except urllib.error.HTTPError as error:
+            return error.code, json.load(error)
+
+    def call(self, route: str, **fields: object) -> dict:
+        status, answer = self.post(f"test/{route}", fields)
+        expect(status, 200, f"{route} answers {answer}")
+        return answer
+
+    def inject(self, match: dict, **effect: object) -> int:
+        return self.call("faults", match=match, **effect)["id"]
+
+    def hits(self, fault: int, count: int) -> list[dict]:
+        """Waits until exactly `count` requests have met the rule."""
+        entries = self.call("requests", fault=fault, min=count, wait_ms=PATIENCE_SECONDS * 1000)["requests"]
+        expect(len(entries), count, "requests that met the rule")
+        return entries
+
+    def create_topic(self, name: str) -> None:
+        admin = AdminClient({"bootstrap.servers": self.bootstrap})
+        admin.create_topics([NewTopic(name, 1, self.node_count)])[name].result(PATIENCE_SECONDS)
+
+    def values(self, topic: str) -> list[int]:
+        """All committed records of the topic."""
+        consumer = self.consumer(topic)
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        values = []
+        while not (message := consumer.poll(PATIENCE_SECONDS)).error():
+            values.append(int(message.value()))
+        consumer.close()
+        expect(message.error().name(), "_PARTITION_EOF", "the end of the topic")
+        return values
+
+    def committed(self, name: str) -> int | None:
+        consumer = self.consumer(name)
+        offset = consumer.committed([TopicPartition(name, 0)], PATIENCE_SECONDS)[0].offset
+        consumer.close()
+        return offset if offset >= 0 else None
+
+    def consumer(self, group: str) -> Consumer:
+        settings = {"enable.partition.eof": True, "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+        return Consumer({"bootstrap.servers": self.bootstrap, "group.id": group, **settings})
+
+
+failures = []
+
+
+def is_selected(name: str) -> bool:
+    return bool(re.search(sys.argv[1] if sys.argv[1:] else "", name))
+
+
+def check(name: str, test: Callable, *arguments: object) -> None:
+    if not is_selected(name):
+        return
+    try:
+        test(*arguments)
+        sys.stdout.write(f"PASS {name}\n")
+    except Exception as error:
+        traceback.print_exc()
+        failures.append(name)
+        sys.stdout.write(f"FAIL {name} -- {' '.join(f'{type(error).__name__}: {error}'.split())}\n")
