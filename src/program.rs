@@ -100,7 +100,7 @@ fn run_until_signal(
 ) -> Result<ExitCode, Failure> {
     let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
     let signals = data
-        .block_on(async { Signals::install(&Files::Real) })
+        .block_on(async { Signals::install() })
         .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))?;
     if stops_with_stdin {
         process::terminate_at_end_of_stdin(2 * SHUTDOWN_GRACE).map_err(runtime_failure)?;

@@ -47,7 +47,7 @@ pub(super) fn reason_to_run_alone(connect: &ZooKeeperConnect) -> Result<Option<S
         let env = Env::real(Net::default(), Tasks::current());
         tokio::select! {
             biased;
-            Ok(signal) = signal_to_init(&env) => {
+            Ok(signal) = signal_to_init() => {
                 let mut failure = Failure::runtime(format!("{signal} interrupted startup"));
                 failure.exit_code = signal.exit_code();
                 Err(failure)
@@ -80,11 +80,11 @@ fn service_advice(connect: &ZooKeeperConnect) -> String {
 
 /// The first process of a container ignores the signals that it has no handler for. Any other is
 /// ended by them.
-async fn signal_to_init(env: &Env) -> io::Result<TerminationSignal> {
+async fn signal_to_init() -> io::Result<TerminationSignal> {
     if std::process::id() != 1 {
         return pending().await;
     }
-    Ok(Signals::install(&env.files)?.next().await)
+    Ok(Signals::install()?.next().await)
 }
 
 /// The logger does not exist yet, because it depends on the settings.

@@ -94,7 +94,7 @@ pub enum TopicNameError {
          alphanumerics, '.', '_' and '-'"
     )]
     IllegalCharacters(String),
-    /// The names differ only in '.' and '_', which metric names do not distinguish.
+    /// The names differ only in '.' and '_', or on macOS in case.
     #[error("Topic '{name}' collides with existing topic: {existing}")]
     Collision { name: TopicName, existing: TopicName },
 }

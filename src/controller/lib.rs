@@ -87,4 +87,4 @@ pub use machine::{Controller, ControllerRequest};
 pub use recovery::recovery_records;
 pub use registration::supports_controller_registration;
 pub use request::*;
-pub use topic_name::check_topic_name;
+pub use topic_name::{check_topic_name, topic_collision_key};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::TopicNameError;
 use ottla_base::common::{TOPIC_NAME_BYTES_MAX, TopicName};
+use ottla_base::env::platform::IS_PORTABLE;
 use ottla_metadata::TopicsImage;
 
 /// Checks that `name` is a legal topic name, regardless of which topics exist.
@@ -22,35 +23,63 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     }
 }
 
-/// The existing topics whose names differ from a request's only in '.' and '_'. They are found in
-/// one scan, however many names the request has.
-pub(super) struct Collisions(BTreeMap<String, TopicName>);
+/// The names that a request's must not be created beside. They are found in one scan, however many
+/// names the request has.
+pub(super) struct Collisions {
+    /// Topics by their [`topic_collision_key`].
+    existing: BTreeMap<String, TopicName>,
+    /// On macOS, the request's first spelling of each name in lower case.
+    spellings: BTreeMap<String, TopicName>,
+}
 
 impl Collisions {
     pub fn find<'a>(names: impl Iterator<Item = &'a TopicName>, topics: &TopicsImage) -> Self {
-        let names = names.filter(|name| name.contains(['.', '_']));
-        let requested: BTreeSet<_> = names.map(|name| unify(name)).collect();
-        let lengths: BTreeSet<_> = requested.iter().map(String::len).collect();
-        let mut existing = BTreeMap::new();
-        if requested.is_empty() {
-            return Self(existing);
-        }
-        for name in topics.names().filter(|name| lengths.contains(&name.len())) {
-            let unified = unify(name);
-            if requested.contains(&unified) {
-                existing.entry(unified).or_insert_with(|| name.clone());
+        let mut found = Self { existing: BTreeMap::new(), spellings: BTreeMap::new() };
+        let mut requested = BTreeSet::new();
+        for name in names.filter(|name| IS_PORTABLE || name.contains(['.', '_'])) {
+            requested.insert(topic_collision_key(name));
+            if IS_PORTABLE {
+                found.spellings.entry(name.to_ascii_lowercase()).or_insert_with(|| name.clone());
             }
         }
-        Self(existing)
+        if requested.is_empty() {
+            return found;
+        }
+        let lengths: BTreeSet<_> = requested.iter().map(String::len).collect();
+        for name in topics.names().filter(|name| lengths.contains(&name.len())) {
+            let key = topic_collision_key(name);
+            if requested.contains(&key) {
+                found.existing.entry(key).or_insert_with(|| name.clone());
+            }
+        }
+        found
     }
 
     /// Checks one of the request's names, which no topic has yet.
     pub fn check(&self, name: &str) -> Result<(), TopicNameError> {
-        let Some(existing) = self.0.get(&unify(name)) else { return Ok(()) };
+        let spelling = self.spellings.get(&name.to_ascii_lowercase()).filter(|it| ***it != *name);
+        let other = self.existing.get(&topic_collision_key(name)).or(spelling);
+        let Some(existing) = other else { return Ok(()) };
         Err(TopicNameError::Collision { name: name.into(), existing: existing.clone() })
     }
 }
 
-fn unify(name: &str) -> String {
-    name.replace('.', "_")
+/// No topic is created beside another with the same key. Metric names do not tell '.' from '_', and
+/// the default file system of macOS ignores case.
+pub fn topic_collision_key(name: &str) -> String {
+    let key = name.replace('.', "_");
+    if IS_PORTABLE { key.to_ascii_lowercase() } else { key }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_portable_build_refuses_a_name_that_differs_in_case() {
+        let names = ["Orders", "orders", "a.b", "a_b"].map(TopicName::from);
+        let collisions = Collisions::find(names.iter(), &TopicsImage::default());
+        assert_eq!(names.map(|it| collisions.check(&it).is_ok()), [true, !IS_PORTABLE, true, true]);
+        assert_eq!(topic_collision_key("A.b") == topic_collision_key("a_B"), IS_PORTABLE);
+    }
 }

@@ -123,6 +123,7 @@ impl Node {
 
     async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
+        let (env, bound_ports) = (options.adapt_env(env), options.bound_ports.clone());
         let NodeOptions { config, topics, is_ephemeral, is_embedded, test_control, .. } = options;
         let own_control = match test_control {
             Some(_) => None,
@@ -132,7 +133,7 @@ impl Node {
         let context =
             NodeContext::new(config, env, is_embedded, test_control.or(own_control.clone()))?;
         let NodeContext { env, config, metrics, security, test_control, .. } = &*context;
-        let bound_listeners = listeners::bind_all(&context)?;
+        let bound_listeners = listeners::bind_all(&context, &bound_ports)?;
         for listener in &bound_listeners {
             listener.fetch_keys().await?;
         }

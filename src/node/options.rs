@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{NodeError, TestControl, TopicSpec};
-use ottla_base::env::Files;
+use crate::ports::listeners::BoundPorts;
+use ottla_base::env::{Env, Files};
 use ottla_config::{BrokerConfig, ConfigWarnings};
 
 /// Everything that is needed to start a node, or with `ottla.brokers` a local cluster.
@@ -23,6 +24,8 @@ pub struct NodeOptions {
     pub is_embedded: bool,
     /// What this node shares with the others of its process. A single node makes its own.
     pub test_control: Option<Arc<TestControl>>,
+    /// The sockets that a local cluster hands to its nodes.
+    pub bound_ports: BoundPorts,
 }
 
 impl NodeOptions {
@@ -36,12 +39,23 @@ impl NodeOptions {
             is_image: false,
             is_embedded: false,
             test_control: None,
+            bound_ports: BoundPorts::default(),
         }
     }
 
     /// The data directory, if it is to be removed at the end.
     pub fn ephemeral_dir(&self) -> Option<PathBuf> {
         self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))
+    }
+
+    /// With `--test` nothing in that directory is synced, by a single node or by those of a cluster.
+    pub(crate) fn adapt_env(&self, env: Env) -> Env {
+        let is_unsynced = self.config.ottla.test && self.is_ephemeral
+            || self.test_control.as_ref().is_some_and(|control| control.skips_syncs());
+        match env.files {
+            Files::Real if is_unsynced => Env { files: Files::Unsynced, ..env },
+            _ => env,
+        }
     }
 
     /// Creates that directory for its owner alone, since it lies where all users may look.

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Output, ToolError, ToolResult, argparse};
+use ottla_base::env::platform::IS_PORTABLE;
 use ottla_storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
 /// Stops the Ottla brokers of this machine or container. The variable SIGNAL names another signal
@@ -28,6 +29,11 @@ struct StopArgs {
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let selection: StopArgs = argparse::parse(arguments, out)?;
+    if IS_PORTABLE {
+        let reason =
+            "This tool needs Linux's /proc. Stop the broker with `kill` and its process id.";
+        return Err(ToolError::message(reason));
+    }
     let signal = parse_signal(&std::env::var("SIGNAL").unwrap_or_default())?;
     let brokers = selection.find_brokers(Path::new("/proc"), out)?;
     if brokers.is_empty() {

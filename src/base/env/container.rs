@@ -6,13 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 use super::Files;
+use super::platform::read_kernel_file;
 
 /// cgroup v1 reports "no limit" as a number near `i64::MAX`.
 const UNLIMITED_BYTES: u64 = 1 << 60;
-
-fn read_text(files: &Files, path: impl AsRef<Path>) -> String {
-    String::from_utf8_lossy(&files.read(path.as_ref()).unwrap_or_default()).into_owned()
-}
 
 /// The lowest memory limit, in bytes, of this process's cgroup and its ancestors.
 pub fn memory_limit(files: &Files) -> Option<u64> {
@@ -26,14 +23,15 @@ pub fn memory_limit(files: &Files) -> Option<u64> {
         // A container may mount its own cgroup as the root, which is the last ancestor.
         let paths =
             Path::new(group).ancestors().map(|ancestor| Path::new(root).join(ancestor).join(name));
-        paths.filter_map(|path| read_text(files, path).trim().parse::<u64>().ok()).min()
+        paths.filter_map(|path| read_kernel_file(files, path).trim().parse::<u64>().ok()).min()
     };
-    let lowest = read_text(files, "/proc/self/cgroup").lines().filter_map(cgroup_limit).min();
+    let lowest =
+        read_kernel_file(files, "/proc/self/cgroup").lines().filter_map(cgroup_limit).min();
     lowest.filter(|bytes| *bytes < UNLIMITED_BYTES)
 }
 
 pub fn mount_points(files: &Files) -> Vec<PathBuf> {
-    let mounts = read_text(files, "/proc/self/mounts");
+    let mounts = read_kernel_file(files, "/proc/self/mounts");
     mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(PathBuf::from).collect()
 }
 
@@ -41,7 +39,7 @@ pub fn mount_points(files: &Files) -> Vec<PathBuf> {
 /// container can join a network at any time.
 pub fn is_gateway(files: &Files, address: IpAddr) -> bool {
     let gateways = |path: &str, column: usize| -> Vec<u128> {
-        let routes = read_text(files, path);
+        let routes = read_kernel_file(files, path);
         let fields = routes.lines().filter_map(|line| line.split_whitespace().nth(column));
         fields.filter_map(|field| u128::from_str_radix(field, 16).ok()).collect()
     };

@@ -2,12 +2,17 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::platform;
+
 /// Raises the soft limit to the hard limit, as a JVM does at startup, and returns the resulting
 /// limit. Shells and services default to 1024, which a thousand connections exhaust.
 pub fn raise_limit() -> u64 {
     let before = getrlimit(Resource::Nofile);
-    // This fails if another process has just lowered the hard limit; the soft limit then stays.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: before.maximum, ..before });
+    let current = before.maximum.into_iter().chain(platform::descriptors_max()).min();
+    if current.unwrap_or(u64::MAX) > limit() {
+        // This fails if another process has just lowered the hard limit; the soft limit then stays.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current, ..before });
+    }
     limit()
 }
 

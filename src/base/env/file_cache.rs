@@ -4,16 +4,14 @@
 //! reads that would. Nothing here interprets the bytes.
 
 use std::any::Any;
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use rustix::fs::fstatfs;
-use rustix::io::{Errno, ReadWriteFlags};
 use tokio::sync::Semaphore;
 
-use super::{File, Tasks};
+use super::{File, Tasks, platform};
 
 /// The distance between two probes of [`File::is_cached`]; smaller than the kernel's readahead.
 const PROBE_INTERVAL_BYTES: usize = 64 << 10;
@@ -22,28 +20,18 @@ const PROBE_INTERVAL_BYTES: usize = 64 << 10;
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
 /// The number of threads that may read from disk for clients at once. This bounds their memory use.
 const CONCURRENT_READS_MAX: usize = 16;
-/// The `f_type` that `statfs` reports for tmpfs.
-const TMPFS_MAGIC: u64 = 0x0102_1994;
 
 impl File {
     /// Whether the range appears to be in the page cache, judged by sampling. Returns `None` if the
     /// file system does not support the probe (overlayfs, FUSE, NFS).
     pub fn is_cached(&self, position: u64, count: usize) -> Option<bool> {
-        let Self::Real(file) = self else { return Some(true) };
+        let (Self::Real(file) | Self::Unsynced(file)) = self else { return Some(true) };
         let last = position + count.saturating_sub(1) as u64;
         for file_position in
             (position..last).step_by(PROBE_INTERVAL_BYTES).chain([last]).take_while(|_| count > 0)
         {
-            let mut byte = [0];
-            let buffers = &mut [IoSliceMut::new(&mut byte)];
-            match rustix::io::preadv2(file, buffers, file_position, ReadWriteFlags::NOWAIT) {
-                Ok(1) => {}
-                Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-                    let is_tmpfs =
-                        fstatfs(file).is_ok_and(|stats| stats.f_type as u64 == TMPFS_MAGIC);
-                    return is_tmpfs.then_some(true);
-                }
-                _ => return Some(false),
+            if !platform::is_cached(file, file_position)? {
+                return Some(false);
             }
         }
         Some(true)
@@ -259,7 +247,9 @@ mod tests {
         for (position, count) in [(0, 0), (0, 1), (0, 300_000), (299_999, 1), (65_536, 65_536)] {
             assert_ne!(written.is_cached(position, count), Some(false), "{position} + {count}");
         }
-        assert_eq!(open(Path::new("/proc/version")).is_cached(0, 10), None);
+        if !platform::IS_PORTABLE {
+            assert_eq!(open(Path::new("/proc/version")).is_cached(0, 10), None);
+        }
         // Prefetching past the end of the file succeeds; the sender detects the truncation.
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         readers.prefetch(vec![FileSlice::new(written, 200_000, 200_000)]).await.unwrap();

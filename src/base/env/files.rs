@@ -26,6 +26,8 @@ const PARTS_MAX: usize = 4;
 pub enum Files {
     #[default]
     Real,
+    /// The real one without any sync, for data that ends with the process.
+    Unsynced,
     Sim(SimFiles),
 }
 
@@ -80,7 +82,21 @@ impl Files {
             OpenMode::Create => options.write(true).create(true).truncate(false),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        options.open(path).map(File::Real)
+        options.open(path).map(|file| self.wrap(file))
+    }
+
+    pub fn skips_syncs(&self) -> bool {
+        matches!(self, Self::Unsynced)
+    }
+
+    fn wrap(&self, file: fs::File) -> File {
+        if self.skips_syncs() { File::Unsynced(file) } else { File::Real(file) }
+    }
+
+    /// Opens a file of any size, or a pipe, to be read once from its start.
+    pub fn open_stream(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
+        let Self::Sim(_) = self else { return Ok(Box::new(fs::File::open(path)?)) };
+        Ok(Box::new(io::Cursor::new(self.read(path)?)))
     }
 
     /// Reads a small file completely.
@@ -100,7 +116,7 @@ impl Files {
         let mut content = Vec::new();
         match self {
             Self::Sim(_) => content = self.read(path)?,
-            Self::Real => {
+            Self::Real | Self::Unsynced => {
                 _ = fs::File::open(path)?.take(bytes_max + 1).read_to_end(&mut content)?
             }
         }
@@ -114,7 +130,7 @@ impl Files {
     /// Like [`Files::read_bounded`], for a path that a client may have named. It refuses pipes and
     /// devices, on which a read could wait forever.
     pub fn read_regular(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-        if matches!(self, Self::Real) && !fs::metadata(path)?.is_file() {
+        if !matches!(self, Self::Sim(_)) && !fs::metadata(path)?.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
         }
         self.read_bounded(path, bytes_max)
@@ -131,12 +147,12 @@ impl Files {
 
     /// Like [`Files::write_atomic`], but at no time can anybody but the owner open the file.
     pub fn write_private(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let Self::Real = self else { return self.write_atomic(path, content) };
+        let (Self::Real | Self::Unsynced) = self else { return self.write_atomic(path, content) };
         let temporary = with_suffix(path, ".tmp");
         // A file that is left over would keep its permissions, and whoever has it open.
         let _ = fs::remove_file(&temporary);
         let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        self.fill_and_rename(&File::Real(file), content, &temporary, path)
+        self.fill_and_rename(&self.wrap(file), content, &temporary, path)
     }
 
     fn fill_and_rename(
@@ -154,7 +170,7 @@ impl Files {
 
     /// Takes all permissions on a file or directory from everybody but its owner.
     pub fn restrict_to_owner(&self, path: &Path) -> io::Result<()> {
-        let Self::Real = self else { return Ok(()) };
+        let (Self::Real | Self::Unsynced) = self else { return Ok(()) };
         match fs::metadata(path)?.permissions().mode() {
             mode if mode & 0o077 == 0 => Ok(()),
             mode => fs::set_permissions(path, fs::Permissions::from_mode(mode & !0o077)),
@@ -186,14 +202,14 @@ impl Files {
 
     pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
-            Self::Real => fs::create_dir_all(dir),
+            Self::Real | Self::Unsynced => fs::create_dir_all(dir),
             Self::Sim(sim) => sim.create_dir_all(dir),
         }
     }
 
     /// Like [`Files::create_dir_all`], but at no time can anybody but the owner enter what it creates.
     pub fn create_private_dir(&self, dir: &Path) -> io::Result<()> {
-        let Self::Real = self else { return self.create_dir_all(dir) };
+        let (Self::Real | Self::Unsynced) = self else { return self.create_dir_all(dir) };
         std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700)
             .recursive(true)
             .create(dir)
@@ -201,21 +217,21 @@ impl Files {
 
     pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match self {
-            Self::Real => fs::rename(from, to),
+            Self::Real | Self::Unsynced => fs::rename(from, to),
             Self::Sim(sim) => sim.rename(from, to),
         }
     }
 
     pub fn remove_file(&self, path: &Path) -> io::Result<()> {
         match self {
-            Self::Real => fs::remove_file(path),
+            Self::Real | Self::Unsynced => fs::remove_file(path),
             Self::Sim(sim) => sim.remove(path),
         }
     }
 
     pub fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
-            Self::Real => fs::remove_dir_all(dir),
+            Self::Real | Self::Unsynced => fs::remove_dir_all(dir),
             Self::Sim(sim) => sim.remove(dir),
         }
     }
@@ -226,7 +242,7 @@ impl Files {
     /// Fails if the working directory cannot be determined.
     pub fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
         match self {
-            Self::Real => std::path::absolute(path),
+            Self::Real | Self::Unsynced => std::path::absolute(path),
             Self::Sim(_) => Ok(Path::new("/").join(path)),
         }
     }
@@ -245,7 +261,7 @@ impl Files {
 
     pub fn exists(&self, path: &Path) -> bool {
         match self {
-            Self::Real => path.exists(),
+            Self::Real | Self::Unsynced => path.exists(),
             Self::Sim(sim) => sim.exists(path),
         }
     }
@@ -261,6 +277,7 @@ impl Files {
     pub fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let try_once = || match self {
             Self::Real => fs::File::open(dir)?.sync_all().map_err(fatal_sync_error),
+            Self::Unsynced => Ok(()),
             Self::Sim(sim) => sim.sync_dir(dir),
         };
         for backoff_ms in [1, 2, 4, 8, 16] {
@@ -277,7 +294,7 @@ impl Files {
 
     pub fn file_size(&self, path: &Path) -> io::Result<u64> {
         match self {
-            Self::Real => fs::metadata(path).map(|metadata| metadata.len()),
+            Self::Real | Self::Unsynced => fs::metadata(path).map(|metadata| metadata.len()),
             Self::Sim(sim) => sim.file_size(path),
         }
     }
@@ -285,7 +302,7 @@ impl Files {
     /// The modification time in milliseconds since the Unix epoch, or `None` if it is not recorded.
     pub fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
         let modified = match self {
-            Self::Real => fs::metadata(path)?.modified()?,
+            Self::Real | Self::Unsynced => fs::metadata(path)?.modified()?,
             Self::Sim(sim) => return sim.modified_ms(path),
         };
         let since_epoch = modified.duration_since(std::time::UNIX_EPOCH);
@@ -295,14 +312,14 @@ impl Files {
     /// The free space available to files under `dir`.
     pub fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         match self {
-            Self::Real => Ok(self.disk_space(dir)?.usable_bytes),
+            Self::Real | Self::Unsynced => Ok(self.disk_space(dir)?.usable_bytes),
             Self::Sim(sim) => Ok(sim.free_bytes()),
         }
     }
 
     /// The number of fsyncs worth running concurrently.
     pub fn sync_threads(&self) -> usize {
-        if matches!(self, Self::Sim(_)) { 1 } else { SYNC_THREADS }
+        if matches!(self, Self::Real) { SYNC_THREADS } else { 1 }
     }
 
     /// Calls fdatasync on every file, even after a failure. More than two files are synced
@@ -341,6 +358,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 #[derive(Debug)]
 pub enum File {
     Real(fs::File),
+    Unsynced(fs::File),
     Sim(SimFile),
 }
 
@@ -351,7 +369,7 @@ impl File {
     /// `UnexpectedEof` if the file is too short.
     pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         match self {
-            Self::Real(file) => file.read_exact_at(buffer, position),
+            Self::Real(file) | Self::Unsynced(file) => file.read_exact_at(buffer, position),
             Self::Sim(file) => match file.read_at(buffer, position)? {
                 count if count == buffer.len() => Ok(()),
                 _ => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
@@ -362,7 +380,7 @@ impl File {
     /// Reads from `position` until `buffer` is full or the file ends, and returns the byte count.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let file = match self {
-            Self::Real(file) => file,
+            Self::Real(file) | Self::Unsynced(file) => file,
             Self::Sim(file) => return file.read_at(buffer, position),
         };
         let mut filled = 0;
@@ -384,7 +402,7 @@ impl File {
     pub fn read_append(&self, out: &mut Vec<u8>, position: u64, count: usize) -> io::Result<()> {
         let original_len = out.len();
         let end = out.len() + count;
-        let Self::Real(file) = self else {
+        let (Self::Real(file) | Self::Unsynced(file)) = self else {
             out.resize(end, 0);
             let read = self.read_exact_at(&mut out[original_len..], position);
             return read.inspect_err(|_| out.truncate(original_len));
@@ -411,21 +429,21 @@ impl File {
     /// After an error, the content from `position` on is undefined.
     pub fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         match self {
-            Self::Real(file) => write_vectored(file, parts, position),
+            Self::Real(file) | Self::Unsynced(file) => write_vectored(file, parts, position),
             Self::Sim(file) => file.write_all_at(parts, position),
         }
     }
 
     pub fn set_len(&self, size_bytes: u64) -> io::Result<()> {
         match self {
-            Self::Real(file) => file.set_len(size_bytes),
+            Self::Real(file) | Self::Unsynced(file) => file.set_len(size_bytes),
             Self::Sim(file) => file.set_len(size_bytes),
         }
     }
 
     pub fn size_bytes(&self) -> io::Result<u64> {
         match self {
-            Self::Real(file) => file.metadata().map(|m| m.len()),
+            Self::Real(file) | Self::Unsynced(file) => file.metadata().map(|m| m.len()),
             Self::Sim(file) => file.size_bytes(),
         }
     }
@@ -436,9 +454,10 @@ impl File {
     /// # Errors
     /// Some file systems do not support preallocation. By default the simulated one does not.
     pub fn allocate(&self, position: u64, size_bytes: u64) -> io::Result<()> {
-        let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
         match self {
-            Self::Real(file) => Ok(rustix::fs::fallocate(file, flags, position, size_bytes)?),
+            Self::Real(file) | Self::Unsynced(file) => {
+                super::platform::allocate(file, position, size_bytes)
+            }
             Self::Sim(file) => file.allocate(position + size_bytes),
         }
     }
@@ -450,6 +469,7 @@ impl File {
     pub fn sync_data(&self) -> io::Result<()> {
         match self {
             Self::Real(file) => file.sync_data().map_err(fatal_sync_error),
+            Self::Unsynced(_) => Ok(()),
             Self::Sim(file) => file.sync_data(),
         }
     }
@@ -457,7 +477,7 @@ impl File {
     /// The descriptor for `mmap` and `sendfile`. A simulated file has none.
     pub fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         match self {
-            Self::Real(file) => Some(file.as_fd()),
+            Self::Real(file) | Self::Unsynced(file) => Some(file.as_fd()),
             Self::Sim(_) => None,
         }
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Env, Files};
+use super::{Env, Files, platform};
 
 /// With a memory ceiling up to this size, the broker trades some speed for lower memory use.
 pub const LOW_CEILING_BYTES: u64 = 1 << 30;
@@ -106,8 +106,7 @@ pub(super) fn anonymous_bytes(files: &Files) -> u64 {
 
 /// Reads a field of `/proc/self/status`; 0 if it is unavailable.
 fn status_kib(files: &Files, field: &str) -> u64 {
-    let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
+    let status = platform::read_kernel_file(files, "/proc/self/status");
     let line = status.lines().find_map(|line| line.strip_prefix(field));
     line.and_then(|line| line.trim().strip_suffix(" kB")?.parse().ok()).unwrap_or(0)
 }
@@ -130,7 +129,7 @@ mod tests {
 
     #[test]
     fn resident_size_is_read_from_procfs() {
-        assert!(resident_kib(&Files::Real) > 1024);
+        assert_eq!(resident_kib(&Files::Real) > 1024, !platform::IS_PORTABLE);
         assert_eq!(malloc_trim(0) & !1, 0);
     }
 

@@ -7,16 +7,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
-use rustix::fs::{FlockOperation, fcntl_lock, flock, fstatfs};
 use rustix::io::Errno;
 
-use super::Files;
 use super::files_sim::SimLock;
+use super::{Files, platform};
 use crate::common::lock;
-
-/// The `statfs` magic numbers of NFS, CIFS and SMB2. Their servers treat `flock` and POSIX locks as
-/// the same lock, so taking the second would fail.
-const UNIFIED_LOCK_FILE_SYSTEMS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct FileId {
@@ -90,14 +85,14 @@ impl Files {
                 let is_new = !sim.exists(path);
                 (LockHandle::Sim(sim.lock(path)?), is_new)
             }
-            Self::Real => loop {
+            Self::Real | Self::Unsynced => loop {
                 let mut locked = locked_files();
                 let id_at_path = || fs::metadata(path).map(FileId::from).ok();
                 if id_at_path().is_some_and(|id| locked.contains_key(&id)) {
                     return Err(Errno::WOULDBLOCK.into());
                 }
                 let (file, is_new) = open_or_create(path)?;
-                let file = lock_exclusive(file)?;
+                platform::lock_exclusive(&file)?;
                 let id = FileId::from(file.metadata()?);
                 // The previous holder may have removed the file between the open and the lock.
                 if id_at_path() == Some(id) {
@@ -122,24 +117,11 @@ fn open_or_create(path: &Path) -> io::Result<(fs::File, bool)> {
     }
 }
 
-/// Takes two locks. The POSIX lock on the whole file excludes a JVM, which does not see `flock`.
-/// The `flock` excludes earlier builds of Ottla, which take no POSIX lock.
-fn lock_exclusive(file: fs::File) -> Result<fs::File, Errno> {
-    flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-    if fstatfs(&file).is_ok_and(|stats| UNIFIED_LOCK_FILE_SYSTEMS.contains(&(stats.f_type as u32)))
-    {
-        return Ok(file);
-    }
-    match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(Errno::ACCESS) => Err(Errno::WOULDBLOCK),
-        Err(errno) => Err(errno),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::process::Command;
+
+    use rustix::fs::{FlockOperation, fcntl_lock};
 
     use super::*;
 

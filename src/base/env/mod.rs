@@ -12,6 +12,7 @@
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
+//! - What differs between Linux and other systems: `platform`.
 //! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
 //!   `net_links` and `scheduler`.
 //! - Documentation tests: `generated_docs`.
@@ -39,6 +40,7 @@ mod net_links;
 mod net_sim;
 mod net_tls;
 mod net_wakeups;
+pub mod platform;
 pub mod process;
 mod random;
 #[cfg(any(test, feature = "testing"))]

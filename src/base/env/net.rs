@@ -9,13 +9,12 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use rustix::fs::sendfile;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::net_sim::{SimBoundSocket, SimListener, SimNet};
+use super::platform::{self, IS_PORTABLE};
 use super::{FileSlice, Tasks, TlsStream};
 
 /// The real network or a simulated one.
@@ -207,10 +206,7 @@ impl Stream {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let Self::Tcp(stream) = self else { return Pin::new(self).poll_write_vectored(cx, slices) };
-        poll_io(stream, cx, |fd| {
-            let mut ancillary = SendAncillaryBuffer::default();
-            Ok(sendmsg(fd, slices, &mut ancillary, SendFlags::MORE | SendFlags::NOSIGNAL)?)
-        })
+        poll_io(stream, cx, |fd| platform::write_more(fd, slices))
     }
 
     /// Polls for write readiness.
@@ -230,10 +226,9 @@ impl Stream {
         count: usize,
     ) -> Poll<io::Result<usize>> {
         let sent = match (self, slice.file.as_fd()) {
-            (Self::Tcp(stream), Some(file)) => poll_io(stream, cx, |fd| {
-                let mut position = slice.position;
-                Ok(sendfile(fd, file, Some(&mut position), count)?)
-            }),
+            (Self::Tcp(stream), Some(file)) if !IS_PORTABLE => {
+                poll_io(stream, cx, |fd| platform::send_file(fd, file, slice.position, count))
+            }
             (stream, _) => stream.poll_copy_file(cx, slice, count),
         };
         match ready!(sent)? {

@@ -14,6 +14,8 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
+use super::platform::IS_PORTABLE;
+
 /// For fewer bytes, the two system calls cost as much as they save.
 const THRESHOLD_BYTES_MIN: usize = 2 << 10;
 /// A higher threshold would make the kernel enlarge the receive buffer.
@@ -35,7 +37,8 @@ pub struct ReadThreshold {
 impl ReadThreshold {
     /// Follows a read that is pending, when the peer has to send at least `missing_bytes` more.
     pub fn raise(&mut self, socket: &TcpStream, missing_bytes: usize, cx: &mut Context<'_>) {
-        if missing_bytes < THRESHOLD_BYTES_MIN {
+        // Only Linux wakes the reader when the threshold is lowered again.
+        if IS_PORTABLE || missing_bytes < THRESHOLD_BYTES_MIN {
             return;
         }
         if self.plain_waits_left > 0 {
@@ -71,7 +74,7 @@ fn set_low_watermark(socket: &TcpStream, bytes: usize) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux", not(feature = "portable")))]
 mod tests {
     use std::future::poll_fn;
     use std::task::Waker;

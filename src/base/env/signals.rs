@@ -7,8 +7,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(any(test, feature = "testing"))]
 use tokio::sync::mpsc;
 
-use super::Files;
-
 /// A signal that requests a shutdown. It displays as its usual name, such as `SIGTERM`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TerminationSignal {
@@ -49,11 +47,9 @@ pub enum Signals {
 impl Signals {
     /// Installs the signal handlers, after which the signals no longer terminate the process by
     /// default. Must be called inside a runtime with I/O enabled.
-    pub fn install(files: &Files) -> io::Result<Self> {
+    pub fn install() -> io::Result<Self> {
         // Under `nohup` the process outlives its terminal, as a JVM does.
-        let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
-        let ignores_hang_up =
-            is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);
+        let ignores_hang_up = is_ignored(libc::SIGHUP);
         ignore_sigquit()?;
         ignore_sigxfsz()?;
         Ok(Self::Real {
@@ -111,12 +107,14 @@ fn ignore_sigxfsz() -> io::Result<()> {
     signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map(drop)
 }
 
-/// Whether `status`, the content of `/proc/self/status`, lists `signal` as ignored. Returns false
-/// if it has no valid mask.
-fn is_ignored(status: &str, signal: TerminationSignal) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (signal as u8 - 1) & 1 == 1)
+#[expect(unsafe_code, reason = "sigaction has no safe wrapper")]
+fn is_ignored(signal: libc::c_int) -> bool {
+    // SAFETY: Zeroes are a valid `sigaction`, and without a new action the call only fills it in.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 #[cfg(test)]
@@ -138,20 +136,9 @@ mod tests {
         kill_process(getpid(), Signal::XFSZ).unwrap();
     }
 
+    /// Every Rust program ignores SIGPIPE.
     #[test]
-    fn ignored_signals_are_read_from_the_procfs_mask() {
-        #[rustfmt::skip]
-        let table = [
-            // status                                            hang-up  terminate
-            ("Name:\tottla\nSigIgn:\t0000000000001001\nSigCgt:\t0", true,  false),
-            ("SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000", false, false),
-            ("SigIgn:\t0000000000004000\n",                         false, true),
-            ("SigIgn:\tno number",                                  false, false),
-            ("",                                                    false, false),
-        ];
-        for (status, hang_up, terminate) in table {
-            assert_eq!(is_ignored(status, TerminationSignal::HangUp), hang_up, "{status}");
-            assert_eq!(is_ignored(status, TerminationSignal::Terminate), terminate, "{status}");
-        }
+    fn an_ignored_signal_is_told_from_others() {
+        assert_eq!([libc::SIGPIPE, libc::SIGTERM].map(is_ignored), [true, false]);
     }
 }

@@ -5,9 +5,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::OFlags;
-
-use super::{File, Files, OpenMode};
+use super::{File, Files, OpenMode, platform};
 
 /// Direct reads need positions, sizes and buffers that are multiples of the disk's block size.
 const BLOCK_BYTES: usize = 4096;
@@ -16,8 +14,8 @@ impl Files {
     /// Opens a file for [`File::read_uncached`]. Where the file system has no direct reads, they go
     /// through the page cache after all.
     pub fn open_uncached(&self, path: &Path) -> io::Result<File> {
-        let Self::Real = self else { return self.open(path, OpenMode::Read) };
-        let flags = OFlags::DIRECT.bits() as i32;
+        let (Self::Real | Self::Unsynced) = self else { return self.open(path, OpenMode::Read) };
+        let flags = platform::direct_flags().bits() as i32;
         let direct = fs::File::options().read(true).custom_flags(flags).open(path).map(File::Real);
         let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidInput;
         // Some file systems accept the flag, and refuse the reads.
@@ -42,7 +40,7 @@ impl File {
         while filled < size_bytes && filled % BLOCK_BYTES == 0 {
             let (rest, next) = (&mut buffer[filled..], from + filled as u64);
             let read = match self {
-                Self::Real(file) => file.read_at(rest, next),
+                Self::Real(file) | Self::Unsynced(file) => file.read_at(rest, next),
                 Self::Sim(_) => self.read_at(rest, next),
             };
             match read {

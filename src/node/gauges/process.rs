@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::idle::IdleTracker;
+use ottla_base::env::platform::{IS_PORTABLE, read_kernel_file};
 use ottla_base::env::{Env, Files, descriptors};
 use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
@@ -23,9 +24,8 @@ pub fn register_process(metrics: &Metrics, env: &Env) {
 
 fn measure(page: &mut MetricsPage, files: &Files) {
     let proc_dir = Path::new("/proc/self");
-    let [stat, status, io] = ["stat", "status", "io"].map(|name| {
-        String::from_utf8_lossy(&files.read(&proc_dir.join(name)).unwrap_or_default()).into_owned()
-    });
+    let [stat, status, io] =
+        ["stat", "status", "io"].map(|name| read_kernel_file(files, proc_dir.join(name)));
     for (reading, text, key, unit) in [
         (ScrapedMetric::ResidentMemory, &status, "VmRSS:", 1_024),
         (ScrapedMetric::VirtualMemory, &status, "VmSize:", 1_024),
@@ -43,7 +43,7 @@ fn measure(page: &mut MetricsPage, files: &Files) {
     {
         page.put(ScrapedMetric::CpuTime, (user + system) as f64 / TICKS_PER_SECOND);
     }
-    if let Ok(open) = files.list(&proc_dir.join("fd")) {
+    if !IS_PORTABLE && let Ok(open) = files.list(&proc_dir.join("fd")) {
         page.put(ScrapedMetric::OpenDescriptors, open.len());
     }
     page.put(ScrapedMetric::DescriptorLimit, descriptors::limit());

@@ -1,12 +1,15 @@
 //! Binds the listeners' ports. This is the first step of startup, because the broker registers
 //! their numbers. They begin to accept connections in the last step (`socket_server.rs`).
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use crate::NodeContext;
 use crate::error::NodeError;
+use ottla_base::common::lock;
 use ottla_base::env::{BoundSocket, Env};
 use ottla_config::{BrokerConfig, EndPoint};
 use ottla_metadata::Endpoint;
@@ -30,17 +33,47 @@ impl BoundListener {
     }
 }
 
-/// Binds all listeners. Client listeners come first in the result.
-pub fn bind_all(context: &NodeContext) -> Result<Vec<BoundListener>, NodeError> {
+/// The sockets of one port, and the address of the first.
+type PortSockets = (Vec<BoundSocket>, SocketAddr);
+
+/// Ports that were bound before their node starts, by host and number. Clones share them.
+#[derive(Clone, Default)]
+pub struct BoundPorts(Arc<Mutex<BTreeMap<(String, u16), PortSockets>>>);
+
+impl BoundPorts {
+    pub(crate) fn bind(&self, host: &str, port: u16, env: &Env) -> Result<SocketAddr, NodeError> {
+        let (sockets, address) = bind(host, port, env)?;
+        lock(&self.0).insert((host.to_owned(), address.port()), (sockets, address));
+        Ok(address)
+    }
+
+    fn take(&self, endpoint: &EndPoint) -> Option<PortSockets> {
+        lock(&self.0).remove(&(endpoint.host.clone(), endpoint.port))
+    }
+}
+
+impl fmt::Debug for BoundPorts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(lock(&self.0).keys()).finish()
+    }
+}
+
+/// Binds all listeners, or takes their sockets from `bound`. Client listeners come first in the
+/// result.
+pub fn bind_all(
+    context: &NodeContext,
+    bound: &BoundPorts,
+) -> Result<Vec<BoundListener>, NodeError> {
     let config = &context.config;
     let all = config.listeners.client.iter().chain(&config.listeners.controller);
-    all.map(|endpoint| bind_listener(endpoint, config, context)).collect()
+    all.map(|endpoint| bind_listener(endpoint, config, context, bound.take(endpoint))).collect()
 }
 
 pub fn bind_listener(
     endpoint: &EndPoint,
     config: &BrokerConfig,
     context: &NodeContext,
+    bound: Option<PortSockets>,
 ) -> Result<BoundListener, NodeError> {
     let security = context.security.for_listener(endpoint, config)?;
     let env = &context.env;
@@ -54,8 +87,11 @@ pub fn bind_listener(
         .java_property("java.net.preferIPv4Stack")
         .is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let (sockets, address) = match shares_port || is_ipv4_only {
-        true => bind_each_address(&endpoint.host, port, env)?,
-        false => bind(&endpoint.host, port, env)?,
+        true => {
+            drop(bound);
+            bind_each_address(&endpoint.host, port, env)?
+        }
+        false => bound.map_or_else(|| bind(&endpoint.host, port, env), Ok)?,
     };
     let is_controller = listeners.controller.contains(endpoint);
     let host =

@@ -140,7 +140,7 @@ impl SocketServer {
                 );
                 break;
             }
-            match listeners::bind_listener(endpoint, config, &self.context) {
+            match listeners::bind_listener(endpoint, config, &self.context, None) {
                 Ok(listener) => added.push(listener),
                 Err(error) => {
                     tracing::error!(listener = %endpoint, %error, "listener not opened");

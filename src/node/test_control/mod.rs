@@ -116,6 +116,10 @@ impl TestControl {
         self.hooks.clone()
     }
 
+    pub(crate) fn skips_syncs(&self) -> bool {
+        self.env.files.skips_syncs()
+    }
+
     pub(crate) fn attach(self: &Arc<Self>, broker: &Arc<Broker>) -> Attachment {
         lock(&self.brokers).insert(broker.id, broker.clone());
         Attachment(self.clone(), broker.id)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::{ToolError, ToolResult};
-use ottla_base::env::{Files, Signals, TerminationSignal};
+use ottla_base::env::{Signals, TerminationSignal};
 
 /// `timeout` and some shells send one signal twice: to the process, and to its group.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
@@ -22,8 +22,7 @@ impl ShutdownSignal {
         let failure = |error| ToolError::message(format!("Cannot watch for signals: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failure)?;
-        let signals =
-            runtime.block_on(async { Signals::install(&Files::Real) }).map_err(failure)?;
+        let signals = runtime.block_on(async { Signals::install() }).map_err(failure)?;
         let request = Arc::new(OnceLock::new());
         let shutdown = Self(request.clone());
         super::spawn(move || runtime.block_on(await_signals(signals, &request)))?;

@@ -39,13 +39,15 @@ impl LocalCluster {
     /// Dropping the future abandons the startup.
     pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
+        let env = options.adapt_env(env);
         let NodeOptions { config, topics, is_embedded, .. } = options;
         MemoryBudget::from_config(&config, &env.files).check_share()?;
         let ports = ReservedPorts::reserve(&config, &env)?;
         switches::write_files(&config, &env)?;
         let http_port = HttpPort::reserve(&config, &env)?;
         let test_control = TestControl::open(&config, &env)?;
-        let nodes = LocalNodes::new(config.local_nodes(&ports.numbers)?, is_embedded, test_control);
+        let configs = config.local_nodes(&ports.numbers)?;
+        let nodes = LocalNodes::new(configs, is_embedded, test_control, ports.handed_over());
         let mut cluster = Self { nodes, ports, http: None, http_address: None, config };
         cluster.nodes.start_all(topics).await?;
         let Self { nodes, config, .. } = &cluster;

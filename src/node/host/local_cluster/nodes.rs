@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
+use crate::ports::listeners::BoundPorts;
 use crate::{ControlThread, Node, NodeError, StopMode, StopSignal};
 use crate::{NodeOptions, TestControl, TopicSpec};
 use ottla_base::common::lock;
@@ -56,6 +57,7 @@ pub struct LocalNodes {
     nodes: Vec<LocalNode>,
     is_embedded: bool,
     test_control: Option<Arc<TestControl>>,
+    bound_ports: BoundPorts,
     cluster_id: OnceLock<String>,
     status: Mutex<ClusterStatus>,
     /// Signals each change of `status`.
@@ -94,6 +96,7 @@ impl LocalNodes {
         configs: Vec<BrokerConfig>,
         is_embedded: bool,
         test_control: Option<Arc<TestControl>>,
+        bound_ports: BoundPorts,
     ) -> Arc<Self> {
         let runs = configs.iter().map(|_| NodeRun::default()).collect();
         let to_node = |config| LocalNode {
@@ -105,6 +108,7 @@ impl LocalNodes {
             nodes: configs.into_iter().map(to_node).collect(),
             is_embedded,
             test_control,
+            bound_ports,
             cluster_id: OnceLock::new(),
             status: Mutex::new(ClusterStatus { is_closed: false, runs }),
             changes: watch::Sender::new(()),
@@ -268,6 +272,7 @@ impl LocalNodes {
         let options = NodeOptions {
             is_embedded: self.is_embedded,
             test_control: self.test_control.clone(),
+            bound_ports: self.bound_ports.clone(),
             ..NodeOptions::new(config, ConfigWarnings::default())
         };
         let nodes = self.clone();

@@ -3,13 +3,17 @@
 //! A socket that is bound but does not listen keeps the system from handing its port to anyone who
 //! asks for a free one. The node binds the port a second time, which `SO_REUSEADDR` allows. While
 //! the node is down, connections to it are refused.
+//!
+//! BSD sockets refuse the second bind. There the node takes the socket itself, and its port is free
+//! while it is down.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::NodeError;
-use crate::ports::listeners;
-use ottla_base::env::{BoundSocket, Env};
+use crate::ports::listeners::BoundPorts;
+use ottla_base::env::Env;
+use ottla_base::env::platform::IS_PORTABLE;
 use ottla_config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
 
 /// The ports of all nodes, in the order of their ids.
@@ -17,7 +21,7 @@ use ottla_config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
 pub struct ReservedPorts {
     pub numbers: Vec<LocalNodePorts>,
     pub client_addresses: Vec<SocketAddr>,
-    sockets: Vec<BoundSocket>,
+    sockets: BoundPorts,
 }
 
 impl ReservedPorts {
@@ -27,12 +31,12 @@ impl ReservedPorts {
         // The configured ports come first, so that none of them is drawn as a free one.
         let mut by_port = Vec::from_iter(ports.into_iter().enumerate());
         by_port.sort_by_key(|(_, port)| *port == 0);
-        let bind = |(index, port)| Ok((index, reserved.bind(host, port, env)?));
+        let bind = |(index, port)| Ok((index, reserved.sockets.bind(host, port, env)?));
         let addresses: Result<BTreeMap<_, _>, NodeError> = by_port.into_iter().map(bind).collect();
         reserved.client_addresses = addresses?.into_values().collect();
         for index in 0..config.process_node_count() {
             let client = reserved.client_addresses[index].port();
-            let mut free_port = || reserved.bind(LOCAL_PEER_HOST, 0, env).map(|it| it.port());
+            let free_port = || reserved.sockets.bind(LOCAL_PEER_HOST, 0, env).map(|it| it.port());
             let inter_broker = free_port()?;
             let controller = (index < config.local_voter_count()).then(free_port).transpose()?;
             reserved.numbers.push(LocalNodePorts { client, inter_broker, controller });
@@ -40,9 +44,8 @@ impl ReservedPorts {
         Ok(reserved)
     }
 
-    fn bind(&mut self, host: &str, port: u16, env: &Env) -> Result<SocketAddr, NodeError> {
-        let (sockets, address) = listeners::bind(host, port, env)?;
-        self.sockets.extend(sockets);
-        Ok(address)
+    /// The sockets that the nodes take instead of binding their ports.
+    pub fn handed_over(&self) -> BoundPorts {
+        if IS_PORTABLE { self.sockets.clone() } else { BoundPorts::default() }
     }
 }

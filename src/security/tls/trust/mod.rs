@@ -18,6 +18,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::certificate::X509Certificate;
 
@@ -26,6 +27,7 @@ use super::hosts::Host;
 use super::names::{CanonicalName, distinguished_name};
 use super::stores::KeyStore;
 use certificate::Certificate;
+use ottla_base::env::Files;
 pub use revocation::RevocationLists;
 
 /// Java's limit.
@@ -196,7 +198,7 @@ impl TrustStore {
 
     fn certificates(&self) -> &[TrustedCertificate] {
         self.certificates.get_or_init(|| {
-            let found = rustls_native_certs::load_native_certs().certs;
+            let found = system_certificates();
             if found.is_empty() {
                 tracing::warn!(
                     "the system has no trusted certificates; set ssl.truststore.location"
@@ -205,6 +207,17 @@ impl TrustStore {
             found.into_iter().filter_map(TrustedCertificate::new).collect()
         })
     }
+}
+
+/// macOS has its authorities in one file, too.
+fn system_certificates() -> Vec<CertificateDer<'static>> {
+    #[cfg(target_os = "linux")]
+    if !ottla_base::env::platform::IS_PORTABLE {
+        return rustls_native_certs::load_native_certs().certs;
+    }
+    let path = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| "/etc/ssl/cert.pem".into());
+    let pem = Files::Real.read(path.as_ref()).unwrap_or_default();
+    CertificateDer::pem_slice_iter(&pem).flatten().collect()
 }
 
 /// A search in depth from the leaf. A path is a list of certificates that begins with the leaf, in

@@ -1,0 +1,131 @@
+//! What only Linux has, and what other systems do instead (docs/platforms.md).
+//!
+//! The feature `portable` selects their side on Linux too, so that it can be tested there. Each
+//! function has Linux's way first. Code elsewhere that must differ asks [`IS_PORTABLE`].
+#![cfg_attr(not(target_os = "linux"), allow(unused))]
+
+use std::fs;
+use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+
+use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
+use rustix::io::Errno;
+
+use super::Files;
+
+/// Whether this build does without what only Linux has.
+pub const IS_PORTABLE: bool = cfg!(any(feature = "portable", not(target_os = "linux")));
+
+/// Writes to a socket, and lets the kernel wait for more before it sends.
+pub(super) fn write_more(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+        let mut ancillary = SendAncillaryBuffer::default();
+        return Ok(sendmsg(socket, slices, &mut ancillary, SendFlags::MORE | SendFlags::NOSIGNAL)?);
+    }
+    // On macOS, socket2 and tokio give each socket `SO_NOSIGPIPE`.
+    Ok(rustix::io::writev(socket, slices)?)
+}
+
+/// A portable build has no `sendfile`, and must copy instead.
+pub(super) fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    mut position: u64,
+    count: usize,
+) -> io::Result<usize> {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        return Ok(rustix::fs::sendfile(socket, file, Some(&mut position), count)?);
+    }
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// Whether the byte at `position` is in the page cache, or `None` if the file system cannot tell.
+pub(super) fn is_cached(file: &fs::File, position: u64) -> Option<bool> {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        const TMPFS_MAGIC: u32 = 0x0102_1994;
+        let mut byte = [0];
+        let buffers = &mut [IoSliceMut::new(&mut byte)];
+        return match rustix::io::preadv2(
+            file,
+            buffers,
+            position,
+            rustix::io::ReadWriteFlags::NOWAIT,
+        ) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
+                (file_system(file) == Some(TMPFS_MAGIC)).then_some(true)
+            }
+            result => Some(result == Ok(1)),
+        };
+    }
+    Some(true)
+}
+
+#[cfg(target_os = "linux")]
+fn file_system(file: &fs::File) -> Option<u32> {
+    rustix::fs::fstatfs(file).ok().map(|stats| stats.f_type as u32)
+}
+
+/// Reserves blocks without changing the file's length.
+pub(super) fn allocate(file: &fs::File, position: u64, size_bytes: u64) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
+        return Ok(rustix::fs::fallocate(file, flags, position, size_bytes)?);
+    }
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// The flags of `open` with which reads go past the page cache.
+pub(super) fn direct_flags() -> OFlags {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        return OFlags::DIRECT;
+    }
+    OFlags::empty()
+}
+
+/// Takes a POSIX lock on the whole file, which excludes a JVM too. Linux keeps `flock` apart from
+/// that, and there it excludes earlier builds of Ottla, which take no POSIX lock.
+pub(super) fn lock_exclusive(file: &fs::File) -> Result<(), Errno> {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        /// NFS, CIFS and SMB2 have one lock for both, as macOS does, so the second would fail.
+        const UNIFIED_LOCK_MAGICS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
+        rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)?;
+        if file_system(file).is_some_and(|magic| UNIFIED_LOCK_MAGICS.contains(&magic)) {
+            return Ok(());
+        }
+    }
+    let locked = fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
+    locked.map_err(|errno| if errno == Errno::ACCESS { Errno::WOULDBLOCK } else { errno })
+}
+
+/// The most descriptors that a process gets, even if its hard limit says "unlimited".
+#[cfg_attr(target_os = "macos", expect(unsafe_code, reason = "sysctl has no safe wrapper"))]
+pub(super) fn descriptors_max() -> Option<u64> {
+    /// What every macOS grants.
+    const OPEN_MAX: u64 = 10_240;
+    #[cfg(target_os = "macos")]
+    {
+        let (name, mut count) = (c"kern.maxfilesperproc".as_ptr(), 0_u32);
+        let (pointer, mut size) = ((&raw mut count).cast(), size_of::<u32>());
+        // SAFETY: The name ends with a NUL, and the kernel writes at most `size` bytes at `pointer`.
+        if unsafe { libc::sysctlbyname(name, pointer, &mut size, std::ptr::null_mut(), 0) } == 0 {
+            return Some(count.into());
+        }
+    }
+    IS_PORTABLE.then_some(OPEN_MAX)
+}
+
+/// The text of a file in `/proc` or `/sys`. It is empty if there is none, as on other systems.
+pub fn read_kernel_file(files: &Files, path: impl AsRef<Path>) -> String {
+    if IS_PORTABLE && !matches!(files, Files::Sim(_)) {
+        return String::new();
+    }
+    String::from_utf8_lossy(&files.read(path.as_ref()).unwrap_or_default()).into_owned()
+}
