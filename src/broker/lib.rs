@@ -74,7 +74,7 @@ use ottla_controller::GROUP_FEATURE;
 use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::txn::TxnCoordinator;
 use ottla_metadata::{Image, Publisher};
-use ottla_replica::{Partition, ReplicaError, Replicas, RetriableReplicaError};
+use ottla_replica::{LogCleaner, Partition, ReplicaError, Replicas, RetriableReplicaError};
 use ottla_security::quota::ClientQuotas;
 
 use role::Role;
@@ -106,6 +106,7 @@ pub struct Broker {
     /// What this broker has applied, which may lag behind what is committed.
     pub applied_metadata: Arc<Publisher>,
     pub replicas: Arc<Replicas>,
+    pub cleaner: Arc<LogCleaner>,
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
     pub markers: LocalMarkerWriter,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 
 use ottla_base::common::{BrokerId, lock};
-use ottla_base::machine::{Journal, Machine, Runtime};
+use ottla_base::machine::{Journal, Machine, NotReadyError, RequestHandler, Runtime, SubmitError};
 use ottla_metadata::MetadataDelta;
 
 /// Returns the journal for a partition of the coordinator's topic, if this broker has a replica.
@@ -86,5 +86,22 @@ impl<M: Machine> Shards<M> {
         for shard in self.by_partition.swap(Arc::default()).values() {
             shard.stop();
         }
+    }
+}
+
+/// Submits `request` once the shard has loaded. Returns `None` if another broker leads it.
+pub(super) async fn submit_if_leading<M: RequestHandler<R>, R: Clone>(
+    shard: &Runtime<M>,
+    request: R,
+) -> Result<Option<M::Response>, SubmitError> {
+    let mut state = shard.state();
+    loop {
+        match shard.submit(request.clone()).await {
+            Ok((response, _)) => return Ok(Some(response)),
+            Err(SubmitError::NotReady(NotReadyError::NotLeader)) => return Ok(None),
+            Err(SubmitError::Loading) => {}
+            Err(error) => return Err(error),
+        }
+        state.changed().await.map_err(|_| SubmitError::Interrupted)?;
     }
 }

@@ -108,7 +108,7 @@ impl BrokerServer {
             context,
             &replicas,
             &fetchers,
-            cleaner,
+            cleaner.clone(),
             &coordinators,
             authorizer.clone(),
         );
@@ -119,7 +119,7 @@ impl BrokerServer {
         let subscribing = env.tasks.spawn_blocking(move || publisher.subscribe(subscriber));
         subscribing.await.map_err(NodeError::Open)?;
 
-        let broker = assemble_broker(context, &link, replicas, coordinators, quotas);
+        let broker = assemble_broker(context, &link, replicas, cleaner, coordinators, quotas);
         let interval = config.node.broker_heartbeat_interval;
         Ok(Self {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
@@ -225,6 +225,7 @@ fn assemble_broker(
     context: &NodeContext,
     link: &ControllerLink,
     replicas: Arc<Replicas>,
+    cleaner: Arc<LogCleaner>,
     coordinators: Coordinators,
     quotas: Arc<ClientQuotas>,
 ) -> Arc<Broker> {
@@ -237,6 +238,7 @@ fn assemble_broker(
         config: live_config.clone(),
         applied_metadata: link.applied_metadata.clone(),
         replicas,
+        cleaner,
         groups: coordinators.groups,
         txns: coordinators.txns,
         markers: coordinators.markers,

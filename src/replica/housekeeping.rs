@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::log_dirs::{DeletedFiles, LogDirectories};
-use super::partition::{FlushRound, FlushScope};
+use super::partition::{FlushRound, FlushScope, Partition};
 use super::topics::{ReplicaLifecycle, TopicTable};
 use ottla_base::env::{Env, Instant};
 
@@ -158,20 +158,39 @@ impl Housekeeper {
         }
     }
 
-    /// Applies retention to all replicas. The files are removed after `file.delete.delay.ms`.
+    /// Applies retention to all replicas.
     pub(super) fn delete_old_segments(&self, now_ms: i64) {
         for partition in self.topics.local_partitions() {
-            match partition.delete_old_segments(now_ms) {
-                Ok(segments) if segments.is_empty() => {}
-                Ok(segments) => {
-                    // The flush notes the new start, by which a startup tells retention from a loss.
-                    self.log_dirs.schedule_flush(&partition, FlushScope::SealedSegments);
-                    let delay_ms = partition.config().file_delete_delay_ms;
-                    let files = DeletedFiles::Segments(segments);
-                    self.log_dirs.schedule_removal(partition.dir_index(), delay_ms, files);
-                }
-                Err(error) => self.log_dirs.take_offline_if_failed(partition.dir_index(), &error),
-            }
+            self.apply_retention(&partition, now_ms, 0);
         }
+    }
+
+    /// Applies retention and expires producers as if `ahead_ms` had passed. Returns how many
+    /// segments the leaders among the replicas have lost. This blocks.
+    pub fn sweep_ahead(&self, ahead_ms: i64) -> usize {
+        let now_ms = self.env.clock.wall_ms();
+        let sweep = |partition: &Arc<Partition>| {
+            partition.expire_producers(now_ms + ahead_ms);
+            let count = self.apply_retention(partition, now_ms, ahead_ms);
+            if partition.stats().is_leader { count } else { 0 }
+        };
+        self.topics.local_partitions().iter().map(sweep).sum()
+    }
+
+    /// Returns the number of deleted segments. Their files go after `file.delete.delay.ms`.
+    fn apply_retention(&self, partition: &Arc<Partition>, now_ms: i64, ahead_ms: i64) -> usize {
+        let segments = partition.delete_old_segments(now_ms, ahead_ms).unwrap_or_else(|error| {
+            self.log_dirs.take_offline_if_failed(partition.dir_index(), &error);
+            Default::default()
+        });
+        let count = segments.count();
+        if count > 0 {
+            // The flush notes the new start, by which a startup tells retention from a loss.
+            self.log_dirs.schedule_flush(partition, FlushScope::SealedSegments);
+            let delay_ms = partition.config().file_delete_delay_ms;
+            let files = DeletedFiles::Segments(segments);
+            self.log_dirs.schedule_removal(partition.dir_index(), delay_ms, files);
+        }
+        count
     }
 }

@@ -91,6 +91,10 @@ impl GroupCoordinator {
         partition_for(group_id, partitions.unwrap_or(configured))
     }
 
+    pub(super) fn shards(&self) -> Arc<ShardMap<GroupMachine>> {
+        self.inner.shards.all()
+    }
+
     /// The shard that owns `group_id`, or `NotCoordinator` if it is not on this broker.
     pub(super) fn shard_for_group(
         &self,

@@ -32,6 +32,7 @@
 //! - `kafka_replay.rs`: the order of tombstones that Kafka needs after an export.
 //! - `offsets/`: committing, fetching, deleting and expiring offsets.
 //! - `describe.rs`, `delete.rs`: describing, listing and deleting groups.
+//! - `ahead.rs`: expires offsets and members at once, when a test lets time pass.
 //! - `events.rs`, `metrics.rs`: log lines, counters and gauges.
 //! - `tests/`: unit tests and, in `tests/sim/`, a simulation with slow journals and failovers.
 //!
@@ -46,6 +47,7 @@
 //! Decisions do no I/O and take the time from their `Context`. Wire messages, Kafka's error codes
 //! and authorization belong in `broker`.
 
+mod ahead;
 mod classic;
 pub mod consumer;
 mod coordinator;

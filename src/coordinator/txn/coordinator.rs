@@ -41,7 +41,7 @@ pub(super) struct TxnCoordinatorInner {
     pub image: ArcSwap<Image>,
     producer_ids: ProducerIdSource,
     pub marker_queue: Arc<MarkerQueue>,
-    shards: Shards<TxnMachine>,
+    pub shards: Shards<TxnMachine>,
 }
 
 impl TxnCoordinator {

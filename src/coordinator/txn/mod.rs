@@ -15,7 +15,8 @@
 //! - `machine.rs`: the `Machine` implementation, the request trait and helpers for decisions.
 //! - `state.rs`, `record.rs`: the replicated state and its records.
 //! - `init_producer_id.rs`, `add_partitions.rs`, `end_txn.rs`, `describe.rs`: the requests.
-//! - `sweep.rs`: transaction timeouts and the expiry of idle ids.
+//! - `sweep.rs`: transaction timeouts and the expiry of idle ids. `ahead.rs`: both at once, when a
+//!   test lets time pass.
 //! - `markers.rs`: batches, sends and retries markers.
 //!
 //! # Invariants
@@ -27,6 +28,7 @@
 //! ([`ProducerIdSource`]) and Kafka's error codes do not belong here.
 
 mod add_partitions;
+mod ahead;
 mod coordinator;
 mod describe;
 mod end_txn;

@@ -54,27 +54,42 @@ impl TxnDecider<'_> {
     /// Runs one bounded step of a sweep and schedules the next.
     pub fn sweep(&mut self, kind: SweepKind) {
         let first = self.soft.sweeps[kind as usize].resume_from.take().unwrap_or_default();
-        let state = self.state;
-        let mut resume_from = None;
-        for (examined, (id, txn)) in state.iter_from(first).enumerate() {
-            if examined == IDS_PER_STEP_MAX || !self.sweep_id(kind, id, txn) {
-                resume_from = Some(id.clone());
-                break;
-            }
-        }
+        let resume_from = self.sweep_step(kind, first, self.cx.now_ms);
         let delay =
             if resume_from.is_some() { Duration::ZERO } else { kind.interval(&self.config) };
         self.soft.sweeps[kind as usize] =
             Sweep { kind, deadline: self.cx.now + delay, resume_from };
     }
 
+    /// Sweeps what is due at `time_ms`, from `first` on. Returns the id at which to continue.
+    pub(super) fn sweep_step(
+        &mut self,
+        kind: SweepKind,
+        first: TransactionalId,
+        time_ms: i64,
+    ) -> Option<TransactionalId> {
+        let state = self.state;
+        for (examined, (id, txn)) in state.iter_from(first).enumerate() {
+            if examined == IDS_PER_STEP_MAX || !self.sweep_id(kind, id, txn, time_ms) {
+                return Some(id.clone());
+            }
+        }
+        None
+    }
+
     /// Aborts or expires `id` if that is due. Returns `false` if this decision's batch is full, so
     /// that the next step must start with `id`.
-    fn sweep_id(&mut self, kind: SweepKind, id: &TransactionalId, txn: &TxnMetadata) -> bool {
+    fn sweep_id(
+        &mut self,
+        kind: SweepKind,
+        id: &TransactionalId,
+        txn: &TxnMetadata,
+        time_ms: i64,
+    ) -> bool {
         let is_batch_empty = self.decision.records.is_empty();
         let result = match kind {
-            SweepKind::Abort if self.is_timed_out(txn) => self.fence_and_abort(id, txn),
-            SweepKind::Expire if self.is_expired(txn) => {
+            SweepKind::Abort if Self::is_timed_out(txn, time_ms) => self.fence_and_abort(id, txn),
+            SweepKind::Expire if self.is_expired(txn, time_ms) => {
                 self.soft.last_epochs.remove(id);
                 self.write(id, None).map(drop)
             }
@@ -84,17 +99,17 @@ impl TxnDecider<'_> {
         result.is_ok() || is_batch_empty
     }
 
-    fn is_timed_out(&self, txn: &TxnMetadata) -> bool {
+    fn is_timed_out(txn: &TxnMetadata, time_ms: i64) -> bool {
         txn.state == TxnState::Ongoing
             && txn.timeout_ms != NO_TIMEOUT_MS
-            && txn.start_ms + i64::from(txn.timeout_ms) < self.cx.now_ms
+            && txn.start_ms + i64::from(txn.timeout_ms) < time_ms
     }
 
-    fn is_expired(&self, txn: &TxnMetadata) -> bool {
+    fn is_expired(&self, txn: &TxnMetadata, time_ms: i64) -> bool {
         let is_idle = matches!(
             txn.state,
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort
         );
-        is_idle && txn.last_update_ms <= self.cx.now_ms - i64::from(self.config.id_expiration_ms)
+        is_idle && txn.last_update_ms <= time_ms - i64::from(self.config.id_expiration_ms)
     }
 }

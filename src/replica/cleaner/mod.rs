@@ -1,12 +1,13 @@
 //! Schedules log compaction (Kafka: `LogCleaner` and `LogCleanerManager`).
 //!
 //! This file runs the workers, selects the filthiest log, maintains `cleaner-offset-checkpoint` and
-//! tracks uncleanable partitions. `pass.rs` runs one pass over one log. Rewriting segments is the
-//! job of `storage::clean`.
+//! tracks uncleanable partitions. `pass.rs` runs one pass over one log, and `ahead.rs` compacts all
+//! logs when a test lets time pass. Rewriting segments is the job of `storage::clean`.
 //!
 //! A pass takes the partition's lock only to list the segments and to swap in the cleaned ones. A
 //! batch with a bad checksum is never compacted: its log is marked uncleanable instead.
 
+mod ahead;
 mod pass;
 #[cfg(test)]
 mod purge_tests;
@@ -200,7 +201,7 @@ impl LogCleaner {
         self.remove_deleted_partitions();
         let Some(selected) = self.select_filthiest(worker_id) else { return false };
         let started_at = self.env.clock.now();
-        let stats = self.clean_log(&selected);
+        let stats = self.clean_log(&selected, 0);
         let elapsed = self.env.clock.now() - started_at;
         let mut state = self.state();
         state.in_progress.remove(&selected.partition.name());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{LogCleaner, LogToClean};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::Partition;
-use ottla_base::common::{BrokerId, lock};
+use ottla_base::common::{BrokerId, lock, millis};
 use ottla_storage::{
     CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, clean,
 };
@@ -17,8 +17,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 impl LogCleaner {
-    /// Compacts the log. Returns `None` if the pass failed or was aborted.
-    pub(super) fn clean_log(&self, selected: &LogToClean) -> Option<CleanStats> {
+    /// Compacts the log as if `ahead_ms` had passed. Returns `None` if the pass failed or was aborted.
+    pub(super) fn clean_log(&self, selected: &LogToClean, ahead_ms: i64) -> Option<CleanStats> {
         let partition = &selected.partition;
         let _permit = partition.try_rewrite()?;
         // Write the recovery points first. Crash recovery scans the log above them and would treat
@@ -29,7 +29,8 @@ impl LogCleaner {
             .ok()?;
         let mut pass = PartitionPass { cleaner: self, partition };
         let awaited = partition.replicas_out_of_sync();
-        let limits = self.limits(partition, partition.may_begin_purge(self.env.clock.now()));
+        let may_purge = partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
+        let limits = CleanLimits { ahead_ms, ..self.limits(partition, may_purge) };
         match clean(&view, &context, &selected.cleanable, &limits, &mut pass) {
             Ok(stats) => {
                 let topic = &*partition.topic;
@@ -68,6 +69,7 @@ impl LogCleaner {
             delete_retention_ms: partition.config().delete_retention_ms,
             may_purge,
             now_ms: self.env.clock.wall_ms(),
+            ahead_ms: 0,
         }
     }
 

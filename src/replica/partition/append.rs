@@ -143,6 +143,11 @@ impl Partition {
         self.with_state(|state, _| Ok(writable_log(state, acks, None, &config)?.start_offset()))
     }
 
+    /// Whether this replica leads, and has enough others in sync for `acks=all`.
+    pub fn is_writable(&self) -> bool {
+        self.check_writable(RequiredAcks::All).is_ok()
+    }
+
     /// Like [`Partition::check_writable`], for a coordinator. Returns whether the disk has room.
     pub(crate) fn check_journal_writable(&self) -> Result<bool, AppendError> {
         let config = self.config();

@@ -73,6 +73,14 @@ impl Partition {
         self.config().is_compacted() && self.with_state(|state, _| state.cleanable_log().is_some())
     }
 
+    /// Seals the active segment if it will be too old `ahead_ms` from now.
+    pub(crate) fn roll_if_due(&self, now_ms: i64, ahead_ms: i64) -> Result<(), DiskError> {
+        self.with_state(|state, _| {
+            let Some(log) = state.cleanable_log() else { return Ok(()) };
+            if log.is_roll_due_at(now_ms + ahead_ms)? { log.roll(now_ms) } else { Ok(()) }
+        })
+    }
+
     /// The offset from which records have been fetched anew since the last call, if there is one.
     pub(crate) fn take_lowest_cut(&self) -> Option<Offset> {
         self.with_state(|state, _| state.take_lowest_cut())
@@ -123,13 +131,19 @@ impl Partition {
         });
     }
 
-    /// Deletes the segments that are past retention. The caller removes their files.
-    pub(crate) fn delete_old_segments(&self, now_ms: i64) -> Result<DeletedSegments, StorageError> {
+    /// Deletes the segments that are past retention `ahead_ms` from now. The caller removes their
+    /// files.
+    pub(crate) fn delete_old_segments(
+        &self,
+        now_ms: i64,
+        ahead_ms: i64,
+    ) -> Result<DeletedSegments, StorageError> {
         let config = self.config();
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
             let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
-            let (until, includes_active) = deletable_until(log, high_watermark, &config, now_ms)?;
+            let (until, includes_active) =
+                deletable_until(log, high_watermark, &config, now_ms + ahead_ms)?;
             if includes_active {
                 log.roll(now_ms)?;
             }

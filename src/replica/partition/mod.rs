@@ -169,6 +169,10 @@ impl Partition {
         self.with_state(|state, _| state.role().leader_epoch)
     }
 
+    pub fn high_watermark(&self) -> Offset {
+        self.with_state(|state, _| state.high_watermark())
+    }
+
     pub(crate) fn dir_index(&self) -> usize {
         self.dir_index.load(Ordering::Acquire)
     }

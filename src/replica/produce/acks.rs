@@ -70,7 +70,7 @@ pub enum ProduceResult {
 
 impl ProduceResult {
     /// Waits for any pending acknowledgements and returns the final results.
-    pub(crate) async fn wait(self) -> Vec<PartitionAppendResult> {
+    pub async fn wait(self) -> Vec<PartitionAppendResult> {
         match self {
             Self::Complete(results) => results,
             Self::Delayed(delayed) => delayed.wait().await,

@@ -21,6 +21,8 @@ pub(super) struct BatchFilter<'a> {
     /// so that the cleaned range still ends at this offset.
     pub end_offset: Offset,
     pub now_ms: i64,
+    /// The latest delete horizon that counts as past.
+    pub expired_until_ms: i64,
     pub delete_retention_ms: i64,
     pub may_purge: bool,
     /// The offset after the last tombstone or marker that has expired and was removed, or 0.
@@ -58,7 +60,7 @@ impl BatchFilter<'_> {
     ) -> Result<FilteredBatch, BatchError> {
         let (can_discard, aborted_txn) = self.track_transactions(header, bytes)?;
         let horizon = header.delete_horizon();
-        let is_past_horizon = horizon.is_some_and(|horizon| horizon <= self.now_ms);
+        let is_past_horizon = horizon.is_some_and(|horizon| horizon <= self.expired_until_ms);
         let discard_records = can_discard
             && (!header.is_control()
                 || is_past_horizon

@@ -76,6 +76,8 @@ pub struct CleanLimits {
     /// Whether tombstones and markers are removed when that time has passed.
     pub may_purge: bool,
     pub now_ms: i64,
+    /// Tombstones and markers expire as if this much more time had passed. It is 0 outside tests.
+    pub ahead_ms: i64,
 }
 
 /// The statistics of a completed pass.
@@ -134,6 +136,7 @@ pub fn clean(
         last_records: &context.last_records,
         end_offset,
         now_ms: limits.now_ms,
+        expired_until_ms: limits.now_ms + limits.ahead_ms,
         delete_retention_ms: limits.delete_retention_ms,
         may_purge: limits.may_purge,
         purged_below: 0,

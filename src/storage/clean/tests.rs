@@ -87,6 +87,7 @@ pub(super) fn limits(now_ms: i64) -> CleanLimits {
         delete_retention_ms: DAY_MS,
         may_purge: true,
         now_ms,
+        ahead_ms: 0,
     }
 }
 

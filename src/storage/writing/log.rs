@@ -393,6 +393,15 @@ impl Log {
         Ok(age_ms > config.segment_ms - active.jitter_ms)
     }
 
+    /// Whether a record with the timestamp `time_ms` would start a new segment for its age.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the first batch cannot be read.
+    pub fn is_roll_due_at(&mut self, time_ms: i64) -> Result<bool, DiskError> {
+        let age_ms = self.active.age_ms(time_ms, time_ms)?;
+        Ok(age_ms > self.config.load().segment_ms - self.active.jitter_ms)
+    }
+
     /// Seals the active segment, unless it is empty, and starts a new one at the log end offset.
     /// Also writes the producer snapshot from which recovery of the new segment would start.
     ///

@@ -41,6 +41,10 @@ impl DeletedSegments {
         self.0.is_empty()
     }
 
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Removes the files, ignoring those that were already removed with their partition directory.
     /// The caller first waits for `file.delete.delay.ms`.
     ///

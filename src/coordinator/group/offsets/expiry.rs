@@ -21,14 +21,28 @@ impl GroupDecider<'_> {
         self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now + interval);
     }
 
-    /// Runs one bounded step of the expiry scan, starting at `cursor`, and re-arms the timer. Empty
-    /// groups that have no offsets left are deleted.
+    /// Runs one step of the expiry scan, and re-arms the timer.
     pub fn expire_offsets(&mut self, groups: &mut ClassicGroups, cursor: &mut Option<GroupId>) {
+        self.expire_offsets_at(groups, cursor, self.cx.now_ms);
+        match cursor {
+            Some(_) => self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now),
+            None => self.arm_expiry_timer(),
+        }
+    }
+
+    /// Deletes a bounded number of the offsets that have expired at `time_ms`, starting at `cursor`,
+    /// and returns that number. Empty groups that have no offsets left are deleted.
+    pub fn expire_offsets_at(
+        &mut self,
+        groups: &mut ClassicGroups,
+        cursor: &mut Option<GroupId>,
+        time_ms: i64,
+    ) -> usize {
         let first = cursor.take().unwrap_or_default();
         let state = self.state;
         for (visited, (group_id, stored)) in state.groups_from(first).enumerate() {
             let is_finished = visited < EXPIRY_GROUPS_MAX
-                && self.expire_group(groups, group_id, stored) == DeletionProgress::Done;
+                && self.expire_group(groups, group_id, stored, time_ms) == DeletionProgress::Done;
             if !is_finished {
                 *cursor = Some(group_id.clone());
                 break;
@@ -39,10 +53,7 @@ impl GroupDecider<'_> {
         if count > 0 {
             self.decision.effects.push(GroupEffect::OffsetsExpired { count });
         }
-        match cursor {
-            Some(_) => self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now),
-            None => self.arm_expiry_timer(),
-        }
+        count
     }
 
     fn expire_group(
@@ -50,6 +61,7 @@ impl GroupDecider<'_> {
         groups: &mut ClassicGroups,
         group_id: &GroupId,
         stored: &StoredGroup,
+        time_ms: i64,
     ) -> DeletionProgress {
         let classic = groups.get(group_id);
         let (metadata, consumer) = match stored {
@@ -73,7 +85,8 @@ impl GroupDecider<'_> {
                 }
                 _ => metadata.map(|metadata| retention_start_in_empty_group(metadata, committed)),
             };
-            let is_expired = start_ms.is_some_and(|start| self.is_expired(committed, start));
+            let is_expired =
+                start_ms.is_some_and(|start| time_ms >= self.expiry_ms(committed, start));
             if is_expired && !self.state.is_pending(key) {
                 records.push(GroupRecord::offset_tombstone(key.clone()));
             } else {
@@ -94,10 +107,10 @@ impl GroupDecider<'_> {
     }
 
     /// A retention time sent by the client (OffsetCommit v2 to v4) overrides the broker's.
-    fn is_expired(&self, committed: &CommittedOffset, start_ms: i64) -> bool {
+    fn expiry_ms(&self, committed: &CommittedOffset, start_ms: i64) -> i64 {
         let retention_ms = i64::from(self.config.offsets_retention_minutes) * 60_000;
         let expires_ms = start_ms.saturating_add(retention_ms);
-        self.cx.now_ms >= committed.expire_timestamp_ms.unwrap_or(expires_ms)
+        committed.expire_timestamp_ms.unwrap_or(expires_ms)
     }
 }
 

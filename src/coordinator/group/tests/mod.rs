@@ -2,6 +2,7 @@
 //! directly (`fixture.rs`); `coordinator.rs` and `sim/` use runtimes (`coordinator_fixture.rs`).
 //! "Probe C051" and the like refer to the matching case in `compat-tests/protocol/probes`.
 
+mod ahead;
 mod consumer_groups;
 mod coordinator;
 mod coordinator_fixture;
