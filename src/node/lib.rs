@@ -80,7 +80,10 @@ pub use ottla_broker::{
     Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, JournalResult, RequestMatch,
 };
 pub use recovery::{RecoveryReport, recover_quorum};
-pub use test_control::{ClearFaultsParams, InjectedFault, TestControl, TestError};
+pub use test_control::{
+    AdvanceParams, AdvanceResult, ClearFaultsParams, InjectedFault, Record, SeedResult,
+    TestControl, TestError,
+};
 pub use topic_spec::{TopicList, TopicSpec};
 
 /// How long connections may take to finish their requests at shutdown.

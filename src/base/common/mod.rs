@@ -5,7 +5,7 @@
 //! - `failure`: an error that ends the program.
 //! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
 //! - `invariant`: the `invariant!` macro.
-//! - `java_hash`: the order of Java's hash tables.
+//! - `java_hash`: the order of Java's hash tables, and the partition of a key.
 //! - `lock`: a mutex without poisoning.
 //! - `millis`: a duration from Kafka's milliseconds.
 //! - `secret`: values that must not be printed. `redaction`: secrets within other text.
@@ -41,7 +41,9 @@ pub use ids::{
     parse_uuid,
 };
 pub use invariant::broken_invariant;
-pub use java_hash::{java_bucket, java_hash, sort_in_hash_order, sort_in_sized_hash_order};
+pub use java_hash::{
+    java_bucket, java_hash, key_partition, sort_in_hash_order, sort_in_sized_hash_order,
+};
 pub use lock::lock;
 pub use millis::millis;
 pub use redaction::{hide_after_name, hide_argument, hide_in_value, hide_secrets};

@@ -10,11 +10,12 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{MethodRouter, any, post};
+use futures_util::{StreamExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::nodes::{error_response, json_response};
-use crate::test_control::{TestControl, TestError};
+use crate::test_control::{SeedResult, TestControl, TestError};
 use ottla_base::env::Tasks;
 
 /// Far above any rule or list of topics.
@@ -33,6 +34,8 @@ pub(super) fn router(control: Arc<TestControl>, tasks: &Tasks) -> Router {
         ("faults", routes.json(async |control, fault| control.inject(&fault))),
         ("faults/clear", routes.json(async |control, params| control.clear_faults(params))),
         ("requests", routes.requests()),
+        ("records", routes.raw(seed_lines)),
+        ("advance", routes.json(async |control, params| control.advance(params).await)),
     ];
     let names = Vec::from_iter(table.iter().map(|(name, _)| *name)).join(", ");
     let reason = format!("there is no such route; those below /test/ are {names}");
@@ -81,6 +84,14 @@ impl TestRoutes {
             respond(result.unwrap_or_else(|error| Err(TestError::Failure(error.to_string()))))
         })
     }
+}
+
+async fn seed_lines(control: Arc<TestControl>, body: Body) -> Result<SeedResult, TestError> {
+    let mut chunks = body.into_data_stream().map_err(std::io::Error::other).fuse();
+    let result = control.seed_lines(&mut chunks).await;
+    // A client that is still sending would see a broken connection instead of the error.
+    while let Some(Ok(_)) = chunks.next().await {}
+    result
 }
 
 async fn read_json<P: DeserializeOwned>(body: Body) -> Result<P, TestError> {

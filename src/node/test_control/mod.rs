@@ -5,16 +5,22 @@
 //! a call to its end, because half of one may leave the brokers between two states.
 //!
 //! `faults.rs` has the faults and the journal, and `release.rs` has `--as-kafka`.
+//! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
 //!
 //! HTTP and the library's interface only translate, and do not belong here.
 
+mod advance;
 mod faults;
+mod records;
 mod release;
+#[cfg(test)]
+mod seeded_tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crate::NodeError;
 use ottla_base::common::{BrokerId, lock};
@@ -22,7 +28,9 @@ use ottla_base::env::{Env, Files};
 use ottla_broker::{Broker, TestHooks};
 use ottla_config::BrokerConfig;
 
+pub use advance::{AdvanceParams, AdvanceResult};
 pub use faults::{ClearFaultsParams, InjectedFault};
+pub use records::{Record, SeedResult};
 pub(crate) use release::release_feature_levels;
 
 /// Marks a data directory as made for tests, and holds the snapshots.
@@ -30,6 +38,10 @@ const DIR_NAME: &str = ".ottla-test";
 /// What a directory has that was formatted, but never used.
 const UNUSED_ENTRIES: [&str; 4] =
     ["meta.properties", "bootstrap.checkpoint", "__cluster_metadata-0", "lost+found"];
+
+/// How long a call waits for the nodes, as for the election that follows a kill.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The reason why a call has failed.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +121,8 @@ impl TestControl {
     /// The last step of the startup, once all nodes run and before the ready line.
     pub async fn prepare(&self) -> Result<(), TestError> {
         let image = self.running_brokers().await?.brokers[0].image();
-        release::check_feature_levels(&self.config, &image)
+        release::check_feature_levels(&self.config, &image)?;
+        self.seed_from_file().await
     }
 
     pub(crate) fn hooks(&self) -> Arc<TestHooks> {
@@ -128,6 +141,18 @@ impl TestControl {
     /// Waits for the call in progress, and keeps others from starting.
     pub(crate) async fn take_turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.turn.lock().await
+    }
+
+    /// Returns `false` if `condition` has not come true within [`WAIT_MAX`].
+    async fn wait_until(&self, mut condition: impl FnMut() -> bool) -> bool {
+        let deadline = self.env.clock.deadline_in(WAIT_MAX);
+        while !condition() {
+            if self.env.clock.now() >= deadline {
+                return false;
+            }
+            self.env.clock.sleep(POLL_INTERVAL).await;
+        }
+        true
     }
 
     async fn running_brokers(&self) -> Result<RunningBrokers<'_>, TestError> {

@@ -3,6 +3,7 @@
 use crate::ToolResult;
 use crate::client::properties::ClientProperties;
 use crate::console::unknown_class;
+use ottla_base::common::key_partition;
 
 const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
 
@@ -41,7 +42,7 @@ impl Partitioner {
         available: &[usize],
     ) -> usize {
         if let Some(key) = key.filter(|_| !self.ignores_keys) {
-            return (murmur2(key.as_bytes()) & 0x7fff_ffff) as usize % count;
+            return key_partition(key.as_bytes(), count);
         }
         let partition = available[self.cursor % available.len()];
         self.bytes += bytes;
@@ -51,23 +52,6 @@ impl Partitioner {
         }
         partition
     }
-}
-
-/// MurmurHash2 with Kafka's seed.
-fn murmur2(data: &[u8]) -> u32 {
-    const FACTOR: u32 = 0x5bd1_e995;
-    let (words, tail) = data.as_chunks::<4>();
-    let mut hash = 0x9747_b28c ^ data.len() as u32;
-    for word in words {
-        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
-        hash = hash.wrapping_mul(FACTOR) ^ (word ^ (word >> 24)).wrapping_mul(FACTOR);
-    }
-    if !tail.is_empty() {
-        let word = tail.iter().rev().fold(0, |word, byte| (word << 8) | u32::from(*byte));
-        hash = (hash ^ word).wrapping_mul(FACTOR);
-    }
-    hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
-    hash ^ (hash >> 15)
 }
 
 #[cfg(test)]

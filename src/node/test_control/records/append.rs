@@ -1,0 +1,186 @@
+//! Creates the topics of staged records, and appends their batches at the leaders with `acks=all`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::staging::{StagedBatch, StagedRecords};
+use super::{SeedResult, TestControl, TestError};
+use crate::{TopicSpec, topics};
+use ottla_base::common::{TopicPartition, VerificationGuard};
+use ottla_broker::Broker;
+use ottla_replica::{
+    PartitionAppend, ProduceParams, ProduceResult, ReplicaError, RetriableReplicaError,
+};
+
+/// How much a leader appends before it waits for its followers.
+const WINDOW_BYTES: usize = 4 << 20;
+/// Any version would do, since the batches are not compressed.
+const PRODUCE_VERSION: i16 = 9;
+const ACK_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl TestControl {
+    /// Creates the file `mark` just before the first record is written.
+    pub(super) async fn write_records(
+        &self,
+        staged: StagedRecords,
+        mark: Option<&Path>,
+    ) -> Result<SeedResult, TestError> {
+        let StagedRecords { count, topics, mut batches } = staged;
+        let running = self.running_brokers().await?;
+        let brokers = &running.brokers[..];
+        let image = brokers[0].image();
+        let existing = batches.iter().filter(|it| image.topic(&it.partition.topic).is_some());
+        self.wait_for_leaders(brokers, existing.map(|it| &it.partition).collect())
+            .await
+            .map_err(TestError::Conflict)?;
+        self.create_missing_topics(brokers, &topics).await?;
+        if let Some(mark) = mark {
+            let written = self.env.files.write_atomic(mark, b"");
+            written.map_err(|error| TestError::Failure(format!("{}: {error}", mark.display())))?;
+        }
+        let failure = |reason| TestError::Failure(format!("{reason}; some records may be written"));
+        // A second round follows only if a leader has changed meanwhile.
+        while !batches.is_empty() {
+            let partitions = batches.iter().map(|it| &it.partition).collect();
+            self.wait_for_leaders(brokers, partitions).await.map_err(failure)?;
+            for broker in brokers {
+                let rest = broker.env.tasks.spawn_data(append_as_leader(broker.clone(), batches));
+                batches =
+                    rest.await.unwrap_or_else(|error| Err(error.to_string())).map_err(failure)?;
+            }
+        }
+        Ok(SeedResult { count })
+    }
+
+    async fn wait_for_leaders(
+        &self,
+        brokers: &[Arc<Broker>],
+        mut waiting: BTreeSet<&TopicPartition>,
+    ) -> Result<(), String> {
+        self.wait_until(|| {
+            waiting.retain(|partition| !brokers.iter().any(|it| can_append(it, partition)));
+            // No election helps a partition whose replicas are all stopped.
+            waiting
+                .first()
+                .is_none_or(|it| !brokers.iter().any(|broker| may_have_replica(broker, it)))
+        })
+        .await;
+        let Some(partition) = waiting.first() else { return Ok(()) };
+        Err(format!("{partition} has no leader, or too few replicas in sync; start its nodes"))
+    }
+
+    /// Returns when all `brokers` know each topic with the given number of partitions.
+    async fn create_missing_topics(
+        &self,
+        brokers: &[Arc<Broker>],
+        topics: &BTreeMap<Arc<str>, i32>,
+    ) -> Result<(), TestError> {
+        let specs = topics.iter().map(|(name, count)| TopicSpec {
+            name: name.to_string(),
+            partitions: Some(*count),
+            replicas: None,
+            configs: Default::default(),
+        });
+        let (creator, specs) = (brokers[0].clone(), specs.collect());
+        let created =
+            brokers[0].env.tasks.spawn_data(async move { topics::create(&creator, specs).await });
+        let created = created.await.map_err(|error| TestError::Failure(error.to_string()))?;
+        created.map_err(|error| TestError::Conflict(error.to_string()))?;
+        let knows_all = |broker: &Arc<Broker>| {
+            let image = broker.image();
+            topics.keys().all(|name| image.topic(name).is_some())
+        };
+        self.wait_until(|| brokers.iter().all(knows_all)).await;
+        for (name, count) in topics {
+            let counts = brokers.iter().map(|it| Some(it.image().topic(name)?.partition_count()));
+            if counts.max().flatten() != Some(*count) {
+                let reason = format!("topic `{name}` was changed while the records were read");
+                return Err(TestError::Conflict(reason));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A broker that has not heard of the partition yet may still get a replica.
+fn may_have_replica(broker: &Broker, partition: &TopicPartition) -> bool {
+    let image = broker.image();
+    let known = image.topic(&partition.topic).and_then(|it| it.partition(partition.partition));
+    known.is_none_or(|it| it.replicas.contains(&broker.id))
+}
+
+fn can_append(broker: &Broker, partition: &TopicPartition) -> bool {
+    let replica = broker.replicas.topics.partition(&partition.topic, partition.partition);
+    replica.is_some_and(|replica| replica.is_writable())
+}
+
+/// Appends the batches of the partitions that `broker` leads, and returns the others.
+async fn append_as_leader(
+    broker: Arc<Broker>,
+    batches: Vec<StagedBatch>,
+) -> Result<Vec<StagedBatch>, String> {
+    // Once a batch is left to another round, the later ones of its partition must follow it.
+    let (mut rest, mut skipped) = (Vec::new(), BTreeSet::new());
+    let mut batches = batches.into_iter().peekable();
+    while batches.peek().is_some() {
+        let (mut window, mut window_bytes) = (Vec::new(), 0);
+        while window_bytes < WINDOW_BYTES
+            && let Some(batch) = batches.next()
+        {
+            let partition = batch.partition.clone();
+            if !skipped.contains(&partition) && can_append(&broker, &partition) {
+                let bytes =
+                    batch.load().map_err(|error| format!("cannot read a batch: {error}"))?;
+                window_bytes += bytes.len();
+                if let Some(result) = append(&broker, &partition, bytes).await? {
+                    window.push((partition, result));
+                    continue;
+                }
+            }
+            skipped.insert(partition);
+            rest.push(batch);
+        }
+        for (partition, result) in window {
+            for appended in result.wait().await {
+                appended.result.map_err(|error| format!("{partition}: {error}"))?;
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(rest)
+}
+
+/// Returns `None` if nothing was written because the leader or the ISR has just changed.
+async fn append(
+    broker: &Broker,
+    partition: &TopicPartition,
+    records: Bytes,
+) -> Result<Option<ProduceResult>, String> {
+    use RetriableReplicaError::{NotEnoughReplicas, NotLeader, UnknownPartition};
+    let topic = broker.replicas.topics.by_name(&partition.topic).ok_or(UnknownPartition.into());
+    let verification_guard = VerificationGuard::NotRequired;
+    let params = ProduceParams {
+        acks: -1,
+        timeout: ACK_TIMEOUT,
+        version: PRODUCE_VERSION,
+        internal_topics_allowed: false,
+        partitions: vec![PartitionAppend {
+            topic,
+            partition: partition.partition,
+            records,
+            verification_guard,
+        }],
+        heavy_check_time: None,
+    };
+    let result = broker.replicas.writer.produce(params).await;
+    let ProduceResult::Complete(results) = &result else { return Ok(Some(result)) };
+    match &results[0].result {
+        Ok(()) => Ok(Some(result)),
+        Err(ReplicaError::Retriable(NotLeader { .. } | NotEnoughReplicas { .. })) => Ok(None),
+        Err(error) => Err(format!("{partition}: {error}")),
+    }
+}
