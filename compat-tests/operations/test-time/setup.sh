@@ -1,0 +1,3 @@
+#!/bin/bash
+# setup.sh : confluent-kafka-python (CONFLUENT_KAFKA)
+exec "$SUPPORT/python/setup.sh"
