@@ -1,0 +1,26 @@
+package org.springframework.kafka.test;
+
+import org.apache.kafka.common.test.KafkaClusterTestKit;
+import ottla.test.replace.SpringBroker;
+
+/** Takes the place of Spring's class of this name in spring-kafka-test 4. */
+public class EmbeddedKafkaKraftBroker extends SpringBroker {
+    private KafkaClusterTestKit kit;
+
+    public EmbeddedKafkaKraftBroker(int count, int partitions, String... topics) {
+        super(true, count, partitions, topics);
+    }
+
+    @Override
+    public EmbeddedKafkaKraftBroker kafkaPorts(int... ports) {
+        super.kafkaPorts(ports);
+        return this;
+    }
+
+    public synchronized KafkaClusterTestKit getCluster() {
+        if (kit == null) {
+            kit = new KafkaClusterTestKit(cluster, ports().length);
+        }
+        return kit;
+    }
+}

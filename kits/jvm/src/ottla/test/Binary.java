@@ -1,0 +1,88 @@
+package ottla.test;
+
+import static java.nio.charset.StandardCharsets.US_ASCII;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.math.BigInteger;
+import java.net.URL;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.security.DigestInputStream;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.util.Locale;
+
+/** Finds the broker's program: the one that OTTLA_BIN names, or else the one in this platform's jar. */
+final class Binary {
+    private static Path unpacked;
+
+    private Binary() { }
+
+    static synchronized Path path() {
+        String given = System.getenv("OTTLA_BIN");
+        if (given != null && !given.isEmpty()) {
+            if (!Files.isRegularFile(Path.of(given)) || !Files.isExecutable(Path.of(given))) {
+                throw new OttlaException("OTTLA_BIN is `" + given + "`, which is not an executable file");
+            }
+            return Path.of(given).toAbsolutePath();
+        }
+        if (unpacked == null) {
+            try {
+                unpacked = unpack();
+            } catch (IOException | NoSuchAlgorithmException e) {
+                throw new OttlaException("Ottla's binary could not be unpacked: " + e, e);
+            }
+        }
+        return unpacked;
+    }
+
+    private static String platform() {
+        String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "macos");
+        return system + "-" + System.getProperty("os.arch").replace("amd64", "x86_64");
+    }
+
+    private static Path unpack() throws IOException, NoSuchAlgorithmException {
+        String name = "/META-INF/ottla/" + platform() + "/ottla";
+        URL packed = Binary.class.getResource(name);
+        if (packed == null) {
+            throw new OttlaException("the class path has no jar ottla-binary-" + platform()
+                + "; name a binary in OTTLA_BIN, or run on Kafka with -Dottla.enabled=false");
+        }
+        String checksum;
+        try (InputStream input = Binary.class.getResourceAsStream(name + ".sha256")) {
+            checksum = new String(input.readAllBytes(), US_ASCII);
+        }
+        Path target = cache().resolve(checksum).resolve("ottla");
+        if (Files.isExecutable(target) && Files.size(target) == packed.openConnection().getContentLengthLong()) {
+            return target;
+        }
+        // Other JVMs may do the same at this moment. The rename lets each of them see only a whole file.
+        Path part = Files.createTempFile(Files.createDirectories(target.getParent()), "ottla", ".part");
+        MessageDigest digest = MessageDigest.getInstance("SHA-256");
+        try (InputStream input = new DigestInputStream(packed.openStream(), digest)) {
+            Files.copy(input, part, StandardCopyOption.REPLACE_EXISTING);
+            if (!new BigInteger(1, digest.digest()).equals(new BigInteger(checksum, 16))) {
+                throw new OttlaException(packed + " does not have its checksum; fetch the jar again");
+            }
+            Files.setPosixFilePermissions(part, PosixFilePermissions.fromString("rwx------"));
+            return Files.move(part, target, StandardCopyOption.ATOMIC_MOVE);
+        } finally {
+            Files.deleteIfExists(part);
+        }
+    }
+
+    /** Never a folder with a known name that other users can write to, since they could plant a program there. */
+    private static Path cache() throws IOException {
+        Path chosen = Path.of(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
+        Path usual = Path.of(System.getProperty("user.home"), platform().startsWith("macos") ? "Library/Caches" : ".cache");
+        Path cache = (chosen.isAbsolute() ? chosen : usual).resolve("ottla");
+        // In a container the user often has no home, and Java then calls it "?".
+        if (cache.isAbsolute() && (cache.toFile().mkdirs() || Files.isDirectory(cache)) && Files.isWritable(cache)) {
+            return cache;
+        }
+        return Files.createTempDirectory("ottla-");
+    }
+}

@@ -1,0 +1,148 @@
+package ottla.test.replace;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.lang.invoke.MethodHandles;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import ottla.test.OttlaException;
+
+/** Defines classes under the names of other libraries before anything asks for the originals. The first definition wins. */
+public final class Replacements {
+    private static final ClassLoader LOADER = Replacements.class.getClassLoader();
+    private static final String SPRING = "org.springframework.kafka.test.";
+    private static final String SWITCH = "-Dottla.enabled=false";
+    private static final Set<String> SAID = ConcurrentHashMap.newKeySet();
+
+    private static boolean isDone;
+    private static OttlaException failure;
+
+    private Replacements() { }
+
+    public static synchronized void install() {
+        if (!isDone && isEnabled()) {
+            isDone = true;
+            try {
+                replaceTestKit("kafka3", "kafka.testkit.");
+                replaceTestKit("kafka4", "org.apache.kafka.common.test.");
+                replaceSpring();
+                rebase("org.testcontainers.containers.KafkaContainer", "org.testcontainers.containers.GenericContainer");
+                rebase("org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.KafkaHelper");
+                rebase("org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.kafka.KafkaHelper");
+            } catch (OttlaException e) {
+                failure = e;
+            }
+        }
+        // Later tests must not run on Kafka unnoticed either.
+        if (failure != null) {
+            throw failure;
+        }
+    }
+
+    private static boolean isEnabled() {
+        String value = System.getProperty("ottla.enabled", "true").strip();
+        if (!value.matches("(?i)true|false")) {
+            throw new OttlaException("ottla.enabled is `" + value + "`, but must be true or false");
+        }
+        return Boolean.parseBoolean(value);
+    }
+
+    /** Prints a line once. It goes past the logging libraries, which tests often silence. */
+    static void say(String line) {
+        if (SAID.add(line)) {
+            System.err.println("Ottla: " + line);
+        }
+    }
+
+    static void announce(Object replaced) {
+        say(replaced.getClass().getName() + " runs on Ottla instead of Apache Kafka; " + SWITCH + " turns this off");
+    }
+
+    /** For the members that would hand out the insides of Kafka. */
+    public static UnsupportedOperationException unsupported(String member) {
+        return new UnsupportedOperationException(
+            member + " needs Apache Kafka inside this JVM, but Ottla runs in its place; " + SWITCH + " turns that off");
+    }
+
+    private static void replaceTestKit(String folder, String prefix) {
+        if (exists(prefix + "KafkaClusterTestKit")) {
+            for (String nested : new String[] {"", "$Builder", "$ClientPropertiesBuilder"}) {
+                replace(folder, prefix + "KafkaClusterTestKit" + nested, prefix + "TestKitNodes");
+            }
+            if (folder.equals("kafka4") && !exists(prefix + "SslManager")) {
+                replace(folder, prefix + "SslManager", prefix + "TestKitNodes");
+            }
+        }
+    }
+
+    private static void replaceSpring() {
+        String neighbour = SPRING + "EmbeddedKafkaBroker";
+        if (exists(SPRING + "EmbeddedKafkaZKBroker")) {
+            replace("kafka3", SPRING + "EmbeddedKafkaKraftBroker", neighbour);
+            replace("kafka3", SPRING + "EmbeddedKafkaZKBroker", neighbour);
+        } else if (exists(SPRING + "EmbeddedKafkaKraftBroker")) {
+            replace("kafka4", SPRING + "EmbeddedKafkaKraftBroker", neighbour);
+        } else if (exists(neighbour)) {
+            sayTooOld(neighbour);
+        }
+    }
+
+    private static void sayTooOld(String name) {
+        say(name + " still runs on Apache Kafka, because this release of its library is too old");
+    }
+
+    private static void replace(String folder, String name, String neighbour) {
+        define(name, neighbour, read("META-INF/ottla/" + folder + "/" + fileOf(name) + ".bytes"));
+    }
+
+    /**
+     * Defines the library's own class, but with {@link OttlaContainer} as its superclass. A class file has that name once, as a
+     * constant with its length in front, and no offsets that a constant of another length would break.
+     */
+    private static void rebase(String name, String neighbour) {
+        if (exists(name) && exists(neighbour)) {
+            String original = new String(read(fileOf(name)), ISO_8859_1);
+            String superclass = constant("org/testcontainers/containers/GenericContainer");
+            if (!original.contains(superclass)) {
+                throw new OttlaException("Ottla cannot replace this release of " + name + "; " + SWITCH + " runs the original");
+            }
+            define(name, neighbour, original.replace(superclass, constant("ottla/test/replace/OttlaContainer")).getBytes(ISO_8859_1));
+        } else if (exists(name)) {
+            sayTooOld(name);
+        }
+    }
+
+    private static String constant(String text) {
+        return "\1\0" + (char) text.length() + text;
+    }
+
+    /** {@code neighbour} is a class of the same package, which lends its loader. */
+    private static void define(String name, String neighbour, byte[] bytes) {
+        try {
+            MethodHandles.privateLookupIn(Class.forName(neighbour, false, LOADER), MethodHandles.lookup()).defineClass(bytes);
+        } catch (LinkageError | ReflectiveOperationException e) {
+            String reason = e.getClass() == LinkageError.class
+                ? "it has been loaded already. Run the tests on the JUnit Platform, or call Ottla.install() earlier"
+                : e.toString();
+            throw new OttlaException("Ottla cannot replace " + name + ": " + reason + ". " + SWITCH + " runs the original", e);
+        }
+    }
+
+    private static String fileOf(String name) {
+        return name.replace('.', '/') + ".class";
+    }
+
+    private static boolean exists(String name) {
+        return LOADER.getResource(fileOf(name)) != null;
+    }
+
+    private static byte[] read(String resource) {
+        try (InputStream input = LOADER.getResourceAsStream(resource)) {
+            return input.readAllBytes();
+        } catch (IOException e) {
+            throw new OttlaException(resource + " could not be read", e);
+        }
+    }
+}

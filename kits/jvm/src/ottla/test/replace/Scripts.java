@@ -1,0 +1,62 @@
+package ottla.test.replace;
+
+import java.io.IOException;
+import java.lang.reflect.Constructor;
+import java.nio.charset.Charset;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.testcontainers.containers.Container.ExecResult;
+import ottla.test.Ottla;
+import ottla.test.OttlaException;
+
+/** {@code execInContainer} without a container. Only Kafka's client scripts run, since anything else would act on this machine. */
+final class Scripts {
+    private static final Pattern SCRIPT = Pattern.compile("(?:.*/)?kafka-(topics|configs|acls|consumer-groups|groups|get-offsets"
+        + "|console-consumer|console-producer|broker-api-versions|log-dirs)(?:\\.sh)?");
+
+    private Scripts() { }
+
+    static ExecResult run(Ottla ottla, Charset charset, String[] command) throws IOException, InterruptedException {
+        boolean isPlainShellLine = command.length == 3 && command[0].matches("(.*/)?(ba)?sh") && command[1].equals("-c")
+            && command[2].matches("[\\w ./:=,@-]+");
+        List<String> words = List.of(isPlainShellLine ? command[2].strip().split(" +") : command);
+        Matcher script = SCRIPT.matcher(words.isEmpty() ? "" : words.get(0));
+        if (!script.matches()) {
+            throw new UnsupportedOperationException("Ottla runs without a container here, where only Kafka's scripts can be executed, not "
+                + words + ". A container with a network runs in Docker, and -Dottla.enabled=false runs the original");
+        }
+        List<String> arguments = new ArrayList<>();
+        for (int index = 1; index < words.size(); index++) {
+            if (words.get(index).matches("--(bootstrap-server|broker-list)")) {
+                index++;
+            } else if (!words.get(index).matches("--(bootstrap-server|broker-list)=.*")) {
+                arguments.add(words.get(index));
+            }
+        }
+        return execute(ottla.tool(script.group(1), arguments.toArray(String[]::new)), charset);
+    }
+
+    private static ExecResult execute(ProcessBuilder tool, Charset charset) throws IOException, InterruptedException {
+        Path output = Files.createTempFile("ottla-", ".out");
+        Path errors = Files.createTempFile("ottla-", ".err");
+        Process process = tool.redirectOutput(output.toFile()).redirectError(errors.toFile()).start();
+        try {
+            process.getOutputStream().close();
+            Constructor<ExecResult> result = ExecResult.class.getDeclaredConstructor(int.class, String.class, String.class);
+            result.setAccessible(true);
+            int code = process.waitFor();
+            String printed = new String(Files.readAllBytes(output), charset);
+            return result.newInstance(code, printed, new String(Files.readAllBytes(errors), charset));
+        } catch (ReflectiveOperationException e) {
+            throw new OttlaException("this release of Testcontainers has another ExecResult", e);
+        } finally {
+            process.destroy();
+            Files.delete(output);
+            Files.delete(errors);
+        }
+    }
+}
