@@ -18,6 +18,7 @@
 //!
 //! - A record below [`Log::durable_until`] survives any crash, at the same offset.
 //! - A failed append leaves nothing in the log.
+//! - A sealed segment may share its files with snapshots. It gets its own before any write.
 //! - Startup never deletes data that it cannot account for. It leaves such data alone or renames it
 //!   to `…-stray`.
 //!
@@ -50,6 +51,9 @@ pub use clean::{
 pub use directory::dir_checkpoints::CheckpointRow;
 pub use directory::locked_dir::{LOCK_FILE, LockedDir, LogDirSummary};
 pub use directory::log_dir::{DeletedLog, LogDir, LogDirOptions, LogDirOwner, META_PROPERTIES};
+pub use directory::log_snapshot::{
+    LogSnapshot, SnapshotDir, StageLogParams, StagedLog, flush_staged_logs,
+};
 pub use error::{DiskError, LogClientError, LogDirError, StorageError};
 pub use formats::checkpoint::CheckpointOffsets;
 pub use formats::meta_properties::MetaProperties;

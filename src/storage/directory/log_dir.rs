@@ -155,12 +155,34 @@ impl LogDir {
         start_offset: Offset,
         now_ms: i64,
     ) -> Result<Log, DiskError> {
-        self.context.files.create_dir_all(&dir).context("create", &dir)?;
+        self.create_partition_dir(&dir, topic_id, true)?;
+        self.new_loader(dir, config, start_offset, now_ms).load()
+    }
+
+    pub(crate) fn create_partition_dir(
+        &self,
+        dir: &Path,
+        topic_id: TopicId,
+        is_never_compacted: bool,
+    ) -> Result<(), DiskError> {
+        self.context.files.create_dir_all(dir).context("create", dir)?;
         let metadata = dir.join(PARTITION_METADATA);
-        let content = encode_partition_metadata(topic_id) + NEVER_COMPACTED;
+        let record = if is_never_compacted { NEVER_COMPACTED } else { "" };
+        let content = encode_partition_metadata(topic_id) + record;
         self.context.files.write(&metadata, content.as_bytes()).context("write", &metadata)?;
         self.unsynced.store(true, Ordering::Relaxed);
-        let mut loader = LogLoader {
+        Ok(())
+    }
+
+    /// The loader of a log that has no records yet.
+    pub(crate) fn new_loader(
+        &self,
+        dir: PathBuf,
+        config: Arc<ArcSwap<LogConfig>>,
+        start_offset: Offset,
+        now_ms: i64,
+    ) -> LogLoader {
+        LogLoader {
             dir: self.context.clone(),
             location: Arc::new(LogLocation::new(dir)),
             config,
@@ -171,8 +193,7 @@ impl LogDir {
             written_by_kafka: false,
             is_never_compacted: true,
             now_ms,
-        };
-        loader.load()
+        }
     }
 
     /// Writes the topic id of a log whose `partition.metadata` is missing or unusable.

@@ -176,6 +176,12 @@ impl LogLocation {
         self.truncation_count.fetch_add(1, Ordering::SeqCst);
     }
 
+    /// Voids the work that was planned on `previous`, whose place this log takes.
+    pub(crate) fn succeed(&self, previous: &Self) {
+        previous.count_truncation();
+        self.truncation_count.store(previous.truncation_count(), Ordering::SeqCst);
+    }
+
     pub(crate) fn dir(&self) -> PathBuf {
         self.state.read().unwrap_or_else(PoisonError::into_inner).dir.clone()
     }

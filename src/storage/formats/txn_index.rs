@@ -90,6 +90,7 @@ pub(crate) fn append(
 ) -> Result<(), DiskError> {
     let mut bytes = Vec::with_capacity((entries.len() - from) * ENTRY_BYTES);
     entries[from..].iter().for_each(|entry| entry.encode(&mut bytes));
+    files.unshare(path).context("copy", path)?;
     let file = files.open(path, OpenMode::Create).context("open", path)?;
     let position = (from * ENTRY_BYTES) as u64;
     file.write_all_at(&[&bytes], position).context("write", path)?;

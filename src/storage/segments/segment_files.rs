@@ -197,6 +197,22 @@ impl SegmentFiles {
         self.remove()
     }
 
+    /// Call this before a write to a segment that was sealed, whose files a snapshot may share.
+    ///
+    /// # Errors
+    /// [`DiskError`]; nothing may be written then.
+    pub(crate) fn unshare(&self) -> Result<(), DiskError> {
+        if !self.files.is_shared(&self.path(FileKind::Log)) {
+            return Ok(());
+        }
+        // The data file goes last, since it tells whether the indexes may be shared.
+        for path in FileKind::LOG_AND_INDEXES.map(|kind| self.path(kind)).iter().rev() {
+            self.files.unshare(path).inspect_err(|_| self.close()).context("copy", path)?;
+        }
+        self.close();
+        Ok(())
+    }
+
     fn is_deleted(&self) -> bool {
         let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
         suffix.ends_with(DELETED_SUFFIX)

@@ -86,6 +86,10 @@ impl LogLoader {
             self.recover(&mut log, listing, has_epochs)?;
         }
         self.restore_start_offset(&mut log)?;
+        // A crash may have taken the segment that followed a snapshot's last.
+        if log.end_offset > 0 {
+            log.active.file.unshare()?;
+        }
         // The files that showed the deletion are gone, so the epochs must show it to the next startup.
         if was_deleting && self.is_never_compacted && !self.had_clean_shutdown {
             log.flush().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
@@ -163,7 +167,7 @@ impl LogLoader {
     }
 
     /// Builds the in-memory state of an empty log, without touching any file.
-    fn empty_log(&self, base_offset: Offset) -> Log {
+    pub(crate) fn empty_log(&self, base_offset: Offset) -> Log {
         let file = self.segment_files(base_offset);
         let mut log = Log {
             dir: self.dir.clone(),
@@ -179,6 +183,7 @@ impl LogLoader {
             end_offset: base_offset,
             durable_until: base_offset,
             unsynced_from: base_offset,
+            trusted_end: self.recovery_point.unwrap_or(0),
             verified_from: base_offset,
             purged_below: 0,
             lost_start: None,

@@ -135,6 +135,7 @@ impl LogLoader {
             return Ok(SegmentTail::Empty);
         }
         let path = file.path(FileKind::Log);
+        file.unshare()?;
         let handle = file.open_log()?;
         let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
             foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;

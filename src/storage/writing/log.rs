@@ -108,6 +108,9 @@ pub struct Log {
     pub(crate) durable_until: Offset,
     /// The base offset of the first segment whose data, indexes or closing snapshot are unsynced.
     pub(crate) unsynced_from: Offset,
+    /// The recovery point with which the log was opened or restored. While an empty segment starts
+    /// there, recovery need not scan the one before, which would bring forgotten producers back.
+    pub(crate) trusted_end: Offset,
     /// Files were created or removed since the partition directory was last synced.
     pub(crate) dir_unsynced: bool,
     /// Batches from this offset on were written or recovered by this process. Older ones have their
@@ -144,6 +147,9 @@ impl Log {
     /// That segment's end offset would not do, because it belongs to the next segment after a roll.
     pub fn recovery_point(&self) -> Offset {
         let unsynced = self.sealed.iter().find(|s| s.base_offset() >= self.unsynced_from);
+        if unsynced.is_none() && self.active.base_offset() == self.trusted_end {
+            return self.durable_until.min((self.end_offset - 1).max(self.trusted_end));
+        }
         let next = unsynced.map_or(self.end_offset, |segment| segment.next_base_offset);
         self.durable_until.min((next - 1).max(self.first_base_offset()))
     }
@@ -408,13 +414,23 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the log is then unchanged.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), DiskError> {
+        self.seal_active(true, now_ms)
+    }
+
+    pub(crate) fn seal_active(
+        &mut self,
+        with_snapshot: bool,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
         if self.active.size_bytes == 0 {
             return Ok(());
         }
         let dir = self.dir.clone();
         self.release_preallocation();
         self.active.complete_indexes(&dir.files)?;
-        self.write_snapshot()?;
+        if with_snapshot {
+            self.write_snapshot()?;
+        }
         let next = self.create_segment(self.end_offset, now_ms)?;
         let old = std::mem::replace(&mut self.active, next);
         let sealed = SealedSegment::new(old.file, old.size_bytes, self.end_offset)
@@ -430,15 +446,18 @@ impl Log {
         now_ms: i64,
     ) -> Result<ActiveSegment, DiskError> {
         let dir = &self.dir;
-        let location = self.location.clone();
-        let cache = dir.fd_cache.clone();
-        let file = SegmentFiles::new(dir.files.clone(), location, base_offset, cache);
+        let file = self.segment_files(base_offset);
         let path = file.path(FileKind::Log);
         let created = dir.fd_cache.open_with_eviction(|| dir.files.open(&path, OpenMode::Create));
         let created = created.context("create", &path)?;
         created.set_len(0).context("truncate", &path)?;
         self.dir_unsynced = true;
         Ok(ActiveSegment::empty(file, now_ms, self.random_jitter_ms()))
+    }
+
+    pub(crate) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
+        let (files, cache) = (self.dir.files.clone(), self.dir.fd_cache.clone());
+        SegmentFiles::new(files, self.location.clone(), base_offset, cache)
     }
 
     pub(crate) fn random_jitter_ms(&self) -> i64 {

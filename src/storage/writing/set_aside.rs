@@ -117,7 +117,8 @@ impl Log {
             CutReason::Committed => Some(CutLabel::Committed { time_ms }),
             CutReason::Unconfirmed => Some(CutLabel::Unconfirmed { time_ms }),
         };
-        match self.set_partial_segment_aside(offset, label) {
+        let unshared = self.unshare_segment_at(offset);
+        match unshared.and_then(|()| self.set_partial_segment_aside(offset, label)) {
             Err(error) if error.is_transient() => return Ok(()),
             result => result?,
         }

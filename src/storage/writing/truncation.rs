@@ -200,6 +200,7 @@ impl Log {
             self.truncate_fully(offset, now_ms)?;
             return Ok(true);
         }
+        self.unshare_segment_at(offset)?;
         self.preallocation = None;
         self.location.count_truncation();
         while self.active.base_offset() > offset {
@@ -227,6 +228,12 @@ impl Log {
         self.sync_dir()?;
         rebuild_producers(self, &snapshots, now_ms)?;
         Ok(true)
+    }
+
+    /// Prepares the sealed segment that a cut at `offset` would make the active one.
+    pub(crate) fn unshare_segment_at(&self, offset: Offset) -> Result<(), DiskError> {
+        let segment = self.sealed.iter().find(|segment| segment.next_base_offset > offset);
+        segment.map_or(Ok(()), |segment| segment.file.unshare())
     }
 
     /// Removes all records and restarts the log at `offset`.

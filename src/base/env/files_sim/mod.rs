@@ -5,10 +5,11 @@
 //! lost, and which prefix of each directory's unsynced changes survives. Power can fail at any
 //! mutating call. The code under test sees an ordinary file system.
 //!
-//! This file implements the file operations. `controls` has the methods that tests call.
+//! This file implements the file operations, but for `links`. `controls` has the methods that tests call.
 
 #[cfg(any(test, feature = "testing"))]
 mod controls;
+mod links;
 #[cfg(test)]
 mod tests;
 
@@ -57,6 +58,8 @@ struct SimDisk {
     /// While this is true, every call fails. `SimFiles::crash` and `SimFiles::kill` reset it.
     powered_off: watch::Sender<bool>,
     is_full: bool,
+    /// Until a hard link is made, no file has several names.
+    has_links: bool,
     /// By inode, where the preallocated space ends. `None` if preallocation is not supported.
     allocated_ends: Option<BTreeMap<usize, usize>>,
     trace: TraceHash,
@@ -130,6 +133,7 @@ impl Default for SimFiles {
             calls_until_power_loss: None,
             powered_off: watch::Sender::new(false),
             is_full: false,
+            has_links: false,
             allocated_ends: None,
             trace: TraceHash::default(),
             #[cfg(any(test, feature = "testing"))]

@@ -1,0 +1,114 @@
+//! Hard links, by which snapshots and logs share their files.
+//!
+//! A write through one name would show under all, so a file that may have several is
+//! [unshared](Files::unshare) first.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use super::files::{File, Files, OpenMode, with_suffix};
+
+const COPY_CHUNK_BYTES: u64 = 1 << 20;
+
+impl Files {
+    /// Gives the file `from` the further name `to` in `target`. Where that fails, as between two
+    /// file systems, `to` becomes a copy. Nothing is synced, and an error may leave a part of `to`.
+    pub fn link_or_copy(&self, from: &Path, target: &Self, to: &Path) -> io::Result<()> {
+        let is_linked = match (self, target) {
+            (Self::Sim(source), Self::Sim(target)) => source.link(from, target, to).is_ok(),
+            (Self::Sim(_), _) | (_, Self::Sim(_)) => false,
+            _ => {
+                // A log opens its files for writing, and a link would keep their permissions.
+                let metadata = fs::symlink_metadata(from)?;
+                let is_linkable = metadata.is_file() && !metadata.permissions().readonly();
+                is_linkable && fs::hard_link(from, to).is_ok()
+            }
+        };
+        match is_linked {
+            true => Ok(()),
+            false => {
+                copy(&self.open(from, OpenMode::Read)?, &target.open(to, OpenMode::CreateNew)?)
+            }
+        }
+    }
+
+    /// Whether the file exists and has other names too.
+    pub fn is_shared(&self, path: &Path) -> bool {
+        match self {
+            Self::Sim(sim) => sim.is_shared(path),
+            _ => fs::metadata(path).is_ok_and(|metadata| metadata.nlink() > 1),
+        }
+    }
+
+    /// Durably replaces a [shared](Self::is_shared) file with a copy. Open handles keep the old one.
+    pub fn unshare(&self, path: &Path) -> io::Result<()> {
+        if !self.is_shared(path) {
+            return Ok(());
+        }
+        let temporary = with_suffix(path, ".tmp");
+        let replace = || {
+            let target = self.open(&temporary, OpenMode::Create)?;
+            target.set_len(0)?;
+            copy(&self.open(path, OpenMode::Read)?, &target)?;
+            target.sync_data()?;
+            self.rename(&temporary, path)?;
+            self.sync_dir(path.parent().unwrap_or(Path::new(".")))
+        };
+        replace().inspect_err(|_| drop(self.remove_file(&temporary)))
+    }
+}
+
+fn copy(source: &File, target: &File) -> io::Result<()> {
+    let size_bytes = source.size_bytes()?;
+    let mut chunk = Vec::new();
+    for position in (0..size_bytes).step_by(COPY_CHUNK_BYTES as usize) {
+        chunk.clear();
+        let count = (size_bytes - position).min(COPY_CHUNK_BYTES) as usize;
+        source.read_append(&mut chunk, position, count)?;
+        target.write_all_at(&[&chunk], position)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::SimFiles;
+
+    #[test]
+    fn a_write_to_an_unshared_file_reaches_no_other_name() {
+        let dir = tempfile::tempdir().unwrap();
+        for files in [Files::default(), Files::Sim(SimFiles::default())] {
+            let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
+            files.create_dir_all(dir.path()).unwrap();
+            files.write(&first, b"old").unwrap();
+            assert!(!files.is_shared(&first));
+            files.link_or_copy(&first, &files, &second).unwrap();
+            assert!(files.is_shared(&first) && files.is_shared(&second));
+            files.unshare(&second).unwrap();
+            assert!(!files.is_shared(&first));
+            assert_eq!(files.read(&second).unwrap(), b"old");
+            files.write(&second, b"new").unwrap();
+            assert_eq!(files.read(&first).unwrap(), b"old");
+        }
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_linked_is_copied() {
+        let dir = tempfile::tempdir().unwrap();
+        let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
+        let content = Vec::from_iter((0..2 * COPY_CHUNK_BYTES + 7).map(|it| (it % 251) as u8));
+        let (real, sim) = (Files::default(), Files::Sim(SimFiles::default()));
+        real.write(&first, &content).unwrap();
+        let mut permissions = fs::metadata(&first).unwrap().permissions();
+        permissions.set_readonly(true);
+        fs::set_permissions(&first, permissions).unwrap();
+        sim.create_dir_all(dir.path()).unwrap();
+        for target in [&real, &sim] {
+            real.link_or_copy(&first, target, &second).unwrap();
+            assert!(!target.is_shared(&second) && target.read(&second).unwrap() == content);
+        }
+    }
+}
