@@ -95,6 +95,25 @@ impl Broker {
         self.create_topics_for(None, topics, deadline).await
     }
 
+    /// Creates the internal topic `name` unless it exists. Clients only learn that their coordinator is
+    /// not available, so the reason for a rejection is logged.
+    pub async fn ensure_internal_topic(&self, name: &str) {
+        if self.image().topic(name).is_some() {
+            return;
+        }
+        let rejections = create_once(self, None, vec![new_topic(self, name)]).await;
+        if let Some(rejection) = rejections.first()
+            && self.auto_creations.warnings.try_acquire(self.env.clock.now().0).is_some()
+        {
+            tracing::warn!(
+                topic = name,
+                reason = rejection.error_message.as_deref(),
+                "cannot create an internal topic, so clients find no coordinator: check \
+                 offsets.topic.replication.factor and transaction.state.log.replication.factor"
+            );
+        }
+    }
+
     /// Like [`Self::create_topics`]. With a `client`, its permissions and its quota apply.
     async fn create_topics_for(
         &self,
@@ -156,25 +175,6 @@ pub async fn create_missing_topics(
         Err(_) => ErrorCode::InvalidTopicException,
     };
     names.iter().map(code).collect()
-}
-
-/// Creates the internal topic `name` unless it exists. Clients only learn that their coordinator is
-/// not available, so the reason for a rejection is logged.
-pub async fn ensure_internal_topic(broker: &Broker, name: &str) {
-    if broker.image().topic(name).is_some() {
-        return;
-    }
-    let rejections = create_once(broker, None, vec![new_topic(broker, name)]).await;
-    if let Some(rejection) = rejections.first()
-        && broker.auto_creations.warnings.try_acquire(broker.env.clock.now().0).is_some()
-    {
-        tracing::warn!(
-            topic = name,
-            reason = rejection.error_message.as_deref(),
-            "cannot create an internal topic, so clients find no coordinator: check \
-             offsets.topic.replication.factor and transaction.state.log.replication.factor"
-        );
-    }
 }
 
 /// As in Kafka, a default that is set on this broker takes precedence over the controller's.

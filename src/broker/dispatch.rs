@@ -17,7 +17,9 @@ use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
 use ottla_base::env::Instant;
-use ottla_net::{Acceptor, CloseReason, IncomingRequest, Reply, RequestProgress, Service};
+use ottla_net::{
+    Acceptor, CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service,
+};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::header::{RequestHeader, write_response_header};
@@ -291,6 +293,19 @@ impl Service for Dispatcher {
                 Box::pin(self.serve_timed(incoming, sample, route)).await
             }
         }
+    }
+
+    fn disconnection(
+        &self,
+        listener: &ListenerInfo,
+    ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        let hooks = self.role.test_hooks.as_ref()?;
+        // The nodes of a local cluster have a listener to themselves.
+        let config = self.role.config.load();
+        if config.ottla.brokers.is_some() && *listener.name == *config.listeners.inter_broker {
+            return None;
+        }
+        Some(Box::pin(hooks.gate.disconnection()))
     }
 }
 

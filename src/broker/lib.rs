@@ -87,8 +87,8 @@ pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
 pub use test_hooks::{
-    Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult,
-    RequestMatch, TestHooks,
+    Fault, FaultCount, GateHold, InvalidParams, JournalEntry, JournalItem, JournalQuery,
+    JournalResult, RequestMatch, TestHooks,
 };
 pub use transactions::{LocalMarkerWriter, MarkerChannel};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::config_rules::KafkaConfigRules;
 use super::error::ControllerError;
+use super::restore_topics::DeletedTopics;
 use super::security::TokenConfig;
 use ottla_base::common::BrokerId;
 use ottla_config::{BrokerConfig, ConfigEntry};
@@ -34,6 +35,8 @@ pub struct ControllerConfig {
     pub local_broker: Option<BrokerId>,
     pub tokens: TokenConfig,
     pub rules: Arc<dyn ConfigRules>,
+    /// `None` without `--test`.
+    pub deleted_topics: Option<Arc<DeletedTopics>>,
 }
 
 impl ControllerConfig {
@@ -54,6 +57,7 @@ impl ControllerConfig {
             local_broker,
             tokens: TokenConfig::new(config),
             rules: Arc::new(KafkaConfigRules::new(config.clone())),
+            deleted_topics: None,
         }
     }
 }

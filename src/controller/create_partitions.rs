@@ -9,6 +9,7 @@ use super::error::{
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement;
 use super::request::{CreatePartitionsParams, CreatePartitionsResult, NewPartitions};
+use super::restore_topics::first_epoch;
 use ottla_base::common::BrokerId;
 use ottla_base::env::Random;
 use ottla_metadata::{Image, TopicImage};
@@ -40,7 +41,7 @@ impl ControllerRequest for CreatePartitionsParams {
             let result = if is_repeated {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
-                add_partitions(image, topic, &random)
+                add_partitions(image, topic, &random, cx)
             };
             let result = result.and_then(|records| {
                 self.quota.charge(records.len())?;
@@ -74,6 +75,7 @@ fn add_partitions(
     image: &Image,
     request: &NewPartitions,
     random: &Random,
+    cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let topic = image.topic(&request.name).ok_or(ControllerError::UnknownTopic)?;
     let current = topic.partition_count();
@@ -92,7 +94,8 @@ fn add_partitions(
         Some(assignments) => validate_assignments(image, topic, added, assignments)?,
         None => placement::place_replicas(image, current, added, factor, random)?,
     };
-    Ok(placement::new_partition_records(image, topic.id, current, partitions)?)
+    let epoch = first_epoch(&topic.name, topic.id, cx);
+    Ok(placement::new_partition_records(image, topic.id, current, partitions, epoch)?)
 }
 
 fn validate_assignments(

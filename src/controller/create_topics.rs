@@ -12,6 +12,7 @@ use super::error::{
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
+use super::restore_topics::first_epoch;
 use super::topic_name::{self, Collisions};
 use super::{PartitionCountError, placement};
 use ottla_base::common::{BrokerId, TopicId, TopicName};
@@ -117,14 +118,16 @@ fn create_topic(
     } else {
         validate_assignments(image, topic)?
     };
-    let id = generate_topic_id(image, random);
+    let reused_id = cx.inputs.deleted_topics.as_ref().and_then(|it| it.reusable_id(name));
+    let reused_id = reused_id.filter(|id| image.topics().by_id(*id).is_none());
+    let id = reused_id.unwrap_or_else(|| generate_topic_id(image, random));
     let created = CreatedTopic {
         id,
         partitions: partitions.len() as i32,
         replication_factor: partitions.first().map_or(0, Vec::len) as i16,
         configs: cx.inputs.rules.describe_topic(image, &configs),
     };
-    Ok((created, topic_records(image, name, id, configs, partitions)?))
+    Ok((created, topic_records(image, name, id, configs, partitions, cx)?))
 }
 
 fn topic_records(
@@ -133,6 +136,7 @@ fn topic_records(
     id: TopicId,
     configs: Configs,
     partitions: Vec<Vec<BrokerId>>,
+    cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let mut records = Vec::with_capacity(1 + configs.len() + partitions.len());
     records.push(TopicRecord { name: name.clone(), topic_id: id.0 }.into());
@@ -144,7 +148,8 @@ fn topic_records(
             value: Some(value.into()),
         })
     }));
-    records.extend(placement::new_partition_records(image, id, 0, partitions)?);
+    let epoch = first_epoch(name, id, cx);
+    records.extend(placement::new_partition_records(image, id, 0, partitions, epoch)?);
     Ok(records)
 }
 

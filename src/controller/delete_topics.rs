@@ -46,6 +46,10 @@ impl ControllerRequest for DeleteTopicsParams {
             let reject = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));
             return ControllerResult::without_records(self.topics.iter().map(reject).collect());
         }
+        if let Some(deleted) = &cx.inputs.deleted_topics {
+            let ids = plan.response.iter().filter(|it| it.result.is_ok()).map(|it| it.id);
+            ids.filter_map(|id| image.topics().by_id(id)).for_each(|it| deleted.add(it, false));
+        }
         plan
     }
 }

@@ -11,7 +11,7 @@
 //!   in-process client.
 //! - `request.rs`, `error.rs`: the parameters, results and errors of all requests.
 //! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
-//!   `topic_name.rs`, `placement.rs`.
+//!   `topic_name.rs`, `placement.rs`; `restore_topics.rs` for a test's snapshot.
 //! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
 //! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `producer_ids.rs`.
 //! - Leaders and replicas: `election.rs`, `partition_change.rs`, `alter_partition.rs`,
@@ -61,6 +61,7 @@ mod reassign_partitions;
 mod recovery;
 mod registration;
 mod request;
+mod restore_topics;
 pub mod security;
 mod sessions;
 #[cfg(test)]
@@ -87,4 +88,5 @@ pub use machine::{Controller, ControllerRequest};
 pub use recovery::recovery_records;
 pub use registration::supports_controller_registration;
 pub use request::*;
+pub use restore_topics::{DeletedTopics, RestoreTopicsParams, RestoredTopic};
 pub use topic_name::{check_topic_name, topic_collision_key};

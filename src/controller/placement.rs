@@ -158,10 +158,12 @@ pub(super) fn new_partition_records(
     topic: TopicId,
     start: i32,
     partitions: Vec<Vec<BrokerId>>,
+    epoch_min: LeaderEpoch,
 ) -> Result<Vec<MetadataRecord>, PlacementError> {
     // A recovery may have lost these partitions of the topic, and a broker may still have their logs.
     let leader_epoch =
-        LeaderEpoch(if start > 0 && image.was_recovered() { EPOCH_MARGIN } else { 0 });
+        LeaderEpoch(if start > 0 && image.was_recovered() { EPOCH_MARGIN } else { 0 })
+            .max(epoch_min);
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (start..).zip(partitions) {
         let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();

@@ -153,6 +153,14 @@ pub trait Service: Send + Sync + 'static {
     /// Runs one request. The future may be dropped when the connection closes.
     fn call(&self, incoming: IncomingRequest) -> impl Future<Output = RequestProgress> + Send;
 
+    /// Asked for each new connection, which closes as at a shutdown when the result completes.
+    fn disconnection(
+        &self,
+        _listener: &ListenerInfo,
+    ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        None
+    }
+
     /// The text with which to answer `word` and close, if a peer sends that where the size of a
     /// frame belongs.
     fn answer_word(&self, _listener: &ListenerInfo, _word: [u8; 4]) -> Option<String> {

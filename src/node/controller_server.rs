@@ -135,7 +135,8 @@ impl PendingController {
             return Err(error.into());
         }
 
-        let settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
+        let mut settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
+        settings.deleted_topics = context.test_control.as_ref().map(|it| it.deleted_topics.clone());
         let settings = Arc::new(ArcSwap::from_pointee(settings));
         let runtime =
             ottla_controller::new_runtime(quorum.clone(), committed.clone(), env.clone(), settings);

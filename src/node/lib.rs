@@ -81,8 +81,8 @@ pub use ottla_broker::{
 };
 pub use recovery::{RecoveryReport, recover_quorum};
 pub use test_control::{
-    AdvanceParams, AdvanceResult, ClearFaultsParams, InjectedFault, Record, SeedResult,
-    TestControl, TestError,
+    AdvanceParams, AdvanceResult, ClearFaultsParams, InjectedFault, Record, ResetParams,
+    SeedResult, SnapshotParams, SnapshotResult, TestControl, TestError,
 };
 pub use topic_spec::{TopicList, TopicSpec};
 
@@ -127,11 +127,13 @@ impl Node {
     async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
         let (env, bound_ports) = (options.adapt_env(env), options.bound_ports.clone());
-        let NodeOptions { config, topics, is_ephemeral, is_embedded, test_control, .. } = options;
+        let NodeOptions { config, mut topics, is_ephemeral, is_embedded, test_control, .. } =
+            options;
         let own_control = match test_control {
             Some(_) => None,
             None => TestControl::open(&config, &env)?,
         };
+        let late_topics = own_control.as_ref().map(|it| it.take_late_topics(&mut topics));
         switches::write_files(&config, &env)?;
         let context =
             NodeContext::new(config, env, is_embedded, test_control.or(own_control.clone()))?;
@@ -169,7 +171,7 @@ impl Node {
         let controlled = test_control.as_ref().zip(servers.broker.as_ref());
         let attachment = controlled.map(|(control, server)| control.attach(&server.broker));
         if let Some(control) = own_control {
-            control.prepare().await?;
+            control.prepare(late_topics.unwrap_or_default()).await?;
         }
         gauges::register_process(metrics, env);
         view.get_or_init(|| ClusterView::new(&servers));

@@ -16,6 +16,7 @@
 //! | `replication/` | `IsrManager` | takes changes of ISRs to the controller |
 //! | `cleaner/` | [`LogCleaner`] | schedules compaction |
 //! | `repair/` | `LogRepairer` | scans for corruption, and patches it from other replicas |
+//! | `restore.rs` | [`LogRestore`] | replaces the logs with those of a test's snapshot |
 //! | `housekeeping.rs` | `Housekeeper` | periodic retention, checkpoints and flushes |
 //!
 //! `replicas.rs` connects the components, `gauges.rs` reports their metrics, and `error.rs` and
@@ -45,6 +46,7 @@ mod produce;
 mod repair;
 mod replicas;
 mod replication;
+mod restore;
 #[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
@@ -77,4 +79,5 @@ pub use produce::{
 pub use repair::{RepairFetch, RepairFetchCallback, ReplicaRecords};
 pub use replicas::{Replicas, ReplicasConfig};
 pub use replication::{AlterPartitionCallback, PendingTruncation};
+pub use restore::{LogRestore, RestoredLog};
 pub use topics::{ReplicaLifecycle, Topic, TopicRef};

@@ -2,7 +2,6 @@
 //! batches keys (KIP-699); v6 adds share groups (KIP-932).
 
 use super::{Call, Handler};
-use crate::auto_create;
 use crate::convert::wire_str;
 use crate::error_mapping::INVALID_REQUEST_MESSAGE;
 use crate::{Broker, Role};
@@ -25,7 +24,7 @@ impl Handler for FindCoordinatorRequest {
         if let Some(topic) = internal_topic(request.key_type)
             && (version < FIRST_BATCHED_VERSION || !request.coordinator_keys.is_empty())
         {
-            auto_create::ensure_internal_topic(broker, topic).await;
+            broker.ensure_internal_topic(topic).await;
         }
         if version < FIRST_BATCHED_VERSION {
             let found = find_coordinator(broker, call, &request.key);

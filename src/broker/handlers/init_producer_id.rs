@@ -3,7 +3,6 @@
 
 use super::{Call, Handler};
 use crate::Broker;
-use crate::auto_create;
 use crate::convert::arc_str;
 use crate::error_mapping;
 use ottla_coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
@@ -26,7 +25,7 @@ impl Handler for InitProducerIdRequest {
             }
             (Some(id), is_new, _) => {
                 // A client with a single broker may have skipped FindCoordinator (decision D2).
-                auto_create::ensure_internal_topic(broker, TXN_TOPIC).await;
+                broker.ensure_internal_topic(TXN_TOPIC).await;
                 let producer = broker.txns.init_producer_id(InitProducerIdParams {
                     transactional_id: arc_str(id),
                     timeout_ms: request.transaction_timeout_ms,

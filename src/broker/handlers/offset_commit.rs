@@ -18,7 +18,7 @@ impl Handler for OffsetCommitRequest {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
-        let outcomes = broker.groups.commit_offsets(OffsetCommitParams {
+        let mut params = OffsetCommitParams {
             group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
             member_id: arc_str(&request.member_id),
@@ -28,7 +28,9 @@ impl Handler for OffsetCommitRequest {
             by_topic_id: version >= 10,
             topics: request.topics.iter().map(to_commit_topic).collect(),
             transaction: None,
-        });
+        };
+        broker.lower_late_commits(&mut params);
+        let outcomes = broker.groups.commit_offsets(params);
         let topics = outcomes.await.iter().map(topic_response).collect();
         OffsetCommitResponse::default().with_topics(topics)
     }

@@ -26,7 +26,7 @@ impl Handler for TxnOffsetCommitRequest {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
-        let params = OffsetCommitParams {
+        let mut params = OffsetCommitParams {
             group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
             member_id: arc_str(&request.member_id),
@@ -37,6 +37,7 @@ impl Handler for TxnOffsetCommitRequest {
             topics: request.topics.iter().map(to_commit_topic).collect(),
             transaction: None,
         };
+        broker.lower_late_commits(&mut params);
         let outcomes = broker
             .groups
             .commit_in_transaction(params, enroll_offsets_partition(broker, request, version));

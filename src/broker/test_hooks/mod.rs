@@ -5,26 +5,33 @@
 //!   partitions and groups that `items.rs` finds in a message.
 //! - `rules.rs`: the faults. `held_batches.rs` keeps a producer's batches in order around one.
 //! - `journal.rs`: the requests that have ended.
+//! - `gate.rs` holds requests during a reset, a snapshot or a restore, and `restored_ends.rs` lowers
+//!   the commits that come late after a restore.
 //!
 //! Invariant: the requests of other nodes meet no rule, have no entry, and may have any version.
 
+mod gate;
 mod held_batches;
 mod items;
 mod journal;
 mod observed;
 mod params;
+mod restored_ends;
 mod rules;
 mod selection;
 mod serving;
 
+use gate::RequestGate;
 use held_batches::HeldBatches;
 use journal::RequestJournal;
 use ottla_base::env::Clock;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::releases::KafkaRelease;
+use restored_ends::RestoredEnds;
 use rules::Rules;
 use selection::Selection;
 
+pub use gate::GateHold;
 pub use params::{
     Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult,
     RequestMatch,
@@ -38,6 +45,8 @@ pub struct TestHooks {
     rules: Rules,
     held_batches: HeldBatches,
     journal: RequestJournal,
+    pub gate: RequestGate,
+    pub restored_ends: RestoredEnds,
 }
 
 impl TestHooks {

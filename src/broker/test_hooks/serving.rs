@@ -61,8 +61,13 @@ impl Dispatcher {
         Some(refuse(reason))
     }
 
-    /// Does the work of a request, as a broker without hooks would.
+    /// Does the work of a request, as a broker without hooks would, once the gate lets it.
     async fn serve_admitted(&self, incoming: IncomingRequest) -> RequestProgress {
+        let _pass = match self.role.test_hooks.as_ref().filter(|_| !is_from_node(&incoming.header))
+        {
+            Some(hooks) => hooks.gate.admit(incoming.header.key).await,
+            None => None,
+        };
         let route = |incoming| handlers::route_on_broker(self, incoming);
         match self.count(&incoming.header) {
             None => route(incoming).await,

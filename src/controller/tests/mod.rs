@@ -11,6 +11,7 @@ mod large_brokers;
 mod placement;
 mod registration;
 mod replication;
+mod restore_topics;
 mod rights;
 mod tokens;
 mod topics;
@@ -236,6 +237,7 @@ pub(super) fn controller_config() -> ControllerConfig {
         local_broker: None,
         tokens: security::TokenConfig::default(),
         rules: Arc::new(StubConfigRules),
+        deleted_topics: None,
     }
 }
 

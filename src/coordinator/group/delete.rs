@@ -27,10 +27,7 @@ impl GroupRequest for DeleteGroup {
             return Err(group_not_found(group_id));
         }
         let consumer = decider.state.consumer_group(group_id).cloned();
-        if consumer.as_ref().is_some_and(|group| !group.members.is_empty()) {
-            return Err(GroupClientError::GroupNotEmpty.into());
-        }
-        if groups.get(group_id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
+        if decider.has_members(groups, group_id) {
             return Err(GroupClientError::GroupNotEmpty.into());
         }
         let committed = decider.state.group_offsets(group_id).map(|(key, _)| key);
@@ -50,6 +47,11 @@ impl GroupRequest for DeleteGroup {
 }
 
 impl GroupDecider<'_> {
+    pub fn has_members(&self, groups: &ClassicGroups, group_id: &GroupId) -> bool {
+        self.state.consumer_group(group_id).is_some_and(|group| !group.members.is_empty())
+            || groups.get(group_id).is_some_and(|group| group.state != ClassicGroupState::Empty)
+    }
+
     /// Drops the soft state of a deleted group of any type.
     pub fn drop_soft_state(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
         self.topic_watches.remove(group_id);

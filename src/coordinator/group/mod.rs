@@ -71,6 +71,7 @@ mod unsupported;
 pub use coordinator::{GroupCoordinator, GroupEffectHandler};
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
 pub use kafka_replay::KafkaReplay;
+pub use offsets::GroupOffset;
 pub use types::{
     ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, FetchedOffset,
     FetchedTopicOffsets, GroupId, HeartbeatParams, JoinGroupError, JoinParams, JoinProtocol,

@@ -369,7 +369,7 @@ impl OffsetKey {
 
 impl CommittedOffset {
     /// Whether the offset was committed for `topic_id`. An unknown id on either side matches.
-    fn matches_topic_id(&self, topic_id: TopicId) -> bool {
+    pub(super) fn matches_topic_id(&self, topic_id: TopicId) -> bool {
         self.topic_id == topic_id || self.topic_id == TopicId::NONE || topic_id == TopicId::NONE
     }
 }

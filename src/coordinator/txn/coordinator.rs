@@ -233,7 +233,7 @@ impl TxnCoordinatorInner {
 }
 
 /// Maps a runtime error to the error for the client, in the same way as the group coordinator.
-fn map_submit_error(error: &SubmitError) -> TxnCoordinatorError {
+pub(super) fn map_submit_error(error: &SubmitError) -> TxnCoordinatorError {
     let retriable = match error {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas | NotReadyError::DiskFull) => RetriableTxnError::NotAvailable,
         SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)

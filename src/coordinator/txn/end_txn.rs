@@ -154,6 +154,23 @@ impl TxnDecider<'_> {
         Ok(())
     }
 
+    /// Aborts an ongoing transaction as its producer would have. That is not fenced, so its own
+    /// abort succeeds and it can go on.
+    pub fn abort_as_client(
+        &mut self,
+        id: &TransactionalId,
+        txn: &TxnMetadata,
+    ) -> Result<(), TxnError> {
+        let request = EndTxnParams {
+            transactional_id: id.clone(),
+            producer: txn.producer,
+            commit: false,
+            client_version: txn.client_version,
+            new_producer_id: None,
+        };
+        self.prepare(&request, txn, txn.client_version, ProducerId::NONE, txn.start_ms).map(drop)
+    }
+
     /// Completes the transaction prepared at `prepare_position`, so that the next one can start. A
     /// duplicate or late call does nothing.
     fn complete(&mut self, id: &TransactionalId, prepare_position: Position) {

@@ -17,6 +17,7 @@
 //! - `init_producer_id.rs`, `add_partitions.rs`, `end_txn.rs`, `describe.rs`: the requests.
 //! - `sweep.rs`: transaction timeouts and the expiry of idle ids. `ahead.rs`: both at once, when a
 //!   test lets time pass.
+//! - `settle.rs`: ends transactions for a test's reset, snapshot and restore.
 //! - `markers.rs`: batches, sends and retries markers.
 //!
 //! # Invariants
@@ -37,6 +38,7 @@ mod init_producer_id;
 mod machine;
 mod markers;
 mod record;
+mod settle;
 mod state;
 mod sweep;
 #[cfg(test)]

@@ -20,6 +20,7 @@ use std::thread;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::select;
 use tokio::sync::oneshot;
 
 use super::events::WarningRateLimits;
@@ -162,6 +163,11 @@ impl<S: Service> Connection<S> {
     ) -> Self {
         let now = context.env.clock.now();
         let shutdown = context.shutdown.clone();
+        let shutdown = async move { shutdown.triggered().await };
+        let shutdown_signal: BoxedTimer = match service.disconnection(&listener) {
+            Some(other) => Box::pin(select(Box::pin(shutdown), other).map(drop)),
+            None => Box::pin(shutdown),
+        };
         Self {
             stream,
             peer,
@@ -180,7 +186,7 @@ impl<S: Service> Connection<S> {
             last_active: now,
             throttled_until: None,
             timer: timer_at(&context, now + context.limits.idle_timeout),
-            shutdown_signal: Box::pin(async move { shutdown.triggered().await }),
+            shutdown_signal,
             is_shutting_down: false,
             disconnect_reason: DisconnectReason::PeerClosed,
             is_first_request: true,

@@ -31,6 +31,9 @@ struct TestRoutes {
 pub(super) fn router(control: Arc<TestControl>, tasks: &Tasks) -> Router {
     let routes = TestRoutes { control, tasks: tasks.clone() };
     let table: Vec<(&str, MethodRouter)> = vec![
+        ("reset", routes.json(async |control, params| control.reset(params).await)),
+        ("snapshot", routes.json(async |control, params| control.snapshot(params).await)),
+        ("restore", routes.json(async |control, params| control.restore(params).await)),
         ("faults", routes.json(async |control, fault| control.inject(&fault))),
         ("faults/clear", routes.json(async |control, params| control.clear_faults(params))),
         ("requests", routes.requests()),

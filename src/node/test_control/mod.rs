@@ -6,15 +6,21 @@
 //!
 //! `faults.rs` has the faults and the journal, and `release.rs` has `--as-kafka`.
 //! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
+//! `reset.rs`, `snapshot.rs` and `restore.rs` work in a `pause.rs`; `snapshot_store.rs` has the files.
 //!
 //! HTTP and the library's interface only translate, and do not belong here.
 
 mod advance;
 mod faults;
+mod pause;
 mod records;
 mod release;
+mod reset;
+mod restore;
 #[cfg(test)]
 mod seeded_tests;
+mod snapshot;
+mod snapshot_store;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,19 +28,24 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::NodeError;
+use crate::{NodeError, TopicSpec, topics};
 use ottla_base::common::{BrokerId, lock};
 use ottla_base::env::{Env, Files};
-use ottla_broker::{Broker, TestHooks};
+use ottla_broker::{Broker, GateHold, TestHooks};
 use ottla_config::BrokerConfig;
+use ottla_controller::DeletedTopics;
 
 pub use advance::{AdvanceParams, AdvanceResult};
 pub use faults::{ClearFaultsParams, InjectedFault};
 pub use records::{Record, SeedResult};
 pub(crate) use release::release_feature_levels;
+pub use reset::ResetParams;
+pub use snapshot::{SnapshotParams, SnapshotResult};
 
 /// Marks a data directory as made for tests, and holds the snapshots.
 const DIR_NAME: &str = ".ottla-test";
+/// The snapshot of what the first startup on a data directory has made.
+const START_SNAPSHOT: &str = "start";
 /// What a directory has that was formatted, but never used.
 const UNUSED_ENTRIES: [&str; 4] =
     ["meta.properties", "bootstrap.checkpoint", "__cluster_metadata-0", "lost+found"];
@@ -62,6 +73,9 @@ pub struct TestControl {
     env: Env,
     dir: PathBuf,
     hooks: Arc<TestHooks>,
+    pub(crate) deleted_topics: Arc<DeletedTopics>,
+    /// Holds clients until [`Self::prepare`] has given the brokers their records.
+    startup_hold: Mutex<Option<GateHold>>,
     brokers: Mutex<BTreeMap<BrokerId, Arc<Broker>>>,
     turn: tokio::sync::Mutex<()>,
 }
@@ -108,21 +122,45 @@ impl TestControl {
             }
             env.files.create_dir_all(&dir).map_err(NodeError::directory(&dir))?;
         }
+        let starts_with_records =
+            config.ottla.test_from.is_some() || config.ottla.test_seed.is_some();
         Ok(Some(Arc::new(Self {
             config: config.clone(),
             env: env.clone(),
             dir: env.files.absolute(&dir).map_err(NodeError::directory(&dir))?,
+            startup_hold: Mutex::new(starts_with_records.then(|| hooks.gate.hold())),
             hooks,
+            deleted_topics: Arc::default(),
             brokers: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })))
     }
 
+    /// Takes the `topics` of `--topic` that must wait for [`Self::prepare`], because those of
+    /// `--from` come first.
+    pub(crate) fn take_late_topics(&self, topics: &mut Vec<TopicSpec>) -> Vec<TopicSpec> {
+        if self.config.ottla.test_from.is_some() { std::mem::take(topics) } else { Vec::new() }
+    }
+
     /// The last step of the startup, once all nodes run and before the ready line.
-    pub async fn prepare(&self) -> Result<(), TestError> {
-        let image = self.running_brokers().await?.brokers[0].image();
-        release::check_feature_levels(&self.config, &image)?;
-        self.seed_from_file().await
+    pub async fn prepare(&self, late_topics: Vec<TopicSpec>) -> Result<(), NodeError> {
+        let _hold = lock(&self.startup_hold).take();
+        let broker = self.running_brokers().await?.brokers[0].clone();
+        release::check_feature_levels(&self.config, &broker.image())?;
+        let is_first = !snapshot_store::exists(&self.env.files, &self.dir.join(START_SNAPSHOT));
+        match &self.config.ottla.test_from {
+            Some(path) if is_first => self.fork(Path::new(path)).await?,
+            Some(path) => {
+                tracing::warn!(path, "`--from` is ignored: the data directory has been used")
+            }
+            None => {}
+        }
+        topics::create(&broker, late_topics).await?;
+        self.seed_from_file().await?;
+        if is_first {
+            self.snapshot(SnapshotParams { name: START_SNAPSHOT.to_owned() }).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn hooks(&self) -> Arc<TestHooks> {

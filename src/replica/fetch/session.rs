@@ -265,6 +265,10 @@ impl FetchSessionCache {
         count_partitions(by_id) + count <= max
     }
 
+    pub(crate) fn drop_consumer_sessions(&self) {
+        lock(&self.by_id).retain(|_, session| lock(session).privileged);
+    }
+
     /// The number of sessions.
     pub fn count(&self) -> usize {
         lock(&self.by_id).len()

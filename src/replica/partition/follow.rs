@@ -255,7 +255,7 @@ impl Partition {
 }
 
 fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
-    let log = state.log().filter(|_| !state.role().is_leader)?;
+    let log = state.log().filter(|_| !state.role().is_leader && !state.is_restoring)?;
     let (end_offset, last_epoch) = (log.end_offset(), log.last_epoch());
     Some(FetchPosition { leader_epoch: state.role().leader_epoch, end_offset, last_epoch })
 }

@@ -117,7 +117,9 @@ impl Partition {
         self.with_state(|state, _| {
             let log = match state.future().filter(|future| future.dir_index() == dir_index) {
                 Some(future) => future.log(),
-                None => state.log().filter(|_| self.dir_index() == dir_index)?,
+                None => {
+                    state.log().filter(|_| self.dir_index() == dir_index && !state.is_restoring)?
+                }
             };
             Some(log.checkpoint_row(self.name(), state.high_watermark()))
         })

@@ -12,6 +12,7 @@
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
 //! - `purges.rs`: when compaction may remove tombstones and markers.
 //! - `repair.rs`: replacing a corrupt segment.
+//! - `restore.rs`: a test's reset, snapshot and restore.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
 //! - `stats.rs`: snapshots for metrics and DescribeLogDirs.
 //! - `waiters.rs`: requests that wait for an offset to advance.
@@ -32,6 +33,7 @@ mod parking;
 mod purges;
 mod read;
 mod repair;
+mod restore;
 mod role;
 #[cfg(any(test, feature = "testing"))]
 mod snapshot;

@@ -16,6 +16,14 @@ pub(super) struct RepairFlags {
     was_repaired: AtomicBool,
 }
 
+impl RepairFlags {
+    /// For a log that was replaced as a whole.
+    pub fn mark_replaced(&self) {
+        self.is_overdue.store(false, Ordering::Relaxed);
+        self.was_repaired.store(true, Ordering::Relaxed);
+    }
+}
+
 /// The right to write new segments for a partition. The cleaner and a repair use the same file
 /// names, and a startup could not tell whose swap a crash had interrupted.
 pub struct RewritePermit(Arc<Partition>);

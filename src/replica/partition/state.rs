@@ -53,6 +53,8 @@ pub(super) struct PartitionState {
     pub copy_source: Option<CopySource>,
     /// When the role last changed from one with a replica outside the ISR.
     pub last_out_of_sync: Option<Instant>,
+    /// See [`crate::LogRestore`].
+    pub is_restoring: bool,
 }
 
 /// Lifecycle and leadership.
@@ -76,7 +78,8 @@ impl PartitionState {
             followers: None,
             resignation_count: 0,
             damaged_from,
-            lowest_cut: damaged_from,
+            // An earlier topic may have had this id, and left the cleaner its offset.
+            lowest_cut: damaged_from.or((end_offset == 0).then_some(0)),
             waiters: Waiters::default(),
             unflushed_records: 0,
             last_flush: None,
@@ -85,6 +88,7 @@ impl PartitionState {
             resigned_for_space_at: None,
             copy_source: None,
             last_out_of_sync: None,
+            is_restoring: false,
         }
     }
 
@@ -165,6 +169,16 @@ impl PartitionState {
         self.high_watermark = self.high_watermark.clamp(log.start_offset(), log.end_offset());
         self.log = Some(log);
         self.needs_log = false;
+    }
+
+    /// Forgets all that was known of a log that has been replaced. All replicas have the new one.
+    pub fn begin_anew(&mut self, local_id: BrokerId, now: Instant, wakeups: &mut PendingWakeups) {
+        let role = self.role.clone();
+        self.resign(wakeups);
+        self.high_watermark = self.log.as_ref().map_or(0, Log::end_offset);
+        (self.committed_before_start, self.unflushed_records) = (0, 0);
+        (self.lowest_cut, self.copy_source) = (Some(0), None);
+        self.apply_role(ReplicaRole::for_broker(&role.partition, local_id), local_id, now, wakeups);
     }
 
     /// Resigns the leadership and returns the current log.

@@ -4,6 +4,7 @@
 //! - `commit.rs`: OffsetCommit, TxnOffsetCommit and transaction markers.
 //! - `delete.rs`: OffsetDelete, and the cleanup after a topic is deleted.
 //! - `expiry.rs`: retention.
+//! - `replace.rs`: a test's reset, snapshot and restore.
 //!
 //! A transactional commit is pending, and invisible to OffsetFetch, until its commit marker is
 //! replayed. An offset with a pending commit never expires. The offsets themselves are stored in
@@ -13,5 +14,7 @@ mod api;
 mod commit;
 mod delete;
 mod expiry;
+mod replace;
 
 pub use delete::DeleteTopicOffsets;
+pub use replace::GroupOffset;

@@ -1,0 +1,121 @@
+//! Holds the requests of clients while a test resets, snapshots or restores the brokers (D32).
+
+use std::future::Future;
+
+use tokio::sync::watch;
+
+use ottla_protocol::api::ApiKey;
+
+#[derive(Default)]
+pub struct RequestGate {
+    state: watch::Sender<GateState>,
+    disconnections: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct GateState {
+    hold_count: usize,
+    /// The requests that have passed and are being served.
+    request_count: usize,
+}
+
+/// No request of a client starts while this lives.
+pub struct GateHold(watch::Sender<GateState>);
+
+/// A request that a [`GateHold`] waits for.
+pub(crate) struct GatePass<'a>(&'a watch::Sender<GateState>);
+
+impl RequestGate {
+    pub fn hold(&self) -> GateHold {
+        self.state.send_modify(|state| state.hold_count += 1);
+        GateHold(self.state.clone())
+    }
+
+    /// Has all connections of clients close, once their received requests are answered.
+    pub fn disconnect_clients(&self) {
+        self.disconnections.send_replace(());
+    }
+
+    /// Completes at the next [`Self::disconnect_clients`].
+    pub(crate) fn disconnection(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut receiver = self.disconnections.subscribe();
+        async move { drop(receiver.changed().await) }
+    }
+
+    /// Waits until the gate is open. A request that waits for other clients gets no pass, because
+    /// those may be held. It changes no records and no offsets.
+    pub(crate) async fn admit(&self, key: ApiKey) -> Option<GatePass<'_>> {
+        let needs_pass = !matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        loop {
+            let mut is_open = false;
+            self.state.send_if_modified(|state| {
+                is_open = state.hold_count == 0;
+                state.request_count += usize::from(is_open && needs_pass);
+                false
+            });
+            if is_open {
+                return needs_pass.then(|| GatePass(&self.state));
+            }
+            // The sender lives in `self`, so waiting cannot fail.
+            let _ = self.state.subscribe().wait_for(|state| state.hold_count == 0).await;
+        }
+    }
+}
+
+impl GateHold {
+    /// Completes when the requests that had started have done their work. A Produce may still wait
+    /// for its acknowledgement.
+    pub async fn drained(&self) {
+        let _ = self.0.subscribe().wait_for(|state| state.request_count == 0).await;
+    }
+}
+
+impl Drop for GateHold {
+    fn drop(&mut self) {
+        self.0.send_modify(|state| state.hold_count -= 1);
+    }
+}
+
+impl Drop for GatePass<'_> {
+    fn drop(&mut self) {
+        self.0.send_if_modified(|state| {
+            state.request_count -= 1;
+            state.request_count == 0 && state.hold_count > 0
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::{Pin, pin};
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    fn is_ready(future: Pin<&mut impl Future>) -> bool {
+        future.poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    #[tokio::test]
+    async fn a_hold_waits_for_writes_but_not_for_fetches_and_keeps_all_new_requests_out() {
+        let gate = RequestGate::default();
+        let (write, _fetch) = (gate.admit(ApiKey::Produce).await, gate.admit(ApiKey::Fetch).await);
+        let (hold, other_hold) = (gate.hold(), gate.hold());
+        let mut later = pin!(gate.admit(ApiKey::Fetch));
+        assert!(!is_ready(pin!(hold.drained())) && !is_ready(later.as_mut()));
+        drop(write);
+        hold.drained().await;
+        drop(hold);
+        assert!(!is_ready(later.as_mut()));
+        drop(other_hold);
+        assert!(is_ready(later));
+    }
+
+    #[tokio::test]
+    async fn a_disconnection_spares_the_connections_that_come_later() {
+        let gate = RequestGate::default();
+        let before = gate.disconnection();
+        gate.disconnect_clients();
+        assert!(is_ready(pin!(before)) && !is_ready(pin!(gate.disconnection())));
+    }
+}

@@ -1,0 +1,65 @@
+//! `reset`: empties the topics and groups. Offsets only go forward, so every client copes (D32).
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::pause::{Pause, ReplicaScope};
+use super::{TestControl, TestError};
+use ottla_coordinator::group::GroupOffset;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ResetParams {
+    /// The topics that keep their records.
+    #[serde(default)]
+    pub keep: Vec<String>,
+}
+
+impl TestControl {
+    /// Aborts open transactions, deletes all records and all groups without members, moves the
+    /// offsets of the other groups to the ends of the logs, and clears faults and the journal.
+    ///
+    /// # Errors
+    /// A topic to keep does not exist, or a partition needs a node that is stopped.
+    pub async fn reset(&self, params: ResetParams) -> Result<(), TestError> {
+        let running = self.running_brokers().await?;
+        let exists = |name: &str| running.brokers.iter().any(|it| it.image().topic(name).is_some());
+        if let Some(name) = params.keep.iter().find(|name| !exists(name)) {
+            return Err(TestError::Invalid(format!("`keep`: there is no topic `{name}`")));
+        }
+        let pause = Pause::begin(self, &running.brokers, ReplicaScope::Electable).await?;
+        let result = discard_records_and_offsets(&pause, &params.keep).await;
+        self.hooks.clear_faults_and_journal();
+        result.map_err(|reason| TestError::Failure(format!("the reset is incomplete: {reason}")))
+    }
+}
+
+async fn discard_records_and_offsets(pause: &Pause<'_>, keep: &[String]) -> Result<(), String> {
+    let (image, mut partitions) = pause.settle(true).await?;
+    partitions.retain(|it| !keep.iter().any(|name| **name == *it.leader.topic));
+    let ends = BTreeMap::from_iter(partitions.iter().map(|it| (it.leader.name(), it.end_offset)));
+    // Followers would learn the new start with their next fetch, but one may lead before that.
+    let discarding = pause.on_each_disk(|broker| {
+        let in_sync = ends.iter().filter_map(|(name, end_offset)| {
+            let partition = image.topic(&name.topic)?.partition(name.partition)?;
+            let replica = pause.replica(broker.id, &name.topic, name.partition)?;
+            partition.isr.contains(&broker.id).then_some((replica, *end_offset))
+        });
+        let (in_sync, replicas) = (Vec::from_iter(in_sync), broker.replicas.clone());
+        move || {
+            in_sync.iter().for_each(|(replica, offset)| replica.discard_records_below(*offset));
+            replicas.write_checkpoints().map_err(|error| error.to_string())
+        }
+    });
+    discarding.await?;
+    let of_members =
+        pause.list_offsets().await?.into_iter().filter(|(_, has_members)| *has_members);
+    let offsets = of_members.map(|(committed, _)| match ends.get(&committed.partition) {
+        Some(&offset) if offset != committed.offset => {
+            GroupOffset { offset, leader_epoch: -1, ..committed }
+        }
+        _ => committed,
+    });
+    pause.replace_offsets(offsets.collect()).await
+}

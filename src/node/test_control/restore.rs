@@ -1,0 +1,253 @@
+//! `restore` and `--from`: give the running brokers the topics, records and offsets of a snapshot.
+//!
+//! Records and offsets may go back, but identities never do: topic ids, leader epochs, producer ids
+//! and members (D32). That is what lets clients stay connected.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::pause::{Pause, ReplicaScope};
+use super::snapshot::SnapshotParams;
+use super::snapshot_store::{self, Snapshot, TopicEntry};
+use super::{TestControl, TestError};
+use ottla_base::common::{LeaderEpoch, TopicPartition};
+use ottla_broker::Broker;
+use ottla_controller::{
+    ControllerRequest, NewTopic, ReadImageParams, RestoreTopicsParams, RestoredTopic,
+};
+use ottla_coordinator::group::GroupOffset;
+use ottla_metadata::{GROUP_TOPIC, Image};
+use ottla_replica::{LogRestore, RestoredLog};
+use ottla_storage::LogSnapshot;
+
+/// Where a fork keeps its parent's files. No snapshot can have this name.
+const IMPORT_NAME: &str = ".from";
+/// The error for an unknown snapshot names this many others.
+const NAMES_SHOWN_MAX: usize = 20;
+
+/// What each partition is to have, with the first leader epoch after the restore.
+type RestoredLogs = BTreeMap<TopicPartition, (Arc<LogSnapshot>, LeaderEpoch)>;
+
+impl TestControl {
+    /// Brings back a snapshot of this process, and closes the clients' connections.
+    ///
+    /// # Errors
+    /// There is no such snapshot, a node is stopped, or a disk fails.
+    pub async fn restore(&self, params: SnapshotParams) -> Result<(), TestError> {
+        let path = self.snapshot_path(&params.name)?;
+        let running = self.running_brokers().await?;
+        let (dir, defaults) = (self.dir.clone(), self.config.topic_defaults.clone());
+        let opening = self.on_own_disk(move |env| {
+            if snapshot_store::exists(&env.files, &path) {
+                return Snapshot::open(&env.files, &path, &defaults);
+            }
+            let names = env.files.list(&dir).into_iter().flatten().map(|entry| entry.name);
+            let names = names.filter(|name| snapshot_store::exists(&env.files, &dir.join(name)));
+            let names = Vec::from_iter(names.take(NAMES_SHOWN_MAX)).join(", ");
+            Err(format!("there is no snapshot `{}`; there are: {names}", params.name))
+        });
+        let snapshot = opening.await.map_err(TestError::Invalid)?;
+        self.restore_snapshot(&running.brokers, &snapshot, true).await
+    }
+
+    /// Restores the snapshot of another process. Its files are linked here first, in the least
+    /// possible time, because that process may replace or remove them.
+    pub(super) async fn fork(&self, from: &Path) -> Result<(), TestError> {
+        let running = self.running_brokers().await?;
+        let (from, own) = (from.to_owned(), self.dir.join(IMPORT_NAME));
+        let (to, defaults) = (own.clone(), self.config.topic_defaults.clone());
+        let imported = self.on_own_disk(move |env| Snapshot::import(env, &from, &to, &defaults));
+        let result = match imported.await {
+            Ok(snapshot) => self.restore_snapshot(&running.brokers, &snapshot, false).await,
+            Err(reason) => Err(TestError::Invalid(format!("`--from`: {reason}"))),
+        };
+        self.remove_dirs(vec![own], result.is_ok()).await;
+        result
+    }
+
+    async fn restore_snapshot(
+        &self,
+        brokers: &[Arc<Broker>],
+        snapshot: &Snapshot,
+        disconnects_clients: bool,
+    ) -> Result<(), TestError> {
+        let new_topics = Vec::from_iter(snapshot.manifest.topics.iter().map(|topic| NewTopic {
+            partitions: topic.partitions.len() as i32,
+            replication_factor: self.replication_factor(topic, snapshot) as i16,
+            ..NewTopic::with_defaults(topic.name.as_str())
+        }));
+        let reservation = brokers[0].reserve_topics(&new_topics);
+        let _reservation = reservation.map_err(|error| TestError::Conflict(error.to_string()))?;
+        let pause = Pause::begin(self, brokers, ReplicaScope::All).await?;
+        let restoring = async {
+            pause.settle(true).await?;
+            if disconnects_clients {
+                self.hooks.gate.disconnect_clients();
+            }
+            let begin = |broker: &Arc<Broker>| LogRestore::begin(&broker.env, &broker.replicas);
+            let restores = Vec::from_iter(brokers.iter().map(begin));
+            let offsets = committed_offsets(snapshot);
+            let logs = self.restore_topics(&pause, snapshot, !offsets.is_empty()).await?;
+            replace_logs(&pause, restores, &logs, snapshot).await?;
+            pause.replace_offsets(offsets).await
+        };
+        let explain = |reason| format!("the restore is incomplete, so repeat it: {reason}");
+        restoring.await.map_err(|reason: String| TestError::Failure(explain(reason)))
+    }
+
+    /// A topic that was on every node of a smaller cluster gets this one's default, if that is more.
+    fn replication_factor(&self, topic: &TopicEntry, snapshot: &Snapshot) -> i32 {
+        let (node_count, earlier) =
+            (self.config.process_node_count(), snapshot.manifest.node_count);
+        let factor = topic.replication_factor.clamp(1, node_count) as i32;
+        match earlier < node_count && topic.replication_factor == earlier {
+            true => self.config.topics.default_replication_factor.clamp(factor, node_count as i32),
+            false => factor,
+        }
+    }
+
+    /// Changes the metadata in one request, and waits until all brokers have applied that.
+    async fn restore_topics(
+        &self,
+        pause: &Pause<'_>,
+        snapshot: &Snapshot,
+        has_offsets: bool,
+    ) -> Result<RestoredLogs, String> {
+        let before = submit(pause, ReadImageParams).await?;
+        let mut logs = RestoredLogs::new();
+        let mut topics = Vec::new();
+        // What the snapshot lacks is empty from now on, even if it is deleted and created again.
+        for (topic, index, _) in before.topics().partitions().filter(|it| !it.0.is_internal()) {
+            let epoch = self.deleted_topics.epoch_after(topic);
+            logs.insert(TopicPartition::new(topic.name.clone(), index), (Arc::default(), epoch));
+        }
+        for entry in &snapshot.manifest.topics {
+            let topic = self.plan_topic(entry, snapshot, &before);
+            let added_since = before.topic(&entry.name).map_or(0, |live| live.partition_count());
+            for index in 0..topic.partitions.max(added_since) {
+                let log = entry.partitions.get(index as usize).map(|it| it.log.clone());
+                let name = TopicPartition::new(topic.name.clone(), index);
+                logs.insert(name, (Arc::new(log.unwrap_or_default()), topic.leader_epoch));
+            }
+            topics.push(topic);
+        }
+        let next_producer_id = snapshot.manifest.next_producer_id;
+        let changed = submit(pause, RestoreTopicsParams { topics, next_producer_id }).await?;
+        changed.map_err(|error| error.to_string())?;
+        let after = pause.retry(|| read_applied_image(pause, has_offsets)).await?;
+        for (name, (log, epoch)) in &logs {
+            if let Some(id) = after.topics().id(&name.topic).or(before.topics().id(&name.topic)) {
+                self.hooks.restored_ends.set(id, name.partition, *epoch, log.restored_end_offset());
+            }
+        }
+        Ok(logs)
+    }
+
+    /// Connected clients know a topic by its latest id and epochs, which may not be the snapshot's.
+    fn plan_topic(&self, entry: &TopicEntry, snapshot: &Snapshot, image: &Image) -> RestoredTopic {
+        let known = self.deleted_topics.identity(&entry.name, image);
+        let (id, epoch) = known.unwrap_or((entry.topic_id(), LeaderEpoch(0)));
+        let epochs = entry.partitions.iter().map(|it| LeaderEpoch(it.leader_epoch + 1));
+        RestoredTopic {
+            name: entry.name.as_str().into(),
+            id,
+            replication_factor: self.replication_factor(entry, snapshot),
+            partitions: entry.partitions.len() as i32,
+            configs: entry.configs.clone(),
+            leader_epoch: epochs.fold(epoch, Ord::max),
+        }
+    }
+}
+
+/// Has the active controller decide `request`, which must be harmless to repeat.
+async fn submit<R>(pause: &Pause<'_>, request: R) -> Result<R::Response, String>
+where
+    R: ControllerRequest + Clone + Send + Sync + 'static,
+{
+    let request = &request;
+    let attempt = || async move {
+        let mut result = Err("no controller runs".to_owned());
+        for broker in pause.brokers {
+            let Some(apis) = broker.local_controller.clone() else { continue };
+            let request = request.clone();
+            let task =
+                broker.env.tasks.spawn_data(async move { apis.handle.submit(request).await });
+            result = match task.await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) => Err(format!("no controller is active: {error}")),
+                Err(error) => Err(error.to_string()),
+            };
+        }
+        result
+    };
+    pause.retry(attempt).await
+}
+
+/// Returns the active controller's image once all brokers have applied it.
+async fn read_applied_image(pause: &Pause<'_>, needs_groups: bool) -> Result<Image, String> {
+    if needs_groups && pause.image().topic(GROUP_TOPIC).is_none() {
+        let (broker, tasks) = (pause.brokers[0].clone(), &pause.brokers[0].env.tasks);
+        drop(
+            tasks.spawn_data(async move { broker.ensure_internal_topic(GROUP_TOPIC).await }).await,
+        );
+    }
+    let image = submit(pause, ReadImageParams).await?;
+    if needs_groups && image.topic(GROUP_TOPIC).is_none() {
+        return Err(format!("{GROUP_TOPIC} cannot be created; the broker's log says why"));
+    }
+    for broker in pause.brokers {
+        let mut applied = broker.applied_metadata.applied_offset();
+        drop(applied.wait_for(|offset| *offset >= image.end_offset).await);
+    }
+    Ok(image)
+}
+
+/// Takes each step on all brokers before the next, so that a full disk leaves all logs as they are.
+async fn replace_logs(
+    pause: &Pause<'_>,
+    restores: Vec<LogRestore>,
+    logs: &RestoredLogs,
+    snapshot: &Snapshot,
+) -> Result<(), String> {
+    let mut restores = restores.into_iter();
+    let staging = pause.on_each_disk(|broker| {
+        let local = logs.iter().filter_map(|(name, (log, leader_epoch))| {
+            let partition = pause.replica(broker.id, &name.topic, name.partition)?;
+            Some(RestoredLog { partition, snapshot: log.clone(), leader_epoch: *leader_epoch })
+        });
+        let (local, source) = (Vec::from_iter(local), snapshot.logs.clone());
+        step(restores.next(), move |restore| restore.stage(&local, &source))
+    });
+    let mut restores = staging.await?.into_iter().flatten();
+    let replacing = pause.on_each_disk(|_| step(restores.next(), LogRestore::replace_logs));
+    let mut restores = replacing.await?.into_iter().flatten();
+    pause.on_each_disk(|_| step(restores.next(), LogRestore::finish)).await.map(drop)
+}
+
+/// Returns work that hands `restore` back.
+fn step<E: ToString>(
+    mut restore: Option<LogRestore>,
+    work: impl FnOnce(&mut LogRestore) -> Result<(), E>,
+) -> impl FnOnce() -> Result<Option<LogRestore>, String> {
+    move || {
+        restore.as_mut().map(work).transpose().map_err(|error| error.to_string())?;
+        Ok(restore)
+    }
+}
+
+fn committed_offsets(snapshot: &Snapshot) -> Vec<GroupOffset> {
+    let mut offsets = Vec::new();
+    for topic in &snapshot.manifest.topics {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            offsets.extend(partition.offsets.iter().map(|(group_id, entry)| GroupOffset {
+                group_id: group_id.as_str().into(),
+                partition: TopicPartition::new(topic.name.as_str(), index),
+                offset: entry.offset,
+                leader_epoch: entry.leader_epoch,
+                metadata: entry.metadata.as_str().into(),
+            }));
+        }
+    }
+    offsets
+}

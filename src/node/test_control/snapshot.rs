@@ -1,0 +1,149 @@
+//! `snapshot`: keeps the users' topics, their records and the committed offsets under a name (D32).
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::pause::{Pause, ReplicaScope, SettledPartition};
+use super::snapshot_store::{
+    self, FORMAT, Manifest, OffsetEntry, PartitionEntry, Snapshot, TopicEntry,
+};
+use super::{TestControl, TestError};
+use ottla_base::common::TopicPartition;
+use ottla_base::env::Env;
+use ottla_broker::Broker;
+use ottla_coordinator::group::GroupOffset;
+use ottla_metadata::Image;
+use ottla_storage::SnapshotDir;
+
+const NAME_CHARS_MAX: usize = 64;
+
+/// Names the snapshot to take or to restore.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SnapshotParams {
+    /// 1 to 64 letters, digits, `-` or `_`.
+    pub name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct SnapshotResult {
+    /// What `--from` takes.
+    pub path: PathBuf,
+}
+
+impl TestControl {
+    /// Takes a snapshot, which replaces one of the same name once it is whole.
+    ///
+    /// # Errors
+    /// The name is not valid, a partition needs a node that is stopped, or the disk fails.
+    pub async fn snapshot(&self, params: SnapshotParams) -> Result<SnapshotResult, TestError> {
+        let path = self.snapshot_path(&params.name)?;
+        let running = self.running_brokers().await?;
+        let pause = Pause::begin(self, &running.brokers, ReplicaScope::Electable).await?;
+        let taken = self.take_snapshot(pause, &path).await;
+        // What cannot be removed now is left to the next snapshot of this name.
+        let dir = path.clone();
+        let leftovers =
+            self.on_own_disk(move |env| Ok(snapshot_store::leftovers(&env.files, &dir)));
+        self.remove_dirs(leftovers.await.unwrap_or_default(), taken.is_ok()).await;
+        taken.map_err(|reason| TestError::Failure(format!("no snapshot was taken: {reason}")))?;
+        Ok(SnapshotResult { path })
+    }
+
+    pub(super) fn snapshot_path(&self, name: &str) -> Result<PathBuf, TestError> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        if (1..=NAME_CHARS_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+            return Ok(self.dir.join(name));
+        }
+        Err(TestError::Invalid(format!(
+            "`name` must be 1 to {NAME_CHARS_MAX} ASCII letters, digits, `-` or `_`, not {name:?}"
+        )))
+    }
+
+    /// Runs `work` on the disk of the snapshots.
+    pub(super) async fn on_own_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Env) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let env = self.env.clone();
+        let task = self.env.tasks.spawn_blocking(move || work(&env));
+        task.await.unwrap_or_else(|error| Err(error.to_string()))
+    }
+
+    /// Freeing the last links to many records takes a while, which a caller need not wait for.
+    pub(super) async fn remove_dirs(&self, dirs: Vec<PathBuf>, is_in_background: bool) {
+        let files = self.env.files.clone();
+        let remove = move || dirs.iter().for_each(|dir| drop(files.remove_dir_all(dir)));
+        let removal = self.env.tasks.spawn_blocking(remove);
+        if !is_in_background {
+            drop(removal.await);
+        }
+    }
+
+    async fn take_snapshot(&self, pause: Pause<'_>, path: &Path) -> Result<(), String> {
+        let (image, partitions) = pause.settle(false).await?;
+        let offsets = pause.list_offsets().await?.into_iter().map(|(offset, _)| offset);
+        let path = path.to_owned();
+        let logs = self.on_own_disk(move |env| snapshot_store::create_folder(env, &path)).await?;
+        let linked = pause.on_each_disk(|broker| link_logs(broker, &partitions, &logs)).await?;
+        drop(pause);
+        let manifest = Manifest {
+            format: FORMAT,
+            folder: String::new(),
+            node_count: self.config.process_node_count(),
+            next_producer_id: image.next_producer_id(),
+            topics: describe_topics(&image, linked.into_iter().flatten().collect(), offsets),
+        };
+        self.on_own_disk(move |_| Snapshot { manifest, logs }.commit()).await
+    }
+}
+
+/// Returns the work of linking the partitions that `broker` leads.
+fn link_logs(
+    broker: &Arc<Broker>,
+    partitions: &[SettledPartition],
+    target: &SnapshotDir,
+) -> impl FnOnce() -> Result<Vec<(TopicPartition, PartitionEntry)>, String> + use<> {
+    let led = partitions.iter().enumerate().filter(|(_, it)| it.leader_id == broker.id);
+    let led = Vec::from_iter(led.map(|(number, it)| (number, it.leader.clone())));
+    let (target, now_ms) = (target.clone(), broker.env.clock.wall_ms());
+    move || {
+        let mut entries = Vec::new();
+        for (number, replica) in led {
+            let taken = replica.take_snapshot(&target, number, now_ms);
+            let taken = taken.ok_or_else(|| format!("the log of {} is offline", replica.name()))?;
+            let log = taken.map_err(|error| error.to_string())?;
+            let (leader_epoch, offsets) = (replica.leader_epoch().0, BTreeMap::new());
+            entries.push((replica.name(), PartitionEntry { leader_epoch, log, offsets }));
+        }
+        Ok(entries)
+    }
+}
+
+fn describe_topics(
+    image: &Image,
+    mut partitions: BTreeMap<TopicPartition, PartitionEntry>,
+    offsets: impl Iterator<Item = GroupOffset>,
+) -> Vec<TopicEntry> {
+    for GroupOffset { group_id, partition, offset, leader_epoch, metadata } in offsets {
+        if let Some(entry) = partitions.get_mut(&partition) {
+            let committed = OffsetEntry { offset, leader_epoch, metadata: metadata.to_string() };
+            entry.offsets.insert(group_id.to_string(), committed);
+        }
+    }
+    let topics = image.topics().iter().filter(|topic| !topic.is_internal());
+    Vec::from_iter(topics.map(|topic| {
+        let take =
+            |index: &i32| partitions.remove(&TopicPartition::new(topic.name.clone(), *index));
+        TopicEntry {
+            name: topic.name.to_string(),
+            id: topic.id.to_string(),
+            replication_factor: topic.replication_factor(),
+            configs: image.topic_configs(&topic.name).map(|it| (**it).clone()).unwrap_or_default(),
+            partitions: topic.partitions.keys().filter_map(take).collect(),
+        }
+    }))
+}

@@ -1,0 +1,72 @@
+//! The steps of a test's reset, snapshot and restore that need a partition's lock (D32).
+
+use super::Partition;
+use ottla_base::common::Offset;
+use ottla_base::env::Instant;
+use ottla_storage::{DeletedLog, DiskError, LogDir, LogSnapshot, SnapshotDir, StagedLog};
+
+impl Partition {
+    /// Whether this replica leads, or can follow, with a whole log that is not being moved.
+    pub fn is_restorable(&self) -> bool {
+        self.with_state(|state, _| {
+            state.damaged_from().is_none() && state.cleanable_log().is_some()
+        })
+    }
+
+    pub fn is_leading(&self) -> bool {
+        self.with_state(|state, _| state.leader_log().is_ok())
+    }
+
+    /// The log end offset, if this replica leads and all its records are committed.
+    pub fn committed_end_offset(&self) -> Option<Offset> {
+        self.with_state(|state, _| {
+            let end_offset = state.leader_log().ok()?.end_offset();
+            (end_offset == state.high_watermark()).then_some(end_offset)
+        })
+    }
+
+    /// Like [`Partition::delete_records`], but for any `cleanup.policy`, and on any replica in
+    /// sync. `offset` must be committed.
+    pub fn discard_records_below(&self, offset: Offset) {
+        self.with_state(|state, wakeups| {
+            let high_watermark = state.high_watermark();
+            if state.log_mut().is_some_and(|log| log.advance_start_offset(offset).unwrap_or(false))
+            {
+                state.set_high_watermark(high_watermark);
+                state.unpark_followers();
+                state.waiters_mut().wake_all(wakeups);
+            }
+        });
+    }
+
+    /// See [`ottla_storage::Log::take_snapshot`]. Returns `None` if there is no log.
+    pub fn take_snapshot(
+        &self,
+        target: &SnapshotDir,
+        number: usize,
+        now_ms: i64,
+    ) -> Option<Result<LogSnapshot, DiskError>> {
+        self.with_state(|state, _| Some(state.log_mut()?.take_snapshot(target, number, now_ms)))
+    }
+
+    pub(crate) fn set_restoring(&self, is_restoring: bool) {
+        self.with_state(|state, _| state.is_restoring = is_restoring);
+    }
+
+    /// Puts `staged` in the place of the log, which is returned. `None` if there is no log.
+    pub(crate) fn replace_log(
+        &self,
+        dir: &LogDir,
+        staged: StagedLog,
+        now: Instant,
+    ) -> Option<Result<DeletedLog, DiskError>> {
+        self.with_state(|state, wakeups| {
+            let replaced = dir.replace_log(&self.name(), state.cleanable_log()?, staged);
+            if replaced.is_ok() {
+                self.repair_flags.mark_replaced();
+                state.begin_anew(self.broker_id, now, wakeups);
+            }
+            Some(replaced)
+        })
+    }
+}

@@ -1,0 +1,145 @@
+//! Replaces the logs of a broker's replicas with those of a test's snapshot (D32).
+//!
+//! Replicas whose logs differ would copy or cut each other's records. So all brokers begin a
+//! [`LogRestore`] before the first replaces a log, and none ends it before the last has done so.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::log_dirs::DeletedFiles;
+use crate::partition::Partition;
+use crate::replicas::Replicas;
+use ottla_base::common::{LeaderEpoch, TopicPartition};
+use ottla_base::env::Env;
+use ottla_metadata::is_internal_topic;
+use ottla_storage::{
+    LogDir, LogSnapshot, SnapshotDir, StageLogParams, StagedLog, StorageError, flush_staged_logs,
+};
+
+/// Removing the old logs would slow down the rest of the restore.
+const REMOVAL_DELAY_MS: i64 = 100;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error("the log of {0} is offline, or has no room on its disk")]
+    Offline(TopicPartition),
+    #[error("the checkpoints cannot be written; the broker's log says why")]
+    Checkpoints,
+}
+
+/// What one replica is to have.
+pub struct RestoredLog {
+    pub partition: Arc<Partition>,
+    pub snapshot: Arc<LogSnapshot>,
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// While this lives, the replicas of users' topics fetch nothing and have no checkpoints.
+pub struct LogRestore {
+    env: Env,
+    replicas: Arc<Replicas>,
+    staged: Vec<(Arc<Partition>, StagedLog)>,
+}
+
+impl LogRestore {
+    /// Raise the leader epochs after this, which voids the fetches that are under way.
+    pub fn begin(env: &Env, replicas: &Arc<Replicas>) -> Self {
+        let restore = Self { env: env.clone(), replicas: replicas.clone(), staged: Vec::new() };
+        restore.set_restoring(true);
+        restore
+    }
+
+    fn set_restoring(&self, is_restoring: bool) {
+        let partitions = self.replicas.topics.local_partitions();
+        let of_users = partitions.iter().filter(|partition| !is_internal_topic(&partition.topic));
+        of_users.for_each(|partition| partition.set_restoring(is_restoring));
+    }
+
+    fn storage(&self, partition: &Partition) -> Result<&LogDir, RestoreError> {
+        let dir = self.replicas.log_dirs.get(partition.dir_index()).filter(|it| !it.is_offline());
+        let dir = dir.filter(|_| partition.is_restorable());
+        dir.map(|dir| dir.storage()).ok_or_else(|| RestoreError::Offline(partition.name()))
+    }
+
+    /// Builds the new logs beside the live ones, which stay as they are. Blocks on the disk.
+    pub fn stage(
+        &mut self,
+        logs: &[RestoredLog],
+        source: &SnapshotDir,
+    ) -> Result<(), RestoreError> {
+        // Topics may have been created since the beginning.
+        self.set_restoring(true);
+        for RestoredLog { partition, snapshot, leader_epoch } in logs {
+            let staged = self.storage(partition)?.stage_log(&StageLogParams {
+                partition: partition.name(),
+                topic_id: partition.topic_id,
+                config: partition.log_config(),
+                snapshot,
+                source,
+                leader_epoch: *leader_epoch,
+                now_ms: self.env.clock.wall_ms(),
+            })?;
+            self.staged.push((partition.clone(), staged));
+        }
+        let staged = self.staged.iter_mut().map(|(_, staged)| staged);
+        flush_staged_logs(&self.env.files, staged).map_err(StorageError::from)?;
+        self.forget_compaction()?;
+        self.replicas.write_checkpoints()
+    }
+
+    /// After a restart, the cleaner would take new records at the old offsets for compacted.
+    fn forget_compaction(&self) -> Result<(), StorageError> {
+        let names = BTreeSet::from_iter(self.staged.iter().map(|(partition, _)| partition.name()));
+        for dir in self.replicas.log_dirs.opened().iter().filter(|dir| !dir.is_offline()) {
+            let mut offsets = dir.storage().read_cleaner_checkpoint()?;
+            let count = offsets.len();
+            offsets.retain(|name, _| !names.contains(name));
+            if offsets.len() < count {
+                dir.storage().write_cleaner_checkpoint(&offsets)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the staged logs in place. Blocks on the disk.
+    pub fn replace_logs(&mut self) -> Result<(), RestoreError> {
+        let (staged, now) = (std::mem::take(&mut self.staged), self.env.clock.now());
+        let log_dirs = &self.replicas.log_dirs;
+        let mut old_logs = Vec::new();
+        let result = staged.into_iter().try_for_each(|(partition, staged)| {
+            let replaced = partition.replace_log(self.storage(&partition)?, staged, now);
+            let old = replaced.ok_or_else(|| RestoreError::Offline(partition.name()))?;
+            let old = old.inspect_err(|it| log_dirs.handle_dir_error(partition.dir_index(), it));
+            old_logs.push((partition.dir_index(), old.map_err(StorageError::from)?));
+            Ok(())
+        });
+        log_dirs.sync_entries();
+        for (dir_index, old) in old_logs {
+            log_dirs.schedule_removal(dir_index, REMOVAL_DELAY_MS, DeletedFiles::Log(old));
+        }
+        result
+    }
+
+    /// Lets the replicas fetch again, and stores their new offsets. Blocks on the disk.
+    pub fn finish(&mut self) -> Result<(), RestoreError> {
+        self.set_restoring(false);
+        // A session would go on with a deleted topic even after its id has come back.
+        self.replicas.fetch_sessions.drop_consumer_sessions();
+        self.replicas.write_checkpoints()
+    }
+}
+
+impl Drop for LogRestore {
+    fn drop(&mut self) {
+        self.set_restoring(false);
+    }
+}
+
+impl Replicas {
+    /// Makes the start offsets of all logs durable. Blocks on the disk.
+    pub fn write_checkpoints(&self) -> Result<(), RestoreError> {
+        self.log_dirs.write_checkpoints().then_some(()).ok_or(RestoreError::Checkpoints)
+    }
+}
