@@ -17,8 +17,7 @@ use ottla_base::env::{
     Clock, Env, Files, LinkState, Net, Random, Scheduler, SimFiles, SimNetwork, SimProcess, Tasks,
 };
 use ottla_metadata::Image;
-use ottla_node::Node;
-use ottla_node::NodeOptions;
+use ottla_node::{Node, NodeOptions, TestControl};
 use ottla_quorum::Quorum;
 
 /// No test takes this much virtual time unless it is stuck.
@@ -61,6 +60,8 @@ pub struct SimCluster {
     pub warnings: Warnings,
     /// See [`ClusterClient::expects_full_disks`].
     pub expects_storage_errors: bool,
+    /// The nodes that start from now on are under it.
+    pub test_control: Option<Arc<TestControl>>,
     scheduler: Scheduler,
     hosts: BTreeMap<NodeId, SimHost>,
     observer: SharedObserver,
@@ -104,6 +105,7 @@ impl SimCluster {
             client_env,
             warnings: Warnings::default(),
             expects_storage_errors: false,
+            test_control: None,
             scheduler,
             observer: SharedObserver::default(),
             model: Arc::default(),
@@ -183,7 +185,8 @@ impl SimCluster {
                 process.kill();
             }
         });
-        let options = self.topology.node_options(node);
+        let test_control = self.test_control.clone();
+        let options = NodeOptions { test_control, ..self.topology.node_options(node) };
         env.tasks.spawn_control(run_node(
             options,
             env.clone(),

@@ -15,6 +15,7 @@
 //!   `capacity_scenarios.rs`, `coordinator_scenarios.rs`, `disk_scenarios.rs`,
 //!   `election_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
+//! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -27,6 +28,7 @@
 
 mod capacity_scenarios;
 mod client;
+mod control;
 mod coordinator_scenarios;
 mod disk_scenarios;
 mod disks;

@@ -53,7 +53,7 @@ impl ReplicationSettings {
         imbalance_check_interval: Duration::from_secs(300),
     };
 
-    fn pick(random: &Random, broker_count: usize) -> Self {
+    pub fn pick(random: &Random, broker_count: usize) -> Self {
         let factor = [1_usize, 2, 2, 3, 3, 3][random.below(6) as usize].min(broker_count) as i16;
         Self {
             factor,

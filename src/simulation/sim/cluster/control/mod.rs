@@ -1,0 +1,64 @@
+//! Reset, snapshot and restore on a cluster under `--test`.
+//!
+//! `model.rs` says what must be readable after each call, and `actions.rs` has the clients'
+//! requests. `seeds.rs` mixes the calls with the faults of `../faults.rs`. `scenarios.rs` has
+//! particular cases, and `forks.rs` those of `--from`.
+
+mod actions;
+mod forks;
+mod model;
+mod scenarios;
+mod seeds;
+
+use std::sync::Arc;
+
+use super::super::{DATA_DIR, node_options};
+use super::hosts::SimCluster;
+use ottla_base::env::{Env, Files};
+use ottla_node::{NodeError, ResetParams, SnapshotParams, TestControl, TestError};
+
+fn named(name: &str) -> SnapshotParams {
+    SnapshotParams { name: name.to_owned() }
+}
+
+impl SimCluster {
+    /// Starts the nodes as one process would. The snapshots are on the first node's disk, so that
+    /// node links their files and the others copy them.
+    async fn start_under_test(&mut self) {
+        let started = self.start_with_control(self.files(1), &[("log.dirs", DATA_DIR)]).await;
+        started.expect("prepared");
+    }
+
+    async fn start_with_control(
+        &mut self,
+        files: Files,
+        settings: &[(&str, &str)],
+    ) -> Result<(), NodeError> {
+        let count = self.topology.brokers.len().to_string();
+        let own = [("ottla.test", "true"), ("ottla.brokers", &count)];
+        let config = node_options(&[&own, settings].concat()).config;
+        self.test_control = TestControl::open(&config, &Env { files, ..self.client_env.clone() })?;
+        self.start_complete().await;
+        self.excuse_lost_records();
+        self.control().prepare(Vec::new()).await?;
+        self.start_complete().await;
+        Ok(())
+    }
+
+    fn control(&self) -> Arc<TestControl> {
+        self.test_control.clone().expect("a cluster under test")
+    }
+
+    async fn reset(&self, keep: &[&str]) -> Result<(), TestError> {
+        let keep = keep.iter().map(ToString::to_string).collect();
+        self.control().reset(ResetParams { keep }).await
+    }
+
+    /// The partitions' invariants begin anew afterwards, so all replicas must agree.
+    async fn restore_snapshot(&mut self, name: &str) -> Result<(), TestError> {
+        self.excuse_lost_records();
+        self.control().restore(named(name)).await?;
+        self.start_complete().await;
+        Ok(())
+    }
+}

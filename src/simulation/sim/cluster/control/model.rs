@@ -1,0 +1,69 @@
+//! What a cluster under test must have: its topics, their committed records and a group's offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use uuid::Uuid;
+
+use super::super::super::model::RecordValue;
+use super::super::hosts::SimCluster;
+use ottla_base::common::{LeaderEpoch, Offset};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TopicModel {
+    pub partitions: Vec<BTreeSet<RecordValue>>,
+    /// For the first partition.
+    pub committed: Option<Offset>,
+}
+
+pub type Contents = BTreeMap<&'static str, TopicModel>;
+
+#[derive(Default)]
+pub struct ControlModel {
+    pub live: Contents,
+    pub snapshots: BTreeMap<&'static str, Contents>,
+    /// The id that clients have last seen for each name. Only their own deletion frees them of it.
+    pub ids: BTreeMap<&'static str, Uuid>,
+    /// The last epoch that clients have seen, and whether there has been a restore since.
+    epochs: BTreeMap<(Uuid, i32), (LeaderEpoch, bool)>,
+}
+
+impl ControlModel {
+    pub fn reset(&mut self, keep: &[&str]) {
+        for (name, topic) in &mut self.live {
+            topic.committed = None;
+            if !keep.contains(name) {
+                topic.partitions.iter_mut().for_each(BTreeSet::clear);
+            }
+        }
+    }
+
+    pub fn restore(&mut self, snapshot: &str) {
+        let before = std::mem::replace(&mut self.live, self.snapshots[snapshot].clone());
+        for (name, topic) in &mut self.live {
+            let count = before.get(name).map_or(0, |it| it.partitions.len());
+            topic.partitions.resize(count.max(topic.partitions.len()), BTreeSet::new());
+        }
+        self.epochs.values_mut().for_each(|(_, is_restored)| *is_restored = true);
+    }
+
+    /// Asserts that a complete cluster has the live contents, and that no identity has gone back.
+    pub async fn verify(&mut self, cluster: &SimCluster) {
+        let (image, mut actor) = (cluster.image(), cluster.actor());
+        let topics = image.topics().iter().filter(|topic| !topic.is_internal());
+        let names = Vec::from_iter(topics.map(|topic| &*topic.name));
+        assert_eq!(names, Vec::from_iter(self.live.keys().copied()));
+        for (name, expected) in &self.live {
+            let topic = image.topic(name).expect("a topic");
+            assert_eq!(*self.ids.entry(name).or_insert(topic.id.0), topic.id.0, "the id of {name}");
+            let mut found = TopicModel::default();
+            for (index, partition) in &topic.partitions {
+                let now = (partition.leader_epoch, false);
+                let seen = self.epochs.insert((topic.id.0, *index), now);
+                assert!(seen <= Some(now), "{name}-{index} has {now:?} after {seen:?}");
+                found.partitions.push(actor.read(name, *index).await);
+            }
+            found.committed = actor.committed(name).await;
+            assert_eq!(found, *expected, "topic {name}");
+        }
+    }
+}
