@@ -12,7 +12,7 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 WORK = Path(os.environ["WORK"])
@@ -106,7 +106,7 @@ class Broker(Process):
     def values(self, topic: str) -> list[int]:
         """All committed records of the topic."""
         consumer = self.consumer(topic)
-        consumer.assign([TopicPartition(topic, 0, 0)])
+        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
         values = []
         while not (message := consumer.poll(PATIENCE_SECONDS)).error():
             values.append(int(message.value()))
