@@ -350,6 +350,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
         ReplicaError::Client(client_error) => match client_error {
             ReplicaClientError::UnknownTopicId => "unknown id",
             ReplicaClientError::TopicAuthorizationFailed => "not authorized",
+            ReplicaClientError::Injected(_) => "injected",
             ReplicaClientError::InconsistentTopicId => "inconsistent id",
             ReplicaClientError::InvalidRequiredAcks(_) => "acks",
             ReplicaClientError::InternalTopic => "internal",

@@ -373,7 +373,13 @@ fn a_partition_that_is_added_after_a_recovery_skips_the_epochs_of_one_that_was_l
     let mut fixture = fixture("1");
     fixture.replay(&crate::recovery_records(fixture.image(), BrokerId(1), 0));
     let (topic_id, replicas) = (fixture.log(&[]).topic_id, vec![vec![BrokerId(1)]]);
-    let records = crate::placement::new_partition_records(fixture.image(), topic_id, 1, replicas);
+    let records = crate::placement::new_partition_records(
+        fixture.image(),
+        topic_id,
+        1,
+        replicas,
+        LeaderEpoch(0),
+    );
     fixture.replay(&records.unwrap());
     let added = fixture.image().topic("t").unwrap().partition(1).unwrap();
     assert_eq!(added.leader_epoch, LeaderEpoch(1_000));
