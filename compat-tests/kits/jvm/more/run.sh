@@ -1,0 +1,3 @@
+#!/bin/bash
+# run.sh BINARY : the slower parts of ../run.sh
+exec "$(dirname "$(readlink -f "$0")")/../run.sh" "$1" kafka gradle ordinary-on-kafka boot3-on-kafka

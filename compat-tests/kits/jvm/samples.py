@@ -1,0 +1,112 @@
+"""The sample projects: copies them out of the checkout, and runs Maven and Gradle on them.
+
+`samples.py NAME...` fetches what these samples need into the cache.
+"""
+
+import functools
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import xml.etree.ElementTree as ElementTree
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+CHECKOUT = HERE.parents[2]
+CACHE = Path(os.environ.get("OTTLA_CACHE") or Path.home() / ".cache/ottla-compat").resolve()
+PINS = dict(re.findall(r"(?m)^(\w+)=(\S+)$", (CHECKOUT / "compat-tests/versions").read_text()))
+VERSION = re.findall(r'(?m)^version = "(.+)"', (CHECKOUT / "Cargo.toml").read_text())[0]
+DOWNLOADS = CACHE / "jvm-maven"
+GRADLE = CACHE / f"jvm-gradle-{PINS['GRADLE']}"
+QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# What each sample is put together from. Each part loses the first name of its path.
+PARTS = {
+    "boot3": ["boot3", "shared"],
+    "boot4": ["boot4", "shared"],
+    "gradle": ["gradle", "boot4/src", "shared"],
+    "image": ["image", "boot4/pom.xml", "shared/src/test/java/sample/Clients.java"],
+    "kafka": ["kafka", "shared/src/test/java/sample/PublicMembersTest.java"],
+}
+
+
+def build_kit(repository, *binaries, env=None):
+    subprocess.run([CHECKOUT / "kits/jvm/build", f"--output={repository}", *binaries], check=True, env=env)
+
+
+class Sample:
+    """A copy of a sample in `work`, which takes the kit from the Maven repository `work/kit`."""
+
+    def __init__(self, name, work):
+        self.name, self.work, self.folder = name, work, work / name
+        for part in PARTS[name]:
+            copy = functools.partial(shutil.copytree, dirs_exist_ok=True) if (HERE / part).is_dir() else shutil.copy
+            copy(HERE / part, self.folder / part.partition("/")[2])
+        self.build_file = self.folder / ("build.gradle" if name == "gradle" else "pom.xml")
+        values = {**PINS, "VERSION": VERSION, "REPOSITORY": (work / "kit").as_uri()}
+        self.build_file.write_text(re.sub(r"@(\w+)@", lambda found: values[found[1]], self.build_file.read_text()))
+        self.env = {name: value for name, value in os.environ.items() if name != "OTTLA_BIN"}
+        self.env |= {"MAVEN_OPTS": " ".join(QUICK_JVM), "XDG_CACHE_HOME": str(work / "cache")}
+
+    def run(self, *command):
+        return subprocess.run(command, cwd=self.folder, env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def gradle(self, *options):
+        self.env["JAVA_TOOL_OPTIONS"] = " ".join(QUICK_JVM)
+        return self.run(GRADLE / "bin/gradle", "--no-daemon", f"--gradle-user-home={GRADLE}/home", *options, "test")
+
+    def maven(self, repository, *options):
+        return self.run("mvn", "-B", f"-Dmaven.repo.local={repository}", f"-DargLine={' '.join(QUICK_JVM)}", *options, "test")
+
+    def test(self, *options):
+        """Runs offline. Maven gets a repository of links into the cache, so that this kit does not stay there."""
+        for reports in ("target/surefire-reports", "build/test-results"):
+            shutil.rmtree(self.folder / reports, ignore_errors=True)
+        if self.name == "gradle":
+            return self.gradle("--offline", *options)
+        local = self.work / "maven"
+        if not local.exists():
+            local.mkdir()
+            for group in DOWNLOADS.iterdir():
+                (local / group.name).symlink_to(group)
+        return self.maven(local, "--offline", "-Daether.offline.protocols=file", "-Dsurefire.timeout=600", *options)
+
+    def reports(self):
+        return [ElementTree.parse(file).getroot() for file in sorted(self.folder.rglob("TEST-*.xml"))]
+
+    def class_path(self):
+        """That of Maven's last run."""
+        return self.reports()[0].find(".//property[@name='surefire.test.class.path']").get("value")
+
+
+def fetch(name, work):
+    """Runs an empty test without the kit, since the build tools fetch some of their parts only then."""
+    sample = Sample(name, work)
+    lines = [line for line in sample.build_file.read_text().splitlines() if not re.search("ottla|file:", line)]
+    marker = CACHE / f"jvm-{name}-{hashlib.sha256(repr((lines, PINS['GRADLE'])).encode()).hexdigest()[:12]}"
+    if marker.exists():
+        return
+    sample.build_file.write_text("\n".join(lines))
+    shutil.rmtree(sample.folder / "src", ignore_errors=True)
+    (sample.folder / "src/test/java").mkdir(parents=True)
+    (sample.folder / "src/test/java/EmptyTest.java").write_text("class EmptyTest { @org.junit.jupiter.api.Test void runs() { } }")
+    (sample.folder / "src/test/resources").mkdir()
+    (sample.folder / "src/test/resources/empty.properties").touch()
+    if name == "gradle" and not (GRADLE / "bin/gradle").exists():
+        if not shutil.which("micromamba"):
+            sys.exit(f"unpack Gradle {PINS['GRADLE']} as {GRADLE}, or install micromamba, which then fetches it")
+        package = f"gradle={PINS['GRADLE']}"
+        subprocess.run(["micromamba", "create", "-qy", "--no-deps", "-p", GRADLE, "-c", "conda-forge", package], check=True)
+    result = sample.gradle() if name == "gradle" else sample.maven(DOWNLOADS, "-q")
+    if result.returncode != 0:
+        sys.exit(result.stdout)
+    marker.touch()
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as scratch:
+        for wanted in sys.argv[1:]:
+            fetch(wanted, Path(scratch))
+        build_kit(Path(scratch, "kit"), env={**os.environ, "MAVEN_OPTS": f"{' '.join(QUICK_JVM)} -Dmaven.repo.local={DOWNLOADS}"})

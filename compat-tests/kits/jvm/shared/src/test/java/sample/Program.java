@@ -1,0 +1,32 @@
+package sample;
+
+import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
+import ottla.test.Ottla;
+
+/** What needs a JVM of its own. It prints what it saw. */
+public final class Program {
+    private Program() { }
+
+    public static void main(String[] arguments) throws Exception {
+        switch (arguments[0]) {
+            case "hold" -> {
+                // Neither the end of the starting thread nor a collection may end the broker.
+                Thread starter = new Thread(() -> System.out.println(Ottla.start().bootstrapServers()));
+                starter.start();
+                starter.join();
+                System.gc();
+                System.out.println(ProcessHandle.current().children().findFirst().orElseThrow().pid());
+                System.in.read();
+            }
+            case "install" -> {
+                Ottla.install();
+                System.out.println(EmbeddedKafkaKraftBroker.class.getSuperclass().getName());
+            }
+            case "install-late" -> {
+                Class.forName("org.springframework.kafka.test.EmbeddedKafkaKraftBroker", false, Program.class.getClassLoader());
+                Ottla.install();
+            }
+            default -> throw new IllegalArgumentException(arguments[0]);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+"""suite.py BINARY PART... : the parts are the keys of PARTS. `programs` needs `boot4` before it, and `junit4` needs `boot3`."""
+
+import functools
+import os
+import re
+import select
+import socket
+import subprocess
+import sys
+import zipfile
+from pathlib import Path
+
+from samples import CHECKOUT, HERE, QUICK_JVM, VERSION, Sample, build_kit
+
+WORK = Path(os.environ["WORK"]).resolve()
+ANNOUNCEMENT = "runs on Ottla instead of Apache Kafka; -Dottla.enabled=false turns this off"
+# The tests that know nothing of Ottla and need no Docker. Kafka 4.4's own embedded cluster of three can hang at its start.
+ORDINARY = {"boot3": ["ListenerTest", "TransactionTest", "WithoutContextTest"], "boot4": ["ListenerTest", "TransactionTest"]}
+
+
+def report(name, problem):
+    print(f"FAIL {name} -- {' '.join(str(problem).split())[:600]}" if problem else f"PASS {name}")
+
+
+def check(test, *arguments):
+    try:
+        test(*arguments)
+        report(test.__name__, None)
+    except (AssertionError, OSError, ValueError, subprocess.SubprocessError) as error:
+        report(test.__name__, repr(error))
+
+
+@functools.cache
+def sample(name):
+    return Sample(name, WORK)
+
+
+def run_tests(label, project, classes, *options):
+    """Reports each test, and returns what was printed."""
+    result = project.test(*options)
+    (WORK / f"{label}.log").write_text(result.stdout)
+    seen, printed = set(), result.stdout
+    for suite in project.reports():
+        printed += suite.findtext("system-err", "") if project.name == "gradle" else ""
+        for case in suite.iter("testcase"):
+            owner = case.get("classname").removeprefix("sample.")
+            seen.add(owner)
+            problems = [f"{part.tag}: {part.get('message') or part.text}" for part in case if part.tag in ("failure", "error", "skipped")]
+            report(f"{label}.{owner}.{case.get('name').replace(' ', '')}", " ".join(problems))
+    missing = sorted(set(classes) - seen)
+    report(f"{label}.build", (result.returncode != 0 or missing) and f"not run: {missing}; {result.stdout[-500:]}")
+    return printed
+
+
+def run_sample(name):
+    project = sample(name)
+    printed = run_tests(name, project, [file.stem for file in project.folder.glob("src/**/*Test.java")])
+    lines = re.findall(rf"Ottla: \S+ {ANNOUNCEMENT}", printed)
+    report(f"{name}.one_line_for_each_replaced_class", (not lines or len(set(lines)) != len(lines)) and f"lines: {lines}")
+
+
+def run_ordinary(name, is_on_ottla):
+    label = f"{name}-on-{'ottla' if is_on_ottla else 'kafka'}"
+    classes = ORDINARY[name]
+    printed = run_tests(label, sample(name), classes, f"-Dottla.enabled={is_on_ottla}", f"-Dtest={','.join(classes)}")
+    report(f"{label}.broker", (ANNOUNCEMENT in printed) != is_on_ottla and "the other broker has run")
+
+
+def java(project, *arguments, path=None, **variables):
+    command = ["java", *QUICK_JVM, "-cp", path or project.class_path(), *arguments]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    return subprocess.Popen(command, env=project.env | variables, cwd=project.folder, text=True, **pipes)
+
+
+def output(*arguments, **options):
+    return java(*arguments, **options).communicate(timeout=120)[0]
+
+
+def expect(part, text):
+    assert part in text, f"no `{part}` in: {text}"
+
+
+def no_broker_outlives_kill_9(project):
+    temporary = WORK / "temporary"
+    temporary.mkdir()
+    with java(project, f"-Djava.io.tmpdir={temporary}", "sample.Program", "hold", TMPDIR=str(temporary), KAFKA_NUM_PARTITIONS="x") as jvm:
+        port = int(jvm.stdout.readline().rpartition(":")[2])
+        broker = os.pidfd_open(int(jvm.stdout.readline()))
+        socket.create_connection(("localhost", port)).close()
+        assert list(temporary.iterdir()), "the broker keeps its data elsewhere"
+        jvm.kill()
+    assert select.select([broker], [], [], 60)[0], "the broker still runs"
+    assert not list(temporary.iterdir()), "files are left"
+
+
+def parallel_jvms_unpack_one_binary_and_mend_a_cut_one(project):
+    cache = WORK / "fresh-cache"
+    for _ in range(2):
+        for jvm in [java(project, "sample.Program", "hold", XDG_CACHE_HOME=str(cache)) for _ in range(2)]:
+            expect("localhost:", jvm.communicate(timeout=120)[0])
+        (binary,) = cache.glob("ottla/*/*")
+        binary.unlink()
+        binary.write_bytes(b"\x7fELF")
+        binary.chmod(0o700)
+
+
+def a_user_without_a_home_gets_a_private_folder(project):
+    options = ["-Duser.home=?", f"-Djava.io.tmpdir={WORK}"]
+    expect("localhost:", output(project, *options, "sample.Program", "hold", XDG_CACHE_HOME=""))
+    (binary,) = WORK.glob("ottla-*/*/ottla")
+    assert binary.parents[1].stat().st_mode & 0o077 == 0
+
+
+def without_binaries(project):
+    return ":".join(entry for entry in project.class_path().split(":") if "ottla-binary" not in entry)
+
+
+def ottla_bin_takes_the_place_of_the_jar(project):
+    run = functools.partial(output, project, "sample.Program", "hold", path=without_binaries(project))
+    expect("localhost:", run(OTTLA_BIN=str(WORK / "ottla")))
+    expect("OTTLA_BIN is `missing`, which is not an executable file", run(OTTLA_BIN="missing"))
+    expect("the class path has no jar ottla-binary-linux-", run())
+
+
+def a_binary_without_its_checksum_is_not_run(project):
+    with zipfile.ZipFile(WORK / "damaged.jar", "w") as jar:
+        jar.writestr(f"META-INF/ottla/linux-{os.uname().machine}/ottla", "#!/bin/sh\n")
+        jar.writestr(f"META-INF/ottla/linux-{os.uname().machine}/ottla.sha256", "0" * 64)
+    expect("does not have its checksum", output(project, "sample.Program", "hold", path=f"{WORK}/damaged.jar:{without_binaries(project)}"))
+
+
+def the_property_turns_the_replacements_off(project):
+    expect("ottla.test.replace.SpringBroker", output(project, "sample.Program", "install"))
+    expect("java.lang.Object", output(project, "-Dottla.enabled=false", "sample.Program", "install"))
+    expect("must be true or false", output(project, "-Dottla.enabled=off", "sample.Program", "install"))
+
+
+def a_class_that_was_loaded_before_is_named(project):
+    expect("EmbeddedKafkaKraftBroker: it has been loaded already", output(project, "sample.Program", "install-late"))
+
+
+def spring_or_one_call_triggers_the_kit_without_the_junit_platform(project):
+    for trigger in ("spring", "call"):
+        expect("1 run, failures: []", output(project, "sample.WithoutPlatform", trigger))
+
+
+def run_programs():
+    for test in (
+        no_broker_outlives_kill_9,
+        parallel_jvms_unpack_one_binary_and_mend_a_cut_one,
+        a_user_without_a_home_gets_a_private_folder,
+        ottla_bin_takes_the_place_of_the_jar,
+        a_binary_without_its_checksum_is_not_run,
+        the_property_turns_the_replacements_off,
+        a_class_that_was_loaded_before_is_named,
+    ):
+        check(test, sample("boot4"))
+
+
+def the_manuals_examples_stand_in_the_samples():
+    def squeezed(text):
+        return "".join(text.split())
+
+    sources = [squeezed(file.read_text()) for file in HERE.rglob("*.java")]
+    page = (CHECKOUT / "docs/testing-jvm.md").read_text()
+    examples = re.findall(r"(?s)```java\n(.*?)```", page)
+    assert examples
+    for example in examples:
+        assert any(squeezed(example) in source for source in sources), example
+    assert set(re.findall(r"ottla-test(?::|</artifactId><version>)([\w.-]+)", page)) == {VERSION}
+
+
+PARTS = {
+    **{name: functools.partial(run_sample, name) for name in ("boot3", "boot4", "kafka", "gradle", "image")},
+    "programs": run_programs,
+    "junit4": lambda: check(spring_or_one_call_triggers_the_kit_without_the_junit_platform, sample("boot3")),
+    "ordinary": lambda: run_ordinary("boot4", True),
+    "ordinary-on-kafka": lambda: run_ordinary("boot4", False),
+    "boot3-on-kafka": lambda: run_ordinary("boot3", False),
+    "manual": lambda: check(the_manuals_examples_stand_in_the_samples),
+}
+
+if __name__ == "__main__":
+    subprocess.run(["strip", "-o", WORK / "ottla", sys.argv[1]], check=True)
+    build_kit(WORK / "kit", WORK / "ottla")
+    for part in sys.argv[2:]:
+        PARTS[part]()
