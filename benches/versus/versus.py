@@ -26,6 +26,7 @@ import loads
 import replication
 import security
 import sizes
+import spring
 import transactions
 
 LIFECYCLE_ROWS = {
@@ -42,6 +43,7 @@ LIFECYCLE_ROWS = {
     **cluster.LIFECYCLE_ROWS,
     **replication.LIFECYCLE_ROWS,
     **security.LIFECYCLE_ROWS,
+    **spring.LIFECYCLE_ROWS,
 }
 # Rows that share running brokers: name → (description, function of broker, scale and run id).
 LOAD_ROWS = {
@@ -181,6 +183,7 @@ def measure(rows, kinds, options, work):
             cluster.rows(kind, work, rows, options.scale),
             replication.rows(kind, work, rows, options.scale),
             security.rows(kind, work, rows, options.scale),
+            spring.rows(kind.name, work, rows, options.runs),
         )
         for name, unit, text in itertools.chain(*results):
             table.put(name, unit, kind.name, text)
