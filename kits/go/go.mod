@@ -1,0 +1,3 @@
+module example.com/ottla
+
+go 1.21
