@@ -26,7 +26,7 @@ C_LIBRARIES = {
     "lz4-sys": CLibrary("LZ4", "BSD-2-Clause", "liblz4/lib/LICENSE"),
     "zstd-sys": CLibrary("Zstandard", "BSD-3-Clause", "zstd/LICENSE"),
 }
-BINDINGS_ONLY = {"linux-raw-sys"}
+BINDINGS_ONLY = {"linux-raw-sys", "core-foundation-sys"}
 
 
 @dataclass(frozen=True)
@@ -36,13 +36,13 @@ class Component:
     texts: list[Path]
 
 
-def components() -> list[Component]:
-    linked = dependencies("normal,no-proc-macro")
+def components(targets: list[str]) -> list[Component]:
+    linked = dependencies("normal,no-proc-macro", targets)
     for name in {crate["name"] for crate in linked} - C_LIBRARIES.keys() - BINDINGS_ONLY:
         if name.endswith("-sys"):
             sys.exit(f"error: say in {__file__} whether {name} brings a C library")
     found = []
-    for crate in dependencies("normal,build"):
+    for crate in dependencies("normal,build", targets):
         if library := C_LIBRARIES.get(crate["name"]):
             title = f"C library {library.name}, from {crate['name']} {crate['version']}"
             text = Path(crate["manifest_path"]).parent / library.licence_file

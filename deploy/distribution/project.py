@@ -20,8 +20,9 @@ def cargo(*arguments: str) -> str:
     return output_of("cargo", *arguments, "--locked", "--color=never", cwd=REPOSITORY)
 
 
-def crates(option: str) -> list[Crate]:
-    return list(json.loads(cargo("metadata", "--format-version=1", option))["packages"])
+@functools.cache
+def crates(*options: str) -> list[Crate]:
+    return list(json.loads(cargo("metadata", "--format-version=1", *options))["packages"])
 
 
 @functools.cache
@@ -29,12 +30,12 @@ def manifest() -> Crate:
     return next(crate for crate in crates("--no-deps") if crate["name"] == "ottla")
 
 
-def dependencies(edges: str) -> list[Crate]:
+def dependencies(edges: str, targets: list[str]) -> list[Crate]:
     """The foreign crates that `cargo tree --edges` reaches from Ottla, with its default features."""
-    tree = cargo("tree", "--package=ottla", f"--edges={edges}", "--prefix=none")
+    options = [f"--target={target}" for target in targets]
+    tree = cargo("tree", "--package=ottla", f"--edges={edges}", "--prefix=none", *options)
     names = {" ".join(line.split()[:2]) for line in tree.splitlines()[1:]}
-    host = output_of("rustc", "--print=host-tuple").strip()
-    known = crates(f"--filter-platform={host}")
+    known = crates(*(f"--filter-platform={target}" for target in targets))
     own = {crate["name"] for crate in crates("--no-deps")}
     foreign = [crate for crate in known if crate["name"] not in own]
     return [crate for crate in foreign if f"{crate['name']} v{crate['version']}" in names]

@@ -57,7 +57,7 @@ def a_release_of_another_version_is_refused(binary: Path) -> None:
 
 def checksums_cover_every_file(binary: Path) -> None:
     report = run("env", "-C", release(binary), "sha256sum", "--check", "--strict", release_file(binary, ".sha256"))
-    assert report.count(": OK") == len(os.listdir(release(binary))) - 1 == 4, report
+    assert report.count(": OK") == len(os.listdir(release(binary))) - 1 == 8, report
 
 
 def the_contents_name_crates_libraries_and_packages(binary: Path) -> None:
