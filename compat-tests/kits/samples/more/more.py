@@ -1,0 +1,101 @@
+"""The steps of --all. Their release is for three platforms, whose foreign binaries cannot be run here and are only headers."""
+
+import json
+import os
+import platform
+import shutil
+import struct
+import zipfile
+from pathlib import Path
+
+from projects import HERE, main, release, run
+from suite import PYTEST_PASSED
+
+RUNNERS = Path("{OTTLA_CACHE}/kits-runners-{JEST}-{VITEST}-{KAFKAJS}".format(**os.environ))
+# The other processor: its number in ELF, and its names for Python, Node and Go.
+OTHER = {"x86_64": (183, "aarch64", "arm64", "arm64"), "aarch64": (62, "x86_64", "x64", "amd64")}
+ELF_MACHINE, MACHINE, NODE_ARCH, GO_ARCH = OTHER[platform.machine()]
+ELF = struct.pack("<16sHHI24xIHHHHHH", b"\x7fELF\x02\x01\x01", 2, ELF_MACHINE, 1, 0, 64, 56, 0, 64, 0, 0)
+# One load command, which asks for macOS 13.
+MACH_O = struct.pack("<8I6I", 0xFEEDFACF, 0x0100000C, 0, 2, 1, 24, 0, 0, 0x32, 24, 1, 13 << 16, 13 << 16, 0)
+
+
+def the_kits_are_packed_for_three_platforms(samples):
+    options = ["--only=python", "--only=node", "--only=go"]
+    for name, content in (("elf", ELF), ("mach-o", MACH_O)):
+        (samples.work / name).write_bytes(content)
+        options.append(f"--kit-binary={samples.work / name}")
+    release(samples.binary, samples.dist, *options)
+
+
+def a_binary_of_no_or_of_the_same_platform_is_refused(samples):
+    output = samples.work / "refused"
+    assert "is no program for" in release(samples.binary, output, f"--kit-binary={__file__}", code=1)
+    assert "is the second" in release(samples.binary, output, *[f"--kit-binary={samples.work / 'elf'}"] * 2, code=1)
+    assert not os.listdir(output)
+
+
+def pip_takes_each_platforms_wheel(samples):
+    pip = [samples.room / "python/bin/pip", "download", "--no-index", f"--find-links={samples.dist}", "--only-binary=:all:", "ottla"]
+    for tag, content in ((f"manylinux_2_17_{MACHINE}", ELF), ("macosx_14_0_arm64", MACH_O)):
+        run(*pip, f"--platform={tag}", f"--dest={samples.work / tag}")
+        with zipfile.ZipFile(next((samples.work / tag).iterdir())) as wheel:
+            [script] = [entry for entry in wheel.infolist() if entry.filename.endswith("/scripts/ottla")]
+            assert wheel.read(script) == content and script.external_attr >> 16 & 0o111, tag
+    run(*pip, "--platform=macosx_12_0_arm64", f"--dest={samples.work}", code=1)
+
+
+def npm_takes_each_platforms_package(samples):
+    project = samples.node(RUNNERS)
+    assert len(list(project.folder.glob("node_modules/ottla-*"))) == 1
+    for system, cpu, content in (("linux", NODE_ARCH, ELF), ("darwin", "arm64", MACH_O)):
+        project.run("npm", "ci", f"--os={system}", f"--cpu={cpu}")
+        assert [file.read_bytes() for file in project.folder.glob("node_modules/ottla-*/ottla")] == [content], system
+    assert "is not installed" in project.run("node", "holder.cjs", code=1)
+    for manifest in project.folder.glob("node_modules/ottla*/package.json"):
+        assert not {"scripts", "dependencies"} & json.loads(manifest.read_text()).keys(), manifest
+
+
+def go_takes_each_platforms_module(samples):
+    project = samples.go()
+    embedded = ["go", "list", "-deps", "-f", "{{if .Module}}{{range .EmbedFiles}}{{$.Dir}}/{{.}}{{end}}{{end}}", "example.com/ottla"]
+    for system, arch, content in (("linux", GO_ARCH, ELF), ("darwin", "arm64", MACH_O)):
+        assert Path(project.run(*embedded, GOOS=system, GOARCH=arch).strip()).read_bytes() == content, system
+
+
+def the_python_sample_passes_under_xdist(samples):
+    samples.python().test("xdist", PYTEST_PASSED, "venv/bin/python", "-m", "pytest", "-rA", "-n3")
+
+
+def a_failed_test_shows_the_log_of_its_broker(samples):
+    project = samples.python()
+    (project.folder / "test_failure.py").write_text("def test_failure(ottla_broker):\n    assert False\n")
+    assert "Log of ottla_broker" in project.run("venv/bin/python", "-m", "pytest", "test_failure.py", code=1)
+
+
+def the_check_for_a_mac_passes_here(samples):
+    assert " passed" in run(HERE.parent / "check-wheel", samples.dist)
+
+
+def jest_and_vitest_pass(samples):
+    project, programs = samples.node(RUNNERS), RUNNERS / "node_modules/.bin"
+    for name in ("jest.test.cjs", "vitest.test.mjs"):
+        shutil.copy(HERE / "more" / name, project.folder)
+    project.test("jest", r"✓ (.+?)(?: \(\d+ ms\))?$", programs / "jest", "--verbose", "--no-colors", "--testTimeout=60000", "/jest.test")
+    for pool in ("forks", "threads"):
+        command = [programs / "vitest", "run", f"--pool={pool}", "--reporter=tap-flat", "vitest.test"]
+        project.test(f"vitest {pool}", r"^ok \d+ - .*> (.+) #", *command)
+
+
+if __name__ == "__main__":
+    main([
+        the_kits_are_packed_for_three_platforms,
+        a_binary_of_no_or_of_the_same_platform_is_refused,
+        pip_takes_each_platforms_wheel,
+        npm_takes_each_platforms_package,
+        go_takes_each_platforms_module,
+        the_python_sample_passes_under_xdist,
+        a_failed_test_shows_the_log_of_its_broker,
+        the_check_for_a_mac_passes_here,
+        jest_and_vitest_pass,
+    ])

@@ -1,0 +1,7 @@
+// The holder of ../lifetime.py, in CommonJS.
+const { start } = require("ottla");
+
+start().then((broker) => {
+  console.log(broker.ready.dataDir);
+  process.stdin.resume();
+});

@@ -1,0 +1,130 @@
+// The Node kit as a TypeScript project uses it, with kafkajs.
+import assert from "node:assert/strict";
+import { existsSync, writeFileSync } from "node:fs";
+import { test } from "node:test";
+import kafkajs, { type KafkaMessage } from "kafkajs";
+import { type Broker, OttlaError, start } from "ottla";
+
+const ODD_TEXT = "a\\b\\u0041 = ü😀 #!:\nnum.partitions=x\\";
+
+function kafka(broker: Broker) {
+  return new kafkajs.Kafka({ brokers: broker.bootstrapServers.split(","), clientId: "shop", logLevel: kafkajs.logLevel.NOTHING });
+}
+
+async function connected<T extends { connect(): Promise<void>; disconnect(): Promise<void> }>(client: T) {
+  await client.connect();
+  return Object.assign(client, { [Symbol.asyncDispose]: () => client.disconnect() });
+}
+
+async function produce(broker: Broker) {
+  await using producer = await connected(kafka(broker).producer());
+  await producer.send({ topic: "orders", messages: [{ value: "sent" }] });
+}
+
+async function recordCount(broker: Broker, topic = "orders") {
+  await using admin = await connected(kafka(broker).admin());
+  const [{ high, low }] = await admin.fetchTopicOffsets(topic);
+  return Number(high) - Number(low);
+}
+
+test("options arrive intact", async () => {
+  await using broker = await start({ topics: ["orders:3"], settings: { "broker.rack": ODD_TEXT } });
+  await using admin = await connected(kafka(broker).admin());
+  const resource = { type: kafkajs.ConfigResourceTypes.BROKER, name: "1", configNames: ["broker.rack"] };
+  const { resources } = await admin.describeConfigs({ resources: [resource], includeSynonyms: false });
+  assert.equal(resources[0].configEntries[0].configValue, ODD_TEXT);
+  assert.equal((await admin.fetchTopicOffsets("orders")).length, 3);
+});
+
+test("stop removes the data, and later calls fail", async () => {
+  const broker = await start();
+  assert.ok(existsSync(String(broker.ready.dataDir)));
+  await broker.stop();
+  assert.ok(!existsSync(String(broker.ready.dataDir)));
+  await broker.stop();
+  await assert.rejects(broker.reset(), /has been stopped/);
+});
+
+test("seeded records keep their bytes and digits", async () => {
+  await using broker = await start({ topics: ["orders:2"] });
+  const first = { key: Uint8Array.of(1, 255, 0).subarray(1), value: { orderId: 2n ** 63n - 1n }, headers: { traceId: "v" }, timestamp: 1234 };
+  const records = [first, { key: "k", value: null }, { value: ODD_TEXT }].map((record) => ({ topic: "orders", partition: 1, ...record }));
+  assert.equal(await broker.seed(records), 3);
+  await using consumer = await connected(kafka(broker).consumer({ groupId: "reader", maxWaitTimeInMs: 10 }));
+  await consumer.subscribe({ topic: "orders", fromBeginning: true });
+  const found: KafkaMessage[] = [];
+  await new Promise<void>((resolve) => consumer.run({ eachMessage: async ({ message }) => void (found.push(message) === 3 && resolve()) }));
+  assert.deepEqual(found.map(({ key, value }) => [key?.toString("hex"), value?.toString()]), [
+    ["ff00", '{"orderId":9223372036854775807}'],
+    ["6b", undefined],
+    [undefined, ODD_TEXT],
+  ]);
+  assert.deepEqual([found[0].headers, found[0].timestamp], [{ traceId: Buffer.from("v") }, "1234"]);
+});
+
+test("an offset of 64 bits comes back from the journal with its digits", async () => {
+  await using broker = await start({ topics: ["orders"] });
+  await using consumer = await connected(kafka(broker).consumer({ groupId: "reader", maxWaitTimeInMs: 10 }));
+  await consumer.subscribe({ topic: "orders" });
+  await consumer.run({ autoCommit: false, eachMessage: async () => {} });
+  await consumer.commitOffsets([{ topic: "orders", partition: 0, offset: "9007199254740993" }]);
+  const [commit] = await broker.requests({ api: "OffsetCommit", group: "reader" });
+  assert.equal(commit.items[0].offset, 9007199254740993n);
+});
+
+test("reset spares what is kept, and advance expires the rest", async () => {
+  await using broker = await start();
+  await broker.seed([{ topic: "orders", value: "a" }, { topic: "schemas", value: "b" }]);
+  await broker.reset(["schemas"]);
+  assert.deepEqual([await recordCount(broker), await recordCount(broker, "schemas")], [0, 1]);
+  assert.ok((await broker.advance(8 * 86_400_000, { sessions: true })).deletedSegments > 0);
+  assert.equal(await recordCount(broker, "schemas"), 0);
+});
+
+test("snapshots are restored and forked", async () => {
+  writeFileSync("seed.jsonl", '{"topic":"orders","value":"a"}\n');
+  await using broker = await start({ seed: "seed.jsonl" });
+  await produce(broker);
+  await using first = await broker.fork("start");
+  await using present = await broker.fork();
+  const from = await broker.snapshot("two");
+  await broker.restore("start");
+  await using other = await start({ from });
+  assert.deepEqual(await Promise.all([first, present, broker, other].map((each) => recordCount(each))), [1, 2, 1, 2]);
+});
+
+test("a fault lasts until it is cleared, and is in the journal", async () => {
+  await using broker = await start({ topics: ["orders"] });
+  const fault = await broker.inject({ match: { api: "Produce", clientId: "shop", partition: 0 }, error: "MESSAGE_TOO_LARGE", count: "forever" });
+  await assert.rejects(produce(broker), { type: "MESSAGE_TOO_LARGE" });
+  await assert.rejects(produce(broker), { type: "MESSAGE_TOO_LARGE" });
+  await broker.clearFaults(fault);
+  const delay = await broker.inject({ match: { api: "Produce" }, delayMs: 1 });
+  await produce(broker);
+  const [, last] = await broker.requests({}, { fault, min: 2 });
+  const [success] = await broker.requests({ api: "Produce" }, { after: last.seq });
+  assert.deepEqual([last.items[0].error, success.fault, success.clientId, success.items[0].offset], ["MESSAGE_TOO_LARGE", delay, "shop", 0]);
+});
+
+test("mistakes are named", async () => {
+  await using broker = await start({ settings: { "ottla.sasl": "admin:sécret" }, login: "admin:sécret" });
+  // @ts-expect-error: the types know the options too
+  await assert.rejects(start({ topic: "orders" }), /no option `topic`/);
+  // @ts-expect-error: and the fields of a match
+  await assert.rejects(broker.inject({ match: { topik: "orders" }, delayMs: 1 }), /400.*topik/);
+  await assert.rejects(start({ asKafka: "0.1" }), (error) => error instanceof OttlaError && /before it was ready.*0\.1/s.test(error.message));
+  await assert.rejects(broker.seed([{ topic: "orders", value: NaN }]), /`value` is NaN/);
+  await assert.rejects(broker.requests({ api: "Produce" }, { min: 1, waitMs: 10 }), /only 0 of 1 requests/);
+  await assert.rejects(broker.killNode(1), /option `brokers`/);
+});
+
+test("a node returns with its records after a stop and a kill", async () => {
+  await using broker = await start({ brokers: 1, topics: ["orders"] });
+  await produce(broker);
+  await broker.stopNode(1);
+  await broker.startNode(1);
+  await broker.killNode(1);
+  await broker.startNode(1);
+  assert.match(broker.log(), /action=Kill/);
+  assert.equal(await recordCount(broker), 1);
+});

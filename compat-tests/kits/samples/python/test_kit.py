@@ -1,0 +1,170 @@
+"""The Python kit as a project uses it, with confluent-kafka."""
+
+import os
+import subprocess
+import sys
+from datetime import timedelta
+from pathlib import Path
+
+import ottla
+import pytest
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+ODD_TEXT = "a\\b\\u0041 = ü😀 #!:\nnum.partitions=x\\"
+
+
+def messages(broker, topic, partition=0):
+    consumer = Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "reader", "enable.partition.eof": True,
+                         "enable.auto.commit": False, "fetch.wait.max.ms": 10})
+    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+    found = []
+    while not (message := consumer.poll(30)).error():
+        found.append(message)
+    consumer.close()
+    assert message.error().code() == KafkaError._PARTITION_EOF
+    return found
+
+
+def values(broker, topic):
+    return [message.value() for message in messages(broker, topic)]
+
+
+def produce(broker, topic):
+    """Returns the name of the error, if there is one."""
+    errors = []
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "client.id": "shop"})
+    producer.produce(topic, b"sent", on_delivery=lambda error, _: errors.append(error and error.name()))
+    assert producer.flush(30) == 0
+    return errors[0]
+
+
+def test_the_wheel_has_types_and_the_tools(ottla_broker):
+    assert (Path(ottla.__file__).parent / "py.typed").exists()
+    assert Path(ottla.binary()).resolve() == Path(sys.prefix, "bin/ottla").resolve()
+    produce(ottla_broker, "orders")
+    command = [ottla.binary(), "tools", "topics", "--bootstrap-server", ottla_broker.bootstrap_servers, "--list"]
+    assert subprocess.check_output(command, text=True) == "orders\n"
+
+
+@pytest.mark.ottla(topics=["orders:3"], settings={"broker.rack": ODD_TEXT, "auto.create.topics.enable": False})
+def test_options_arrive_intact(ottla_broker):
+    admin = AdminClient({"bootstrap.servers": ottla_broker.bootstrap_servers})
+    assert admin.describe_cluster().result(30).nodes[0].rack == ODD_TEXT
+    assert len(admin.list_topics(timeout=30).topics["orders"].partitions) == 3
+    assert admin.list_topics("other", timeout=30).topics["other"].error
+
+
+def test_a_refused_setting_is_quoted():
+    with pytest.raises(ottla.OttlaError, match=r"(?s)ended with 2 .*num\.partitions"):
+        ottla.start(settings={"num.partitions": "many"})
+
+
+def test_stop_removes_the_data_and_later_calls_fail():
+    with ottla.start() as broker:
+        assert os.path.isdir(broker.ready["data_dir"])
+    assert not os.path.exists(broker.ready["data_dir"])
+    broker.stop()
+    with pytest.raises(ottla.OttlaError, match="has been stopped"):
+        broker.reset()
+
+
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
+def test_a_forked_child_can_call_the_broker_but_not_stop_it(ottla_broker):
+    if not (child := os.fork()):
+        try:
+            ottla_broker.seed([{"topic": "orders", "value": "child"}])
+            ottla_broker.stop()
+            ottla.start().stop()
+            os._exit(0)
+        finally:
+            os._exit(1)
+    assert os.waitpid(child, 0)[1] == 0
+    assert values(ottla_broker, "orders") == [b"child"]
+
+
+@pytest.mark.ottla(topics=["orders:2"])
+def test_seeded_records_keep_their_bytes_and_digits(ottla_broker):
+    first = {"key": b"\xff\x00", "value": {"id": 2**63 - 1, "to": "<ü>"}, "headers": {"h": "v"}, "timestamp": 1234}
+    records = [first, {"key": "k", "value": None}, {"value": ODD_TEXT}]
+    assert ottla_broker.seed({"topic": "orders", "partition": 1, **record} for record in records) == 3
+    found = messages(ottla_broker, "orders", 1)
+    assert [(message.key(), message.value()) for message in found] == [
+        (b"\xff\x00", '{"id":9223372036854775807,"to":"<ü>"}'.encode()),
+        (b"k", None),
+        (None, ODD_TEXT.encode()),
+    ]
+    assert (found[0].headers(), found[0].timestamp()[1]) == ([("h", b"v")], 1234)
+
+
+def test_reset_spares_what_is_kept(ottla_broker):
+    ottla_broker.seed([{"topic": "orders", "value": "a"}, {"topic": "schemas", "value": "b"}])
+    ottla_broker.reset(keep=["schemas"])
+    assert (values(ottla_broker, "orders"), values(ottla_broker, "schemas")) == ([], [b"b"])
+
+
+def test_snapshots_are_restored_and_forked(tmp_path):
+    (tmp_path / "seed.jsonl").write_text('{"topic":"orders","value":"a"}\n')
+    with ottla.start(seed=tmp_path / "seed.jsonl") as broker:
+        broker.seed([{"topic": "orders", "value": "b"}])
+        with broker.fork("start") as first, broker.fork() as present:
+            assert (values(first, "orders"), values(present, "orders")) == ([b"a"], [b"a", b"b"])
+        path = broker.snapshot("two")
+        broker.restore("start")
+        with ottla.start(from_=path) as other:
+            assert (values(broker, "orders"), values(other, "orders")) == ([b"a"], [b"a", b"b"])
+
+
+@pytest.mark.ottla(topics=["orders"])
+def test_a_fault_lasts_until_it_is_cleared_and_is_in_the_journal(ottla_broker):
+    fault = ottla_broker.inject({"api": "Produce", "client_id": "shop", "partition": 0}, error="INVALID_RECORD", count="forever")
+    assert [produce(ottla_broker, "orders") for _ in range(2)] == ["INVALID_RECORD"] * 2
+    ottla_broker.clear_faults(fault)
+    assert produce(ottla_broker, "orders") is None
+    _, last = ottla_broker.requests(fault=fault, min=2)
+    [success] = ottla_broker.requests({"api": "Produce"}, after=last["seq"])
+    assert (last["items"][0]["error"], success["items"][0]["offset"]) == ("INVALID_RECORD", 0)
+
+
+def test_mistakes_are_named(ottla_broker):
+    with pytest.raises(ottla.OttlaError, match="400.*topik"):
+        ottla_broker.inject({"topik": "orders"}, delay_ms=1)
+    with pytest.raises(ottla.OttlaError, match="only 0 of 1 requests"):
+        ottla_broker.requests({"api": "Produce"}, min=1, wait=timedelta(milliseconds=10))
+    with pytest.raises(ottla.OttlaError, match="option `brokers`"):
+        ottla_broker.kill_node(1)
+
+
+@pytest.mark.ottla(topics=["orders"])
+def test_a_journal_that_has_overflowed_fails_the_question(ottla_broker):
+    producer = Producer({"bootstrap.servers": ottla_broker.bootstrap_servers, "batch.num.messages": 1, "linger.ms": 0})
+    for _ in range(10_100):
+        producer.produce("orders", b"")
+    assert producer.flush(120) == 0
+    with pytest.raises(ottla.OttlaError, match="has dropped"):
+        ottla_broker.requests({"api": "CreateTopics"})
+
+
+@pytest.mark.ottla(topics=["orders"], as_kafka="3.9")
+def test_a_fork_is_as_old_a_kafka_as_its_parent(ottla_broker):
+    with ottla_broker.fork() as fork:
+        produce(fork, "orders")
+        assert fork.requests({"api": "Produce"})[0]["version"] <= 11
+        command = [ottla.binary(), "tools", "broker-api-versions", "--bootstrap-server", fork.bootstrap_servers]
+        assert "Produce(0): 0 to 11 " in subprocess.check_output(command, text=True)
+
+
+def test_a_broker_with_sasl_obeys_the_login():
+    with ottla.start(settings={"ottla.sasl": "admin:sécret"}, login="admin:sécret") as broker:
+        broker.clear_faults()
+    with ottla.start(settings={"ottla.sasl": "admin:sécret"}) as broker, pytest.raises(ottla.OttlaError, match="401"):
+        broker.clear_faults()
+
+
+@pytest.mark.ottla(brokers=1, topics=["orders"])
+def test_a_stopped_node_returns_with_its_records(ottla_broker):
+    produce(ottla_broker, "orders")
+    ottla_broker.stop_node(1)
+    assert "action=Stop" in ottla_broker.log()
+    ottla_broker.start_node(1)
+    assert values(ottla_broker, "orders") == [b"sent"]
