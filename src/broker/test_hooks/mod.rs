@@ -70,9 +70,10 @@ impl TestHooks {
         id.map_or(Ok(()), |id| self.rules.check_id(id)).map(|()| self.rules.clear(id))
     }
 
-    /// Removes all rules and entries. Held batches stay held, because their producers live on.
+    /// Removes all rules and entries, and drops the requests that are being delayed. Held batches
+    /// stay held, because their producers live on.
     pub fn clear_faults_and_journal(&self) {
-        self.rules.clear(None);
+        self.rules.reset();
         self.journal.clear();
     }
 

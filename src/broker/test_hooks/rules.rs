@@ -122,6 +122,8 @@ struct RuleList {
     /// Oldest first. A spent rule stays while a request holds it, so that clearing it ends a delay.
     rules: Vec<BudgetedRule>,
     last_id: u64,
+    /// The rules up to this one were removed by a reset.
+    reset_id: u64,
 }
 
 struct BudgetedRule {
@@ -170,6 +172,15 @@ impl Rules {
     /// Removes the rule with this `id`, or all rules.
     pub fn clear(&self, id: Option<u64>) {
         self.0.send_modify(|list| list.rules.retain(|it| id.is_some_and(|id| id != it.rule.id)));
+    }
+
+    /// Removes all rules, and makes them those of an earlier test.
+    pub fn reset(&self) {
+        self.0.send_modify(|list| (list.rules, list.reset_id) = (Vec::new(), list.last_id));
+    }
+
+    pub fn is_from_before_reset(&self, rule: &Rule) -> bool {
+        rule.id <= self.0.borrow().reset_id
     }
 
     /// Fails unless some rule has, or has had, this `id`.

@@ -118,6 +118,11 @@ impl Dispatcher {
             }
             Effect::Delay(duration) => {
                 self.delay(hooks, &rule, duration).await;
+                // The next test must find neither its records nor its entry.
+                if hooks.rules.is_from_before_reset(&rule) {
+                    call.request.items.clear();
+                    return RequestProgress::Done(DISCONNECT);
+                }
                 self.serve_with_error(hooks, &mut call, None, incoming).await
             }
             Effect::Disconnect => RequestProgress::Done(DISCONNECT),

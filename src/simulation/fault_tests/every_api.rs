@@ -30,7 +30,9 @@ fn is_generated(key: ApiKey, matching: &RequestMatch) -> bool {
 #[test]
 fn every_error_that_is_accepted_reaches_the_response_and_changes_nothing() {
     with_bench(async |bench| {
+        // The error of a whole group would hide that of its topic.
         bench.start_group_coordinator().await;
+        assert_eq!(bench.commit("t").await, [0, 0]);
         let metadata_offset = bench.node.broker().image().end_offset;
         // DescribeLogDirs has no place for an error before v3. From v4 on, only nodes add partitions.
         let versions = client_versions().filter(|it| {

@@ -50,13 +50,17 @@ fn names_whose_kind_is_a_number_are_found_by_that_kind() {
             bench.client.call(&request, version).await;
         }
         let resource = DescribeConfigsResource::default().with_resource_name("x".into());
-        let resources = vec![resource.with_resource_type(2)];
+        let resources =
+            vec![resource.clone().with_resource_type(2), resource.with_resource_type(4)];
+        let matching = RequestMatch::api("DescribeConfigs").topic("x");
+        bench.inject(Fault::error(matching, "POLICY_VIOLATION"));
         bench.client.call(&DescribeConfigsRequest::default().with_resources(resources), 4).await;
         let found = async |matching| bench.entries(JournalQuery::new(matching)).await;
         assert_eq!(found(RequestMatch::default().transactional_id("x")).await.len(), 2);
         assert_eq!(found(RequestMatch::default().group("x")).await, []);
         let entries = found(RequestMatch::default().topic("x")).await;
-        assert_eq!(entries[0].items[0].error.as_deref(), Some("UNKNOWN_TOPIC_OR_PARTITION"));
+        let errors = entries[0].items.iter().map(|it| it.error.as_deref());
+        assert_eq!(Vec::from_iter(errors), [Some("POLICY_VIOLATION"), Some("INVALID_REQUEST")]);
     });
 }
 

@@ -11,8 +11,13 @@ mod rules;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest, TopicName};
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, GroupId, OffsetCommitRequest, ProduceRequest, TopicName,
+};
 
 use super::test_client::{DispatchClient, request_body, topic_id};
 use super::testing::{Ending, NOW_MS, TestHost};
@@ -72,6 +77,17 @@ impl Bench<'_> {
     async fn start_group_coordinator(&self) {
         self.client.call(&FindCoordinatorRequest::default().with_key("g".into()), 3).await;
         self.clock.sleep(SECOND).await;
+    }
+
+    /// Commits the offset 5 for the partitions 0 and 1, and returns their error codes.
+    async fn commit(&self, group: &'static str) -> Vec<i16> {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(TopicName("t".into()))
+            .with_partitions([0, 1].map(|it| partition.clone().with_partition_index(it)).to_vec());
+        let request = OffsetCommitRequest::default().with_group_id(GroupId(group.into()));
+        let response = self.client.call(&request.with_topics(vec![topic]), 8).await;
+        response.topics[0].partitions.iter().map(|it| it.error_code).collect()
     }
 
     fn produce_request(&self, partitions: &[i32], batch: Bytes) -> ProduceRequest {

@@ -1,15 +1,10 @@
 //! Which rules are valid, which one a request meets, and what it then fails.
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use kafka_protocol::messages::{
-    CreateTopicsRequest, GroupId, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{CreateTopicsRequest, GroupId, MetadataRequest, OffsetFetchRequest};
 
 use super::*;
 use ottla_node::FaultCount;
@@ -105,22 +100,29 @@ fn a_delay_comes_before_or_after_the_work_and_ends_when_its_rule_is_cleared() {
 }
 
 #[test]
+fn a_request_that_is_delayed_during_a_reset_leaves_no_trace() {
+    with_bench(async |bench| {
+        bench.inject(Fault::delay(produces(), 10 * SECOND));
+        let request = bench.produce_request(&[0], two_records(BatchBuilder::new(0)));
+        let reset = async {
+            bench.clock.sleep(SECOND).await;
+            bench.node.broker().test_hooks.as_ref().unwrap().clear_faults_and_journal();
+        };
+        let (reply, ()) = tokio::join!(biased; bench.client.send(&request, 13), reset);
+        assert!(matches!(reply, Reply::Close(_)));
+        assert_eq!(bench.end_offset(0), 0);
+        assert_eq!(bench.entries(JournalQuery::default()).await, []);
+    });
+}
+
+#[test]
 fn a_commit_fails_by_partition_and_is_stored_only_with_after() {
     for (after, stored) in [(false, -1), (true, 5)] {
         with_bench(async |bench| {
             bench.start_group_coordinator().await;
             let matching = RequestMatch::api("OffsetCommit").group("g").partition(1);
             bench.inject(Fault { after, ..Fault::error(matching, "NOT_COORDINATOR") });
-            let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
-            let topic = OffsetCommitRequestTopic::default()
-                .with_name(TopicName("t".into()))
-                .with_partitions(
-                    [0, 1].map(|it| partition.clone().with_partition_index(it)).to_vec(),
-                );
-            let request = OffsetCommitRequest::default().with_group_id(GroupId("g".into()));
-            let response = bench.client.call(&request.with_topics(vec![topic]), 8).await;
-            let codes = response.topics[0].partitions.iter().map(|it| it.error_code);
-            assert_eq!(Vec::from_iter(codes), [0, ErrorCode::NotCoordinator as i16]);
+            assert_eq!(bench.commit("g").await, [0, ErrorCode::NotCoordinator as i16]);
             assert_eq!(fetch_offsets(&bench, &["g"]).await, [(5, 0), (stored, 0)]);
         });
     }
