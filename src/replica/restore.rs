@@ -10,12 +10,14 @@ use crate::log_dirs::DeletedFiles;
 use crate::partition::Partition;
 use crate::replicas::Replicas;
 use ottla_base::common::{LeaderEpoch, TopicPartition};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, try_map_parallel};
 use ottla_metadata::is_internal_topic;
 use ottla_storage::{
     LogDir, LogSnapshot, SnapshotDir, StageLogParams, StagedLog, StorageError, flush_staged_logs,
 };
 
+/// Staging is mostly the work of creating files, for which more threads would only contend.
+const STAGING_THREADS: usize = 2;
 /// Removing the old logs would slow down the rest of the restore.
 const REMOVAL_DELAY_MS: i64 = 100;
 
@@ -71,7 +73,8 @@ impl LogRestore {
     ) -> Result<(), RestoreError> {
         // Topics may have been created since the beginning.
         self.set_restoring(true);
-        for RestoredLog { partition, snapshot, leader_epoch } in logs {
+        let stage_log = |log: &RestoredLog| {
+            let RestoredLog { partition, snapshot, leader_epoch } = log;
             let staged = self.storage(partition)?.stage_log(&StageLogParams {
                 partition: partition.name(),
                 topic_id: partition.topic_id,
@@ -81,8 +84,10 @@ impl LogRestore {
                 leader_epoch: *leader_epoch,
                 now_ms: self.env.clock.wall_ms(),
             })?;
-            self.staged.push((partition.clone(), staged));
-        }
+            Ok::<_, RestoreError>((partition.clone(), staged))
+        };
+        let threads = if self.env.tasks.has_threads() { STAGING_THREADS } else { 1 };
+        self.staged = try_map_parallel(threads, logs.iter().collect(), stage_log)?;
         let staged = self.staged.iter_mut().map(|(_, staged)| staged);
         flush_staged_logs(&self.env.files, staged).map_err(StorageError::from)?;
         self.forget_compaction()?;

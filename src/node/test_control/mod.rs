@@ -147,9 +147,10 @@ impl TestControl {
         let _hold = lock(&self.startup_hold).take();
         let broker = self.running_brokers().await?.brokers[0].clone();
         release::check_feature_levels(&self.config, &broker.image())?;
-        let is_first = !snapshot_store::exists(&self.env.files, &self.dir.join(START_SNAPSHOT));
+        let has_start = || snapshot_store::exists(&self.env.files, &self.dir.join(START_SNAPSHOT));
+        let adds_nothing = late_topics.is_empty() && self.config.ottla.test_seed.is_none();
         match &self.config.ottla.test_from {
-            Some(path) if is_first => self.fork(Path::new(path)).await?,
+            Some(path) if !has_start() => self.fork(Path::new(path), adds_nothing).await?,
             Some(path) => {
                 tracing::warn!(path, "`--from` is ignored: the data directory has been used")
             }
@@ -157,7 +158,7 @@ impl TestControl {
         }
         topics::create(&broker, late_topics).await?;
         self.seed_from_file().await?;
-        if is_first {
+        if !has_start() {
             self.snapshot(SnapshotParams { name: START_SNAPSHOT.to_owned() }).await?;
         }
         Ok(())

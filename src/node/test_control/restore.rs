@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::pause::{Pause, ReplicaScope};
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
-use super::{TestControl, TestError};
+use super::{START_SNAPSHOT, TestControl, TestError};
 use ottla_base::common::{LeaderEpoch, TopicPartition};
 use ottla_broker::Broker;
 use ottla_controller::{
@@ -21,8 +21,6 @@ use ottla_metadata::{GROUP_TOPIC, Image};
 use ottla_replica::{LogRestore, RestoredLog};
 use ottla_storage::LogSnapshot;
 
-/// Where a fork keeps its parent's files. No snapshot can have this name.
-const IMPORT_NAME: &str = ".from";
 /// The error for an unknown snapshot names this many others.
 const NAMES_SHOWN_MAX: usize = 20;
 
@@ -53,17 +51,19 @@ impl TestControl {
 
     /// Restores the snapshot of another process. Its files are linked here first, in the least
     /// possible time, because that process may replace or remove them.
-    pub(super) async fn fork(&self, from: &Path) -> Result<(), TestError> {
+    /// With `is_start`, they then become the snapshot `start`. Otherwise taking that removes them.
+    pub(super) async fn fork(&self, from: &Path, is_start: bool) -> Result<(), TestError> {
         let running = self.running_brokers().await?;
-        let (from, own) = (from.to_owned(), self.dir.join(IMPORT_NAME));
-        let (to, defaults) = (own.clone(), self.config.topic_defaults.clone());
+        let (from, to) = (from.to_owned(), self.dir.join(START_SNAPSHOT));
+        let defaults = self.config.topic_defaults.clone();
         let imported = self.on_own_disk(move |env| Snapshot::import(env, &from, &to, &defaults));
-        let result = match imported.await {
-            Ok(snapshot) => self.restore_snapshot(&running.brokers, &snapshot, false).await,
-            Err(reason) => Err(TestError::Invalid(format!("`--from`: {reason}"))),
-        };
-        self.remove_dirs(vec![own], result.is_ok()).await;
-        result
+        let explain = |reason| TestError::Invalid(format!("`--from`: {reason}"));
+        let mut snapshot = imported.await.map_err(explain)?;
+        self.restore_snapshot(&running.brokers, &snapshot, false).await?;
+        if is_start {
+            self.on_own_disk(move |_| snapshot.commit()).await.map_err(TestError::Failure)?;
+        }
+        Ok(())
     }
 
     async fn restore_snapshot(

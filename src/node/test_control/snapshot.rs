@@ -44,11 +44,7 @@ impl TestControl {
         let running = self.running_brokers().await?;
         let pause = Pause::begin(self, &running.brokers, ReplicaScope::Electable).await?;
         let taken = self.take_snapshot(pause, &path).await;
-        // What cannot be removed now is left to the next snapshot of this name.
-        let dir = path.clone();
-        let leftovers =
-            self.on_own_disk(move |env| Ok(snapshot_store::leftovers(&env.files, &dir)));
-        self.remove_dirs(leftovers.await.unwrap_or_default(), taken.is_ok()).await;
+        self.remove_leftovers(path.clone(), taken.is_ok()).await;
         taken.map_err(|reason| TestError::Failure(format!("no snapshot was taken: {reason}")))?;
         Ok(SnapshotResult { path })
     }
@@ -73,9 +69,11 @@ impl TestControl {
         task.await.unwrap_or_else(|error| Err(error.to_string()))
     }
 
-    /// Freeing the last links to many records takes a while, which a caller need not wait for.
-    pub(super) async fn remove_dirs(&self, dirs: Vec<PathBuf>, is_in_background: bool) {
-        let files = self.env.files.clone();
+    /// Freeing a replaced snapshot's records takes a while, which the caller need not wait for.
+    /// What cannot be removed is left to the next snapshot of this name.
+    async fn remove_leftovers(&self, path: PathBuf, is_in_background: bool) {
+        let listing = self.on_own_disk(move |env| Ok(snapshot_store::leftovers(&env.files, &path)));
+        let (dirs, files) = (listing.await.unwrap_or_default(), self.env.files.clone());
         let remove = move || dirs.iter().for_each(|dir| drop(files.remove_dir_all(dir)));
         let removal = self.env.tasks.spawn_blocking(remove);
         if !is_in_background {
