@@ -134,7 +134,6 @@ impl PendingController {
         if let Some(error) = committed.failure().borrow().clone() {
             return Err(error.into());
         }
-
         let mut settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
         settings.deleted_topics = context.test_control.as_ref().map(|it| it.deleted_topics.clone());
         let settings = Arc::new(ArcSwap::from_pointee(settings));
