@@ -2,7 +2,10 @@
 //!
 //! glibc retains freed memory unless it lies at the top of a heap, so without trimming a broker
 //! would stay at its peak size forever. Memory budgets do not belong here.
-#![expect(unsafe_code, reason = "the allocator is tuned through libc")]
+#![cfg_attr(
+    target_env = "gnu",
+    expect(unsafe_code, reason = "the allocator is tuned through libc")
+)]
 
 use std::time::Duration;
 

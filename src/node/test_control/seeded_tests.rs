@@ -212,6 +212,7 @@ async fn compaction_takes_the_steps_that_are_due_by_then() {
         ("",                                                    [(6, ALL),       (8, "a=2")]),
         (":segment.ms=1000:delete.retention.ms=200000000",      [(2, "a=2 b=-"), (3, "a=2")]),
         (":segment.ms=1000:min.compaction.lag.ms=200000000",    [(2, ALL),       (3, "a=2")]),
+        (",delete",                                             [(6, ALL),       (8, "")]),
         (":max.compaction.lag.ms=200000000",                    [(2, ALL),       (3, "a=2")]),
     ];
     for (settings, steps) in table {

@@ -101,7 +101,11 @@ impl CleanView {
             cleanable_bytes: sizes(cleanable),
             overdue_ms: overdue_ms(dirty, bounds)?,
             is_checkpoint_reset: !is_in_range,
-            awaits_flush: self.unsynced_from < self.active_base_offset,
+            // Retention may have deleted the unflushed segments, and no flush makes up for those.
+            awaits_flush: self
+                .sealed
+                .last()
+                .is_some_and(|it| it.base_offset() >= self.unsynced_from),
         })
     }
 
