@@ -241,6 +241,7 @@ impl LockedDirs {
             open_segments_max: descriptors::segments_max(config, *is_embedded),
             reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
             written_by_kafka,
+            has_snapshots: config.ottla.test,
         };
         let Self { dirs, mut offline, mut identity, metadata_parent } = self;
         let parent = metadata_parent.as_deref();

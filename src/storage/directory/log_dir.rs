@@ -50,11 +50,18 @@ pub struct LogDirOptions {
     pub reserve_bytes: Option<u64>,
     /// This is the first startup on a directory from Kafka, which orders its writes differently.
     pub written_by_kafka: bool,
+    /// Whether snapshots may link to the segments. Other links, as of `cp -al`, must not cost a copy.
+    pub has_snapshots: bool,
 }
 
 impl Default for LogDirOptions {
     fn default() -> Self {
-        Self { open_segments_max: 4096, reserve_bytes: Some(0), written_by_kafka: false }
+        Self {
+            open_segments_max: 4096,
+            reserve_bytes: Some(0),
+            written_by_kafka: false,
+            has_snapshots: true,
+        }
     }
 }
 
@@ -292,7 +299,10 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn remove_deleted(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
-        self.context.files.remove_dir_all(&deleted.dir).context("remove", &deleted.dir)
+        match self.context.files.remove_dir_all(&deleted.dir) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            result => result.context("remove", &deleted.dir),
+        }
     }
 
     /// Finishes a clean shutdown: runs the plans from [`Log::close`] of every log, then writes the
@@ -401,6 +411,7 @@ impl LockedDir {
             context: Arc::new(LogDirContext {
                 files: files.clone(),
                 random: random.clone(),
+                has_snapshots: options.has_snapshots,
                 fd_cache: FdCache::new(options.open_segments_max),
                 producer_expiration_ms: (24 * 3_600_000).into(),
                 reserve: DiskReserve::new(&files, &path, options.reserve_bytes),

@@ -87,7 +87,7 @@ impl LogLoader {
         }
         self.restore_start_offset(&mut log)?;
         // A crash may have taken the segment that followed a snapshot's last.
-        if log.end_offset > 0 {
+        if self.dir.has_snapshots && log.end_offset > 0 {
             log.active.file.unshare()?;
         }
         // The files that showed the deletion are gone, so the epochs must show it to the next startup.

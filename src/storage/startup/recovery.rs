@@ -135,7 +135,9 @@ impl LogLoader {
             return Ok(SegmentTail::Empty);
         }
         let path = file.path(FileKind::Log);
-        file.unshare()?;
+        if self.dir.has_snapshots {
+            file.unshare()?;
+        }
         let handle = file.open_log()?;
         let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
             foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;

@@ -69,6 +69,8 @@ pub(crate) struct LogDirContext {
     pub reserve: DiskReserve,
     /// The total size of the logs' [`Preallocation`]s.
     pub preallocated_bytes: AtomicU64,
+    /// Whether a segment must be unshared before a write.
+    pub has_snapshots: bool,
 }
 
 /// The result of an append.

@@ -233,7 +233,7 @@ impl Log {
     /// Prepares the sealed segment that a cut at `offset` would make the active one.
     pub(crate) fn unshare_segment_at(&self, offset: Offset) -> Result<(), DiskError> {
         let segment = self.sealed.iter().find(|segment| segment.next_base_offset > offset);
-        segment.map_or(Ok(()), |segment| segment.file.unshare())
+        segment.filter(|_| self.dir.has_snapshots).map_or(Ok(()), |it| it.file.unshare())
     }
 
     /// Removes all records and restarts the log at `offset`.
