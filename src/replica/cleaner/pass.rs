@@ -150,8 +150,8 @@ impl CleanerHooks for PartitionPass<'_> {
         let log_dirs = &self.cleaner.log_dirs;
         if cleaned.purged_below > 0 {
             // After a crash, a purge that is not on record would go unnoticed by old copies.
-            let is_recorded =
-                self.partition.prepare_purge(cleaned.purged_below) && log_dirs.write_checkpoints();
+            let is_recorded = self.partition.prepare_purge(cleaned.purged_below)
+                && log_dirs.write_checkpoints_in(|index| index == self.partition.dir_index());
             if !is_recorded {
                 return Ok(false);
             }

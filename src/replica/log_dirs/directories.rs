@@ -395,10 +395,15 @@ impl LogDirectories {
     /// Checkpoints the start offset, high watermark and recovery point of every log. Returns
     /// whether that succeeded in all directories that are online.
     pub(crate) fn write_checkpoints(&self) -> bool {
+        self.write_checkpoints_in(|_| true)
+    }
+
+    /// Like [`Self::write_checkpoints`], in the directories whose index `is_wanted`.
+    pub(crate) fn write_checkpoints_in(&self, is_wanted: impl Fn(usize) -> bool) -> bool {
         let partitions = self.topics.local_partitions();
         self.write_in_online_dirs(|dir_index, storage| {
-            storage
-                .write_checkpoints(partitions.iter().filter_map(|it| it.checkpoint_row(dir_index)))
+            let rows = partitions.iter().filter_map(|it| it.checkpoint_row(dir_index));
+            if is_wanted(dir_index) { storage.write_checkpoints(rows) } else { Ok(()) }
         })
     }
 
