@@ -122,6 +122,17 @@ pub(super) fn descriptors_max() -> Option<u64> {
     IS_PORTABLE.then_some(OPEN_MAX)
 }
 
+/// Whether the process ignores `signal`. Only Linux shows that in a file.
+#[expect(unsafe_code, reason = "sigaction has no safe wrapper")]
+pub(super) fn is_ignored(signal: libc::c_int) -> bool {
+    // SAFETY: Zeroes are a valid `sigaction`, and without a new action the call only fills it in.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
 /// The text of a file in `/proc` or `/sys`. It is empty if there is none, as on other systems.
 pub fn read_kernel_file(files: &Files, path: impl AsRef<Path>) -> String {
     if IS_PORTABLE && !matches!(files, Files::Sim(_)) {

@@ -7,6 +7,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(any(test, feature = "testing"))]
 use tokio::sync::mpsc;
 
+use super::platform::is_ignored;
+
 /// A signal that requests a shutdown. It displays as its usual name, such as `SIGTERM`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TerminationSignal {
@@ -105,16 +107,6 @@ fn ignore_sigquit() -> io::Result<()> {
 /// fails with EFBIG, which is logged with the name of the file.
 fn ignore_sigxfsz() -> io::Result<()> {
     signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map(drop)
-}
-
-#[expect(unsafe_code, reason = "sigaction has no safe wrapper")]
-fn is_ignored(signal: libc::c_int) -> bool {
-    // SAFETY: Zeroes are a valid `sigaction`, and without a new action the call only fills it in.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(signal, std::ptr::null(), &mut action) == 0
-            && action.sa_sigaction == libc::SIG_IGN
-    }
 }
 
 #[cfg(test)]
