@@ -63,9 +63,11 @@ impl BrokerConfig {
 
     /// The port at which each node of the local cluster is to listen for clients. 0 is any.
     pub fn local_client_ports(&self) -> Result<Vec<u16>, ConfigError> {
-        let (count, listed) = (self.process_node_count(), &self.ottla.brokers_ports);
-        if !listed.is_empty() {
-            let ports: Option<Vec<u16>> = listed.iter().map(|port| port.parse().ok()).collect();
+        let count = self.process_node_count();
+        // It is text, because a list loses repeated items such as 0.
+        if let Some(list) = &self.ottla.brokers_ports {
+            let ports: Option<Vec<u16>> =
+                list.split(',').map(|it| it.trim().parse().ok()).collect();
             let is_distinct = |ports: &Vec<u16>| {
                 ports.iter().enumerate().all(|(at, port)| *port == 0 || !ports[..at].contains(port))
             };
@@ -110,7 +112,7 @@ impl BrokerConfig {
     ) -> Result<Self, ConfigError> {
         let client = EndPoint { port: ports.client, ..self.listeners.client[0].clone() };
         let mut advertised = self.listeners.advertised[0].clone();
-        advertised.port = match advertised.port == 0 || !self.ottla.brokers_ports.is_empty() {
+        advertised.port = match advertised.port == 0 || self.ottla.brokers_ports.is_some() {
             true => client.port,
             false => advertised.port + (id - self.ottla.brokers_first_id) as u16,
         };

@@ -13,8 +13,6 @@ const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
     ("group.consumer.assignment.interval.ms",    "0",    Some("group.consumer.min.assignment.interval.ms")),
     ("group.consumer.heartbeat.interval.ms",     "100",  Some("group.consumer.min.heartbeat.interval.ms")),
     ("group.consumer.min.heartbeat.interval.ms", "1",    None),
-    ("broker.heartbeat.interval.ms",             "300",  None),
-    ("broker.session.timeout.ms",                "3000", Some("broker.heartbeat.interval.ms")),
 ];
 
 pub(crate) fn apply_defaults(statics: &mut StaticConfig) {

@@ -43,6 +43,23 @@ fn each_node_has_its_own_ports_and_directories_and_shares_all_other_settings() {
 }
 
 #[test]
+fn ids_may_begin_at_zero_and_ports_need_not_follow_each_other() {
+    let sources = file("ottla.brokers=3;ottla.brokers.first.id=0;ottla.brokers.ports=0,9092,0");
+    assert_eq!(load(&sources).unwrap().0.local_client_ports().unwrap(), [0, 9092, 0]);
+    let first = &nodes_of(&sources)[0];
+    assert_eq!(Vec::from_iter(first.node.voters().iter().map(|voter| voter.id)), [0, 1, 2]);
+    assert_eq!(first.log.directories(), ["data/node-0"]);
+    assert_eq!(first.listeners.advertised_for("PLAINTEXT", 10, "").unwrap().1, 10);
+
+    for ports in ["1,2", "1,2,1", "1,2,x", "1,2,65536"] {
+        let error =
+            load(&file(&format!("ottla.brokers=3;ottla.brokers.ports={ports}"))).unwrap_err();
+        assert!(error.to_string().contains("3 different ports"), "{error}");
+    }
+    assert!(load(&file("ottla.brokers.ports=1")).is_err(), "it would have no effect");
+}
+
+#[test]
 fn in_the_image_every_node_chooses_its_host_per_client() {
     let nodes = nodes_of(&environment(&[("OTTLA_IMAGE", "1"), ("OTTLA_BROKERS", "3")]));
     assert!(nodes.iter().all(|node| node.listeners.advertises_no_host("PLAINTEXT")));
@@ -65,6 +82,7 @@ fn a_directory_is_refused_if_data_in_it_would_be_hidden() {
         ("/d/node-3", "ottla.brokers=2", "the nodes 1 to 3"),
         ("/d/node-3", "ottla.brokers=3", "ok"),
         ("/d/node-3", "ottla.brokers=4", "ok"),
+        ("/d/node-0", "ottla.brokers=3", "--set ottla.brokers.first.id=0"),
     ];
     for (formatted, setting, expected) in table {
         let files = Files::with_contents(&[(&format!("{formatted}/meta.properties"), "")]);

@@ -11,6 +11,7 @@ mod security;
 mod sources;
 mod startup;
 mod switches;
+mod test_mode;
 mod values;
 mod zookeeper;
 

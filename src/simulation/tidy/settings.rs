@@ -27,6 +27,7 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("retention_ms",             &["log.retention.minutes", "log.retention.hours"]),
     ("segment_ms",               &["log.roll.ms", "log.roll.hours"]),
     ("segment_jitter_ms",        &["log.roll.jitter.ms", "log.roll.jitter.hours"]),
+    ("local_client_ports",           &["ottla.brokers.ports"]),
     ("segment_size_bytes",           &["internal.segment.bytes"]),
     ("session_timeout_ms",       &["group.consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"]),
     ("heartbeat_interval_ms",    &["group.consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"]),
@@ -42,7 +43,8 @@ fn is_unused_setting(key: &str) -> bool {
 fn every_honoured_setting_has_a_reader_outside_config() {
     let mut fields_read = BTreeSet::new();
     for source in sources_under("src") {
-        let is_test = ["test", "sim/", "fuzz"].iter().any(|part| source.path.contains(part));
+        let path = source.path.replace("test_control/", "");
+        let is_test = ["test", "sim/", "fuzz"].iter().any(|part| path.contains(part));
         if is_test
             || ["src/config", "src/tools", "src/simulation"].iter().any(|it| source.is_in(it))
         {

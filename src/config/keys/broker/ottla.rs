@@ -14,9 +14,9 @@ config_keys! {
     /// Id of a local cluster's first node. The others get the ids that follow it.
     brokers_first_id: i32 = "1", Between(0, 1_000_000);
         key "ottla.brokers.first.id", dynamic ReadOnly;
-    /// The client port of each node of a local cluster, if they are not to follow that of
-    /// `listeners`. 0 picks a free port.
-    brokers_ports: Vec<String> = "", Any;
+    /// The client ports of a local cluster's nodes, separated by commas, if they are not to follow
+    /// that of `listeners`. 0 picks a free port.
+    brokers_ports: Option<String> = null, NotEmpty;
         key "ottla.brokers.ports", dynamic ReadOnly;
     /// Whether tests may control the broker, and so delete all its records. It also shortens waits.
     test: bool = "false", Any;
