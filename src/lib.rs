@@ -5,7 +5,7 @@
 //! use ottla::EmbeddedBroker;
 //!
 //! let broker = EmbeddedBroker::builder()
-//!     .set("group.initial.rebalance.delay.ms", "0")
+//!     .set("num.partitions", "2")
 //!     .topic("orders", 3)
 //!     .start()?;
 //!
@@ -17,7 +17,8 @@
 //! # Ok::<(), ottla::Error>(())
 //! ```
 //!
-//! [`Builder::start_cluster`] starts an [`EmbeddedCluster`] of several nodes instead.
+//! [`Builder::start_cluster`] starts an [`EmbeddedCluster`] of several nodes instead. After
+//! [`Builder::test`], both can be reset, forked and made to fail: see [`TestCalls`].
 //!
 //! # Features
 //!
@@ -30,6 +31,9 @@ mod cli;
 mod embedded;
 mod program;
 
-pub use embedded::{Builder, EmbeddedBroker, EmbeddedCluster, Error};
+pub use embedded::{Builder, EmbeddedBroker, EmbeddedCluster, Error, TestCalls};
+pub use ottla_node::{
+    AdvanceResult, Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, Record, RequestMatch,
+};
 #[doc(hidden)]
 pub use program::run_program;

@@ -2,6 +2,7 @@
 //! signals, allocator), runs a node or a local cluster until a signal arrives, and chooses the exit
 //! code.
 
+use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::SocketAddr;
 use std::panic::PanicHookInfo;
@@ -71,7 +72,10 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
         Command::Run { options, stops_with_stdin } => {
             return run_until_signal(*options, stops_with_stdin, streams);
         }
-        Command::Healthcheck { bootstrap } => run_healthcheck(&bootstrap, &streams.stdout)?,
+        Command::Healthcheck { bootstrap } => {
+            run_client(async |env| cli::healthcheck(env, &bootstrap).await)?;
+        }
+        Command::Test(call) => run_client(async |env| call.run(env).await)?,
         Command::Daemon { arguments, log } => {
             process::spawn_daemon(&arguments, &log).map_err(|error| {
                 Failure::runtime(format!("cannot start in the background: {error}"))
@@ -122,7 +126,7 @@ fn run_until_signal(
         // The node is still running and would mistake the loss of its runtime for a failure.
         std::mem::forget(data);
     } else if let Some(dir) = ephemeral_dir.filter(|dir| Files::Real.exists(dir)) {
-        // Only a single node removes it itself, in a clean shutdown.
+        // A task that is still running would take its loss for a failure of the disk.
         data.shutdown_timeout(SHUTDOWN_GRACE);
         if let Err(error) = Files::Real.remove_dir_all(&dir) {
             tracing::warn!(dir = %dir.display(), %error, "cannot remove the ephemeral directory");
@@ -240,12 +244,16 @@ async fn run_server(
     server.shut_down().await
 }
 
-fn run_healthcheck(bootstrap: &str, stdout: &BackgroundWriter) -> Result<(), Failure> {
+/// Runs a command that asks a broker, and prints its answer.
+fn run_client<T: Display>(
+    ask: impl AsyncFnOnce(&Env) -> Result<T, Failure>,
+) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(runtime_failure)?.block_on(async {
         let env = Env::real(Net::default(), Tasks::current());
-        let summary = cli::healthcheck(&env, bootstrap).await?;
-        stdout.write(format!("{summary}\n").as_bytes());
+        let answer = ask(&env).await?;
+        // A reader that has seen enough is no failure.
+        let _ = writeln!(io::stdout(), "{answer}");
         Ok(())
     })
 }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
+use super::TestCall;
 use ottla_base::common::{Failure, hide_after_name, hide_argument, hide_in_value};
 use ottla_config::may_be_secret;
 use ottla_node::TopicList;
@@ -85,6 +86,8 @@ enum Subcommand {
         #[arg(long, value_name = "HOST:PORT")]
         bootstrap: Option<String>,
     },
+    /// Control a broker that runs with --test: reset it, make it fail, move time
+    Test(TestCall),
     /// Run one of Kafka's scripts, such as topics or console-consumer, without a JVM
     Tools {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -133,6 +136,7 @@ fn parse_http_port(text: &str) -> Result<i32, String> {
 pub(super) enum Invocation {
     Run(Box<Arguments>),
     Healthcheck { bootstrap: Option<String> },
+    Test(TestCall),
     Show(String),
 }
 
@@ -143,6 +147,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Invocation, Failure> {
         Ok(Arguments { command: Some(Subcommand::Healthcheck { bootstrap }), .. }) => {
             Ok(Invocation::Healthcheck { bootstrap })
         }
+        Ok(Arguments { command: Some(Subcommand::Test(call)), .. }) => Ok(Invocation::Test(call)),
         // If the tools are built in, `ottla_tools::dispatch` has handled their command lines.
         Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
             Err(Failure::usage(match cfg!(feature = "tools") {
@@ -202,7 +207,8 @@ fn usage_failure(error: &clap::Error, words: &[OsString]) -> Failure {
     let option_name = |text: &str| text.split(' ').next().unwrap_or(text).to_owned();
     let argument = context(ContextKind::InvalidArg).map(option_name).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
-    let help = "`ottla --help` lists all arguments".to_owned();
+    let command = if words.get(1).is_some_and(|it| it == "test") { "ottla test" } else { "ottla" };
+    let help = format!("`{command} --help` lists all arguments");
     let unknown = |what: &str, word: &str, suggestion| {
         let shown = hide_argument(word, words);
         let hint = match context(suggestion) {
@@ -217,6 +223,13 @@ fn usage_failure(error: &clap::Error, words: &[OsString]) -> Failure {
         ErrorKind::InvalidSubcommand => {
             let command = context(ContextKind::InvalidSubcommand).unwrap_or_default();
             unknown("command", command, ContextKind::SuggestedSubcommand)
+        }
+        ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            Failure::usage("`ottla test` needs a call, such as `reset`")
+                .hint(format!("{help}; to start a broker for tests, write `ottla --test`"))
+        }
+        ErrorKind::MissingRequiredArgument => {
+            Failure::usage(format!("`{argument}` is missing")).hint(help)
         }
         ErrorKind::InvalidValue if value.is_empty() => {
             Failure::usage(format!("`{argument}` needs a value")).hint(help)

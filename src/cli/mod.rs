@@ -1,8 +1,9 @@
 //! Turns the command line, the environment and the files that they name into a [`Command`].
 //!
 //! `arguments.rs` declares the arguments, and `server_start.rs` translates those of Kafka's script.
-//! `healthcheck.rs` is `ottla healthcheck`, and `image.rs` has what differs in the container image.
-//! There, `zookeeper.rs` asks who is at `zookeeper.connect`, which the settings depend on.
+//! `healthcheck.rs` is `ottla healthcheck`, and `test_call.rs` is `ottla test`. `image.rs` has what
+//! differs in the container image. There, `zookeeper.rs` asks who is at `zookeeper.connect`, which
+//! the settings depend on.
 //!
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
@@ -10,6 +11,7 @@ mod arguments;
 mod healthcheck;
 pub mod image;
 mod server_start;
+mod test_call;
 mod zookeeper;
 
 use std::collections::BTreeMap;
@@ -17,6 +19,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 pub use healthcheck::healthcheck;
+pub use test_call::TestCall;
 
 use arguments::{Arguments, Invocation};
 use ottla_base::common::{Failure, Secret};
@@ -37,6 +40,7 @@ pub enum Command {
     Healthcheck {
         bootstrap: String,
     },
+    Test(TestCall),
     /// Start this program again in the background, with its output in `log`.
     Daemon {
         arguments: Vec<OsString>,
@@ -99,6 +103,7 @@ pub fn parse(
                 bootstrap.or_else(published).unwrap_or_else(|| "localhost:9092".to_owned());
             return Ok(Command::Healthcheck { bootstrap });
         }
+        Invocation::Test(call) => return Ok(Command::Test(call.with_defaults(&sources))),
         Invocation::Show(text) => return Ok(Command::Show(text)),
     };
     add_arguments(&mut sources, &arguments, context)?;

@@ -132,6 +132,7 @@ impl NodeError {
     pub fn into_failure(self) -> Failure {
         let failure = Failure::runtime(&self);
         let hint = match &self {
+            Self::Test(crate::TestError::Invalid(_)) => return Failure::usage(&self),
             Self::Http(_) => {
                 "give another `--http-port` (`ottla.http.port`), 0 for a free one or -1 for none; \
                  the address is `ottla.http.host`"

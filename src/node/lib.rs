@@ -53,7 +53,6 @@ mod topic_spec;
 mod topics;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -72,7 +71,7 @@ use startup::{Servers, Startup};
 pub use error::NodeError;
 pub use host::control_thread::{ControlThread, StopMode, StopSignal};
 pub use host::lifecycle::{ExitReason, Lifecycle};
-pub use host::local_cluster::{LocalCluster, LocalNodes, NodeActionError};
+pub use host::local_cluster::{LocalCluster, LocalNodes};
 pub use host::runtimes::Runtimes;
 pub use memory::MemoryBudget;
 pub use options::NodeOptions;
@@ -81,8 +80,8 @@ pub use ottla_broker::{
 };
 pub use recovery::{RecoveryReport, recover_quorum};
 pub use test_control::{
-    AdvanceParams, AdvanceResult, ClearFaultsParams, InjectedFault, Record, ResetParams,
-    SeedResult, SnapshotParams, SnapshotResult, TestControl, TestError,
+    AdvanceParams, AdvanceResult, ClearFaultsParams, Record, ResetParams, SnapshotParams,
+    SnapshotResult, TestControl, TestError,
 };
 pub use topic_spec::{TopicList, TopicSpec};
 
@@ -103,7 +102,6 @@ pub struct Node {
     /// The first endpoint that is advertised to clients. A node that is no broker has none.
     advertised: Option<Endpoint>,
     http_address: Option<SocketAddr>,
-    is_ephemeral: bool,
     attachment: Option<test_control::Attachment>,
 }
 
@@ -127,8 +125,7 @@ impl Node {
     async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
         let (env, bound_ports) = (options.adapt_env(env), options.bound_ports.clone());
-        let NodeOptions { config, mut topics, is_ephemeral, is_embedded, test_control, .. } =
-            options;
+        let NodeOptions { config, mut topics, is_embedded, test_control, .. } = options;
         let own_control = match test_control {
             Some(_) => None,
             None => TestControl::open(&config, &env)?,
@@ -179,16 +176,7 @@ impl Node {
         if let Some(broker) = &mut servers.broker {
             broker.open_dynamic_listeners().await;
         }
-        Ok(Self {
-            context,
-            servers,
-            http,
-            address,
-            advertised,
-            http_address,
-            is_ephemeral,
-            attachment,
-        })
+        Ok(Self { context, servers, http, address, advertised, http_address, attachment })
     }
 
     /// The `ottla ready {…}` line, which scripts read from stdout.
@@ -278,7 +266,7 @@ impl Node {
 
     /// Like [`Node::shut_down`], but without a handover, because all other nodes stop too.
     pub async fn shut_down_with_cluster(mut self, grace: Duration) -> Result<(), NodeError> {
-        let NodeContext { env, config, draining, .. } = &*self.context;
+        let NodeContext { env, draining, .. } = &*self.context;
         let deadline = env.clock.deadline_in(grace);
         draining.store(true, Ordering::Relaxed);
         self.attachment = None;
@@ -296,11 +284,6 @@ impl Node {
         if let Some(controller) = controller {
             controller.shut_down(deadline).await?;
         }
-        logs_closed?;
-        if self.is_ephemeral {
-            let dir = PathBuf::from(&config.log.directories()[0]);
-            env.files.remove_dir_all(&dir).map_err(NodeError::directory(&dir))?;
-        }
-        Ok(())
+        logs_closed
     }
 }

@@ -16,7 +16,7 @@ pub struct NodeOptions {
     pub notices: ConfigWarnings,
     /// Topics to create before the node is ready.
     pub topics: Vec<TopicSpec>,
-    /// Whether the data directory is temporary and must be removed at shutdown.
+    /// Whether the data directory is temporary. Whoever owns the runtimes removes it after them.
     pub is_ephemeral: bool,
     /// Whether the node runs in Ottla's container image.
     pub is_image: bool,

@@ -13,7 +13,7 @@ use serde_json::Value;
 pub struct Process(pub Child);
 
 impl Process {
-    fn spawn(arguments: &str, dir: &Path) -> Self {
+    pub fn spawn(arguments: &str, dir: &Path) -> Self {
         Self::with_variables(arguments, &[], dir)
     }
 
@@ -21,6 +21,7 @@ impl Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
         command.envs(variables.iter().copied());
         command.args(arguments.split_whitespace()).env("TMPDIR", dir).current_dir(dir);
+        command.stdin(Stdio::piped());
         Self(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
@@ -53,7 +54,7 @@ impl Drop for Process {
 }
 
 /// Sends a request such as `GET /health`, and returns the status and the body.
-fn http(ready: &Value, request: &str) -> (u16, String) {
+pub fn http(ready: &Value, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(ready["http"].as_str().unwrap()).unwrap();
     write!(stream, "{request} HTTP/1.0\r\n\r\n").unwrap();
     let mut response = String::new();

@@ -6,5 +6,7 @@ mod local_cluster;
 mod rebalance;
 mod recover_quorum;
 mod secured;
+mod test_calls;
+mod test_mode;
 mod threads;
 mod zookeeper;

@@ -120,7 +120,7 @@ fn run_on_new_runtimes(
     let files = runtimes.env.files.clone();
     runtimes.shut_down(SHUTDOWN_GRACE);
     if let Some(dir) = ephemeral_dir {
-        // Only a single node removes it itself, in a clean shutdown. It may also not exist yet.
+        // It may not exist yet.
         let _ = files.remove_dir_all(&dir);
     }
     result.unwrap_or(Err(NodeError::Panic))

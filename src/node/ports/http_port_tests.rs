@@ -6,6 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::*;
 use crate::testing::{Settings, node_options};
+use ottla_base::env::{Net, Random, SimNetwork};
 use ottla_base::machine::testing::on_virtual_time;
 use ottla_security::tls::testing::{TestCertificate, inline_keys, simulated_env};
 use ottla_security::tls::{client_config, server_name};
@@ -39,7 +40,7 @@ fn serve(env: &Env, settings: Settings<'_>) -> (http::HttpServer, String) {
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),
         nodes: Some(Arc::new(NoNodes)),
-        test_control: None,
+        test_control: crate::TestControl::open(&config, env).unwrap(),
     };
     let port = HttpPort::reserve(&config, env).unwrap().unwrap();
     let (server, address) = port.serve(&config, env, routes, Arc::new(|| None)).unwrap();
@@ -150,6 +151,27 @@ async fn on_loopback_every_route_answers_only_to_its_own_names() {
             let stream = env.net.connect(&address).await.unwrap();
             let status = status_with(stream, route, &format!("Host: {host}\r\n")).await;
             assert_eq!(status, if is_allowed { usual } else { 403 }, "{route} {host} {settings:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_and_tests_are_controlled_only_over_loopback_unless_told_otherwise() {
+    for (remote_control, expected) in [("false", [200, 403, 403]), ("true", [200, 200, 404])] {
+        let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
+        let on_host =
+            |ip: &str| Env { net: Net::Sim(network.host(ip.parse().unwrap())), ..simulated_env() };
+        let (env, peer) = (on_host("10.0.0.1"), on_host("10.0.0.2"));
+        let settings = [
+            ("ottla.test", "true"),
+            ("ottla.http.host", "10.0.0.1"),
+            ("ottla.http.remote.control", remote_control),
+        ];
+        let (_server, address) = serve(&env, &settings);
+        let routes = ["GET /health", "POST /nodes/1/kill", "POST /test/unknown"];
+        for (route, expected) in routes.into_iter().zip(expected) {
+            let stream = peer.net.connect(&address).await.unwrap();
+            assert_eq!(status(stream, route, "").await, expected, "{route}");
         }
     }
 }

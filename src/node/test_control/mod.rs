@@ -36,7 +36,7 @@ use ottla_config::BrokerConfig;
 use ottla_controller::DeletedTopics;
 
 pub use advance::{AdvanceParams, AdvanceResult};
-pub use faults::{ClearFaultsParams, InjectedFault};
+pub use faults::ClearFaultsParams;
 pub use records::{Record, SeedResult};
 pub(crate) use release::release_feature_levels;
 pub use reset::ResetParams;

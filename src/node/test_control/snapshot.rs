@@ -49,7 +49,8 @@ impl TestControl {
         Ok(SnapshotResult { path })
     }
 
-    pub(super) fn snapshot_path(&self, name: &str) -> Result<PathBuf, TestError> {
+    /// Where the snapshot of this name is, or would be.
+    pub fn snapshot_path(&self, name: &str) -> Result<PathBuf, TestError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if (1..=NAME_CHARS_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
             return Ok(self.dir.join(name));

@@ -22,7 +22,7 @@ use crate::{HTTP_GRACE, MemoryBudget, NodeError, TestControl};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 
-pub use nodes::{LocalNodes, NodeActionError};
+pub use nodes::LocalNodes;
 use ports::ReservedPorts;
 
 /// A running local cluster. Dropping it stops the nodes, and blocks until they have ended.

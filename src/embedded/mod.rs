@@ -1,10 +1,14 @@
 //! The library's public interface: a broker or a cluster that runs inside another program.
 //!
 //! Unlike `program.rs`, this leaves the process alone. It reads no settings from the environment,
-//! prints nothing, and installs no logger, panic hook or signal handler.
+//! prints nothing, and installs no logger, panic hook or signal handler. `test_calls.rs` has the
+//! calls of `--test`.
+
+mod test_calls;
 
 use std::fmt::{self, Display};
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
@@ -14,11 +18,13 @@ use crate::cli;
 use ottla_base::env::{Env, Files, Random, Tasks};
 use ottla_config::{self as config, ConfigMap, StartupSources};
 use ottla_node::{
-    ControlThread, LocalCluster, LocalNodes, Node, NodeActionError, NodeError, NodeOptions,
-    StopMode, StopSignal, TopicSpec,
+    ControlThread, LocalCluster, LocalNodes, Node, NodeError, NodeOptions, StopMode, StopSignal,
+    TopicSpec,
 };
 
-/// The reason why a broker did not start, or did not stop cleanly.
+pub use test_calls::TestCalls;
+
+/// The reason why a broker did not start, did not stop cleanly, or refused a call.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(String);
@@ -41,6 +47,8 @@ pub struct Builder {
     settings: ConfigMap,
     java_options: String,
     topics: Vec<TopicSpec>,
+    /// Whether the port of `listeners` is taken, as it is for a fork.
+    has_free_port: bool,
 }
 
 /// Shows only the names of the settings, because their values include passwords.
@@ -77,6 +85,26 @@ impl Builder {
         self
     }
 
+    /// Allows the [`TestCalls`], and shortens the waits that only slow tests, like `--test`.
+    pub fn test(self) -> Self {
+        self.set("ottla.test", "true")
+    }
+
+    /// Starts with the records of a JSON Lines file, like `--seed`. It implies [`Builder::test`].
+    pub fn seed(self, file: impl AsRef<Path>) -> Self {
+        self.test().set("ottla.test.seed", file.as_ref().to_string_lossy())
+    }
+
+    /// Starts from another broker's snapshot, like `--from`. It implies [`Builder::test`].
+    pub fn start_from(self, snapshot: impl AsRef<Path>) -> Self {
+        self.test().set("ottla.test.from", snapshot.as_ref().to_string_lossy())
+    }
+
+    /// Offers the APIs of an older Kafka, like `--as-kafka 3.9`. It implies [`Builder::test`].
+    pub fn as_kafka(self, release: &str) -> Self {
+        self.test().set("ottla.test.as.kafka", release)
+    }
+
     /// Creates a topic during startup, unless it exists.
     pub fn topic(mut self, name: impl Into<String>, partitions: i32) -> Self {
         let name = name.into();
@@ -91,17 +119,21 @@ impl Builder {
     /// # Errors
     /// A setting or topic is invalid, a port is in use, or a data directory cannot be opened.
     pub fn start(self) -> Result<EmbeddedBroker, Error> {
-        let options = self.into_options()?;
+        let options = self.clone().into_options()?;
         if options.config.ottla.brokers.is_some() {
             return Err(Error::new("`ottla.brokers` describes a cluster; call `start_cluster`"));
         }
         let security_dir = options.config.switch_dir();
-        let (thread, address) = start_thread(options, async |options, env, ready, mut stop| {
-            let node = Node::start(options, env).await?;
-            let _ = ready.send(node.address());
-            stop.wait().await.shut_down(node).await
-        })?;
-        Ok(EmbeddedBroker { address, security_dir, thread })
+        let (thread, (address, calls)) =
+            start_thread(options, async |options, env, ready, mut stop| {
+                let tasks = env.tasks.clone();
+                let node = Node::start(options, env).await?;
+                let calls =
+                    TestCalls { control: node.test_control().cloned(), tasks, builder: self };
+                let _ = ready.send((node.address(), calls));
+                stop.wait().await.shut_down(node).await
+            })?;
+        Ok(EmbeddedBroker { calls, address, security_dir, thread })
     }
 
     /// Starts a cluster with the nodes 1 to `brokers`, and blocks until each of them knows all the
@@ -111,13 +143,14 @@ impl Builder {
     /// # Errors
     /// As for [`Builder::start`], or a setting is given that must differ from node to node.
     pub fn start_cluster(self, brokers: usize) -> Result<EmbeddedCluster, Error> {
-        let options = self.set("ottla.brokers", brokers.to_string()).into_options()?;
+        let options = self.clone().set("ottla.brokers", brokers.to_string()).into_options()?;
         let security_dir = options.config.switch_dir();
         let (thread, handle) = start_thread(options, async |options, env, ready, mut stop| {
             let tasks = env.tasks.clone();
             let cluster = LocalCluster::start(options, env).await?;
             let (nodes, addresses) = (cluster.nodes().clone(), cluster.addresses().to_vec());
-            let _ = ready.send(ClusterHandle { nodes, addresses, tasks });
+            let calls = TestCalls { control: nodes.test_control().cloned(), tasks, builder: self };
+            let _ = ready.send(ClusterHandle { nodes, addresses, calls });
             stop.wait().await;
             cluster.shut_down().await
         })?;
@@ -125,13 +158,13 @@ impl Builder {
     }
 
     fn into_options(self) -> Result<NodeOptions, Error> {
-        let Self { mut settings, java_options, topics } = self;
+        let Self { mut settings, java_options, topics, has_free_port } = self;
         if settings.contains_key("advertised.listeners") && !settings.contains_key("listeners") {
             return Err(Error::new(
                 "`advertised.listeners` cannot refer to a free port; set `listeners` too",
             ));
         }
-        let port = (!settings.contains_key("listeners")).then_some(0);
+        let port = (has_free_port || !settings.contains_key("listeners")).then_some(0);
         let is_ephemeral = !settings.contains_key("log.dirs") && !settings.contains_key("log.dir");
         if is_ephemeral {
             settings.insert("log.dirs".to_owned(), cli::ephemeral_dir(&Random::Os));
@@ -164,6 +197,8 @@ impl Builder {
 #[derive(Debug)]
 #[must_use = "the broker stops when this is dropped"]
 pub struct EmbeddedBroker {
+    // This is dropped first, because the thread's runtime waits until nobody can spawn tasks on it.
+    calls: TestCalls,
     address: SocketAddr,
     security_dir: Option<PathBuf>,
     thread: ControlThread,
@@ -180,6 +215,21 @@ impl EmbeddedBroker {
         self.address
     }
 
+    /// That address as a client's `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> String {
+        self.address.to_string()
+    }
+
+    /// Starts another broker with this one's settings, and its records, topics and offsets of now.
+    pub fn fork(&self) -> Result<Self, Error> {
+        self.fork_builder(None)?.start()
+    }
+
+    /// Like [`Self::fork`], from one of this broker's snapshots.
+    pub fn fork_from(&self, snapshot: &str) -> Result<Self, Error> {
+        self.fork_builder(Some(snapshot))?.start()
+    }
+
     /// The directory with what clients need after [`Builder::sasl`] or [`Builder::tls_auto`]:
     /// `client.properties` for Java and `librdkafka.properties`, and with TLS `ca.pem`.
     pub fn security_dir(&self) -> Option<&Path> {
@@ -191,8 +241,18 @@ impl EmbeddedBroker {
     ///
     /// # Errors
     /// The logs could not be flushed. The next broker on them then recovers as after a crash.
-    pub fn stop(mut self) -> Result<(), Error> {
-        self.thread.join().map_err(Error::new)
+    pub fn stop(self) -> Result<(), Error> {
+        let Self { calls, mut thread, .. } = self;
+        drop(calls);
+        thread.join().map_err(Error::new)
+    }
+}
+
+impl Deref for EmbeddedBroker {
+    type Target = TestCalls;
+
+    fn deref(&self) -> &TestCalls {
+        &self.calls
     }
 }
 
@@ -221,7 +281,7 @@ impl EmbeddedBroker {
 /// ```
 #[must_use = "the cluster stops when this is dropped"]
 pub struct EmbeddedCluster {
-    // This is dropped first, because the thread's runtime waits until nobody can spawn tasks on it.
+    // As in `EmbeddedBroker`, this is dropped first.
     handle: ClusterHandle,
     security_dir: Option<PathBuf>,
     thread: ControlThread,
@@ -230,7 +290,7 @@ pub struct EmbeddedCluster {
 struct ClusterHandle {
     nodes: Arc<LocalNodes>,
     addresses: Vec<SocketAddr>,
-    tasks: Tasks,
+    calls: TestCalls,
 }
 
 impl EmbeddedCluster {
@@ -262,17 +322,18 @@ impl EmbeddedCluster {
     /// There is no such node, or its logs could not be flushed.
     pub fn stop_node(&self, node_id: i32) -> Result<(), Error> {
         let nodes = self.handle.nodes.clone();
-        self.block_on(async move { nodes.stop(node_id, StopMode::Controlled).await })
+        block_on(&self.tasks, async move { nodes.stop(node_id, StopMode::Controlled).await })?
+            .map_err(Error::new)
     }
 
-    /// Ends a node as `kill -9` would: it flushes nothing and tells nobody, so the others fence it
-    /// only after `broker.session.timeout.ms`. Blocks until it has ended.
+    /// Ends a node as `kill -9` would: it flushes nothing and tells nobody. Blocks until it has ended.
     ///
     /// # Errors
     /// There is no such node.
     pub fn kill_node(&self, node_id: i32) -> Result<(), Error> {
         let nodes = self.handle.nodes.clone();
-        self.block_on(async move { nodes.stop(node_id, StopMode::Kill).await })
+        block_on(&self.tasks, async move { nodes.stop(node_id, StopMode::Kill).await })?
+            .map_err(Error::new)
     }
 
     /// Starts a node again, unless it runs, and blocks until it serves clients.
@@ -284,7 +345,17 @@ impl EmbeddedCluster {
     /// There is no such node, or it failed to start.
     pub fn start_node(&self, node_id: i32) -> Result<(), Error> {
         let nodes = self.handle.nodes.clone();
-        self.block_on(async move { nodes.start(node_id).await })
+        block_on(&self.tasks, async move { nodes.start(node_id).await })?.map_err(Error::new)
+    }
+
+    /// Starts another cluster with this one's settings, and its records, topics and offsets of now.
+    pub fn fork(&self) -> Result<Self, Error> {
+        self.fork_builder(None)?.start_cluster(self.handle.addresses.len())
+    }
+
+    /// Like [`Self::fork`], from one of this cluster's snapshots.
+    pub fn fork_from(&self, snapshot: &str) -> Result<Self, Error> {
+        self.fork_builder(Some(snapshot))?.start_cluster(self.handle.addresses.len())
     }
 
     /// Stops all nodes and blocks until their ports and directories are free again.
@@ -296,15 +367,13 @@ impl EmbeddedCluster {
         drop(handle);
         thread.join().map_err(Error::new)
     }
+}
 
-    /// Runs `action` on the cluster's thread, because the caller's may belong to another runtime.
-    fn block_on(
-        &self,
-        action: impl Future<Output = Result<(), NodeActionError>> + Send + 'static,
-    ) -> Result<(), Error> {
-        let (sender, result) = mpsc::channel();
-        self.handle.tasks.spawn_control(async move { _ = sender.send(action.await) });
-        result.recv().map_err(Error::new)?.map_err(Error::new)
+impl Deref for EmbeddedCluster {
+    type Target = TestCalls;
+
+    fn deref(&self) -> &TestCalls {
+        &self.handle.calls
     }
 }
 
@@ -312,6 +381,16 @@ impl fmt::Debug for EmbeddedCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("EmbeddedCluster").field(&self.handle.nodes.describe()).finish()
     }
+}
+
+/// Runs `action` on the control thread, because the caller's may belong to another runtime.
+fn block_on<T: Send + 'static>(
+    tasks: &Tasks,
+    action: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Error> {
+    let (sender, result) = mpsc::channel();
+    tasks.spawn_control(async move { _ = sender.send(action.await) });
+    result.recv().map_err(Error::new)
 }
 
 /// Runs `work` on a new control thread, and blocks until it sends the value that says it is ready.

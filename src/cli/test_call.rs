@@ -1,0 +1,211 @@
+//! `ottla test …` makes one call to a broker that runs with `--test`, and prints its answer.
+
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{AUTHORIZATION, HOST};
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+
+use ottla_base::common::{Failure, Secret};
+use ottla_base::env::Env;
+use ottla_config::StartupSources;
+
+const SEED_BYTES_MAX: u64 = 2 << 30;
+/// Above a full journal.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Debug, clap::Args)]
+pub struct TestCall {
+    /// The address `http` of the broker's ready line [default: localhost, at OTTLA_HTTP_PORT or 9664]
+    #[arg(long, value_name = "HOST:PORT", global = true)]
+    http: Option<String>,
+    /// Log in, if the broker has SASL [default: the first user of OTTLA_SASL]
+    #[arg(long, value_name = "USER:PASSWORD", global = true, value_parser = parse_secret)]
+    login: Option<Secret>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Delete all records and clear the faults, while clients stay connected
+    Reset {
+        /// Spare this topic; may be given several times
+        #[arg(long, value_name = "TOPIC")]
+        keep: Vec<String>,
+    },
+    /// Save records, topics and committed offsets under a name
+    Snapshot { name: String },
+    /// Go back to a snapshot
+    Restore { name: String },
+    /// Write the records of a JSON Lines file; - is stdin
+    Seed { file: PathBuf },
+    /// Add a fault, such as '{"match":{"api":"Produce"},"error":"NOT_ENOUGH_REPLICAS"}'
+    Inject {
+        #[arg(value_name = "JSON")]
+        fault: String,
+    },
+    /// Remove one fault, or all
+    ClearFaults { id: Option<u64> },
+    /// Print what clients have sent; fails if fewer than `min` requests came, or some were dropped
+    Requests {
+        /// Such as '{"match":{"api":"Produce"},"min":3,"wait_ms":5000}'
+        #[arg(value_name = "JSON", default_value = "{}")]
+        query: String,
+    },
+    /// Let retention, compaction and timeouts run as if this much time had passed
+    Advance {
+        /// Such as 500ms, 30s, 10m, 2h or 8d
+        #[arg(value_name = "DURATION", value_parser = parse_duration_ms)]
+        ms: u64,
+        /// Let the sessions of group members expire too
+        #[arg(long)]
+        sessions: bool,
+    },
+    /// Shut a node of --brokers down
+    StopNode { id: i32 },
+    /// End a node of --brokers as kill -9 would
+    KillNode { id: i32 },
+    /// Start a node of --brokers again
+    StartNode { id: i32 },
+}
+
+fn parse_secret(text: &str) -> Result<Secret, String> {
+    Ok(Secret::new(text))
+}
+
+fn parse_duration_ms(text: &str) -> Result<u64, String> {
+    const UNITS: [(&str, u64); 5] =
+        [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+    let in_unit = |(unit, ms): &(&str, u64)| {
+        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(*ms)
+    };
+    let hint = "write a whole number with one of the units ms, s, m, h and d, such as 8d";
+    UNITS.iter().find_map(in_unit).ok_or_else(|| hint.to_owned())
+}
+
+impl TestCall {
+    /// In a container, the variables are those that the broker was started with.
+    pub(super) fn with_defaults(mut self, sources: &StartupSources) -> Self {
+        let variable = |name| sources.variable(name).map(ottla_config::strip_quotes);
+        let port = variable("OTTLA_HTTP_PORT").filter(|it| !it.is_empty()).unwrap_or("9664");
+        self.http.get_or_insert_with(|| format!("localhost:{port}"));
+        let first_user = variable("OTTLA_SASL").and_then(|users| users.split(',').next());
+        self.login = self.login.or(first_user.map(|user| Secret::new(user.trim())));
+        self
+    }
+
+    /// Returns the broker's answer.
+    pub async fn run(&self, env: &Env) -> Result<Value, Failure> {
+        let (path, body) = self.action.request(env)?;
+        let address = self.http.as_deref().unwrap_or_default().trim_start_matches("http://");
+        let address = address.trim_end_matches('/');
+        let (status, bytes) = self.post(env, address, &path, body).await.map_err(|error| {
+            Failure::runtime(format!("no answer from {address}: {error}"))
+                .hint("`--http` is the address `http` of the ready line, and speaks no TLS")
+        })?;
+        let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        if status.is_success() && answer.is_object() {
+            return self.action.check(&answer).map(|()| answer);
+        }
+        Err(match (answer["error"].as_str(), status) {
+            (Some(reason), StatusCode::BAD_REQUEST) => Failure::usage(reason),
+            (Some(reason), StatusCode::UNAUTHORIZED) => {
+                Failure::runtime(reason).hint("see `--login`")
+            }
+            (Some(reason), _) => Failure::runtime(reason),
+            (None, _) => {
+                Failure::runtime(format!("{address} answers {path} with {status}")).hint(match path
+                    .starts_with("/nodes")
+                {
+                    true => "start the broker with `--brokers N`",
+                    false => "start the broker with `--test`, or in a container OTTLA_TEST=true",
+                })
+            }
+        })
+    }
+
+    async fn post(
+        &self,
+        env: &Env,
+        address: &str,
+        path: &str,
+        body: Vec<u8>,
+    ) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
+        let mut request = Request::post(path).header(HOST, address);
+        if let Some(login) = &self.login {
+            request =
+                request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(login.expose())));
+        }
+        let stream = TokioIo::new(env.net.connect_with(&env.tasks, address).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        env.tasks.spawn_data(connection);
+        let response = sender.send_request(request.body(Full::<Bytes>::from(body))?).await?;
+        let status = response.status();
+        Ok((status, Limited::new(response, ANSWER_BYTES_MAX).collect().await?.to_bytes()))
+    }
+}
+
+impl Action {
+    /// The route and the body.
+    fn request(&self, env: &Env) -> Result<(String, Vec<u8>), Failure> {
+        let test = |route: &str, body: String| (format!("/test/{route}"), body.into_bytes());
+        let node = |id: &i32, action: &str| (format!("/nodes/{id}/{action}"), Vec::new());
+        Ok(match self {
+            Self::Reset { keep } => test("reset", json!({ "keep": keep }).to_string()),
+            Self::Snapshot { name } => test("snapshot", json!({ "name": name }).to_string()),
+            Self::Restore { name } => test("restore", json!({ "name": name }).to_string()),
+            Self::Seed { file } => ("/test/records".to_owned(), read_records(file, env)?),
+            Self::Inject { fault } => test("faults", fault.clone()),
+            Self::ClearFaults { id: None } => test("faults/clear", String::new()),
+            Self::ClearFaults { id } => test("faults/clear", json!({ "id": id }).to_string()),
+            Self::Requests { query } => test("requests", query.clone()),
+            Self::Advance { ms, sessions } => {
+                test("advance", json!({ "ms": ms, "sessions": sessions }).to_string())
+            }
+            Self::StopNode { id } => node(id, "stop"),
+            Self::KillNode { id } => node(id, "kill"),
+            Self::StartNode { id } => node(id, "start"),
+        })
+    }
+
+    /// A script can then assert on the journal by the exit code.
+    fn check(&self, answer: &Value) -> Result<(), Failure> {
+        let Self::Requests { query } = self else { return Ok(()) };
+        let min = serde_json::from_str::<Value>(query).unwrap_or_default()["min"].as_u64();
+        let count = answer["requests"].as_array().map_or(0, Vec::len) as u64;
+        match (answer["dropped"].as_u64(), min) {
+            (Some(dropped @ 1..), _) => {
+                Err(Failure::runtime(format!("the journal has dropped {dropped} requests"))
+                    .hint("ask only for those `after` a later number, or reset the broker"))
+            }
+            (_, Some(min)) if count < min => {
+                Err(Failure::runtime(format!("only {count} of {min} requests came"))
+                    .hint("`wait_ms` says how long to wait for them"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn read_records(file: &Path, env: &Env) -> Result<Vec<u8>, Failure> {
+    let path = if file == Path::new("-") { Path::new("/dev/stdin") } else { file };
+    env.files.read_bounded(path, SEED_BYTES_MAX).map_err(|error| {
+        Failure::runtime(format!("cannot read the records: {error}")).at(file.display())
+    })
+}
+
+#[test]
+fn a_duration_needs_a_unit() {
+    for (text, ms) in [("500ms", 500), ("30s", 30_000), ("10m", 600_000), ("8d", 691_200_000)] {
+        assert_eq!(parse_duration_ms(text), Ok(ms));
+    }
+    for text in ["500", "1.5h", "-1s", "d", "999999999999999999d"] {
+        assert!(parse_duration_ms(text).is_err(), "{text}");
+    }
+}

@@ -1,0 +1,135 @@
+//! The calls of `--test` as blocking methods, for an embedded broker and for a cluster.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Builder, Error, block_on};
+use ottla_base::env::{Random, Tasks};
+use ottla_node::{
+    AdvanceParams, AdvanceResult, ClearFaultsParams, Fault, JournalEntry, JournalQuery, Record,
+    ResetParams, SnapshotParams, TestControl, TestError,
+};
+
+/// The settings that a fork must not share with its parent, besides the port.
+const PARENT_KEYS: [&str; 7] = [
+    "log.dirs",
+    "log.dir",
+    "metadata.log.dir",
+    "ottla.brokers.ports",
+    "ottla.cluster.id",
+    "ottla.http.port",
+    "ottla.test.seed",
+];
+
+/// What a test can do to an [`EmbeddedBroker`](crate::EmbeddedBroker) or an
+/// [`EmbeddedCluster`](crate::EmbeddedCluster), which both have these methods.
+///
+/// Each call blocks until clients of all nodes see its effect. All fail without [`Builder::test`],
+/// and change nothing if an argument is wrong. `docs/test-control.md` has the details.
+///
+/// ```
+/// use ottla::{EmbeddedBroker, Fault, Record, RequestMatch};
+///
+/// let broker = EmbeddedBroker::builder().test().start()?;
+/// broker.seed([Record::new("orders", "tea").key("1")])?;
+/// let fork = broker.fork()?;
+/// fork.inject(Fault::disconnect(RequestMatch::api("Produce")).after_work())?;
+/// broker.reset(&[])?;
+/// # Ok::<(), ottla::Error>(())
+/// ```
+pub struct TestCalls {
+    pub(super) control: Option<Arc<TestControl>>,
+    pub(super) tasks: Tasks,
+    /// The settings that the broker was started with.
+    pub(super) builder: Builder,
+}
+
+impl fmt::Debug for TestCalls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TestCalls").field(&self.control).finish()
+    }
+}
+
+impl TestCalls {
+    /// Deletes the records of all topics but those to `keep`, and clears the faults and the journal.
+    /// Clients stay connected.
+    pub fn reset(&self, keep: &[&str]) -> Result<(), Error> {
+        let keep = keep.iter().map(ToString::to_string).collect();
+        self.call(async |control| control.reset(ResetParams { keep }).await)
+    }
+
+    /// Saves records, topics and committed offsets. The path is for [`Builder::start_from`].
+    pub fn snapshot(&self, name: &str) -> Result<PathBuf, Error> {
+        let params = SnapshotParams { name: name.to_owned() };
+        self.call(async |control| Ok(control.snapshot(params).await?.path))
+    }
+
+    /// Goes back to a snapshot, while clients stay connected. There is always one named `start`.
+    pub fn restore(&self, name: &str) -> Result<(), Error> {
+        let params = SnapshotParams { name: name.to_owned() };
+        self.call(async |control| control.restore(params).await)
+    }
+
+    /// Writes records, creates their topics if need be, and returns how many there were.
+    pub fn seed(&self, records: impl IntoIterator<Item = Record>) -> Result<u64, Error> {
+        let records = Vec::from_iter(records);
+        self.call(async |control| Ok(control.seed(records).await?.count))
+    }
+
+    /// Adds a rule that makes requests fail, and returns its id.
+    pub fn inject(&self, fault: Fault) -> Result<u64, Error> {
+        self.call(async move |control| Ok(control.inject(&fault)?.id))
+    }
+
+    /// Removes the rule with this `id`, or all rules.
+    pub fn clear_faults(&self, id: Option<u64>) -> Result<(), Error> {
+        self.control()?.clear_faults(ClearFaultsParams { id }).map_err(Error::new)
+    }
+
+    /// Returns the requests of clients that match, oldest first.
+    ///
+    /// # Errors
+    /// Fewer came than the query waits for, or the journal has dropped some that may have matched.
+    pub fn requests(&self, query: JournalQuery) -> Result<Vec<JournalEntry>, Error> {
+        let min = query.min;
+        let found = self.call(async move |control| control.requests(&query).await)?;
+        match (found.dropped, found.requests.len()) {
+            (0, count) if count >= min => Ok(found.requests),
+            (0, count) => Err(Error::new(format!("only {count} of {min} requests came"))),
+            (dropped, _) => Err(Error::new(format!("the journal has dropped {dropped} requests"))),
+        }
+    }
+
+    /// Lets retention, compaction and timeouts run as if `duration` had passed. With `sessions`, the
+    /// members of groups expire too.
+    pub fn advance(&self, duration: Duration, sessions: bool) -> Result<AdvanceResult, Error> {
+        let ms = duration.as_millis().try_into().unwrap_or(u64::MAX);
+        self.call(async move |control| control.advance(AdvanceParams { ms, sessions }).await)
+    }
+
+    /// The settings of a fork from the snapshot `name`, or from a new one.
+    pub(super) fn fork_builder(&self, name: Option<&str>) -> Result<Builder, Error> {
+        let path = match name {
+            Some(name) => self.control()?.snapshot_path(name).map_err(Error::new)?,
+            None => self.snapshot(&format!("fork-{:016x}", Random::Os.next_u64()))?,
+        };
+        let mut builder =
+            Builder { topics: Vec::new(), has_free_port: true, ..self.builder.clone() };
+        builder.settings.retain(|key, _| !PARENT_KEYS.contains(&key.as_str()));
+        Ok(builder.start_from(path))
+    }
+
+    fn control(&self) -> Result<&Arc<TestControl>, Error> {
+        self.control.as_ref().ok_or_else(|| Error::new("this needs `.test()` on the builder"))
+    }
+
+    fn call<T, F>(&self, call: impl FnOnce(Arc<TestControl>) -> F) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, TestError>> + Send + 'static,
+    {
+        block_on(&self.tasks, call(self.control()?.clone()))?.map_err(Error::new)
+    }
+}
