@@ -82,7 +82,7 @@ fn a_directory_is_refused_if_data_in_it_would_be_hidden() {
         ("/d/node-3", "ottla.brokers=2", "the nodes 1 to 3"),
         ("/d/node-3", "ottla.brokers=3", "ok"),
         ("/d/node-3", "ottla.brokers=4", "ok"),
-        ("/d/node-0", "ottla.brokers=3", "--set ottla.brokers.first.id=0"),
+        ("/d/node-0", "ottla.brokers=3", "the nodes 0 to 0"),
     ];
     for (formatted, setting, expected) in table {
         let files = Files::with_contents(&[(&format!("{formatted}/meta.properties"), "")]);
