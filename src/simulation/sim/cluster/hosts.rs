@@ -186,7 +186,9 @@ impl SimCluster {
             }
         });
         let test_control = self.test_control.clone();
-        let options = NodeOptions { test_control, ..self.topology.node_options(node) };
+        let mut options = NodeOptions { test_control, ..self.topology.node_options(node) };
+        // Loading would refuse this for a node of several, but a local cluster's nodes have it.
+        options.config.ottla.test = options.test_control.is_some();
         env.tasks.spawn_control(run_node(
             options,
             env.clone(),
