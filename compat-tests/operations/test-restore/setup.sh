@@ -1,17 +1,3 @@
 #!/bin/bash
-# setup.sh : confluent-kafka-python (CONFLUENT_KAFKA), Client.java compiled with the Java client (JAVA_CLIENT_NEW), and client.go
-# built with franz-go (FRANZ_GO). Prints the directory of the two programs.
-set -eu
-here=$(dirname "$(readlink -f "$0")")
-"$SUPPORT/python/setup.sh" >&2
-"$SUPPORT/java/setup.sh" "$JAVA_CLIENT_NEW" >&2
-room=$OTTLA_CACHE/test-restore-$JAVA_CLIENT_NEW-$FRANZ_GO-$(cat "$here"/clients/{Client.java,client.go} | sha256sum | head -c 12)
-if [ ! -f "$room/complete" ]; then
-  rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/client.go" "$room"; cd "$room"
-  javac --release 17 -d . -cp "$OTTLA_CACHE/java-client-$JAVA_CLIENT_NEW/libs/*" "$here/clients/Client.java"
-  go mod init client
-  go get "github.com/twmb/franz-go/pkg/kgo@$FRANZ_GO"
-  go build -o client .
-  touch complete
-fi >&2
-echo "$room"
+# setup.sh : builds the programs in clients/, and prints their directory
+exec "$SUPPORT/three-clients/setup.sh" "$(dirname "$(readlink -f "$0")")/clients"
