@@ -24,6 +24,7 @@ class Platform:
 LINUX_X86_64 = Platform("linux", "x86_64", "x86_64-unknown-linux-gnu", "linux", "x64", "amd64")
 LINUX_ARM64 = Platform("linux", "aarch64", "aarch64-unknown-linux-gnu", "linux", "arm64", "arm64")
 MACOS_ARM64 = Platform("macos", "aarch64", "aarch64-apple-darwin", "darwin", "arm64", "arm64")
+PLATFORMS = (LINUX_X86_64, LINUX_ARM64, MACOS_ARM64)
 
 ELF_64 = b"\x7fELF\x02\x01"
 BY_ELF_MACHINE = {62: LINUX_X86_64, 183: LINUX_ARM64}

@@ -1,0 +1,37 @@
+"""Builds the binary of any platform on this machine, with Zig as the C compiler and the linker."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from image.checkout import REPOSITORY, TARGET
+
+from .platforms import Platform
+
+TOOLS = ("ziglang==0.17.1", "cargo-zigbuild==0.24.1")
+# Rust's standard library and pip's tags go no lower.
+OLDEST_GLIBC = "2.17"
+FRAMEWORKS = Path(__file__).resolve().parent / "macos"
+FOLDER = TARGET / "cross"
+
+
+def cross_binary(platform: Platform) -> Path:
+    """Returns a stripped release build. The first call installs the tools, and Rust's library for the platform."""
+    tools = FOLDER / "tools/bin"
+    if not (tools / "pip").exists():
+        run(sys.executable, "-m", "venv", tools.parent)
+    run(tools / "pip", "install", "--quiet", "--disable-pip-version-check", *TOOLS)
+    run("rustup", "--quiet", "target", "add", platform.rust_target)
+    options = ["--release", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
+    if platform.system == "macos":
+        options += [f"--target={platform.rust_target}", f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']"]
+    else:
+        options.append(f"--target={platform.rust_target}.{OLDEST_GLIBC}")
+    run("env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", "zigbuild", *options)
+    return FOLDER / platform.rust_target / "release/ottla"
+
+
+def run(*command: str | Path) -> None:
+    """The callers' stdout carries their result."""
+    subprocess.run(command, cwd=REPOSITORY, check=True, stdout=sys.stderr)
