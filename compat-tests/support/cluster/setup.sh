@@ -1,18 +1,5 @@
 #!/bin/bash
-# setup.sh : Kafka's tools, confluent-kafka-python (CONFLUENT_KAFKA), Client.java compiled with the Java client
-# (JAVA_CLIENT_NEW), and client.go built with franz-go (FRANZ_GO). Prints the directory of the two programs.
+# setup.sh : Kafka's tools, and the three clients with the programs in clients/. Prints the directory of those programs.
 set -eu
-here=$(dirname "$(readlink -f "$0")")
-"$SUPPORT/python/setup.sh" >&2
-"$SUPPORT/java/setup.sh" "$JAVA_CLIENT_NEW" >&2
 "$SUPPORT/kafka-tools/setup.sh" > /dev/null
-room=$OTTLA_CACHE/cluster-$JAVA_CLIENT_NEW-$FRANZ_GO-$(cat "$here"/clients/{Client.java,client.go} | sha256sum | head -c 12)
-if [ ! -f "$room/complete" ]; then
-  rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/client.go" "$room"; cd "$room"
-  javac --release 17 -d . -cp "$OTTLA_CACHE/java-client-$JAVA_CLIENT_NEW/libs/*" "$here/clients/Client.java"
-  go mod init client
-  go get "github.com/twmb/franz-go/pkg/kgo@$FRANZ_GO"
-  go build -o client .
-  touch complete
-fi >&2
-echo "$room"
+exec "$SUPPORT/three-clients/setup.sh" "$(dirname "$(readlink -f "$0")")/clients"
