@@ -88,13 +88,25 @@ pub(crate) fn append(
     entries: &[AbortedTxn],
     from: usize,
 ) -> Result<(), DiskError> {
-    let mut bytes = Vec::with_capacity((entries.len() - from) * ENTRY_BYTES);
-    entries[from..].iter().for_each(|entry| entry.encode(&mut bytes));
-    files.unshare(path).context("copy", path)?;
+    let bytes = encode(&entries[from..]);
     let file = files.open(path, OpenMode::Create).context("open", path)?;
     let position = (from * ENTRY_BYTES) as u64;
     file.write_all_at(&[&bytes], position).context("write", path)?;
     file.set_len(position + bytes.len() as u64).context("truncate", path)
+}
+
+/// Writes a new file in place of a sealed segment's, which a snapshot may share.
+///
+/// # Errors
+/// [`DiskError`] if a file operation fails.
+pub(crate) fn replace(files: &Files, path: &Path, entries: &[AbortedTxn]) -> Result<(), DiskError> {
+    files.write_atomic(path, &encode(entries)).context("write", path)
+}
+
+fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);
+    entries.iter().for_each(|entry| entry.encode(&mut bytes));
+    bytes
 }
 
 #[cfg(test)]

@@ -362,7 +362,7 @@ impl SegmentFiles {
         let aborted = Arc::new(rebuild(&self.files)?);
         self.open_handle(lock(&self.handles), |handles| {
             if !self.is_deleted() {
-                txn_index::append(&self.files, &self.path(FileKind::TxnIndex), &aborted, 0)?;
+                txn_index::replace(&self.files, &self.path(FileKind::TxnIndex), &aborted)?;
             }
             Ok(handles.aborted_txns.insert(aborted).clone())
         })
