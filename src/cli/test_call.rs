@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use ottla_base::common::{Failure, Secret};
 use ottla_base::env::Env;
-use ottla_config::StartupSources;
+use ottla_config::{BrokerConfig, StartupSources};
+use ottla_node::{JournalQuery, JournalResult};
 
 const SEED_BYTES_MAX: u64 = 2 << 30;
 /// Above a full journal.
@@ -93,10 +94,15 @@ impl TestCall {
     /// In a container, the variables are those that the broker was started with.
     pub(super) fn with_defaults(mut self, sources: &StartupSources) -> Self {
         let variable = |name| sources.variable(name).map(ottla_config::strip_quotes);
-        let port = variable("OTTLA_HTTP_PORT").filter(|it| !it.is_empty()).unwrap_or("9664");
+        let mut config = BrokerConfig::default();
+        let port = variable("OTTLA_HTTP_PORT").and_then(|port| port.parse().ok());
+        let port = port.unwrap_or(config.ottla.http_port);
         self.http.get_or_insert_with(|| format!("localhost:{port}"));
-        let first_user = variable("OTTLA_SASL").and_then(|users| users.split(',').next());
-        self.login = self.login.or(first_user.map(|user| Secret::new(user.trim())));
+        config.ottla.sasl = variable("OTTLA_SASL").map(Secret::new);
+        let first_user = config.switch_accounts().into_iter().next();
+        let login =
+            first_user.map(|it| Secret::new(format!("{}:{}", it.name, it.password.expose())));
+        self.login = self.login.or(login);
         self
     }
 
@@ -177,19 +183,15 @@ impl Action {
     /// A script can then assert on the journal by the exit code.
     fn check(&self, answer: &Value) -> Result<(), Failure> {
         let Self::Requests { query } = self else { return Ok(()) };
-        let min = serde_json::from_str::<Value>(query).unwrap_or_default()["min"].as_u64();
-        let count = answer["requests"].as_array().map_or(0, Vec::len) as u64;
-        match (answer["dropped"].as_u64(), min) {
-            (Some(dropped @ 1..), _) => {
-                Err(Failure::runtime(format!("the journal has dropped {dropped} requests"))
-                    .hint("ask only for those `after` a later number, or reset the broker"))
-            }
-            (_, Some(min)) if count < min => {
-                Err(Failure::runtime(format!("only {count} of {min} requests came"))
-                    .hint("`wait_ms` says how long to wait for them"))
-            }
-            _ => Ok(()),
-        }
+        // The broker has read the query, and written the answer, with these types.
+        let query: JournalQuery = serde_json::from_str(query).unwrap_or_default();
+        let found: JournalResult = serde_json::from_value(answer.clone()).unwrap_or_default();
+        found.check(query.min).map_err(|reason| {
+            Failure::runtime(reason).hint(match found.dropped {
+                0 => "`wait_ms` says how long to wait for them",
+                _ => "ask only for those `after` a later number, or reset the broker",
+            })
+        })
     }
 }
 

@@ -95,11 +95,8 @@ impl TestCalls {
     pub fn requests(&self, query: JournalQuery) -> Result<Vec<JournalEntry>, Error> {
         let min = query.min;
         let found = self.call(async move |control| control.requests(&query).await)?;
-        match (found.dropped, found.requests.len()) {
-            (0, count) if count >= min => Ok(found.requests),
-            (0, count) => Err(Error::new(format!("only {count} of {min} requests came"))),
-            (dropped, _) => Err(Error::new(format!("the journal has dropped {dropped} requests"))),
-        }
+        found.check(min).map_err(Error::new)?;
+        Ok(found.requests)
     }
 
     /// Lets retention, compaction and timeouts run as if `duration` had passed. With `sessions`, the

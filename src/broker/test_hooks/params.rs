@@ -177,6 +177,17 @@ pub struct JournalResult {
     pub dropped: u64,
 }
 
+impl JournalResult {
+    /// Says why an assertion on these entries cannot hold, if there are to be `min` of them.
+    pub fn check(&self, min: usize) -> Result<(), String> {
+        match (self.dropped, self.requests.len()) {
+            (0, count) if count >= min => Ok(()),
+            (0, count) => Err(format!("only {count} of {min} requests came")),
+            (dropped, _) => Err(format!("the journal has dropped {dropped} requests")),
+        }
+    }
+}
+
 /// One request of a client, and how it ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
