@@ -128,9 +128,8 @@ impl Node {
         let NodeOptions { config, mut topics, is_embedded, test_control, .. } = options;
         let own_control = match test_control {
             Some(_) => None,
-            None => TestControl::open(&config, &env)?,
+            None => TestControl::open(&config, &mut topics, &env)?,
         };
-        let late_topics = own_control.as_ref().map(|it| it.take_late_topics(&mut topics));
         switches::write_files(&config, &env)?;
         let context =
             NodeContext::new(config, env, is_embedded, test_control.or(own_control.clone()))?;
@@ -168,7 +167,7 @@ impl Node {
         let controlled = test_control.as_ref().zip(servers.broker.as_ref());
         let attachment = controlled.map(|(control, server)| control.attach(&server.broker));
         if let Some(control) = own_control {
-            control.prepare(late_topics.unwrap_or_default()).await?;
+            control.prepare().await?;
         }
         gauges::register_process(metrics, env);
         view.get_or_init(|| ClusterView::new(&servers));

@@ -19,19 +19,23 @@ impl Files {
         let is_linked = match (self, target) {
             (Self::Sim(source), Self::Sim(target)) => source.link(from, target, to).is_ok(),
             (Self::Sim(_), _) | (_, Self::Sim(_)) => false,
-            _ => {
-                // A log opens its files for writing, and a link would keep their permissions.
-                let metadata = fs::symlink_metadata(from)?;
-                let is_linkable = metadata.is_file() && !metadata.permissions().readonly();
-                is_linkable && fs::hard_link(from, to).is_ok()
-            }
+            _ => fs::hard_link(from, to).is_ok(),
         };
-        match is_linked {
-            true => Ok(()),
-            false => {
-                copy(&self.open(from, OpenMode::Read)?, &target.open(to, OpenMode::CreateNew)?)
-            }
+        if is_linked { Ok(()) } else { self.copy_to(from, target, to) }
+    }
+
+    /// Like [`Self::link_or_copy`], for a file that others have made. A symbolic link or a
+    /// read-only file is copied, because a log opens its files for writing.
+    pub fn link_or_copy_foreign(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let is_plain = |it: fs::Metadata| it.is_file() && !it.permissions().readonly();
+        match matches!(self, Self::Sim(_)) || is_plain(fs::symlink_metadata(from)?) {
+            true => self.link_or_copy(from, self, to),
+            false => self.copy_to(from, self, to),
         }
+    }
+
+    fn copy_to(&self, from: &Path, target: &Self, to: &Path) -> io::Result<()> {
+        copy(&self.open(from, OpenMode::Read)?, &target.open(to, OpenMode::CreateNew)?)
     }
 
     /// Whether the file exists and has other names too.
@@ -106,8 +110,9 @@ mod tests {
         permissions.set_readonly(true);
         fs::set_permissions(&first, permissions).unwrap();
         sim.create_dir_all(dir.path()).unwrap();
+        real.link_or_copy_foreign(&first, &second).unwrap();
+        real.link_or_copy(&first, &sim, &second).unwrap();
         for target in [&real, &sim] {
-            real.link_or_copy(&first, target, &second).unwrap();
             assert!(!target.is_shared(&second) && target.read(&second).unwrap() == content);
         }
     }

@@ -47,6 +47,7 @@ impl TxnCoordinator {
     }
 
     /// Waits until the transactions that are prepared now have completed, or the shard has resigned.
+    /// Clients go on meanwhile, so there may never be a moment without any.
     async fn wait_for_markers(&self, shard: &Runtime<TxnMachine>) {
         let prepared = shard.peek(|txns, _| {
             let prepared =

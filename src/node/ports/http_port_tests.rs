@@ -1,5 +1,7 @@
 //! TLS, logins and the refusal of web pages on the HTTP port.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use base64::Engine;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -19,28 +21,38 @@ const SASL: [(&str, &str); 3] = [
 const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 
-struct NoNodes;
+/// The nodes of a local cluster, which only count what they are asked to do.
+#[derive(Default)]
+struct CountingNodes(AtomicUsize);
 
-impl http::NodeControl for NoNodes {
+impl http::NodeControl for CountingNodes {
     fn list(&self) -> Value {
         Value::Null
     }
 
     fn apply(self: Arc<Self>, _: i32, _: http::NodeAction) -> http::ActionFuture {
+        self.0.fetch_add(1, Ordering::Relaxed);
         Box::pin(async { http::ActionOutcome::Done(Value::Null) })
     }
 }
 
-/// Serves the routes of a local cluster whose nodes are all stopped.
 fn serve(env: &Env, settings: Settings<'_>) -> (http::HttpServer, String) {
+    serve_nodes(env, settings, Arc::default())
+}
+
+fn serve_nodes(
+    env: &Env,
+    settings: Settings<'_>,
+    nodes: Arc<CountingNodes>,
+) -> (http::HttpServer, String) {
     let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
     let routes = http::HttpRoutes {
         metrics: Arc::new(String::new),
         probe: Arc::new(|| http::Health::Running),
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),
-        nodes: Some(Arc::new(NoNodes)),
-        test_control: crate::TestControl::open(&config, env).unwrap(),
+        nodes: Some(nodes),
+        test_control: crate::TestControl::open(&config, &mut Vec::new(), env).unwrap(),
     };
     let port = HttpPort::reserve(&config, env).unwrap().unwrap();
     let (server, address) = port.serve(&config, env, routes, Arc::new(|| None)).unwrap();
@@ -157,22 +169,37 @@ async fn on_loopback_every_route_answers_only_to_its_own_names() {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_and_tests_are_controlled_only_over_loopback_unless_told_otherwise() {
-    for (remote_control, expected) in [("false", [200, 403, 403]), ("true", [200, 200, 404])] {
+    #[rustfmt::skip]
+    let table = [
+        // broker     peer         remote   is allowed
+        ("127.0.0.1", "127.0.0.1", "false", true),
+        ("::1",       "::1",       "false", true),
+        ("10.0.0.1",  "10.0.0.2",  "false", false),
+        ("10.0.0.1",  "10.0.0.2",  "true",  true),
+    ];
+    for (host, peer_host, remote_control, is_allowed) in table {
         let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
         let on_host =
             |ip: &str| Env { net: Net::Sim(network.host(ip.parse().unwrap())), ..simulated_env() };
-        let (env, peer) = (on_host("10.0.0.1"), on_host("10.0.0.2"));
+        let (env, peer, nodes) = (on_host(host), on_host(peer_host), Arc::default());
         let settings = [
             ("ottla.test", "true"),
-            ("ottla.http.host", "10.0.0.1"),
+            ("ottla.http.host", host),
             ("ottla.http.remote.control", remote_control),
         ];
-        let (_server, address) = serve(&env, &settings);
-        let routes = ["GET /health", "POST /nodes/1/kill", "POST /test/unknown"];
-        for (route, expected) in routes.into_iter().zip(expected) {
-            let stream = peer.net.connect(&address).await.unwrap();
-            assert_eq!(status(stream, route, "").await, expected, "{route}");
+        let (_server, address) = serve_nodes(&env, &settings, Arc::clone(&nodes));
+        let call = async |route| status(peer.net.connect(&address).await.unwrap(), route, "").await;
+        assert_eq!(call("GET /health").await, 200, "{peer_host}");
+        for (route, usual) in
+            [("GET /nodes", 200), ("POST /nodes/1/kill", 200), ("POST /test/x", 404)]
+        {
+            assert_eq!(
+                call(route).await,
+                if is_allowed { usual } else { 403 },
+                "{peer_host} {route}"
+            );
         }
+        assert_eq!(nodes.0.load(Ordering::Relaxed), usize::from(is_allowed), "{peer_host}");
     }
 }
 

@@ -1,11 +1,12 @@
 //! `advance`: runs each sweep once, as if time had passed. No clock moves (D34).
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio_util::task::AbortOnDropHandle;
 
+use super::brokers::RunningBrokers;
 use super::{TestControl, TestError};
 use ottla_base::machine::SubmitError;
 use ottla_broker::Broker;
@@ -39,15 +40,11 @@ impl TestControl {
     /// The nodes have not settled after a stop, or a sweep could not write.
     pub async fn advance(&self, params: AdvanceParams) -> Result<AdvanceResult, TestError> {
         let running = self.running_brokers().await?;
-        let brokers = &running.brokers[..];
         let ahead_ms = params.ms.min(AHEAD_MS_MAX) as i64;
-        if !self.wait_until(|| have_settled(brokers)).await {
-            let reason = "a stopped node still counts as alive; start a majority of the nodes";
-            return Err(TestError::Conflict(reason.to_owned()));
-        }
+        running.retry(|| ready(check_settled(&running))).await.map_err(TestError::Conflict)?;
         // An open transaction holds compaction back, so it goes first.
         let abort = |broker: Arc<Broker>| async move { broker.txns.sweep_ahead(ahead_ms).await };
-        let aborted_transactions = self.sweep(brokers, "abort transactions", abort).await?;
+        let aborted_transactions = sweep(&running, "abort transactions", abort).await?;
         // A group whose members expire is not deleted with them, which would be fatal for clients.
         let expire = |broker: Arc<Broker>| async move {
             let count = broker.groups.expire_offsets_ahead(ahead_ms).await?;
@@ -56,71 +53,51 @@ impl TestControl {
             }
             Ok::<_, SubmitError>(count)
         };
-        let expired_offsets = self.sweep(brokers, "expire offsets and members", expire).await?;
-        self.wait_for_followers(brokers).await?;
+        let expired_offsets = sweep(&running, "expire offsets and members", expire).await?;
+        share_high_watermarks(&running);
         let deleted_segments =
-            self.sweep(brokers, "sweep its logs", move |it| sweep_logs(it, ahead_ms)).await?;
+            sweep(&running, "sweep the logs", move |it| sweep_logs(it, ahead_ms)).await?;
         Ok(AdvanceResult { deleted_segments, aborted_transactions, expired_offsets })
-    }
-
-    /// Runs `sweep` on each broker's own threads, and adds up what it counts.
-    async fn sweep<E, F>(
-        &self,
-        brokers: &[Arc<Broker>],
-        purpose: &str,
-        sweep: impl Fn(Arc<Broker>) -> F,
-    ) -> Result<usize, TestError>
-    where
-        E: ToString + Send + 'static,
-        F: Future<Output = Result<usize, E>> + Send + 'static,
-    {
-        let deadline = self.env.clock.deadline_in(SWEEP_TIMEOUT);
-        let spawn = |broker: &Arc<Broker>| broker.env.tasks.spawn_data(sweep(broker.clone()));
-        let tasks = Vec::from_iter(brokers.iter().map(spawn).map(AbortOnDropHandle::new));
-        let mut total = Ok(0);
-        for (broker, task) in brokers.iter().zip(tasks) {
-            let count = match self.env.clock.timeout_at(deadline, task).await {
-                Some(Ok(count)) => count.map_err(|error| error.to_string()),
-                Some(Err(error)) => Err(error.to_string()),
-                None => Err("it takes too long; does each partition have a leader?".to_owned()),
-            };
-            let explain = |reason| format!("node {} cannot {purpose}: {reason}", broker.id);
-            total = total.and_then(|total| Ok(total + count.map_err(explain)?));
-        }
-        total.map_err(TestError::Failure)
-    }
-
-    /// A replica sweeps only what it knows to be committed. One that lagged would bring the
-    /// records back if it became the leader.
-    async fn wait_for_followers(&self, brokers: &[Arc<Broker>]) -> Result<(), TestError> {
-        let image = brokers[0].image();
-        let mut lagging = Vec::new();
-        for (topic, index, partition) in image.topics().partitions() {
-            let in_sync = brokers.iter().filter(|it| partition.isr.contains(&it.id));
-            let replicas =
-                in_sync.filter_map(|it| it.replicas.topics.partition(&topic.name, index));
-            let replicas = Vec::from_iter(replicas.filter(|_| !topic.is_internal()));
-            let committed = replicas.iter().map(|it| it.high_watermark()).max().unwrap_or(0);
-            lagging.extend(replicas.into_iter().map(|replica| (replica, committed)));
-        }
-        self.wait_until(|| {
-            // A replica without a log has been removed, or is offline.
-            lagging.retain(|(it, committed)| {
-                it.high_watermark() < *committed && it.with_log(|_| ()).is_ok()
-            });
-            lagging.is_empty()
-        })
-        .await;
-        let Some((replica, _)) = lagging.first() else { return Ok(()) };
-        Err(TestError::Failure(format!("a replica of {} does not catch up", replica.name())))
     }
 }
 
-/// Whether the partitions of stopped nodes have their new leaders, and all nodes know that.
-fn have_settled(brokers: &[Arc<Broker>]) -> bool {
-    let image = brokers[0].image();
-    image.alive_brokers().all(|alive| brokers.iter().any(|it| it.id == alive.id))
-        && brokers.iter().all(|it| it.image().end_offset == image.end_offset)
+/// Runs `work` on each broker's own threads, and adds up what it counts.
+async fn sweep<E, F>(
+    running: &RunningBrokers<'_>,
+    purpose: &str,
+    work: impl Fn(Arc<Broker>) -> F,
+) -> Result<usize, TestError>
+where
+    E: ToString + Send + 'static,
+    F: Future<Output = Result<usize, E>> + Send + 'static,
+{
+    let clock = &running.control.env.clock;
+    let sweeps = running.on_each_broker(|it| it.env.tasks.spawn_data(work(it.clone())));
+    let counts = clock.timeout_at(clock.deadline_in(SWEEP_TIMEOUT), sweeps).await;
+    let late = || Err("it takes too long; does each partition have a leader?".to_owned());
+    let explain = |reason| TestError::Failure(format!("cannot {purpose}: {reason}"));
+    Ok(counts.unwrap_or_else(late).map_err(explain)?.iter().sum())
+}
+
+/// A replica sweeps only what it knows to be committed, and a follower learns that with its next
+/// fetch. One that swept less would bring the records back if it became the leader.
+fn share_high_watermarks(running: &RunningBrokers<'_>) {
+    let image = running.image();
+    for (topic, index, partition) in image.topics().partitions().filter(|it| !it.0.is_internal()) {
+        let in_sync =
+            partition.isr.iter().filter_map(|id| running.replica(*id, &topic.name, index));
+        let committed = in_sync.clone().map(|replica| replica.high_watermark()).max().unwrap_or(0);
+        in_sync.for_each(|replica| replica.learn_high_watermark(committed));
+    }
+}
+
+/// Fails until the partitions of stopped nodes have their new leaders, and all nodes know that.
+fn check_settled(running: &RunningBrokers<'_>) -> Result<(), String> {
+    let image = running.image();
+    let has_settled = image.alive_brokers().all(|alive| running.broker(alive.id).is_some())
+        && running.brokers.iter().all(|it| it.image().end_offset == image.end_offset);
+    let reason = "a stopped node still counts as alive; start a majority of the nodes";
+    has_settled.then_some(()).ok_or_else(|| reason.to_owned())
 }
 
 /// Returns the number of segments that retention has deleted in the partitions that `broker` leads.

@@ -4,6 +4,7 @@
 //! Its calls take turns with each other and with the starts and stops of nodes. A caller must poll
 //! a call to its end, because half of one may leave the brokers between two states.
 //!
+//! `brokers.rs` has what all calls do with the brokers.
 //! `faults.rs` has the faults and the journal, and `release.rs` has `--as-kafka`.
 //! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
 //! `reset.rs`, `snapshot.rs` and `restore.rs` work in a `pause.rs`; `snapshot_store.rs` has the files.
@@ -11,6 +12,7 @@
 //! HTTP and the library's interface only translate, and do not belong here.
 
 mod advance;
+mod brokers;
 mod faults;
 mod pause;
 mod records;
@@ -26,7 +28,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use crate::{NodeError, TopicSpec, topics};
 use ottla_base::common::{BrokerId, lock};
@@ -50,10 +51,6 @@ const START_SNAPSHOT: &str = "start";
 const UNUSED_ENTRIES: [&str; 4] =
     ["meta.properties", "bootstrap.checkpoint", "__cluster_metadata-0", "lost+found"];
 
-/// How long a call waits for the nodes, as for the election that follows a kill.
-const WAIT_MAX: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
-
 /// The reason why a call has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TestError {
@@ -76,6 +73,8 @@ pub struct TestControl {
     pub(crate) deleted_topics: Arc<DeletedTopics>,
     /// Holds clients until [`Self::prepare`] has given the brokers their records.
     startup_hold: Mutex<Option<GateHold>>,
+    /// The topics of `--topic` that wait for [`Self::prepare`], because those of `--from` come first.
+    late_topics: Vec<TopicSpec>,
     brokers: Mutex<BTreeMap<BrokerId, Arc<Broker>>>,
     turn: tokio::sync::Mutex<()>,
 }
@@ -84,13 +83,6 @@ impl fmt::Debug for TestControl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("TestControl").field(&self.dir).finish()
     }
-}
-
-/// The brokers that run, in the order of their ids. There is at least one, and while this lives no
-/// other call runs and no node is started or stopped.
-struct RunningBrokers<'a> {
-    brokers: Vec<Arc<Broker>>,
-    _turn: tokio::sync::MutexGuard<'a, ()>,
 }
 
 /// Keeps a broker known to its [`TestControl`].
@@ -104,11 +96,15 @@ impl Drop for Attachment {
 }
 
 impl TestControl {
-    /// Returns `None` without `ottla.test`.
+    /// Returns `None` without `ottla.test`. Takes the initial `topics` if it must create them itself.
     ///
     /// # Errors
     /// The data directory was not made for tests.
-    pub fn open(config: &BrokerConfig, env: &Env) -> Result<Option<Arc<Self>>, NodeError> {
+    pub fn open(
+        config: &BrokerConfig,
+        topics: &mut Vec<TopicSpec>,
+        env: &Env,
+    ) -> Result<Option<Arc<Self>>, NodeError> {
         if !config.ottla.test {
             return Ok(None);
         }
@@ -122,8 +118,8 @@ impl TestControl {
             }
             env.files.create_dir_all(&dir).map_err(NodeError::directory(&dir))?;
         }
-        let starts_with_records =
-            config.ottla.test_from.is_some() || config.ottla.test_seed.is_some();
+        let is_fork = config.ottla.test_from.is_some();
+        let starts_with_records = is_fork || config.ottla.test_seed.is_some();
         Ok(Some(Arc::new(Self {
             config: config.clone(),
             env: env.clone(),
@@ -131,24 +127,19 @@ impl TestControl {
             startup_hold: Mutex::new(starts_with_records.then(|| hooks.gate.hold())),
             hooks,
             deleted_topics: Arc::default(),
+            late_topics: if is_fork { std::mem::take(topics) } else { Vec::new() },
             brokers: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })))
     }
 
-    /// Takes the `topics` of `--topic` that must wait for [`Self::prepare`], because those of
-    /// `--from` come first.
-    pub(crate) fn take_late_topics(&self, topics: &mut Vec<TopicSpec>) -> Vec<TopicSpec> {
-        if self.config.ottla.test_from.is_some() { std::mem::take(topics) } else { Vec::new() }
-    }
-
     /// The last step of the startup, once all nodes run and before the ready line.
-    pub async fn prepare(&self, late_topics: Vec<TopicSpec>) -> Result<(), NodeError> {
+    pub async fn prepare(&self) -> Result<(), NodeError> {
         let _hold = lock(&self.startup_hold).take();
         let broker = self.running_brokers().await?.brokers[0].clone();
         release::check_feature_levels(&self.config, &broker.image())?;
         let has_start = || snapshot_store::exists(&self.env.files, &self.dir.join(START_SNAPSHOT));
-        let adds_nothing = late_topics.is_empty() && self.config.ottla.test_seed.is_none();
+        let adds_nothing = self.late_topics.is_empty() && self.config.ottla.test_seed.is_none();
         match &self.config.ottla.test_from {
             Some(path) if !has_start() => self.fork(Path::new(path), adds_nothing).await?,
             Some(path) => {
@@ -156,7 +147,7 @@ impl TestControl {
             }
             None => {}
         }
-        topics::create(&broker, late_topics).await?;
+        topics::create(&broker, self.late_topics.clone()).await?;
         self.seed_from_file().await?;
         if !has_start() {
             self.snapshot(SnapshotParams { name: START_SNAPSHOT.to_owned() }).await?;
@@ -182,28 +173,14 @@ impl TestControl {
         self.turn.lock().await
     }
 
-    /// Returns `false` if `condition` has not come true within [`WAIT_MAX`].
-    async fn wait_until(&self, mut condition: impl FnMut() -> bool) -> bool {
-        let deadline = self.env.clock.deadline_in(WAIT_MAX);
-        while !condition() {
-            if self.env.clock.now() >= deadline {
-                return false;
-            }
-            self.env.clock.sleep(POLL_INTERVAL).await;
-        }
-        true
-    }
-
-    async fn running_brokers(&self) -> Result<RunningBrokers<'_>, TestError> {
-        let _turn = self.take_turn().await;
-        let brokers = Vec::from_iter(lock(&self.brokers).values().cloned());
-        let first = brokers.first().ok_or(TestError::Conflict("no node runs".to_owned()))?;
-        let local_ids = self.config.process_node_ids();
-        if let Some(other) = first.image().brokers().find(|it| !local_ids.contains(&it.id.0)) {
-            let reason = format!("broker {} runs in another process; use `--brokers`", other.id);
-            return Err(TestError::Conflict(reason));
-        }
-        Ok(RunningBrokers { brokers, _turn })
+    /// Runs `work` on the blocking pool, which may use the disk of the snapshots.
+    async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Env) -> Result<T, TestError> + Send + 'static,
+    ) -> Result<T, TestError> {
+        let env = self.env.clone();
+        let result = self.env.tasks.spawn_blocking(move || work(&env)).await;
+        result.map_err(|error| TestError::Failure(error.to_string()))?
     }
 }
 

@@ -2,21 +2,18 @@
 //! and what they had begun comes to rest. Each wait here ends with a reason that a user can act on.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio_util::task::AbortOnDropHandle;
+use futures_util::FutureExt;
 
-use super::{TestControl, TestError};
-use ottla_base::common::{BrokerId, Offset, RetryBackoff};
+use super::TestError;
+use super::brokers::RunningBrokers;
+use ottla_base::common::{BrokerId, Offset};
 use ottla_broker::{Broker, GateHold};
 use ottla_coordinator::group::GroupOffset;
 use ottla_metadata::{GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC};
 use ottla_replica::Partition;
-
-/// Longer than it takes to replace a leader that was killed, even with Kafka's session timeout.
-const STEP_TIMEOUT: Duration = Duration::from_secs(15);
-const RETRY_DELAY_MAX: Duration = Duration::from_millis(20);
 
 /// The replicas of each of the users' partitions that a call works on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,12 +23,6 @@ pub(super) enum ReplicaScope {
     All,
 }
 
-pub(super) struct Pause<'a> {
-    control: &'a TestControl,
-    pub brokers: &'a [Arc<Broker>],
-    hold: Option<GateHold>,
-}
-
 /// A partition of a user's topic whose records are all committed.
 pub(super) struct SettledPartition {
     pub leader_id: BrokerId,
@@ -39,41 +30,24 @@ pub(super) struct SettledPartition {
     pub end_offset: Offset,
 }
 
-impl<'a> Pause<'a> {
+impl RunningBrokers<'_> {
     /// Waits until the replicas of `scope` can be worked on, and then holds the clients.
     ///
     /// # Errors
     /// [`TestError::Conflict`], at once if a stopped node is needed.
-    pub async fn begin(
-        control: &'a TestControl,
-        brokers: &'a [Arc<Broker>],
-        scope: ReplicaScope,
-    ) -> Result<Self, TestError> {
-        let mut pause = Self { control, brokers, hold: None };
-        let mut ids = control.config.process_node_ids().map(BrokerId);
-        if let Some(id) = ids.find(|id| scope == ReplicaScope::All && pause.broker(*id).is_none()) {
+    pub async fn pause(&self, scope: ReplicaScope) -> Result<GateHold, TestError> {
+        let mut ids = self.control.config.process_node_ids().map(BrokerId);
+        if let Some(id) = ids.find(|id| scope == ReplicaScope::All && self.broker(*id).is_none()) {
             return Err(TestError::Conflict(format!("node {id} is stopped; start it first")));
         }
-        let checked = pause.retry(|| async { pause.check_partitions(scope) }).await;
+        let checked = self.retry(|| ready(self.check_partitions(scope))).await;
         if let Some(reason) = checked.unwrap_or_else(Some) {
             return Err(TestError::Conflict(reason));
         }
-        let hold = pause.hold.insert(control.hooks.gate.hold());
-        let clock = &control.env.clock;
-        match clock.timeout_at(clock.deadline_in(STEP_TIMEOUT), hold.drained()).await {
-            Some(()) => Ok(pause),
-            None => Err(TestError::Conflict("a client's request does not end".to_owned())),
-        }
-    }
-
-    pub fn broker(&self, id: BrokerId) -> Option<&'a Arc<Broker>> {
-        self.brokers.iter().find(|broker| broker.id == id)
-    }
-
-    /// The newest metadata that any broker has applied.
-    pub fn image(&self) -> Arc<Image> {
-        let images = self.brokers.iter().map(|broker| broker.image());
-        images.max_by_key(|image| image.end_offset).unwrap_or_default()
+        let hold = self.control.hooks.gate.hold();
+        let drained = self.retry(|| hold.drained().map(Ok)).await;
+        drained.map_err(|_| TestError::Conflict("a client's request does not end".to_owned()))?;
+        Ok(hold)
     }
 
     /// Returns an obstacle that lasts as `Ok`, and one that may pass as `Err`.
@@ -105,29 +79,6 @@ impl<'a> Pause<'a> {
             }
         }
         passing
-    }
-
-    pub fn replica(&self, id: BrokerId, topic: &str, index: i32) -> Option<Arc<Partition>> {
-        self.broker(id)?.replicas.topics.partition(topic, index)
-    }
-
-    /// Repeats `attempt` until it succeeds. Returns its last error after [`STEP_TIMEOUT`].
-    pub async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, String>
-    where
-        F: Future<Output = Result<T, String>>,
-    {
-        let clock = &self.control.env.clock;
-        let (deadline, mut backoff) = (clock.deadline_in(STEP_TIMEOUT), RetryBackoff::default());
-        let mut reason = "a node does not answer".to_owned();
-        while clock.now() < deadline {
-            match clock.timeout_at(deadline, attempt()).await {
-                Some(Ok(value)) => return Ok(value),
-                Some(Err(error)) => reason = error,
-                None => break,
-            }
-            clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
-        }
-        Err(reason)
     }
 
     /// Writes all pending markers, and waits until all records are committed. Returns the metadata,
@@ -183,53 +134,5 @@ impl<'a> Pause<'a> {
             }
         };
         self.retry(|| self.ask_shards(GROUP_TOPIC, replace)).await.map(drop)
-    }
-
-    /// Runs `ask` for all partitions of a coordinator's `topic` at once, each on its leader.
-    async fn ask_shards<T, F>(
-        &self,
-        topic: &str,
-        ask: impl Fn(Arc<Broker>, i32) -> F,
-    ) -> Result<Vec<T>, String>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, String>> + Send + 'static,
-    {
-        let Some(shards) = self.image().topic(topic).cloned() else { return Ok(Vec::new()) };
-        let mut tasks = Vec::new();
-        for (index, partition) in &shards.partitions {
-            let leader = partition.leader.and_then(|id| self.broker(id));
-            let leader = leader.ok_or_else(|| format!("{topic}-{index} has no leader"))?;
-            let task = leader.env.tasks.spawn_data(ask(leader.clone(), *index));
-            tasks.push((*index, AbortOnDropHandle::new(task)));
-        }
-        let mut answers = Vec::new();
-        for (index, task) in tasks {
-            let answer = task.await.unwrap_or_else(|error| Err(error.to_string()));
-            answers.push(answer.map_err(|reason| format!("{topic}-{index}: {reason}")));
-        }
-        answers.into_iter().collect()
-    }
-
-    /// Runs the work that `prepare` gives each broker on its blocking pool, all at once. Returns the
-    /// results in the order of the brokers, and only when all work has ended.
-    pub async fn on_each_disk<T, W>(
-        &self,
-        mut prepare: impl FnMut(&Arc<Broker>) -> W,
-    ) -> Result<Vec<T>, String>
-    where
-        T: Send + 'static,
-        W: FnOnce() -> Result<T, String> + Send + 'static,
-    {
-        let mut tasks = Vec::new();
-        for broker in self.brokers {
-            tasks.push((broker.id, broker.env.tasks.spawn_blocking(prepare(broker))));
-        }
-        let mut results = Vec::new();
-        for (id, task) in tasks {
-            let result = task.await.unwrap_or_else(|error| Err(error.to_string()));
-            results.push(result.map_err(|reason| format!("node {id}: {reason}")));
-        }
-        results.into_iter().collect()
     }
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::pause::{Pause, ReplicaScope};
+use super::brokers::RunningBrokers;
+use super::pause::ReplicaScope;
 use super::{TestControl, TestError};
 use ottla_coordinator::group::GroupOffset;
 
@@ -24,26 +25,28 @@ impl TestControl {
     /// A topic to keep does not exist, or a partition needs a node that is stopped.
     pub async fn reset(&self, params: ResetParams) -> Result<(), TestError> {
         let running = self.running_brokers().await?;
-        let exists = |name: &str| running.brokers.iter().any(|it| it.image().topic(name).is_some());
-        if let Some(name) = params.keep.iter().find(|name| !exists(name)) {
+        if let Some(name) = params.keep.iter().find(|name| running.image().topic(name).is_none()) {
             return Err(TestError::Invalid(format!("`keep`: there is no topic `{name}`")));
         }
-        let pause = Pause::begin(self, &running.brokers, ReplicaScope::Electable).await?;
-        let result = discard_records_and_offsets(&pause, &params.keep).await;
+        let _hold = running.pause(ReplicaScope::Electable).await?;
+        let result = discard_records_and_offsets(&running, &params.keep).await;
         self.hooks.clear_faults_and_journal();
         result.map_err(|reason| TestError::Failure(format!("the reset is incomplete: {reason}")))
     }
 }
 
-async fn discard_records_and_offsets(pause: &Pause<'_>, keep: &[String]) -> Result<(), String> {
-    let (image, mut partitions) = pause.settle(true).await?;
+async fn discard_records_and_offsets(
+    running: &RunningBrokers<'_>,
+    keep: &[String],
+) -> Result<(), String> {
+    let (image, mut partitions) = running.settle(true).await?;
     partitions.retain(|it| !keep.iter().any(|name| **name == *it.leader.topic));
     let ends = BTreeMap::from_iter(partitions.iter().map(|it| (it.leader.name(), it.end_offset)));
     // Followers would learn the new start with their next fetch, but one may lead before that.
-    let discarding = pause.on_each_disk(|broker| {
+    let discarding = running.on_each_disk(|broker| {
         let in_sync = ends.iter().filter_map(|(name, end_offset)| {
             let partition = image.topic(&name.topic)?.partition(name.partition)?;
-            let replica = pause.replica(broker.id, &name.topic, name.partition)?;
+            let replica = running.replica(broker.id, &name.topic, name.partition)?;
             partition.isr.contains(&broker.id).then_some((replica, *end_offset))
         });
         let (in_sync, replicas) = (Vec::from_iter(in_sync), broker.replicas.clone());
@@ -54,12 +57,12 @@ async fn discard_records_and_offsets(pause: &Pause<'_>, keep: &[String]) -> Resu
     });
     discarding.await?;
     let of_members =
-        pause.list_offsets().await?.into_iter().filter(|(_, has_members)| *has_members);
+        running.list_offsets().await?.into_iter().filter(|(_, has_members)| *has_members);
     let offsets = of_members.map(|(committed, _)| match ends.get(&committed.partition) {
         Some(&offset) if offset != committed.offset => {
             GroupOffset { offset, leader_epoch: -1, ..committed }
         }
         _ => committed,
     });
-    pause.replace_offsets(offsets.collect()).await
+    running.replace_offsets(offsets.collect()).await
 }

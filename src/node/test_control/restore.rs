@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::pause::{Pause, ReplicaScope};
+use super::brokers::RunningBrokers;
+use super::pause::ReplicaScope;
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
 use super::{START_SNAPSHOT, TestControl, TestError};
 use ottla_base::common::{LeaderEpoch, TopicPartition};
+use ottla_base::env::Env;
 use ottla_broker::Broker;
 use ottla_controller::{
     ControllerRequest, NewTopic, ReadImageParams, RestoreTopicsParams, RestoredTopic,
@@ -36,17 +38,17 @@ impl TestControl {
         let path = self.snapshot_path(&params.name)?;
         let running = self.running_brokers().await?;
         let (dir, defaults) = (self.dir.clone(), self.config.topic_defaults.clone());
-        let opening = self.on_own_disk(move |env| {
+        let opening = self.run_blocking(move |env| {
             if snapshot_store::exists(&env.files, &path) {
-                return Snapshot::open(&env.files, &path, &defaults);
+                return Snapshot::open(&env.files, &path, &defaults).map_err(TestError::Invalid);
             }
             let names = env.files.list(&dir).into_iter().flatten().map(|entry| entry.name);
             let names = names.filter(|name| snapshot_store::exists(&env.files, &dir.join(name)));
             let names = Vec::from_iter(names.take(NAMES_SHOWN_MAX)).join(", ");
-            Err(format!("there is no snapshot `{}`; there are: {names}", params.name))
+            let reason = format!("there is no snapshot `{}`; there are: {names}", params.name);
+            Err(TestError::Invalid(reason))
         });
-        let snapshot = opening.await.map_err(TestError::Invalid)?;
-        self.restore_snapshot(&running.brokers, &snapshot, true).await
+        self.restore_snapshot(&running, &opening.await?, true).await
     }
 
     /// Restores the snapshot of another process. Its files are linked here first, in the least
@@ -56,19 +58,19 @@ impl TestControl {
         let running = self.running_brokers().await?;
         let (from, to) = (from.to_owned(), self.dir.join(START_SNAPSHOT));
         let defaults = self.config.topic_defaults.clone();
-        let imported = self.on_own_disk(move |env| Snapshot::import(env, &from, &to, &defaults));
         let explain = |reason| TestError::Invalid(format!("`--from`: {reason}"));
-        let mut snapshot = imported.await.map_err(explain)?;
-        self.restore_snapshot(&running.brokers, &snapshot, false).await?;
+        let import = move |env: &Env| Snapshot::import(env, &from, &to, &defaults).map_err(explain);
+        let mut snapshot = self.run_blocking(import).await?;
+        self.restore_snapshot(&running, &snapshot, false).await?;
         if is_start {
-            self.on_own_disk(move |_| snapshot.commit()).await.map_err(TestError::Failure)?;
+            self.run_blocking(move |_| snapshot.commit().map_err(TestError::Failure)).await?;
         }
         Ok(())
     }
 
     async fn restore_snapshot(
         &self,
-        brokers: &[Arc<Broker>],
+        running: &RunningBrokers<'_>,
         snapshot: &Snapshot,
         disconnects_clients: bool,
     ) -> Result<(), TestError> {
@@ -77,20 +79,20 @@ impl TestControl {
             replication_factor: self.replication_factor(topic, snapshot) as i16,
             ..NewTopic::with_defaults(topic.name.as_str())
         }));
-        let reservation = brokers[0].reserve_topics(&new_topics);
+        let reservation = running.brokers[0].reserve_topics(&new_topics);
         let _reservation = reservation.map_err(|error| TestError::Conflict(error.to_string()))?;
-        let pause = Pause::begin(self, brokers, ReplicaScope::All).await?;
+        let _hold = running.pause(ReplicaScope::All).await?;
         let restoring = async {
-            pause.settle(true).await?;
+            running.settle(true).await?;
             if disconnects_clients {
                 self.hooks.gate.disconnect_clients();
             }
             let begin = |broker: &Arc<Broker>| LogRestore::begin(&broker.env, &broker.replicas);
-            let restores = Vec::from_iter(brokers.iter().map(begin));
+            let restores = Vec::from_iter(running.brokers.iter().map(begin));
             let offsets = committed_offsets(snapshot);
-            let logs = self.restore_topics(&pause, snapshot, !offsets.is_empty()).await?;
-            replace_logs(&pause, restores, &logs, snapshot).await?;
-            pause.replace_offsets(offsets).await
+            let logs = self.restore_topics(running, snapshot, !offsets.is_empty()).await?;
+            replace_logs(running, restores, &logs, snapshot).await?;
+            running.replace_offsets(offsets).await
         };
         let explain = |reason| format!("the restore is incomplete, so repeat it: {reason}");
         restoring.await.map_err(|reason: String| TestError::Failure(explain(reason)))
@@ -110,11 +112,11 @@ impl TestControl {
     /// Changes the metadata in one request, and waits until all brokers have applied that.
     async fn restore_topics(
         &self,
-        pause: &Pause<'_>,
+        running: &RunningBrokers<'_>,
         snapshot: &Snapshot,
         has_offsets: bool,
     ) -> Result<RestoredLogs, String> {
-        let before = submit(pause, ReadImageParams).await?;
+        let before = submit(running, ReadImageParams).await?;
         let mut logs = RestoredLogs::new();
         let mut topics = Vec::new();
         // What the snapshot lacks is empty from now on, even if it is deleted and created again.
@@ -133,9 +135,9 @@ impl TestControl {
             topics.push(topic);
         }
         let next_producer_id = snapshot.manifest.next_producer_id;
-        let changed = submit(pause, RestoreTopicsParams { topics, next_producer_id }).await?;
+        let changed = submit(running, RestoreTopicsParams { topics, next_producer_id }).await?;
         changed.map_err(|error| error.to_string())?;
-        let after = pause.retry(|| read_applied_image(pause, has_offsets)).await?;
+        let after = running.retry(|| read_applied_image(running, has_offsets)).await?;
         for (name, (log, epoch)) in &logs {
             if let Some(id) = after.topics().id(&name.topic).or(before.topics().id(&name.topic)) {
                 self.hooks.restored_ends.set(id, name.partition, *epoch, log.restored_end_offset());
@@ -161,14 +163,14 @@ impl TestControl {
 }
 
 /// Has the active controller decide `request`, which must be harmless to repeat.
-async fn submit<R>(pause: &Pause<'_>, request: R) -> Result<R::Response, String>
+async fn submit<R>(running: &RunningBrokers<'_>, request: R) -> Result<R::Response, String>
 where
     R: ControllerRequest + Clone + Send + Sync + 'static,
 {
     let request = &request;
     let attempt = || async move {
         let mut result = Err("no controller runs".to_owned());
-        for broker in pause.brokers {
+        for broker in &running.brokers {
             let Some(apis) = broker.local_controller.clone() else { continue };
             let request = request.clone();
             let task =
@@ -181,22 +183,25 @@ where
         }
         result
     };
-    pause.retry(attempt).await
+    running.retry(attempt).await
 }
 
 /// Returns the active controller's image once all brokers have applied it.
-async fn read_applied_image(pause: &Pause<'_>, needs_groups: bool) -> Result<Image, String> {
-    if needs_groups && pause.image().topic(GROUP_TOPIC).is_none() {
-        let (broker, tasks) = (pause.brokers[0].clone(), &pause.brokers[0].env.tasks);
+async fn read_applied_image(
+    running: &RunningBrokers<'_>,
+    needs_groups: bool,
+) -> Result<Image, String> {
+    if needs_groups && running.image().topic(GROUP_TOPIC).is_none() {
+        let (broker, tasks) = (running.brokers[0].clone(), &running.brokers[0].env.tasks);
         drop(
             tasks.spawn_data(async move { broker.ensure_internal_topic(GROUP_TOPIC).await }).await,
         );
     }
-    let image = submit(pause, ReadImageParams).await?;
+    let image = submit(running, ReadImageParams).await?;
     if needs_groups && image.topic(GROUP_TOPIC).is_none() {
         return Err(format!("{GROUP_TOPIC} cannot be created; the broker's log says why"));
     }
-    for broker in pause.brokers {
+    for broker in &running.brokers {
         let mut applied = broker.applied_metadata.applied_offset();
         drop(applied.wait_for(|offset| *offset >= image.end_offset).await);
     }
@@ -205,24 +210,24 @@ async fn read_applied_image(pause: &Pause<'_>, needs_groups: bool) -> Result<Ima
 
 /// Takes each step on all brokers before the next, so that a full disk leaves all logs as they are.
 async fn replace_logs(
-    pause: &Pause<'_>,
+    running: &RunningBrokers<'_>,
     restores: Vec<LogRestore>,
     logs: &RestoredLogs,
     snapshot: &Snapshot,
 ) -> Result<(), String> {
     let mut restores = restores.into_iter();
-    let staging = pause.on_each_disk(|broker| {
+    let staging = running.on_each_disk(|broker| {
         let local = logs.iter().filter_map(|(name, (log, leader_epoch))| {
-            let partition = pause.replica(broker.id, &name.topic, name.partition)?;
+            let partition = running.replica(broker.id, &name.topic, name.partition)?;
             Some(RestoredLog { partition, snapshot: log.clone(), leader_epoch: *leader_epoch })
         });
         let (local, source) = (Vec::from_iter(local), snapshot.logs.clone());
         step(restores.next(), move |restore| restore.stage(&local, &source))
     });
     let mut restores = staging.await?.into_iter().flatten();
-    let replacing = pause.on_each_disk(|_| step(restores.next(), LogRestore::replace_logs));
+    let replacing = running.on_each_disk(|_| step(restores.next(), LogRestore::replace_logs));
     let mut restores = replacing.await?.into_iter().flatten();
-    pause.on_each_disk(|_| step(restores.next(), LogRestore::finish)).await.map(drop)
+    running.on_each_disk(|_| step(restores.next(), LogRestore::finish)).await.map(drop)
 }
 
 /// Returns work that hands `restore` back.

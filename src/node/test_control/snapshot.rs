@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::pause::{Pause, ReplicaScope, SettledPartition};
+use super::TestControl;
+use super::TestError::{self, Failure};
+use super::brokers::RunningBrokers;
+use super::pause::{ReplicaScope, SettledPartition};
 use super::snapshot_store::{
     self, FORMAT, Manifest, OffsetEntry, PartitionEntry, Snapshot, TopicEntry,
 };
-use super::{TestControl, TestError};
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Env;
-use ottla_broker::Broker;
+use ottla_broker::{Broker, GateHold};
 use ottla_coordinator::group::GroupOffset;
 use ottla_metadata::Image;
 use ottla_storage::SnapshotDir;
@@ -42,10 +44,10 @@ impl TestControl {
     pub async fn snapshot(&self, params: SnapshotParams) -> Result<SnapshotResult, TestError> {
         let path = self.snapshot_path(&params.name)?;
         let running = self.running_brokers().await?;
-        let pause = Pause::begin(self, &running.brokers, ReplicaScope::Electable).await?;
-        let taken = self.take_snapshot(pause, &path).await;
+        let hold = running.pause(ReplicaScope::Electable).await?;
+        let taken = self.take_snapshot(&running, hold, &path).await;
         self.remove_leftovers(path.clone(), taken.is_ok()).await;
-        taken.map_err(|reason| TestError::Failure(format!("no snapshot was taken: {reason}")))?;
+        taken.map_err(|reason| Failure(format!("no snapshot was taken: {reason}")))?;
         Ok(SnapshotResult { path })
     }
 
@@ -60,20 +62,11 @@ impl TestControl {
         )))
     }
 
-    /// Runs `work` on the disk of the snapshots.
-    pub(super) async fn on_own_disk<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Env) -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
-        let env = self.env.clone();
-        let task = self.env.tasks.spawn_blocking(move || work(&env));
-        task.await.unwrap_or_else(|error| Err(error.to_string()))
-    }
-
     /// Freeing a replaced snapshot's records takes a while, which the caller need not wait for.
     /// What cannot be removed is left to the next snapshot of this name.
     async fn remove_leftovers(&self, path: PathBuf, is_in_background: bool) {
-        let listing = self.on_own_disk(move |env| Ok(snapshot_store::leftovers(&env.files, &path)));
+        let listing =
+            self.run_blocking(move |env| Ok(snapshot_store::leftovers(&env.files, &path)));
         let (dirs, files) = (listing.await.unwrap_or_default(), self.env.files.clone());
         let remove = move || dirs.iter().for_each(|dir| drop(files.remove_dir_all(dir)));
         let removal = self.env.tasks.spawn_blocking(remove);
@@ -82,13 +75,21 @@ impl TestControl {
         }
     }
 
-    async fn take_snapshot(&self, pause: Pause<'_>, path: &Path) -> Result<(), String> {
-        let (image, partitions) = pause.settle(false).await?;
-        let offsets = pause.list_offsets().await?.into_iter().map(|(offset, _)| offset);
+    async fn take_snapshot(
+        &self,
+        running: &RunningBrokers<'_>,
+        hold: GateHold,
+        path: &Path,
+    ) -> Result<(), TestError> {
         let path = path.to_owned();
-        let logs = self.on_own_disk(move |env| snapshot_store::create_folder(env, &path)).await?;
-        let linked = pause.on_each_disk(|broker| link_logs(broker, &partitions, &logs)).await?;
-        drop(pause);
+        let create = move |env: &Env| snapshot_store::create_folder(env, &path).map_err(Failure);
+        let logs = self.run_blocking(create).await?;
+        let (image, partitions) = running.settle(false).await.map_err(Failure)?;
+        let offsets = running.list_offsets().await.map_err(Failure)?;
+        let offsets = offsets.into_iter().map(|(offset, _)| offset);
+        let linking = running.on_each_disk(|broker| link_logs(broker, &partitions, &logs));
+        let linked = linking.await.map_err(Failure)?;
+        drop(hold);
         let manifest = Manifest {
             format: FORMAT,
             folder: String::new(),
@@ -96,7 +97,7 @@ impl TestControl {
             next_producer_id: image.next_producer_id(),
             topics: describe_topics(&image, linked.into_iter().flatten().collect(), offsets),
         };
-        self.on_own_disk(move |_| Snapshot { manifest, logs }.commit()).await
+        self.run_blocking(move |_| Snapshot { manifest, logs }.commit().map_err(Failure)).await
     }
 }
 

@@ -191,7 +191,7 @@ impl Snapshot {
             let source = Self::open(&env.files, from, defaults)?;
             let own = Self { manifest: source.manifest.clone(), logs: create_folder(env, to)? };
             for (from, to) in source.paths().zip(own.paths()) {
-                env.files.link_or_copy(&from, &env.files, &to).map_err(explain("link", &from))?;
+                env.files.link_or_copy_foreign(&from, &to).map_err(explain("link", &from))?;
             }
             Ok(own)
         };

@@ -1,4 +1,4 @@
-//! The steps of a test's reset, snapshot and restore that need a partition's lock (D32).
+//! The steps of a test's calls that need a partition's lock (D32).
 
 use super::Partition;
 use ottla_base::common::Offset;
@@ -35,6 +35,15 @@ impl Partition {
                 state.set_high_watermark(high_watermark);
                 state.unpark_followers();
                 state.waiters_mut().wake_all(wakeups);
+            }
+        });
+    }
+
+    /// Tells a follower in sync what its leader has committed, ahead of its next fetch.
+    pub fn learn_high_watermark(&self, offset: Offset) {
+        self.with_state(|state, _| {
+            if state.leader_log().is_err() {
+                state.set_high_watermark(offset.max(state.high_watermark()));
             }
         });
     }

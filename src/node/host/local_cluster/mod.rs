@@ -45,15 +45,14 @@ impl LocalCluster {
         let ports = ReservedPorts::reserve(&config, &env)?;
         switches::write_files(&config, &env)?;
         let http_port = HttpPort::reserve(&config, &env)?;
-        let test_control = TestControl::open(&config, &env)?;
-        let late_topics = test_control.as_ref().map(|it| it.take_late_topics(&mut topics));
+        let test_control = TestControl::open(&config, &mut topics, &env)?;
         let configs = config.local_nodes(&ports.numbers)?;
         let nodes = LocalNodes::new(configs, is_embedded, test_control, ports.handed_over());
         let mut cluster = Self { nodes, ports, http: None, http_address: None, config };
         cluster.nodes.start_all(topics).await?;
         let Self { nodes, config, .. } = &cluster;
         if let Some(control) = nodes.test_control() {
-            control.prepare(late_topics.unwrap_or_default()).await?;
+            control.prepare().await?;
         }
         let running = nodes.clone();
         let images = Arc::new(move || running.image());

@@ -1,6 +1,7 @@
 //! Creates the topics of staged records, and appends their batches at the leaders with `acks=all`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use bytes::Bytes;
 
 use super::staging::{StagedBatch, StagedRecords};
 use super::{SeedResult, TestControl, TestError};
+use crate::test_control::brokers::RunningBrokers;
 use crate::{TopicSpec, topics};
 use ottla_base::common::{TopicPartition, VerificationGuard};
 use ottla_broker::Broker;
@@ -31,13 +33,11 @@ impl TestControl {
     ) -> Result<SeedResult, TestError> {
         let StagedRecords { count, topics, mut batches } = staged;
         let running = self.running_brokers().await?;
-        let brokers = &running.brokers[..];
-        let image = brokers[0].image();
+        let image = running.image();
         let existing = batches.iter().filter(|it| image.topic(&it.partition.topic).is_some());
-        self.wait_for_leaders(brokers, existing.map(|it| &it.partition).collect())
-            .await
-            .map_err(TestError::Conflict)?;
-        self.create_missing_topics(brokers, &topics).await?;
+        let existing = existing.map(|it| &it.partition).collect();
+        wait_for_leaders(&running, existing).await.map_err(TestError::Conflict)?;
+        create_missing_topics(&running, &topics).await?;
         if let Some(mark) = mark {
             let written = self.env.files.write_atomic(mark, b"");
             written.map_err(|error| TestError::Failure(format!("{}: {error}", mark.display())))?;
@@ -46,8 +46,8 @@ impl TestControl {
         // A second round follows only if a leader has changed meanwhile.
         while !batches.is_empty() {
             let partitions = batches.iter().map(|it| &it.partition).collect();
-            self.wait_for_leaders(brokers, partitions).await.map_err(failure)?;
-            for broker in brokers {
+            wait_for_leaders(&running, partitions).await.map_err(failure)?;
+            for broker in &running.brokers {
                 let rest = broker.env.tasks.spawn_data(append_as_leader(broker.clone(), batches));
                 batches =
                     rest.await.unwrap_or_else(|error| Err(error.to_string())).map_err(failure)?;
@@ -55,55 +55,57 @@ impl TestControl {
         }
         Ok(SeedResult { count })
     }
+}
 
-    async fn wait_for_leaders(
-        &self,
-        brokers: &[Arc<Broker>],
-        mut waiting: BTreeSet<&TopicPartition>,
-    ) -> Result<(), String> {
-        self.wait_until(|| {
-            waiting.retain(|partition| !brokers.iter().any(|it| can_append(it, partition)));
-            // No election helps a partition whose replicas are all stopped.
-            waiting
-                .first()
-                .is_none_or(|it| !brokers.iter().any(|broker| may_have_replica(broker, it)))
-        })
-        .await;
-        let Some(partition) = waiting.first() else { return Ok(()) };
-        Err(format!("{partition} has no leader, or too few replicas in sync; start its nodes"))
-    }
+async fn wait_for_leaders(
+    running: &RunningBrokers<'_>,
+    mut waiting: BTreeSet<&TopicPartition>,
+) -> Result<(), String> {
+    let brokers = &running.brokers;
+    let attempt = || {
+        waiting.retain(|partition| !brokers.iter().any(|it| can_append(it, partition)));
+        let Some(partition) = waiting.first() else { return ready(Ok(Ok(()))) };
+        let reason =
+            format!("{partition} has no leader, or too few replicas in sync; start its nodes");
+        // No election helps a partition whose replicas are all stopped.
+        let may_pass = brokers.iter().any(|broker| may_have_replica(broker, partition));
+        ready(if may_pass { Err(reason) } else { Ok(Err(reason)) })
+    };
+    running.retry(attempt).await?
+}
 
-    /// Returns when all `brokers` know each topic with the given number of partitions.
-    async fn create_missing_topics(
-        &self,
-        brokers: &[Arc<Broker>],
-        topics: &BTreeMap<Arc<str>, i32>,
-    ) -> Result<(), TestError> {
-        let specs = topics.iter().map(|(name, count)| TopicSpec {
-            name: name.to_string(),
-            partitions: Some(*count),
-            replicas: None,
-            configs: Default::default(),
-        });
-        let (creator, specs) = (brokers[0].clone(), specs.collect());
-        let created =
-            brokers[0].env.tasks.spawn_data(async move { topics::create(&creator, specs).await });
-        let created = created.await.map_err(|error| TestError::Failure(error.to_string()))?;
-        created.map_err(|error| TestError::Conflict(error.to_string()))?;
-        let knows_all = |broker: &Arc<Broker>| {
-            let image = broker.image();
-            topics.keys().all(|name| image.topic(name).is_some())
-        };
-        self.wait_until(|| brokers.iter().all(knows_all)).await;
-        for (name, count) in topics {
-            let counts = brokers.iter().map(|it| Some(it.image().topic(name)?.partition_count()));
-            if counts.max().flatten() != Some(*count) {
-                let reason = format!("topic `{name}` was changed while the records were read");
-                return Err(TestError::Conflict(reason));
-            }
+/// Returns when all brokers know each topic with the given number of partitions.
+async fn create_missing_topics(
+    running: &RunningBrokers<'_>,
+    topics: &BTreeMap<Arc<str>, i32>,
+) -> Result<(), TestError> {
+    let brokers = &running.brokers;
+    let specs = topics.iter().map(|(name, count)| TopicSpec {
+        name: name.to_string(),
+        partitions: Some(*count),
+        replicas: None,
+        configs: Default::default(),
+    });
+    let (creator, specs) = (brokers[0].clone(), specs.collect());
+    let created =
+        brokers[0].env.tasks.spawn_data(async move { topics::create(&creator, specs).await });
+    let created = created.await.map_err(|error| TestError::Failure(error.to_string()))?;
+    created.map_err(|error| TestError::Conflict(error.to_string()))?;
+    let knows_all = |broker: &Arc<Broker>| {
+        let image = broker.image();
+        topics.keys().all(|name| image.topic(name).is_some())
+    };
+    let attempt = || ready(brokers.iter().all(knows_all).then_some(()).ok_or_else(String::new));
+    // A topic that does not come has been deleted, which the next step says.
+    drop(running.retry(attempt).await);
+    let image = running.image();
+    for (name, count) in topics {
+        if image.topic(name).map(|topic| topic.partition_count()) != Some(*count) {
+            let reason = format!("topic `{name}` was changed while the records were read");
+            return Err(TestError::Conflict(reason));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// A broker that has not heard of the partition yet may still get a replica.

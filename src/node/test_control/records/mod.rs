@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::{TestControl, TestError};
 use lines::{LINE_BYTES_MAX, LineReader};
+use ottla_base::env::Env;
 use staging::{StagedRecords, Staging};
 
 /// How much text the blocking pool gets at a time.
@@ -85,7 +86,7 @@ impl TestControl {
     /// [`TestError::Invalid`] names the first bad record, counting from 1.
     pub async fn seed(&self, records: Vec<Record>) -> Result<SeedResult, TestError> {
         let mut staging = self.begin_staging().await?;
-        let staged = self.run_blocking(move || {
+        let staged = self.run_blocking(move |_| {
             for (number, record) in (1..).zip(records) {
                 staging.add(record).map_err(|error| locate(error, format!("record {number}")))?;
             }
@@ -119,8 +120,8 @@ impl TestControl {
             return Err(TestError::Conflict(reason.to_owned()));
         }
         let seed = async {
-            let (files, path) = (files.clone(), path.clone());
-            let open = move || files.open_stream(Path::new(&path)).map_err(read_error);
+            let path = path.clone();
+            let open = move |env: &Env| env.files.open_stream(Path::new(&path)).map_err(read_error);
             let staged = self.stage_lines(self.chunks_of(self.run_blocking(open).await?)).await?;
             self.write_records(staged, Some(&begun)).await
         };
@@ -160,26 +161,16 @@ impl TestControl {
             if whole_bytes >= STEP_BYTES {
                 let rest = text.split_off(std::mem::take(&mut whole_bytes));
                 let lines = std::mem::replace(&mut text, rest);
-                reader = self.run_blocking(move || reader.read(&lines).map(|()| reader)).await?;
+                reader = self.run_blocking(move |_| reader.read(&lines).map(|()| reader)).await?;
             }
         }
-        self.run_blocking(move || reader.read(&text).and_then(|()| reader.finish())).await
+        self.run_blocking(move |_| reader.read(&text).and_then(|()| reader.finish())).await
     }
 
     async fn begin_staging(&self) -> Result<Staging, TestError> {
         let running = self.running_brokers().await?;
-        // A client may just have created a topic through another node.
-        let newest = running.brokers.iter().map(|it| it.image()).max_by_key(|it| it.end_offset);
         let config = running.brokers[0].config.load_full();
-        Ok(Staging::new(newest.unwrap_or_default(), config, &self.env, &self.dir))
-    }
-
-    async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, TestError> + Send + 'static,
-    ) -> Result<T, TestError> {
-        let result = self.env.tasks.spawn_blocking(work).await;
-        result.map_err(|error| TestError::Failure(error.to_string()))?
+        Ok(Staging::new(running.image(), config, &self.env, &self.dir))
     }
 }
 

@@ -37,10 +37,11 @@ impl SimCluster {
         let count = self.topology.brokers.len().to_string();
         let own = [("ottla.test", "true"), ("ottla.brokers", &count)];
         let config = node_options(&[&own, settings].concat()).config;
-        self.test_control = TestControl::open(&config, &Env { files, ..self.client_env.clone() })?;
+        self.test_control =
+            TestControl::open(&config, &mut Vec::new(), &Env { files, ..self.client_env.clone() })?;
         self.start_complete().await;
         self.excuse_lost_records();
-        self.control().prepare(Vec::new()).await?;
+        self.control().prepare().await?;
         self.start_complete().await;
         Ok(())
     }

@@ -1,0 +1,130 @@
+//! The brokers that a call works on, and the ways to have them do something and to wait for them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{TestControl, TestError};
+use ottla_base::common::{BrokerId, RetryBackoff, lock};
+use ottla_broker::Broker;
+use ottla_metadata::Image;
+use ottla_replica::Partition;
+
+/// Longer than it takes to replace a leader that was killed, even with Kafka's session timeout.
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(20);
+
+/// While this lives, no other call runs and no node is started or stopped.
+pub(super) struct RunningBrokers<'a> {
+    pub control: &'a TestControl,
+    /// In the order of their ids. There is at least one.
+    pub brokers: Vec<Arc<Broker>>,
+    _turn: tokio::sync::MutexGuard<'a, ()>,
+}
+
+impl TestControl {
+    pub(super) async fn running_brokers(&self) -> Result<RunningBrokers<'_>, TestError> {
+        let _turn = self.take_turn().await;
+        let brokers = Vec::from_iter(lock(&self.brokers).values().cloned());
+        let first = brokers.first().ok_or(TestError::Conflict("no node runs".to_owned()))?;
+        let local_ids = self.config.process_node_ids();
+        if let Some(other) = first.image().brokers().find(|it| !local_ids.contains(&it.id.0)) {
+            let reason = format!("broker {} runs in another process; use `--brokers`", other.id);
+            return Err(TestError::Conflict(reason));
+        }
+        Ok(RunningBrokers { control: self, brokers, _turn })
+    }
+}
+
+impl RunningBrokers<'_> {
+    pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {
+        self.brokers.iter().find(|broker| broker.id == id)
+    }
+
+    /// The newest metadata that any broker has applied.
+    pub fn image(&self) -> Arc<Image> {
+        let images = self.brokers.iter().map(|broker| broker.image());
+        images.max_by_key(|image| image.end_offset).unwrap_or_default()
+    }
+
+    pub fn replica(&self, id: BrokerId, topic: &str, index: i32) -> Option<Arc<Partition>> {
+        self.broker(id)?.replicas.topics.partition(topic, index)
+    }
+
+    /// Repeats `attempt` until it succeeds. Returns its last error after [`STEP_TIMEOUT`].
+    pub async fn retry<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, String>
+    where
+        F: Future<Output = Result<T, String>>,
+    {
+        let clock = &self.control.env.clock;
+        let (deadline, mut backoff) = (clock.deadline_in(STEP_TIMEOUT), RetryBackoff::default());
+        let mut reason = "a node does not answer".to_owned();
+        while clock.now() < deadline {
+            match clock.timeout_at(deadline, attempt()).await {
+                Some(Ok(value)) => return Ok(value),
+                Some(Err(error)) => reason = error,
+                None => break,
+            }
+            clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
+        }
+        Err(reason)
+    }
+
+    /// Runs `ask` for all partitions of a coordinator's `topic` at once, each on its leader.
+    pub async fn ask_shards<T, F>(
+        &self,
+        topic: &str,
+        ask: impl Fn(Arc<Broker>, i32) -> F,
+    ) -> Result<Vec<T>, String>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, String>> + Send + 'static,
+    {
+        let Some(shards) = self.image().topic(topic).cloned() else { return Ok(Vec::new()) };
+        let mut tasks = Vec::new();
+        for (index, partition) in &shards.partitions {
+            let leader = partition.leader.and_then(|id| self.broker(id));
+            let leader = leader.ok_or_else(|| format!("{topic}-{index} has no leader"))?;
+            let task = leader.env.tasks.spawn_data(ask(leader.clone(), *index));
+            tasks.push((format!("{topic}-{index}"), AbortOnDropHandle::new(task)));
+        }
+        join_all(tasks).await
+    }
+
+    /// Runs the task that `spawn` starts for each broker, all at once.
+    pub async fn on_each_broker<T, E: ToString>(
+        &self,
+        mut spawn: impl FnMut(&Arc<Broker>) -> JoinHandle<Result<T, E>>,
+    ) -> Result<Vec<T>, String> {
+        let named =
+            |it: &Arc<Broker>| (format!("node {}", it.id), AbortOnDropHandle::new(spawn(it)));
+        join_all(self.brokers.iter().map(named).collect()).await
+    }
+
+    /// Runs the work that `prepare` gives each broker on its blocking pool.
+    pub async fn on_each_disk<T, W>(
+        &self,
+        mut prepare: impl FnMut(&Arc<Broker>) -> W,
+    ) -> Result<Vec<T>, String>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> Result<T, String> + Send + 'static,
+    {
+        self.on_each_broker(|broker| broker.env.tasks.spawn_blocking(prepare(broker))).await
+    }
+}
+
+/// Returns the results in their order, and even an error only when all tasks have ended.
+async fn join_all<T, E: ToString>(
+    tasks: Vec<(String, AbortOnDropHandle<Result<T, E>>)>,
+) -> Result<Vec<T>, String> {
+    let mut results = Vec::new();
+    for (name, task) in tasks {
+        let result = task.await.map_err(|error| error.to_string());
+        let result = result.and_then(|result| result.map_err(|error| error.to_string()));
+        results.push(result.map_err(|reason| format!("{name}: {reason}")));
+    }
+    results.into_iter().collect()
+}
