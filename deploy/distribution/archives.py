@@ -83,6 +83,8 @@ def write_wheel(release: Release, platform: Platform, folder: Path, tree: Path) 
         f"Summary: {manifest()['description']}",
         f"License-Expression: {manifest()['license']}",
         *(f"License-File: {document.name}" for document in release.documents),
+        # pytest loads the plugin unasked, so on an older Python it would break every test.
+        "Requires-Python: >=3.8",
         "Classifier: Framework :: Pytest",
         f"Classifier: Operating System :: {'MacOS' if platform.system == 'macos' else 'POSIX :: Linux'}",
         "Description-Content-Type: text/markdown",

@@ -7,7 +7,7 @@ import contextlib
 import http.client
 import json
 import os
-import uuid
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -16,12 +16,17 @@ from typing import Any, Literal
 from ._process import PATIENCE_SECONDS, OttlaError, Process
 from ._types import Match, Record, Request, Sweep
 
+# What two brokers cannot share, or a snapshot has already.
+PARENT_KEYS = re.compile(
+    r"ottla\.(brokers\.ports|cluster\.id|http\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers)"
+)
+
 
 def start(
     *,
     brokers: int | None = None,
     topics: Iterable[str] = (),
-    settings: Mapping[str, str | int | float | bool] | None = None,
+    settings: Mapping[str, object] | None = None,
     seed: str | os.PathLike[str] | None = None,
     from_: str | os.PathLike[str] | None = None,
     as_kafka: str | None = None,
@@ -32,17 +37,16 @@ def start(
     Args:
         brokers: The size of a local cluster, whose nodes can be stopped and killed.
         topics: Topics to create, each as `name[:partitions[:replicas]][:key=value]...`.
-        settings: The broker's settings, under Kafka's names.
+        settings: The broker's settings, under Kafka's names. A list is joined by commas, and None leaves the default.
         seed: A JSON Lines file of records.
         from_: The path of a snapshot to begin with.
         as_kafka: An older Kafka whose APIs it offers, such as "3.9".
         login: `user:password`, which the calls need once SASL is on.
     """
-    profile = _Profile(brokers, dict(settings or {}), as_kafka, login)
-    arguments = [f"--topic={topic}" for topic in _names(topics)]
+    given = {key: _setting(value) for key, value in (settings or {}).items() if value is not None}
+    profile = _Profile(brokers, given, as_kafka, login)
+    arguments = [f"--topic={topic}" for topic in _names("topics", topics)]
     arguments += [f"--{name}={os.fspath(path)}" for name, path in (("seed", seed), ("from", from_)) if path is not None]
-    if not profile.settings.keys() & {"listeners", "ottla.brokers.ports"}:
-        arguments.append("--port=0")
     return Broker(profile, arguments)
 
 
@@ -51,7 +55,7 @@ class _Profile:
     """What a fork has in common with its parent."""
 
     brokers: int | None
-    settings: Mapping[str, object]
+    settings: Mapping[str, str]
     as_kafka: str | None
     login: str | None
 
@@ -62,9 +66,10 @@ class Broker:
     def __init__(self, profile: _Profile, arguments: list[str]) -> None:
         shared = (("brokers", profile.brokers), ("as-kafka", profile.as_kafka))
         arguments = [*arguments, *(f"--{name}={value}" for name, value in shared if value is not None)]
+        if "listeners" not in profile.settings:
+            arguments.append("--port=0")
         self._profile = profile
-        self._process = Process(["--test", "--ephemeral", "--http-port=0", *arguments], profile.settings)
-        self._snapshot_dir: str | None = None
+        self._process = Process(["--test", "--ephemeral", *arguments], {"ottla.http.port": "0", **profile.settings})
 
     def __enter__(self) -> Broker:
         return self
@@ -91,13 +96,11 @@ class Broker:
 
     def reset(self, keep: Iterable[str] = ()) -> None:
         """Empties all topics but those in `keep`, and clears faults and the journal. Clients stay connected."""
-        self._call("reset", keep=_names(keep))
+        self._call("reset", keep=_names("keep", keep))
 
     def snapshot(self, name: str) -> str:
         """Saves the records, topics and committed offsets, and returns the snapshot's path."""
-        path: str = self._call("snapshot", name=name)["path"]
-        self._snapshot_dir = os.path.dirname(path)
-        return path
+        return self._call("snapshot", name=name)["path"]
 
     def restore(self, name: str) -> None:
         """Goes back to a snapshot. The one named "start" has the topics and the seed of `start()`."""
@@ -105,12 +108,17 @@ class Broker:
 
     def fork(self, name: str | None = None) -> Broker:
         """Starts another broker with this one's settings, from the named snapshot or else from its present state."""
-        if name is None or self._snapshot_dir is None:
-            # Only a snapshot's answer tells where the others are.
-            present = self.snapshot(f"fork-{uuid.uuid4().hex}")
-        path = present if name is None else f"{self._snapshot_dir}/{name}"
-        settings = {key: value for key, value in self._profile.settings.items() if key != "ottla.brokers.ports"}
-        return Broker(replace(self._profile, settings=settings), ["--port=0", f"--from={path}"])
+        self._process.check_running("fork")
+        snapshots = os.path.join(self.ready["data_dir"], ".ottla-test")
+        if name is None:
+            # One name, so that the snapshots of many forks do not pile up. A fork that is starting survives its replacement.
+            self.snapshot(name := "ottla-fork")
+        elif name not in os.listdir(snapshots):
+            raise OttlaError(f"there is no snapshot named `{name}`")
+        settings = {key: value for key, value in self._profile.settings.items() if not PARENT_KEYS.fullmatch(key)}
+        for key in settings.keys() & {"listeners", "advertised.listeners"}:
+            settings[key] = re.sub(r":\d+\s*(?=,|$)", ":0", settings[key])
+        return Broker(replace(self._profile, settings=settings), [f"--from={snapshots}/{name}"])
 
     def seed(self, records: Iterable[Record]) -> int:
         """Writes the records, creating missing topics, and returns their number."""
@@ -147,7 +155,7 @@ class Broker:
 
         Waits for `min` of them, and raises if fewer come, or if the journal has lost entries that might match.
         """
-        query = _without_none(match=match, fault=fault, after=after, min=min, wait_ms=_milliseconds(wait))
+        query = _without_none(match=match, fault=fault, after=after, min=min, wait_ms=_milliseconds("wait", wait))
         journal = self._post("/test/requests", _json(query), wait.total_seconds())
         if journal["dropped"]:
             raise OttlaError(f"the journal has dropped {journal['dropped']} entries; ask with `after`, which is now {journal['last']}")
@@ -157,7 +165,7 @@ class Broker:
 
     def advance(self, duration: timedelta, *, sessions: bool = False) -> Sweep:
         """Runs retention, compaction and timeouts once, as if `duration` had passed. With `sessions`, group members expire too."""
-        return self._call("advance", ms=_milliseconds(duration), sessions=sessions)
+        return self._call("advance", ms=_milliseconds("duration", duration), sessions=sessions)
 
     def stop_node(self, id: int) -> None:
         """Shuts a node down as SIGTERM would."""
@@ -184,9 +192,7 @@ class Broker:
         return self._post(f"/test/{route}", _json(_without_none(**fields)))
 
     def _post(self, path: str, body: str, wait_seconds: float = 0) -> Any:
-        # Its port may be another test's by now.
-        if self._process.is_stopped:
-            raise OttlaError(f"cannot call {path}: the broker has been stopped")
+        self._process.check_running(f"call {path}")
         headers = {"Content-Type": "application/json"}
         if self._profile.login is not None:
             headers["Authorization"] = f"Basic {base64.b64encode(self._profile.login.encode()).decode()}"
@@ -209,12 +215,22 @@ class Broker:
         raise OttlaError(f"ottla answered {path} with {response.status}: {text}")
 
 
-def _names(names: Iterable[str]) -> list[str]:
-    """A lone string is one name, not a name per letter."""
+def _setting(value: object) -> str:
+    if isinstance(value, (list, tuple)):
+        return ",".join(map(_setting, value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _names(parameter: str, names: Iterable[str]) -> list[str]:
+    """A lone string is one name, not a name per letter. A dict would silently lose its values."""
+    if isinstance(names, Mapping):
+        raise TypeError(f"`{parameter}` must be a list of strings, not {names!r}")
     return [names] if isinstance(names, str) else list(names)
 
 
-def _milliseconds(duration: timedelta) -> int:
+def _milliseconds(parameter: str, duration: timedelta) -> int:
+    if not isinstance(duration, timedelta):
+        raise TypeError(f"`{parameter}` must be a timedelta, not {duration!r}")
     return duration // timedelta(milliseconds=1)
 
 
@@ -227,10 +243,24 @@ def _json(value: object) -> str:
 
 
 def _encodable(record: Record) -> dict[str, object]:
+    if not isinstance(record, Mapping):
+        raise TypeError('`seed` takes a list of records, such as [{"topic": "orders", "value": "one"}]')
     fields: dict[str, object] = {}
     for name, value in record.items():
         if name in ("key", "value") and isinstance(value, (bytes, bytearray, memoryview)):
             fields[f"{name}_base64"] = base64.b64encode(value).decode()
         else:
-            fields[name] = value
+            fields[name] = _as_text(value) if name == "headers" else value
     return fields
+
+
+def _as_text(headers: object) -> object:
+    """Clients give a header's value as bytes, but a seed has only text for it."""
+    if isinstance(headers, Mapping):
+        return {name: _as_text(value) for name, value in headers.items()}
+    if isinstance(headers, (list, tuple)):
+        return [_as_text(part) for part in headers]
+    try:
+        return str(headers, "utf-8") if isinstance(headers, (bytes, bytearray, memoryview)) else headers
+    except UnicodeDecodeError:
+        raise ValueError(f"a seeded header must be UTF-8, not {headers!r}") from None

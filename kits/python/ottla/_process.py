@@ -7,18 +7,21 @@ import json
 import os
 import re
 import selectors
+import shutil
 import subprocess
 import sysconfig
 import tempfile
 import threading
 import time
+import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 PATIENCE_SECONDS = 60
-LOG_TAIL_BYTES = 8192
+LOG_PART_BYTES = 8192
 READY_LINE = re.compile(rb"^ottla ready (.*)\n", re.MULTILINE)
+IGNORED_SETTINGS = re.compile(rb"ignoring (unknown|lines that are no) settings.*")
 
 
 class OttlaError(Exception):
@@ -38,18 +41,18 @@ def binary() -> str:
     raise OttlaError(f"there is no `ottla` in {', '.join(map(str, folders))}; install the wheel again, or set OTTLA_BIN")
 
 
-def _escape(value: object) -> str:
+def _escape(text: str) -> str:
     """Java's properties syntax, with an escape for every character that could have a meaning in it."""
-    text = str(value).lower() if isinstance(value, bool) else str(value)
     return re.sub(r"[^\w.-]", lambda found: "\\u" + found[0].encode("utf-16-be").hex(" ", 2).replace(" ", "\\u"), text, flags=re.ASCII)
 
 
 class Process:
     """A running `ottla`, with the fields of its ready line."""
 
-    def __init__(self, arguments: Sequence[str], settings: Mapping[str, object]) -> None:
+    def __init__(self, arguments: Sequence[str], settings: Mapping[str, str]) -> None:
         self._owner = os.getpid()
         self._last_log = ""
+        self.ready: dict[str, Any] = {}
         # A file without a name never blocks the broker, and is gone however the tests end.
         self._log = tempfile.TemporaryFile()
         try:
@@ -58,6 +61,9 @@ class Process:
                 file.flush()
                 self._spawn([binary(), "--stop-with-stdin", f"--config={file.name}", *arguments])
                 self.ready = self._read_ready_line()
+            # Nobody reads the log of a test that passes.
+            for found in IGNORED_SETTINGS.finditer(os.pread(self._log.fileno(), LOG_PART_BYTES, 0)):
+                warnings.warn(f"ottla is {found[0].decode(errors='replace')}", stacklevel=4)
         except BaseException:
             self._end(patience_seconds=1)
             raise
@@ -91,18 +97,22 @@ class Process:
                 output += more
         return json.loads(line[1])
 
-    @property
-    def is_stopped(self) -> bool:
-        return self._log.closed
+    def check_running(self, action: str) -> None:
+        """The port of a broker that has ended may be another test's by now."""
+        if self._log.closed:
+            raise OttlaError(f"cannot {action}: the broker has been stopped")
+        if os.getpid() == self._owner and (code := self._child.poll()) is not None:
+            raise self.failure(f"cannot {action}: ottla ended with {code}")
 
     def log(self) -> str:
-        if self.is_stopped:
+        if self._log.closed:
             return self._last_log
-        start = max(0, os.fstat(self._log.fileno()).st_size - LOG_TAIL_BYTES)
-        return os.pread(self._log.fileno(), LOG_TAIL_BYTES, start).decode(errors="replace")
+        start = max(0, os.fstat(self._log.fileno()).st_size - LOG_PART_BYTES)
+        return os.pread(self._log.fileno(), LOG_PART_BYTES, start).decode(errors="replace")
 
     def failure(self, what: str) -> OttlaError:
-        return OttlaError(f"{what}; the end of its log:\n{self.log()}")
+        log = self.log() or f"(empty; is {tempfile.gettempdir()} full?)"
+        return OttlaError(f"{what}; the end of its log:\n{log}")
 
     def stop(self) -> None:
         if code := self._end(PATIENCE_SECONDS):
@@ -118,12 +128,17 @@ class Process:
         if lifeline is not None:
             # A signal, because a fork in C code may still hold the pipe.
             self._child.terminate()
-            os.close(lifeline)
             try:
                 code = self._child.wait(patience_seconds)
             except subprocess.TimeoutExpired:
                 self._child.kill()
                 code = self._child.wait()
+            finally:
+                # Only now: the end of stdin counts as a second signal, which cuts a slow shutdown short.
+                os.close(lifeline)
+        # A broker that was killed has left its data. The name is checked, because a comma in TMPDIR cuts the path short.
+        if code and re.search(r"/ottla-[0-9a-f]{16}$", self.ready.get("data_dir", "")):
+            shutil.rmtree(self.ready["data_dir"], ignore_errors=True)
         self._last_log = self.log()
         self._log.close()
         return code

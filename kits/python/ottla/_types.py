@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TypedDict
 
 
@@ -27,7 +27,7 @@ class Record(_Destination, total=False):
 
     key: object
     value: object
-    headers: dict[str, str | None] | Sequence[tuple[str, str | None]]
+    headers: Mapping[str, str | bytes | None] | Sequence[tuple[str, str | bytes | None]]
     partition: int
     timestamp: int
 

@@ -14,6 +14,13 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "ottla(**options): options of ottla.start() for the fixture ottla_broker")
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """A mark on a class or a module may be meant for its other tests."""
+    fixtures = getattr(item, "fixturenames", ())
+    if "ottla_session_broker" in fixtures and "ottla_broker" not in fixtures and any(mark.name == "ottla" for mark in item.own_markers):
+        pytest.fail("pytest.mark.ottla is only for ottla_broker; for the other fixtures, override ottla_options", pytrace=False)
+
+
 @pytest.fixture(scope="session")
 def ottla_options() -> Mapping[str, Any]:
     """The options of `ottla.start()` for all fixtures. Override it, with the same scope."""
@@ -22,12 +29,13 @@ def ottla_options() -> Mapping[str, Any]:
 
 @pytest.fixture
 def ottla_broker(request: pytest.FixtureRequest, ottla_options: Mapping[str, Any]) -> Iterator[Broker]:
-    """A new broker for this test. `@pytest.mark.ottla(...)` adds options, and the nearest mark wins."""
+    """A new broker for this test. `@pytest.mark.ottla(...)` adds options, and the nearest mark wins. `settings` are merged."""
     options = dict(ottla_options)
     for mark in reversed(list(request.node.iter_markers("ottla"))):
         if mark.args:
             raise TypeError(f"pytest.mark.ottla takes keywords, such as topics=[...], not {mark.args}")
-        options.update(mark.kwargs)
+        settings = {**(options.get("settings") or {}), **(mark.kwargs.get("settings") or {})}
+        options.update(mark.kwargs, settings=settings)
     with start(**options) as broker:
         yield broker
 

@@ -1,15 +1,20 @@
 """The Python kit as a project uses it, with confluent-kafka."""
 
 import os
+import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from importlib.metadata import metadata
 from pathlib import Path
 
 import ottla
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+
+pytest_plugins = ["pytester"]
 
 ODD_TEXT = "a\\b\\u0041 = ü😀 #!:\nnum.partitions=x\\"
 
@@ -41,6 +46,7 @@ def produce(broker, topic):
 
 def test_the_wheel_has_types_and_the_tools(ottla_broker):
     assert (Path(ottla.__file__).parent / "py.typed").exists()
+    assert metadata("ottla")["Requires-Python"]
     assert Path(ottla.binary()).resolve() == Path(sys.prefix, "bin/ottla").resolve()
     produce(ottla_broker, "orders")
     command = [ottla.binary(), "tools", "topics", "--bootstrap-server", ottla_broker.bootstrap_servers, "--list"]
@@ -48,6 +54,7 @@ def test_the_wheel_has_types_and_the_tools(ottla_broker):
 
 
 @pytest.mark.ottla(topics=["orders:3"], settings={"broker.rack": ODD_TEXT, "auto.create.topics.enable": False})
+@pytest.mark.ottla(settings={"num.partitions": None, "log.cleanup.policy": ["compact", "delete"]})
 def test_options_arrive_intact(ottla_broker):
     admin = AdminClient({"bootstrap.servers": ottla_broker.bootstrap_servers})
     assert admin.describe_cluster().result(30).nodes[0].rack == ODD_TEXT
@@ -58,6 +65,45 @@ def test_options_arrive_intact(ottla_broker):
 def test_a_refused_setting_is_quoted():
     with pytest.raises(ottla.OttlaError, match=r"(?s)ended with 2 .*num\.partitions"):
         ottla.start(settings={"num.partitions": "many"})
+
+
+def test_a_misspelt_setting_is_a_warning():
+    with pytest.warns(UserWarning, match="did you mean num.partitions"):
+        ottla.start(settings={"num.partitons": 3}).stop()
+
+
+def test_a_mark_without_effect_is_refused(pytester):
+    pytester.makepyfile("import pytest\n@pytest.mark.ottla(brokers=3)\ndef test(ottla_fork): pass")
+    [failure] = pytester.inline_run().getfailures()
+    assert "only for ottla_broker" in failure.longreprtext
+
+
+def test_a_broker_that_died_is_reported_and_leaves_no_data(tmp_path, monkeypatch):
+    script = tmp_path / "ottla"
+    script.write_text(f'#!/bin/sh\necho $$ >&2; exec "{ottla.binary()}" "$@"')
+    script.chmod(0o755)
+    monkeypatch.setenv("OTTLA_BIN", str(script))
+    broker = ottla.start()
+    os.kill(int(broker.log().split()[0]), signal.SIGKILL)
+    with pytest.raises(ottla.OttlaError, match="ended with -9"):
+        broker.stop()
+    assert not os.path.exists(broker.ready["data_dir"])
+
+
+def test_forks_share_no_port_or_id_and_leave_one_snapshot():
+    settings = {
+        "listeners": "PLAINTEXT://localhost:0,OTHER://localhost:0",
+        "advertised.listeners": "PLAINTEXT://127.0.0.1:1,OTHER://localhost:2",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "ottla.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg",
+    }
+    with ottla.start(settings=settings) as broker, ThreadPoolExecutor() as pool:
+        broker.seed([{"topic": "orders", "value": "a"}])
+        for fork in pool.map(broker.fork, [None] * 3):
+            with fork:
+                assert all(fork.ready[field] != broker.ready[field] for field in ("bootstrap", "cluster_id"))
+                assert values(fork, "orders") == [b"a"]
+        assert sorted(path.parent.name for path in Path(broker.ready["data_dir"]).glob("*/*/snapshot.json")) == ["ottla-fork", "start"]
 
 
 def test_stop_removes_the_data_and_later_calls_fail():
@@ -85,7 +131,7 @@ def test_a_forked_child_can_call_the_broker_but_not_stop_it(ottla_broker):
 
 @pytest.mark.ottla(topics=["orders:2"])
 def test_seeded_records_keep_their_bytes_and_digits(ottla_broker):
-    first = {"key": b"\xff\x00", "value": {"id": 2**63 - 1, "to": "<ü>"}, "headers": {"h": "v"}, "timestamp": 1234}
+    first = {"key": b"\xff\x00", "value": {"id": 2**63 - 1, "to": "<ü>"}, "headers": {"h": "v", "b": "ü".encode()}, "timestamp": 1234}
     records = [first, {"key": "k", "value": None}, {"value": ODD_TEXT}]
     assert ottla_broker.seed({"topic": "orders", "partition": 1, **record} for record in records) == 3
     found = messages(ottla_broker, "orders", 1)
@@ -94,7 +140,7 @@ def test_seeded_records_keep_their_bytes_and_digits(ottla_broker):
         (b"k", None),
         (None, ODD_TEXT.encode()),
     ]
-    assert (found[0].headers(), found[0].timestamp()[1]) == ([("h", b"v")], 1234)
+    assert (found[0].headers(), found[0].timestamp()[1]) == ([("h", b"v"), ("b", "ü".encode())], 1234)
 
 
 def test_reset_spares_what_is_kept(ottla_broker):
@@ -133,6 +179,16 @@ def test_mistakes_are_named(ottla_broker):
         ottla_broker.requests({"api": "Produce"}, min=1, wait=timedelta(milliseconds=10))
     with pytest.raises(ottla.OttlaError, match="option `brokers`"):
         ottla_broker.kill_node(1)
+    with pytest.raises(ottla.OttlaError, match="no snapshot named `nope`"):
+        ottla_broker.fork("nope")
+    with pytest.raises(TypeError, match="`topics` must be a list"):
+        ottla.start(topics={"orders": 3})
+    with pytest.raises(TypeError, match="list of records"):
+        ottla_broker.seed({"topic": "orders"})
+    with pytest.raises(TypeError, match="`duration` must be a timedelta"):
+        ottla_broker.advance(1000)
+    with pytest.raises(ValueError, match="header must be UTF-8"):
+        ottla_broker.seed([{"topic": "orders", "headers": [("h", b"\xff")]}])
 
 
 @pytest.mark.ottla(topics=["orders"])
@@ -166,5 +222,6 @@ def test_a_stopped_node_returns_with_its_records(ottla_broker):
     produce(ottla_broker, "orders")
     ottla_broker.stop_node(1)
     assert "action=Stop" in ottla_broker.log()
+    ottla_broker.fork("start").stop()
     ottla_broker.start_node(1)
     assert values(ottla_broker, "orders") == [b"sent"]
