@@ -2,29 +2,35 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import { randomUUID } from "node:crypto";
+import { isUtf8 } from "node:buffer";
+import { readdirSync } from "node:fs";
 import { Agent, type IncomingMessage, request } from "node:http";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
+import { inspect, types } from "node:util";
 
-import { parse, snakeCased, stringify } from "./json.js";
+import { fieldsOf, parse, snakeCased, stringify } from "./json.js";
 import { OttlaError, PATIENCE_MS, Process } from "./process.js";
 import type { Fault, Match, Options, Query, Ready, Request, SeedRecord, Sweep } from "./types.js";
 
-/** Starts a broker, and resolves when it serves clients. It ends with `stop()`, its `await using` block, or this process. */
-export function start(options: Options = {}): Promise<Broker> {
-  const hasPorts = options.settings?.listeners !== undefined || options.settings?.["ottla.brokers.ports"] !== undefined;
-  return launch(options, hasPorts ? [] : ["--port=0"]);
-}
+/** What two brokers cannot share, or a snapshot has already. */
+const PARENT_KEYS =
+  /^(ottla\.(brokers\.ports|cluster\.id|http\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$/;
 
-async function launch(options: Options, portArgs: string[]): Promise<Broker> {
-  const { brokers, topics = [], settings, seed, from, asKafka, login, ...others } = options;
+/** Starts a broker, and resolves when it serves clients. It ends with `stop()`, its `await using` block, or this process. */
+export async function start(options: Options = {}): Promise<Broker> {
+  const { brokers, topics = [], settings: given = {}, seed, from, asKafka, login, ...others } = withoutNulls(fieldsOf("options", options));
   const [unknown] = Object.keys(others);
   if (unknown) throw new OttlaError(`there is no option \`${unknown}\``);
-  const values = Object.entries({ brokers, seed, from, "as-kafka": asKafka }).filter(([, value]) => value !== undefined);
+  const settings = withoutNulls(fieldsOf("settings", given));
+  const values = Object.entries(withoutNulls({ brokers, seed, from, "as-kafka": asKafka, port: "listeners" in settings ? null : 0 }));
   const args = [...values.map(([name, value]) => `--${name}=${value}`), ...[topics].flat().map((topic) => `--topic=${topic}`)];
-  const [running, ready] = await Process.start(["--test", "--ephemeral", "--http-port=0", ...portArgs, ...args], settings);
-  return new Broker(running, ready, { brokers, settings: { ...settings }, asKafka, login });
+  const [running, ready] = await Process.start(["--test", "--ephemeral", ...args], { "ottla.http.port": 0, ...settings });
+  return new Broker(running, ready, { brokers, settings, asKafka, login });
+}
+
+function withoutNulls<T extends object>(fields: T): T {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined && value !== null)) as T;
 }
 
 /** One node or a local cluster. A call resolves when clients can see its effect, or rejects with an `OttlaError`. */
@@ -36,7 +42,6 @@ export class Broker {
   readonly #process: Process;
   /** What a fork has in common with its parent. */
   readonly #profile: Options;
-  #snapshotDir?: string;
 
   /** @internal */
   constructor(running: Process, ready: Ready, profile: Options) {
@@ -58,9 +63,7 @@ export class Broker {
 
   /** Saves the records, topics and committed offsets, and gives the snapshot's path. */
   async snapshot(name: string): Promise<string> {
-    const { path } = await this.#post<{ path: string }>("/test/snapshot", stringify({ name }));
-    this.#snapshotDir = dirname(path);
-    return path;
+    return (await this.#post<{ path: string }>("/test/snapshot", stringify({ name }))).path;
   }
 
   /** Goes back to a snapshot. The one named "start" has the topics and the seed of `start()`. */
@@ -70,23 +73,29 @@ export class Broker {
 
   /** Starts another broker with this one's settings, from the named snapshot or else from its present state. */
   async fork(name?: string): Promise<Broker> {
-    const present = () => this.snapshot(`fork-${randomUUID().replaceAll("-", "")}`);
-    // Only a snapshot's answer tells where the others are.
-    const from = name === undefined ? await present() : join(this.#snapshotDir ?? dirname(await present()), name);
-    const settings = { ...this.#profile.settings };
-    delete settings["ottla.brokers.ports"];
-    return launch({ ...this.#profile, settings, from }, ["--port=0"]);
+    this.#process.checkRunning("fork");
+    const snapshots = join(this.ready.dataDir, ".ottla-test");
+    // One name, so that the snapshots of many forks do not pile up. A fork that is starting survives its replacement.
+    if (name === undefined) await this.snapshot((name = "ottla-fork"));
+    else if (!readdirSync(snapshots).includes(name)) throw new OttlaError(`there is no snapshot named \`${name}\``);
+    const settings = Object.fromEntries(Object.entries(this.#profile.settings ?? {}).filter(([key]) => !PARENT_KEYS.test(key)));
+    for (const key of ["listeners", "advertised.listeners"]) settings[key] &&= String(settings[key]).replace(/:\d+\s*(?=,|$)/g, ":0");
+    return start({ ...this.#profile, settings, from: join(snapshots, name) });
   }
 
   /** Writes the records, creating missing topics, and gives their number. */
   async seed(records: Iterable<SeedRecord>): Promise<number> {
+    // `Array.from` would make an empty list of a lone record or a promise.
+    if (typeof records !== "object" || !(Symbol.iterator in records)) {
+      throw new TypeError(`\`seed\` takes a list of records, not ${inspect(records)}`);
+    }
     const lines = Array.from(records, (record) => `${stringify(encodable(record))}\n`);
     return (await this.#post<{ count: number }>("/test/records", lines.join(""))).count;
   }
 
   /** Adds a fault, and gives its id. */
   async inject(fault: Fault): Promise<number> {
-    const rule = snakeCased({ ...fault, match: fault.match && snakeCased(fault.match) });
+    const rule = snakeCased({ ...fieldsOf("fault", fault), match: fault.match && snakeCased(fieldsOf("match", fault.match)) });
     return (await this.#post<{ id: number }>("/test/faults", stringify(rule))).id;
   }
 
@@ -97,8 +106,8 @@ export class Broker {
 
   /** The journal's matching entries. Rejects if fewer than `min` come, or if the journal has lost entries that might match. */
   async requests(match: Match = {}, query: Query = {}): Promise<Request[]> {
-    const { min = 0, waitMs = 10_000 } = query;
-    const body = stringify(snakeCased({ ...query, match: snakeCased(match), min, waitMs }));
+    const { min = 0, waitMs = 10_000 } = fieldsOf("query", query);
+    const body = stringify(snakeCased({ ...query, match: snakeCased(fieldsOf("match", match)), min, waitMs }));
     const { requests, last, dropped } = await this.#post<{ requests: Request[]; last: number; dropped: number }>("/test/requests", body, waitMs);
     if (dropped) throw new OttlaError(`the journal has dropped ${dropped} entries; ask with \`after\`, which is now ${last}`);
     if (requests.length < min) throw new OttlaError(`only ${requests.length} of ${min} requests came for ${body}`);
@@ -107,7 +116,7 @@ export class Broker {
 
   /** Runs retention, compaction and timeouts once, as if `ms` had passed. With `sessions`, group members expire too. */
   async advance(ms: number, options: { sessions?: boolean } = {}): Promise<Sweep> {
-    return this.#post("/test/advance", stringify({ ...options, ms }));
+    return this.#post("/test/advance", stringify({ ...fieldsOf("options", options), ms }));
   }
 
   /** Shuts a node down as SIGTERM would. */
@@ -140,8 +149,7 @@ export class Broker {
   }
 
   async #post<T>(path: string, body: string, waitMs = 0): Promise<T> {
-    // Its port may be another test's by now.
-    if (this.#process.isStopped) throw new OttlaError(`cannot call ${path}: the broker has been stopped`);
+    this.#process.checkRunning(`call ${path}`);
     let status: number, answer: string;
     try {
       const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -162,13 +170,28 @@ export class Broker {
 }
 
 function encodable(record: SeedRecord): object {
-  const fields = snakeCased(record);
+  const fields = snakeCased(fieldsOf("record", record));
   for (const name of ["key", "value"] as const) {
-    const part = record[name];
-    // `instanceof` fails across the realms of Jest.
-    if (!ArrayBuffer.isView(part)) continue;
+    const bytes = bytesOf(record[name]);
+    if (!bytes) continue;
     fields[name] = undefined;
-    fields[`${name}_base64`] = Buffer.from(part.buffer, part.byteOffset, part.byteLength).toString("base64");
+    fields[`${name}_base64`] = bytes.toString("base64");
   }
+  const pairs = (headers: object) => Object.entries(fieldsOf("headers", headers)).filter(([, value]) => value !== undefined);
+  if (record.headers) fields.headers = asText(Array.isArray(record.headers) ? record.headers : pairs(record.headers));
   return fields;
+}
+
+/** Clients give a header's value as bytes, but a seed has only text for it. */
+function asText(headers: unknown): unknown {
+  if (Array.isArray(headers)) return headers.map(asText);
+  const bytes = bytesOf(headers);
+  if (bytes && !isUtf8(bytes)) throw new TypeError(`a seeded header must be UTF-8, not ${inspect(bytes)}`);
+  return bytes?.toString() ?? headers;
+}
+
+/** `instanceof` fails across the realms of Jest. */
+function bytesOf(part: unknown): Buffer | undefined {
+  if (ArrayBuffer.isView(part)) return Buffer.from(part.buffer, part.byteOffset, part.byteLength);
+  return types.isAnyArrayBuffer(part) ? Buffer.from(part) : undefined;
 }

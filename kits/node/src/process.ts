@@ -8,10 +8,11 @@ import { join } from "node:path";
 import * as timers from "node:timers";
 
 import { parse } from "./json.js";
-import type { Options, Ready } from "./types.js";
+import type { Ready } from "./types.js";
 
 export const PATIENCE_MS = 60_000;
-const LOG_TAIL_BYTES = 8192;
+const LOG_PART_BYTES = 8192;
+const IGNORED_SETTINGS = /ignoring (unknown|lines that are no) settings.*/g;
 // Taken now, before a test replaces them with fake timers.
 const { setTimeout, clearTimeout } = timers;
 
@@ -43,14 +44,14 @@ export class Process {
   private readonly exit: Promise<string | undefined>;
   private stopping?: Promise<string | undefined>;
   private lastLog?: string;
+  private dataDir = "";
 
-  static async start(args: string[], settings: Options["settings"] = {}): Promise<[Process, Ready]> {
+  static async start(args: string[], settings: object): Promise<[Process, Ready]> {
     const program = binary();
     const folder = mkdtempSync(join(tmpdir(), "ottla-"));
     try {
       const file = join(folder, "server.properties");
-      const given = Object.entries(settings).filter(([, value]) => value !== undefined);
-      writeFileSync(file, given.map(([key, value]) => `${escape(key)}=${escape(value)}\n`).join(""));
+      writeFileSync(file, Object.entries(settings).map(([key, value]) => `${escape(key)}=${escape(value)}\n`).join(""));
       // A file never blocks the broker, even while the event loop is busy. Its name goes with the folder.
       const running = new Process(program, ["--stop-with-stdin", `--config=${file}`, ...args], openSync(join(folder, "log"), "a+"));
       return [running, await running.readReadyLine()];
@@ -89,26 +90,36 @@ export class Process {
     // A broker that nobody stops must not keep the tests from ending.
     this.child.unref();
     (this.child.stdin as Socket).unref();
+    this.dataDir = outcome.dataDir;
+    // Nobody reads the log of a test that passes.
+    for (const [warning] of this.readLog(0).matchAll(IGNORED_SETTINGS)) process.emitWarning(`ottla is ${warning}`);
     return outcome;
   }
 
-  get isStopped(): boolean {
-    return this.stopping !== undefined;
+  /** The port of a broker that has ended may be another test's by now. */
+  checkRunning(action: string): void {
+    if (this.stopping) throw new OttlaError(`cannot ${action}: the broker has been stopped`);
+    const code = this.child.exitCode ?? this.child.signalCode;
+    if (code !== null) throw this.failure(`cannot ${action}: ottla ended with ${code}`);
   }
 
   log(): string {
-    if (this.lastLog !== undefined) return this.lastLog;
-    const tail = Buffer.alloc(LOG_TAIL_BYTES);
-    const start = Math.max(0, fstatSync(this.logFile).size - tail.length);
-    return tail.toString("utf8", 0, readSync(this.logFile, tail, 0, tail.length, start));
+    return this.lastLog ?? this.readLog(Math.max(0, fstatSync(this.logFile).size - LOG_PART_BYTES));
+  }
+
+  private readLog(start: number): string {
+    const part = Buffer.alloc(LOG_PART_BYTES);
+    return part.toString("utf8", 0, readSync(this.logFile, part, 0, part.length, start));
   }
 
   failure(what: string): OttlaError {
-    return new OttlaError(`${what}; the end of its log:\n${this.log()}`);
+    if (this.child.pid === undefined) return new OttlaError(what);
+    const log = this.log() || `(empty; is ${tmpdir()} full?)`;
+    return new OttlaError(`${what}; the end of its log:\n${log}`);
   }
 
   async stop(): Promise<void> {
-    const isFirst = !this.isStopped;
+    const isFirst = !this.stopping;
     const problem = await (this.stopping ??= this.end(PATIENCE_MS));
     if (problem && isFirst) throw this.failure(problem);
   }
@@ -121,6 +132,8 @@ export class Process {
     clearTimeout(timer);
     this.lastLog = this.log();
     closeSync(this.logFile);
+    // A broker that was killed has left its data. The name is checked, because a comma in TMPDIR cuts the path short.
+    if (problem && /\/ottla-[0-9a-f]{16}$/.test(this.dataDir)) rmSync(this.dataDir, { recursive: true, force: true });
     return problem;
   }
 }

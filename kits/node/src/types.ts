@@ -8,8 +8,8 @@ export interface Options {
   brokers?: number;
   /** Topics to create, each as `name[:partitions[:replicas]][:key=value]...`. */
   topics?: readonly string[];
-  /** The broker's settings, under Kafka's names. */
-  settings?: Readonly<Record<string, string | number | bigint | boolean>>;
+  /** The broker's settings, under Kafka's names. A list is joined by commas, and null or undefined leaves the default. */
+  settings?: Readonly<Record<string, string | number | bigint | boolean | readonly string[] | null | undefined>>;
   /** The path of a JSON Lines file of records. */
   seed?: string;
   /** The path of a snapshot to begin with. */
@@ -24,6 +24,7 @@ export interface Options {
 export interface Ready {
   bootstrap: string;
   http: string;
+  dataDir: string;
   [field: string]: unknown;
 }
 
@@ -32,7 +33,7 @@ export interface SeedRecord {
   topic: string;
   key?: unknown;
   value?: unknown;
-  headers?: Readonly<Record<string, string | null>> | readonly (readonly [string, string | null])[];
+  headers?: Readonly<Record<string, string | Uint8Array | null>> | readonly (readonly [string, string | Uint8Array | null])[];
   partition?: number;
   timestamp?: Int64;
 }

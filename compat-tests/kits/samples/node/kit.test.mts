@@ -1,9 +1,10 @@
 // The Node kit as a TypeScript project uses it, with kafkajs.
 import assert from "node:assert/strict";
-import { existsSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import kafkajs, { type KafkaMessage } from "kafkajs";
-import { type Broker, OttlaError, start } from "ottla";
+import { binary, type Broker, OttlaError, start } from "ottla";
 
 const ODD_TEXT = "a\\b\\u0041 = ü😀 #!:\nnum.partitions=x\\";
 
@@ -28,7 +29,7 @@ async function recordCount(broker: Broker, topic = "orders") {
 }
 
 test("options arrive intact", async () => {
-  await using broker = await start({ topics: ["orders:3"], settings: { "broker.rack": ODD_TEXT } });
+  await using broker = await start({ topics: ["orders:3"], settings: { "broker.rack": ODD_TEXT, "num.partitions": null } });
   await using admin = await connected(kafka(broker).admin());
   const resource = { type: kafkajs.ConfigResourceTypes.BROKER, name: "1", configNames: ["broker.rack"] };
   const { resources } = await admin.describeConfigs({ resources: [resource], includeSynonyms: false });
@@ -36,11 +37,41 @@ test("options arrive intact", async () => {
   assert.equal((await admin.fetchTopicOffsets("orders")).length, 3);
 });
 
+test("a misspelt setting is a warning", async () => {
+  const [[warning], broker] = await Promise.all([once(process, "warning"), start({ settings: { "num.partitons": 3 } })]);
+  await broker.stop();
+  assert.match(warning.message, /did you mean num.partitions/);
+});
+
+test("a broker that died is reported and leaves no data", async () => {
+  writeFileSync("with-pid", `#!/bin/sh\necho $$ >&2; exec "${binary()}" "$@"`, { mode: 0o755 });
+  process.env.OTTLA_BIN = "./with-pid";
+  const broker = await start().finally(() => delete process.env.OTTLA_BIN);
+  process.kill(parseInt(broker.log()), "SIGKILL");
+  await assert.rejects(broker.stop(), /ended with SIGKILL/);
+  assert.ok(!existsSync(broker.ready.dataDir));
+});
+
+test("forks share no port or id, and leave one snapshot", async () => {
+  const settings = {
+    listeners: ["PLAINTEXT://localhost:0", "OTHER://localhost:0"],
+    "advertised.listeners": "PLAINTEXT://127.0.0.1:1,OTHER://localhost:2",
+    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    "ottla.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg",
+  };
+  await using broker = await start({ settings });
+  for (const fork of await Promise.all([broker.fork(), broker.fork()])) {
+    for (const field of ["bootstrap", "clusterId"]) assert.notEqual(fork.ready[field], broker.ready[field]);
+    await fork.stop();
+  }
+  assert.deepEqual(readdirSync(`${broker.ready.dataDir}/.ottla-test`), ["ottla-fork", "start"]);
+});
+
 test("stop removes the data, and later calls fail", async () => {
   const broker = await start();
-  assert.ok(existsSync(String(broker.ready.dataDir)));
+  assert.ok(existsSync(broker.ready.dataDir));
   await broker.stop();
-  assert.ok(!existsSync(String(broker.ready.dataDir)));
+  assert.ok(!existsSync(broker.ready.dataDir));
   await broker.stop();
   await assert.rejects(broker.reset(), /has been stopped/);
 });
@@ -48,7 +79,8 @@ test("stop removes the data, and later calls fail", async () => {
 test("seeded records keep their bytes and digits", async () => {
   await using broker = await start({ topics: ["orders:2"] });
   const first = { key: Uint8Array.of(1, 255, 0).subarray(1), value: { orderId: 2n ** 63n - 1n }, headers: { traceId: "v" }, timestamp: 1234 };
-  const records = [first, { key: "k", value: null }, { value: ODD_TEXT }].map((record) => ({ topic: "orders", partition: 1, ...record }));
+  const second = { key: Uint8Array.of(0x6b).buffer, value: null, headers: { traceId: Buffer.from("ü") } };
+  const records = [first, second, { value: ODD_TEXT }].map((record) => ({ topic: "orders", partition: 1, ...record }));
   assert.equal(await broker.seed(records), 3);
   await using consumer = await connected(kafka(broker).consumer({ groupId: "reader", maxWaitTimeInMs: 10 }));
   await consumer.subscribe({ topic: "orders", fromBeginning: true });
@@ -60,6 +92,7 @@ test("seeded records keep their bytes and digits", async () => {
     [undefined, ODD_TEXT],
   ]);
   assert.deepEqual([found[0].headers, found[0].timestamp], [{ traceId: Buffer.from("v") }, "1234"]);
+  assert.deepEqual(found[1].headers, second.headers);
 });
 
 test("an offset of 64 bits comes back from the journal with its digits", async () => {
@@ -116,6 +149,14 @@ test("mistakes are named", async () => {
   await assert.rejects(broker.seed([{ topic: "orders", value: NaN }]), /`value` is NaN/);
   await assert.rejects(broker.requests({ api: "Produce" }, { min: 1, waitMs: 10 }), /only 0 of 1 requests/);
   await assert.rejects(broker.killNode(1), /option `brokers`/);
+  await assert.rejects(broker.fork("nope"), /no snapshot named `nope`/);
+  await assert.rejects(broker.seed([{ topic: "orders", value: Promise.resolve(1) }]), /`value` is .object Promise/);
+  await assert.rejects(broker.seed([{ topic: "orders", headers: [["h", Uint8Array.of(255)]] }]), /header must be UTF-8/);
+  // What only JavaScript allows.
+  await assert.rejects(broker.seed({ topic: "orders" } as never), /list of records/);
+  await assert.rejects(broker.requests({ api: "Produce" }, 1 as never), /`query` must be a plain object/);
+  await assert.rejects(broker.advance(1, true as never), /`options` must be a plain object/);
+  await assert.rejects(start({ settings: new Map() as never }), /`settings` must be a plain object/);
 });
 
 test("a node returns with its records after a stop and a kill", async () => {
