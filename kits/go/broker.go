@@ -13,38 +13,51 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
+	"unicode/utf8"
+)
+
+var (
+	// What two brokers cannot share, or a snapshot has already.
+	parentKey = regexp.MustCompile(
+		`^(ottla\.(brokers\.ports|cluster\.id|http\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$`)
+	listenerPort = regexp.MustCompile(`:\d+\s*(,|$)`)
 )
 
 // A Broker is one node or a local cluster.
 type Broker struct {
-	process     *process
-	options     Options
-	forkCount   atomic.Int64
-	snapshotDir atomic.Pointer[string]
+	process *process
+	options Options
 }
 
 // Start returns a broker that serves clients. It ends with the test, and shows its log if that has failed.
 func Start(t testing.TB, options Options) *Broker {
 	t.Helper()
 	broker, err := Launch(options)
-	return adopt(t, broker, err)
+	must(t, err)
+	t.Cleanup(func() {
+		if err := broker.Stop(); err != nil {
+			t.Error(err)
+		} else if t.Failed() {
+			t.Logf("the end of ottla's log:\n%s", broker.Log())
+		}
+	})
+	return broker
 }
 
 // Launch is [Start] for TestMain. The broker ends with [Broker.Stop], or with this process.
 func Launch(options Options) (*Broker, error) {
-	if options.Settings["listeners"] != "" || options.Settings["ottla.brokers.ports"] != "" {
-		return launch(options)
+	settings := map[string]string{"ottla.http.port": "0"}
+	maps.Copy(settings, options.Settings)
+	options.Settings = settings
+	args := []string{"--test", "--ephemeral"}
+	if settings["listeners"] == "" {
+		args = append(args, "--port=0")
 	}
-	return launch(options, "--port=0")
-}
-
-func launch(options Options, args ...string) (*Broker, error) {
-	args = append(args, "--test", "--ephemeral", "--http-port=0")
 	if options.Brokers != 0 {
 		args = append(args, "--brokers="+strconv.Itoa(options.Brokers))
 	}
@@ -60,21 +73,7 @@ func launch(options Options, args ...string) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	options.Settings = maps.Clone(options.Settings)
 	return &Broker{process: running, options: options}, nil
-}
-
-func adopt(t testing.TB, broker *Broker, err error) *Broker {
-	t.Helper()
-	must(t, err)
-	t.Cleanup(func() {
-		if err := broker.Stop(); err != nil {
-			t.Error(err)
-		} else if t.Failed() {
-			t.Logf("the end of ottla's log:\n%s", broker.Log())
-		}
-	})
-	return broker
 }
 
 // BootstrapServers returns the addresses for a client, separated by commas.
@@ -100,8 +99,6 @@ func (b *Broker) Snapshot(t testing.TB, name string) string {
 	t.Helper()
 	var answer struct{ Path string }
 	must(t, b.post("/test/snapshot", &answer, 0, object{"name": name}))
-	dir := filepath.Dir(answer.Path)
-	b.snapshotDir.Store(&dir)
 	return answer.Path
 }
 
@@ -114,29 +111,30 @@ func (b *Broker) Restore(t testing.TB, name string) {
 // Fork starts another broker with this one's settings and present state. It ends with the test.
 func (b *Broker) Fork(t testing.TB) *Broker {
 	t.Helper()
-	return b.ForkFrom(t, b.snapshotPresent(t))
+	// One name, so that the snapshots of many forks do not pile up. A fork that is starting survives its replacement.
+	b.Snapshot(t, "ottla-fork")
+	return b.ForkFrom(t, "ottla-fork")
 }
 
 // ForkFrom is [Broker.Fork] from the named snapshot.
 func (b *Broker) ForkFrom(t testing.TB, name string) *Broker {
 	t.Helper()
-	if b.snapshotDir.Load() == nil {
-		// Only a snapshot's answer tells where the others are.
-		b.snapshotPresent(t)
-	}
+	must(t, b.process.checkRunning("fork"))
 	options := b.options
-	options.Topics, options.Seed, options.From = nil, "", filepath.Join(*b.snapshotDir.Load(), name)
-	options.Settings = maps.Clone(options.Settings)
-	delete(options.Settings, "ottla.brokers.ports")
-	fork, err := launch(options, "--port=0")
-	return adopt(t, fork, err)
-}
-
-func (b *Broker) snapshotPresent(t testing.TB) (name string) {
-	t.Helper()
-	name = fmt.Sprintf("fork-%d-%d", os.Getpid(), b.forkCount.Add(1))
-	b.Snapshot(t, name)
-	return name
+	options.Topics, options.Seed, options.From = nil, "", filepath.Join(b.Ready("data_dir"), ".ottla-test", name)
+	if _, err := os.Stat(options.From); err != nil {
+		t.Fatalf("there is no snapshot named `%s`", name)
+	}
+	options.Settings = map[string]string{}
+	for key, value := range b.options.Settings {
+		if key == "listeners" || key == "advertised.listeners" {
+			value = listenerPort.ReplaceAllString(value, ":0$1")
+		}
+		if !parentKey.MatchString(key) {
+			options.Settings[key] = value
+		}
+	}
+	return Start(t, options)
 }
 
 // Seed writes the records, creating missing topics, and returns their number.
@@ -144,6 +142,12 @@ func (b *Broker) Seed(t testing.TB, records ...Record) int {
 	t.Helper()
 	lines := make([]object, len(records))
 	for index, record := range records {
+		for _, header := range record.Headers {
+			// encoding/json would replace the other bytes.
+			if !utf8.ValidString(header.Key) || !utf8.ValidString(header.Value) {
+				t.Fatalf("a seeded header must be UTF-8, not %q", header)
+			}
+		}
 		lines[index] = record.object()
 	}
 	var answer struct{ Count int }
@@ -242,11 +246,8 @@ func (b *Broker) controlNode(id int, action string) error {
 
 // post sends each object as a line, and decodes the response into answer unless that is nil.
 func (b *Broker) post(path string, answer any, wait time.Duration, lines ...object) error {
-	select {
-	case <-b.process.exited:
-		// Its port may be another test's by now.
-		return b.process.failure("cannot call %s: the broker has been stopped, or has failed", path)
-	default:
+	if err := b.process.checkRunning("call " + path); err != nil {
+		return err
 	}
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)

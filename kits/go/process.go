@@ -19,12 +19,14 @@ import (
 
 const (
 	patience     = time.Minute
-	logTailBytes = 8192
+	logPartBytes = 8192
 )
 
 var (
-	brokerVariable = regexp.MustCompile(`^(KAFKA_|OTTLA_|CLUSTER_ID=)`)
-	specialChar    = regexp.MustCompile(`[^\w.-]`)
+	brokerVariable  = regexp.MustCompile(`^(KAFKA_|OTTLA_|CLUSTER_ID=)`)
+	specialChar     = regexp.MustCompile(`[^\w.-]`)
+	ignoredSettings = regexp.MustCompile(`ignoring (unknown|lines that are no) settings.*`)
+	ephemeralDir    = regexp.MustCompile(`/ottla-[0-9a-f]{16}$`)
 )
 
 // A process is a running ottla. It stops when its stdin ends, so it cannot outlive the tests.
@@ -70,6 +72,11 @@ func startProcess(args []string, settings map[string]string) (*process, error) {
 	if err := p.readReadyLine(stdout); err != nil {
 		p.end(time.Second)
 		return nil, p.failure("ottla was not ready (%v) and ended with %v", err, p.command.ProcessState)
+	}
+	// Nobody reads the log of a test that passes.
+	head, _ := io.ReadAll(io.NewSectionReader(p.logFile, 0, logPartBytes))
+	for _, warning := range ignoredSettings.FindAll(head, -1) {
+		fmt.Fprintf(os.Stderr, "ottla is %s\n", warning)
 	}
 	return p, nil
 }
@@ -119,12 +126,25 @@ func (p *process) readReadyLine(stdout *os.File) error {
 	}
 }
 
+// checkRunning comes before a call, because the port of a broker that has ended may be another test's by now.
+func (p *process) checkRunning(action string) error {
+	select {
+	case <-p.exited:
+		if p.exitError != nil {
+			return p.failure("cannot %s: ottla ended with %w", action, p.exitError)
+		}
+		return fmt.Errorf("cannot %s: the broker has been stopped", action)
+	default:
+		return nil
+	}
+}
+
 // log returns the end of the log, or what it last read if the file is closed.
 func (p *process) log() string {
 	p.logLock.Lock()
 	defer p.logLock.Unlock()
 	if file, err := p.logFile.Stat(); err == nil {
-		tail := make([]byte, min(file.Size(), logTailBytes))
+		tail := make([]byte, min(file.Size(), logPartBytes))
 		if _, err := p.logFile.ReadAt(tail, file.Size()-int64(len(tail))); err == nil {
 			p.lastLog = string(tail)
 		}
@@ -133,13 +153,21 @@ func (p *process) log() string {
 }
 
 func (p *process) failure(format string, args ...any) error {
-	return fmt.Errorf("%w; the end of its log:\n%s", fmt.Errorf(format, args...), p.log())
+	log := p.log()
+	if log == "" {
+		log = fmt.Sprintf("(empty; is %s full?)", os.TempDir())
+	}
+	return fmt.Errorf("%w; the end of its log:\n%s", fmt.Errorf(format, args...), log)
 }
 
 func (p *process) stop() (err error) {
 	p.stopOnce.Do(func() {
 		if p.end(patience); p.exitError != nil {
 			err = p.failure("ottla ended with %w", p.exitError)
+			// A broker that was killed has left its data. The name is checked, because a comma in TMPDIR cuts the path short.
+			if dir, _ := p.ready["data_dir"].(string); ephemeralDir.MatchString(dir) {
+				_ = os.RemoveAll(dir)
+			}
 		}
 	})
 	return err

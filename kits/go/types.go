@@ -1,7 +1,7 @@
 package ottla
 
 import (
-	"encoding/json"
+	"reflect"
 	"time"
 )
 
@@ -23,7 +23,7 @@ type Options struct {
 	Login string
 }
 
-// A Record is written by [Broker.Seed]. A Key or Value that is a string or a []byte is stored as it is,
+// A Record is written by [Broker.Seed]. A Key or Value that is a string or a []byte, under any type name, is stored as it is,
 // nil as null, and anything else as JSON.
 type Record struct {
 	Topic      string
@@ -35,7 +35,7 @@ type Record struct {
 	Timestamp time.Time
 }
 
-// A Header belongs to a [Record].
+// A Header belongs to a [Record]. It must be UTF-8.
 type Header struct{ Key, Value string }
 
 // A Match chooses requests. All fields that are set must hold.
@@ -128,15 +128,13 @@ func (o object) setIf(condition bool, name string, value any) {
 func (r Record) object() object {
 	fields := object{"topic": r.Topic}
 	for name, part := range map[string]any{"key": r.Key, "value": r.Value} {
-		if raw, isJSON := part.(json.RawMessage); isJSON {
-			part = []byte(raw)
-		}
+		// By kind, because clients have types of their own, such as sarama.ByteEncoder.
 		// encoding/json writes bytes in base64, and would alter a string that is not UTF-8.
-		if text, isText := part.(string); isText {
-			part = append([]byte{}, text...)
-		}
-		if bytes, isBytes := part.([]byte); isBytes && bytes != nil {
-			name += "_base64"
+		switch value := reflect.Indirect(reflect.ValueOf(part)); {
+		case value.Kind() == reflect.String:
+			name, part = name+"_base64", append([]byte{}, value.String()...)
+		case value.Kind() == reflect.Slice && value.Type().Elem().Kind() == reflect.Uint8 && !value.IsNil():
+			name, part = name+"_base64", value.Bytes()
 		}
 		fields[name] = part
 	}

@@ -87,6 +87,8 @@ def a_megabyte_on_stderr_blocks_nothing(project, binary, holder):
 def a_failed_start_quotes_the_end_of_stderr(project, _, holder):
     said = project.run(*holder, code=1, OTTLA_BIN=script(project, "(echo first words; seq 5000; echo last words) >&2; exit 37"))
     assert "last words" in said and "first words" not in said and " 37" in said, said[:300]
+    # The log is a temporary file, so a full disk swallows the complaint about it.
+    assert "tmp full?" in project.run(*holder, code=1, OTTLA_BIN=script(project, "exit 1"))
 
 
 def a_missing_binary_is_named(project, _, holder):

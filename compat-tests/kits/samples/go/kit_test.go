@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -104,17 +105,61 @@ func TestTheBrokerEndsWithItsTest(t *testing.T) {
 	fails(t, "has been stopped", func(t testing.TB) { broker.Reset(t) })
 }
 
+func TestAMisspeltSettingIsAWarning(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
+	equal(t, err, nil)
+	defer func(stderr *os.File) { os.Stderr = stderr }(os.Stderr)
+	os.Stderr = file
+	ottla.Start(t, ottla.Options{Settings: map[string]string{"num.partitons": "3"}})
+	said, _ := os.ReadFile(file.Name())
+	equal(t, strings.Contains(string(said), "did you mean num.partitions"), true)
+}
+
+func TestABrokerThatDiedIsReportedAndLeavesNoData(t *testing.T) {
+	binary, _ := ottla.Binary()
+	script := filepath.Join(t.TempDir(), "ottla")
+	equal(t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\necho $$ >&2; exec %q \"$@\"", binary), 0o700), nil)
+	t.Setenv("OTTLA_BIN", script)
+	broker, err := ottla.Launch(ottla.Options{})
+	equal(t, err, nil)
+	var pid int
+	_, err = fmt.Sscan(broker.Log(), &pid)
+	equal(t, err, nil)
+	equal(t, syscall.Kill(pid, syscall.SIGKILL), nil)
+	fails(t, "ended with signal: killed", func(t testing.TB) { t.Fatal(broker.Stop()) })
+	fails(t, "ended with signal: killed", func(t testing.TB) { broker.Reset(t) })
+	_, err = os.Stat(broker.Ready("data_dir"))
+	equal(t, errors.Is(err, os.ErrNotExist), true)
+}
+
+func TestForksShareNoPortOrIDAndLeaveOneSnapshot(t *testing.T) {
+	broker := ottla.Start(t, ottla.Options{Settings: map[string]string{
+		"listeners":                      "PLAINTEXT://localhost:0,OTHER://localhost:0",
+		"advertised.listeners":           "PLAINTEXT://127.0.0.1:1,OTHER://localhost:2",
+		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"ottla.cluster.id":               "MkU3OEVBNTcwNTJENDM2Qg",
+	}})
+	for _, field := range []string{"bootstrap", "cluster_id"} {
+		equal(t, broker.Fork(t).Ready(field) == broker.Ready(field), false)
+	}
+	withStart, _ := os.ReadDir(filepath.Join(broker.Ready("data_dir"), ".ottla-test"))
+	equal(t, len(withStart), 2)
+}
+
 func TestSeededRecordsKeepTheirBytesAndDigits(t *testing.T) {
+	type ownBytes []byte
 	broker, one := ottla.Start(t, ottla.Options{Topics: []string{"orders:2"}}), ottla.Int(1)
-	first := ottla.Record{Topic: "orders", Partition: one, Key: "\xff\x00", Value: map[string]any{"id": math.MaxInt64, "to": "<ü>"}}
+	first := ottla.Record{Topic: "orders", Partition: one, Key: ownBytes{255, 0}, Value: map[string]any{"id": math.MaxInt64, "to": "<ü>"}}
 	first.Headers, first.Timestamp = []ottla.Header{{Key: "h", Value: "v"}}, time.UnixMilli(1234)
-	equal(t, broker.Seed(t, first, ottla.Record{Topic: "orders", Partition: one, Key: []byte{}}), 2)
+	equal(t, broker.Seed(t, first, ottla.Record{Topic: "orders", Partition: one, Key: "", Value: ownBytes(nil)}), 2)
+	broker.Seed(t, ottla.Record{Topic: "orders", Partition: one, Key: []byte{}, Value: "\xff"})
 	var found []*kgo.Record
-	for consumer := connect(t, broker, kgo.ConsumeTopics("orders")); len(found) < 2; {
+	for consumer := connect(t, broker, kgo.ConsumeTopics("orders")); len(found) < 3; {
 		found = append(found, consumer.PollFetches(t.Context()).Records()...)
 	}
 	equal(t, [][]byte{found[0].Key, found[0].Value}, [][]byte{{255, 0}, []byte(`{"id":9223372036854775807,"to":"<ü>"}`)})
 	equal(t, [][]byte{found[1].Key, found[1].Value}, [][]byte{{}, nil})
+	equal(t, [][]byte{found[2].Key, found[2].Value}, [][]byte{{}, {255}})
 	equal(t, found[0].Headers, []kgo.RecordHeader{{Key: "h", Value: []byte("v")}})
 	equal(t, []int64{int64(found[0].Partition), found[0].Timestamp.UnixMilli()}, []int64{1, 1234})
 }
@@ -171,6 +216,10 @@ func TestMistakesAreNamed(t *testing.T) {
 		broker.Requests(t, ottla.Match{API: "Produce"}, ottla.Query{Min: 1, Wait: time.Millisecond})
 	})
 	fails(t, "option Brokers", func(t testing.TB) { broker.KillNode(t, 1) })
+	fails(t, "no snapshot named `nope`", func(t testing.TB) { broker.ForkFrom(t, "nope") })
+	fails(t, "header must be UTF-8", func(t testing.TB) {
+		broker.Seed(t, ottla.Record{Topic: "orders", Headers: []ottla.Header{{Key: "h", Value: "\xff"}}})
+	})
 }
 
 func TestANodeReturnsWithItsRecordsAfterAStopAndAKill(t *testing.T) {
