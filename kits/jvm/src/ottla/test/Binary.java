@@ -7,6 +7,7 @@ import java.io.InputStream;
 import java.math.BigInteger;
 import java.net.URL;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
 import java.nio.file.attribute.PosixFilePermissions;
@@ -29,11 +30,12 @@ final class Binary {
             }
             return Path.of(given).toAbsolutePath();
         }
-        if (unpacked == null) {
+        if (unpacked == null || !Files.exists(unpacked)) {
             try {
                 unpacked = unpack();
             } catch (IOException | NoSuchAlgorithmException e) {
-                throw new OttlaException("Ottla's binary could not be unpacked: " + e, e);
+                throw new OttlaException("Ottla's binary could not be unpacked: " + e
+                    + "; name another folder in XDG_CACHE_HOME, or a binary in OTTLA_BIN", e);
             }
         }
         return unpacked;
@@ -55,7 +57,17 @@ final class Binary {
         try (InputStream input = Binary.class.getResourceAsStream(name + ".sha256")) {
             checksum = new String(input.readAllBytes(), US_ASCII);
         }
-        Path target = cache().resolve(checksum).resolve("ottla");
+        try {
+            return unpackTo(cache().resolve(checksum).resolve("ottla"), packed, checksum);
+        } catch (IOException | InvalidPathException unusable) {
+            Path target = Files.createTempDirectory("ottla-").resolve("ottla");
+            target.getParent().toFile().deleteOnExit();
+            target.toFile().deleteOnExit();
+            return unpackTo(target, packed, checksum);
+        }
+    }
+
+    private static Path unpackTo(Path target, URL packed, String checksum) throws IOException, NoSuchAlgorithmException {
         if (Files.isExecutable(target) && Files.size(target) == packed.openConnection().getContentLengthLong()) {
             return target;
         }
@@ -68,6 +80,9 @@ final class Binary {
                 throw new OttlaException(packed + " does not have its checksum; fetch the jar again");
             }
             Files.setPosixFilePermissions(part, PosixFilePermissions.fromString("rwx------"));
+            if (!Files.isExecutable(part)) {
+                throw new IOException("no program may run in " + target.getParent());
+            }
             return Files.move(part, target, StandardCopyOption.ATOMIC_MOVE);
         } finally {
             Files.deleteIfExists(part);
@@ -77,12 +92,12 @@ final class Binary {
     /** Never a folder with a known name that other users can write to, since they could plant a program there. */
     private static Path cache() throws IOException {
         Path chosen = Path.of(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
-        Path usual = Path.of(System.getProperty("user.home"), platform().startsWith("macos") ? "Library/Caches" : ".cache");
-        Path cache = (chosen.isAbsolute() ? chosen : usual).resolve("ottla");
+        String usual = platform().startsWith("macos") ? "Library/Caches" : ".cache";
+        Path cache = chosen.isAbsolute() ? chosen : Path.of(System.getProperty("user.home"), usual);
         // In a container the user often has no home, and Java then calls it "?".
-        if (cache.isAbsolute() && (cache.toFile().mkdirs() || Files.isDirectory(cache)) && Files.isWritable(cache)) {
-            return cache;
+        if (!cache.isAbsolute()) {
+            throw new IOException("the user has no home");
         }
-        return Files.createTempDirectory("ottla-");
+        return cache.resolve("ottla");
     }
 }

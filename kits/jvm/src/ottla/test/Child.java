@@ -3,6 +3,7 @@ package ottla.test;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.BufferedReader;
+import java.io.File;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.InputStreamReader;
@@ -48,6 +49,8 @@ final class Child {
         ProcessBuilder command = new ProcessBuilder(Binary.path().toString());
         command.command().addAll(arguments);
         command.environment().keySet().removeIf(name -> name.matches("(KAFKA|OTTLA)_.*|CLUSTER_ID"));
+        // The data goes where that of an embedded Kafka would.
+        command.environment().put("TMPDIR", new File(System.getProperty("java.io.tmpdir")).getAbsolutePath());
         return command;
     }
 
@@ -73,7 +76,16 @@ final class Child {
             log.removeFirst();
         }
         log.addLast(line + "\n");
-        followers.forEach(follower -> follower.accept(line + "\n"));
+        followers.forEach(follower -> tell(follower, line + "\n"));
+    }
+
+    /** A follower's failure must not end the thread that reads the log. */
+    private static void tell(Consumer<String> follower, String line) {
+        try {
+            follower.accept(line);
+        } catch (RuntimeException | AssertionError e) {
+            System.err.println("Ottla: a follower of the log failed: " + e);
+        }
     }
 
     synchronized String log() {
@@ -81,7 +93,7 @@ final class Child {
     }
 
     synchronized void followLog(Consumer<String> follower) {
-        log.forEach(follower);
+        log.forEach(line -> tell(follower, line));
         followers.add(follower);
     }
 
