@@ -22,8 +22,14 @@ VERSION = re.findall(r'(?m)^version = "(.+)"', (CHECKOUT / "Cargo.toml").read_te
 DOWNLOADS = CACHE / "jvm-maven"
 GRADLE = CACHE / f"jvm-gradle-{PINS['GRADLE']}"
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# Releases whose classes have another shape than today's. They are not to be updated.
+OLDER = {"boot2": {"BOOT": "2.7.18", "TESTCONTAINERS": "1.17.6"}, "boot3.2": {"BOOT": "3.2.12", "TESTCONTAINERS": "1.19.8"}}
+OLDER_PARTS = ["older", "shared/src/test/resources"]
+OLDER_PARTS += [f"shared/src/test/java/sample/{name}.java" for name in ("Clients", "NoDocker", "PublicMembersTest", "Shop")]
 # What each sample is put together from. Each part loses the first name of its path.
 PARTS = {
+    "boot2": [*OLDER_PARTS, "boot2"],
+    "boot3.2": [*OLDER_PARTS, "boot3.2"],
     "boot3": ["boot3", "shared"],
     "boot4": ["boot4", "shared"],
     "gradle": ["gradle", "boot4/src", "shared"],
@@ -45,10 +51,11 @@ class Sample:
             copy = functools.partial(shutil.copytree, dirs_exist_ok=True) if (HERE / part).is_dir() else shutil.copy
             copy(HERE / part, self.folder / part.partition("/")[2])
         self.build_file = self.folder / ("build.gradle" if name == "gradle" else "pom.xml")
-        values = {**PINS, "VERSION": VERSION, "REPOSITORY": (work / "kit").as_uri()}
+        values = {**PINS, **OLDER.get(name, {}), "VERSION": VERSION, "REPOSITORY": (work / "kit").as_uri()}
         self.build_file.write_text(re.sub(r"@(\w+)@", lambda found: values[found[1]], self.build_file.read_text()))
         self.env = {name: value for name, value in os.environ.items() if name != "OTTLA_BIN"}
-        self.env |= {"MAVEN_OPTS": " ".join(QUICK_JVM), "XDG_CACHE_HOME": str(work / "cache")}
+        # Without a locale, as in many images for builds, Java passes only ASCII on to a child.
+        self.env |= {"LC_ALL": "C", "MAVEN_OPTS": " ".join(QUICK_JVM), "XDG_CACHE_HOME": str(work / "cache")}
 
     def run(self, *command):
         return subprocess.run(command, cwd=self.folder, env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)

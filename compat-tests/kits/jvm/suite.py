@@ -81,9 +81,9 @@ def expect(part, text):
 
 
 def no_broker_outlives_kill_9(project):
-    temporary = WORK / "temporary"
+    temporary = WORK / "temporary files"
     temporary.mkdir()
-    with java(project, f"-Djava.io.tmpdir={temporary}", "sample.Program", "hold", TMPDIR=str(temporary), KAFKA_NUM_PARTITIONS="x") as jvm:
+    with java(project, f"-Djava.io.tmpdir={temporary}", "sample.Program", "hold", KAFKA_NUM_PARTITIONS="x") as jvm:
         port = int(jvm.stdout.readline().rpartition(":")[2])
         broker = os.pidfd_open(int(jvm.stdout.readline()))
         socket.create_connection(("localhost", port)).close()
@@ -94,7 +94,7 @@ def no_broker_outlives_kill_9(project):
 
 
 def parallel_jvms_unpack_one_binary_and_mend_a_cut_one(project):
-    cache = WORK / "fresh-cache"
+    cache = WORK / "fresh cache"
     for _ in range(2):
         for jvm in [java(project, "sample.Program", "hold", XDG_CACHE_HOME=str(cache)) for _ in range(2)]:
             expect("localhost:", jvm.communicate(timeout=120)[0])
@@ -104,11 +104,18 @@ def parallel_jvms_unpack_one_binary_and_mend_a_cut_one(project):
         binary.chmod(0o700)
 
 
-def a_user_without_a_home_gets_a_private_folder(project):
-    options = ["-Duser.home=?", f"-Djava.io.tmpdir={WORK}"]
-    expect("localhost:", output(project, *options, "sample.Program", "hold", XDG_CACHE_HOME=""))
-    (binary,) = WORK.glob("ottla-*/*/ottla")
-    assert binary.parents[1].stat().st_mode & 0o077 == 0
+def a_user_without_a_usable_cache_gets_a_private_folder_for_the_run(project):
+    (unpacked,) = WORK.glob("cache/ottla/*")
+    # A file in the folder's place fails the writing as a full disk does, and for root too.
+    (WORK / "blocked/ottla").mkdir(parents=True)
+    (WORK / "blocked/ottla" / unpacked.name).touch()
+    for cache in ("", str(WORK / "blocked")):
+        with java(project, "-Duser.home=?", f"-Djava.io.tmpdir={WORK}", "sample.Program", "hold", XDG_CACHE_HOME=cache) as jvm:
+            expect("localhost:", jvm.stdout.readline())
+            (binary,) = WORK.glob("ottla-*/ottla")
+            assert binary.parent.stat().st_mode & 0o077 == 0
+            jvm.communicate(timeout=120)
+        assert not binary.parent.exists(), "the binary is left"
 
 
 def without_binaries(project):
@@ -148,7 +155,7 @@ def run_programs():
     for test in (
         no_broker_outlives_kill_9,
         parallel_jvms_unpack_one_binary_and_mend_a_cut_one,
-        a_user_without_a_home_gets_a_private_folder,
+        a_user_without_a_usable_cache_gets_a_private_folder_for_the_run,
         ottla_bin_takes_the_place_of_the_jar,
         a_binary_without_its_checksum_is_not_run,
         the_property_turns_the_replacements_off,
@@ -171,7 +178,7 @@ def the_manuals_examples_stand_in_the_samples():
 
 
 PARTS = {
-    **{name: functools.partial(run_sample, name) for name in ("boot3", "boot4", "kafka", "gradle", "image")},
+    **{name: functools.partial(run_sample, name) for name in ("boot2", "boot3.2", "boot3", "boot4", "kafka", "gradle", "image")},
     "programs": run_programs,
     "junit4": lambda: check(spring_or_one_call_triggers_the_kit_without_the_junit_platform, sample("boot3")),
     "ordinary": lambda: run_ordinary("boot4", True),

@@ -1,3 +1,3 @@
 #!/bin/bash
 # run.sh BINARY : the slower parts of ../run.sh
-exec "$(dirname "$(readlink -f "$0")")/../run.sh" "$1" kafka gradle ordinary-on-kafka boot3-on-kafka
+exec "$(dirname "$(readlink -f "$0")")/../run.sh" "$1" boot2 boot3.2 kafka gradle ordinary-on-kafka boot3-on-kafka

@@ -6,10 +6,11 @@ import java.util.Properties;
 import java.util.stream.Collectors;
 import org.apache.kafka.server.fault.MockFaultHandler;
 import ottla.test.replace.EmbeddedCluster;
+import ottla.test.replace.Reflection;
 import ottla.test.replace.Replacements;
 import ottla.test.replace.TestKit;
 
-/** Takes the place of this class in Kafka 3.9. */
+/** Takes the place of this class in Kafka 3. */
 public class KafkaClusterTestKit extends TestKit {
     private final TestKitNodes nodes;
     private final MockFaultHandler fatal = new MockFaultHandler("fatal");
@@ -39,6 +40,14 @@ public class KafkaClusterTestKit extends TestKit {
 
     public String quorumVotersConfig() {
         throw Replacements.unsupported("quorumVotersConfig()");
+    }
+
+    public Properties clientProperties(Properties settings) {
+        return withBootstrap(settings, false);
+    }
+
+    public Properties controllerClientProperties() {
+        throw Replacements.unsupported("controllerClientProperties()");
     }
 
     public ClientPropertiesBuilder newClientPropertiesBuilder() {
@@ -84,9 +93,14 @@ public class KafkaClusterTestKit extends TestKit {
             return this;
         }
 
+        public Builder setConfigProp(String key, String value) {
+            return setConfigProp(key, (Object) value);
+        }
+
         public KafkaClusterTestKit build() {
-            var overrides = nodes.brokerNodes().values().stream().map(node -> node.propertyOverrides()).collect(Collectors.toList());
-            return new KafkaClusterTestKit(describe(nodes.clusterId(), settings, overrides), nodes);
+            var overrides = ((Map<?, ?>) Reflection.get(nodes, "brokerNodes")).values().stream()
+                .map(node -> ((BrokerNode) node).propertyOverrides()).collect(Collectors.toList());
+            return new KafkaClusterTestKit(describe(Reflection.get(nodes, "clusterId").toString(), settings, overrides), nodes);
         }
     }
 }

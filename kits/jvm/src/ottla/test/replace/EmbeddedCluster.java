@@ -25,7 +25,6 @@ public final class EmbeddedCluster implements Replacement {
     final int count;
     /** One for each node; 0 is a free one. */
     final int[] ports;
-    final Ottla.Builder builder = Ottla.builder();
     private final Map<String, String> settings = new TreeMap<>();
     private volatile Ottla ottla;
 
@@ -54,24 +53,31 @@ public final class EmbeddedCluster implements Replacement {
     }
 
     /** {@code listener} and {@code protocol} are what the library gives its clients unless the settings say otherwise. */
-    void start(Object replaced, String listener, String protocol) {
+    void start(Object replaced, Ottla.Builder builder, String listener, String protocol) {
         Replacements.announce(replaced);
         Map<String, String> kept = new TreeMap<>(settings);
         kept.keySet().removeIf(key -> key.matches(OWNED));
         String standard = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
         String own = listener.equals(protocol) ? "" : "," + listener + ":" + protocol;
         kept.putIfAbsent("listener.security.protocol.map", standard + own);
-        placeListeners(kept, listener);
+        kept.computeIfPresent("authorizer.class.name", (key, name) -> Replacements.authorizer(name));
+        placeListeners(builder, kept, listener);
         String logins = System.getProperty("java.security.auth.login.config");
         if (logins != null && kept.keySet().stream().anyMatch(key -> key.contains("sasl."))) {
-            builder.variable("KAFKA_OPTS", "-Djava.security.auth.login.config=" + logins);
+            builder.variable("KAFKA_OPTS", "-Djava.security.auth.login.config=\"" + logins + "\"");
         }
         ottla = builder.settings(kept).start();
         String[] addresses = ottla.bootstrapServers().split(",");
         Arrays.setAll(ports, node -> ports[node] != 0 ? ports[node] : portOf(addresses[node]));
     }
 
-    private void placeListeners(Map<String, String> kept, String usual) {
+    void forgetPorts() {
+        Arrays.fill(ports, 0);
+        settings.computeIfPresent("listeners", (key, listeners) -> listeners.replaceAll(":\\d+\\s*(?=,|$)", ":0"));
+        settings.remove("advertised.listeners");
+    }
+
+    private void placeListeners(Ottla.Builder builder, Map<String, String> kept, String usual) {
         List<String> listeners = forClients(settings.getOrDefault("listeners", usual + "://localhost:0"));
         if (listeners.isEmpty()) {
             throw new OttlaException("`listeners` has none for clients: " + settings.get("listeners"));
@@ -111,6 +117,12 @@ public final class EmbeddedCluster implements Replacement {
 
     boolean isRunning() {
         return ottla != null && ottla.isRunning();
+    }
+
+    /** By the names of Kafka's {@code BrokerState}. */
+    String stateOf(int id) {
+        Object state = isRunning() ? ottla.nodes().get(id).get("state") : "stopped";
+        return Map.of("starting", "STARTING", "running", "RUNNING", "stopping", "SHUTTING_DOWN").getOrDefault(state, "NOT_RUNNING");
     }
 
     String addresses(String host) {

@@ -2,12 +2,20 @@ package ottla.test.replace;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.github.dockerjava.api.command.CreateContainerCmd;
 import com.github.dockerjava.api.command.InspectContainerResponse;
+import com.github.dockerjava.api.model.ContainerConfig;
+import com.github.dockerjava.api.model.ExposedPort;
+import com.github.dockerjava.api.model.HostConfig;
 import com.github.dockerjava.api.model.PortBinding;
+import com.github.dockerjava.api.model.Ports;
 import java.io.IOException;
 import java.nio.charset.Charset;
+import java.util.ArrayList;
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
@@ -17,6 +25,7 @@ import org.testcontainers.containers.GenericContainer;
 import org.testcontainers.containers.output.OutputFrame;
 import org.testcontainers.images.builder.Transferable;
 import org.testcontainers.lifecycle.Startables;
+import org.testcontainers.shaded.com.github.dockerjava.core.command.CreateContainerCmdImpl;
 import org.testcontainers.utility.DockerImageName;
 import ottla.test.Ottla;
 import ottla.test.OttlaException;
@@ -33,6 +42,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         + "|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))";
 
     private final DockerImageName wanted;
+    private final List<Consumer<CreateContainerCmd>> modifiers = new ArrayList<>();
     private boolean hasFiles;
     private volatile boolean isInDocker;
     private volatile Ottla ottla;
@@ -47,6 +57,12 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
     public SELF withCopyToContainer(Transferable transferable, String path) {
         hasFiles = true;
         return super.withCopyToContainer(transferable, path);
+    }
+
+    @Override
+    public SELF withCreateContainerCmdModifier(Consumer<CreateContainerCmd> modifier) {
+        modifiers.add(modifier);
+        return super.withCreateContainerCmdModifier(modifier);
     }
 
     @Override
@@ -69,14 +85,15 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
             throw new ContainerLaunchException(e.getMessage(), e);
         }
         getLogConsumers().forEach(this::followOutput);
-        containerIsStarted(new InspectContainerResponse(), false);
+        containerIsStarted(new Description(), false);
     }
 
     /** A network is for other containers, and without Docker there are none. */
     @SuppressWarnings("deprecation")
     private boolean needsDocker() {
         boolean isForOthers = getNetwork() != null || getNetworkMode() != null || getEnvMap().get("KAFKA_LISTENERS").contains("TC-0://");
-        return hasFiles || !getCopyToFileContainerPathMap().isEmpty() || !getBinds().isEmpty()
+        boolean hasPeers = Listeners.split(getEnvMap().getOrDefault("KAFKA_CONTROLLER_QUORUM_VOTERS", "")).size() > 1;
+        return hasPeers || hasFiles || !getCopyToFileContainerPathMap().isEmpty() || !getBinds().isEmpty()
             || isForOthers && DockerClientFactory.instance().isDockerAvailable();
     }
 
@@ -90,7 +107,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         try {
             super.start();
         } catch (ContainerLaunchException | IllegalStateException e) {
-            throw new ContainerLaunchException("A Kafka container with a network or files needs Docker and the image " + image
+            throw new ContainerLaunchException("A Kafka container with a network, files or peers needs Docker and the image " + image
                 + ", which did not start. -Dottla.image=NAME names another, and -Dottla.enabled=false runs the original", e);
         }
     }
@@ -104,24 +121,44 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         // The Kafka classes give their clients the listener of this name.
         listeners.sort(Comparator.comparing(listener -> !Listeners.nameOf(listener).equals("PLAINTEXT")));
         containerPort = Listeners.portOf(listeners.get(0));
+        Ports bindings = bindings();
         Ottla.Builder builder = Ottla.builder()
-            .setting("listeners", listeners.stream().map(this::onThisMachine).collect(Collectors.joining(",")))
+            .setting("listeners", listeners.stream().map(listener -> onThisMachine(listener, bindings)).collect(Collectors.joining(",")))
             .setting("node.id", variables.getOrDefault("KAFKA_NODE_ID", variables.getOrDefault("KAFKA_BROKER_ID", "1")));
         variables.forEach((name, value) -> {
             if (name.equals("CLUSTER_ID")) {
                 builder.setting("ottla.cluster.id", value);
             } else if (value != null && name.matches("(KAFKA|OTTLA)_.*") && !name.matches(OWNED)) {
-                builder.variable(name, value);
+                pass(builder, name, name.equals("KAFKA_AUTHORIZER_CLASS_NAME") ? Replacements.authorizer(value) : value);
             }
         });
         return builder;
     }
 
-    private String onThisMachine(String listener) {
-        String fixed = getPortBindings().stream().map(PortBinding::parse)
-            .filter(binding -> binding.getExposedPort().getPort() == Listeners.portOf(listener))
-            .map(binding -> binding.getBinding().getHostPortSpec()).filter(port -> port != null).findFirst().orElse("0");
-        return Listeners.nameOf(listener) + "://localhost:" + fixed;
+    /** Without a locale Java turns all but ASCII in a child's variables into `?`, so such a value goes under the name of its setting. */
+    private static void pass(Ottla.Builder builder, String name, String value) {
+        if (value.matches("\\p{ASCII}*") || name.endsWith("_OPTS")) {
+            builder.variable(name, value);
+        } else {
+            String words = name.replaceFirst("^KAFKA_(CFG_)?", "").toLowerCase(Locale.ROOT);
+            builder.setting(words.replace("___", "-").replace('_', '.').replace("..", "_"), value);
+        }
+    }
+
+    /** Tests also fix a port by changing Docker's command, so their modifiers get one that is never sent. */
+    private Ports bindings() {
+        Ports given = new Ports(getPortBindings().stream().map(PortBinding::parse).toArray(PortBinding[]::new));
+        CreateContainerCmd command = new CreateContainerCmdImpl(unsent -> null, null, getDockerImageName())
+            .withHostConfig(new HostConfig().withPortBindings(given)).withCmd(getCommandParts())
+            .withEnv(getEnv()).withLabels(new HashMap<>(getLabels()));
+        modifiers.forEach(modifier -> modifier.accept(command));
+        return command.getHostConfig().getPortBindings();
+    }
+
+    private static String onThisMachine(String listener, Ports bindings) {
+        Ports.Binding[] bound = bindings == null ? null : bindings.getBindings().get(ExposedPort.tcp(Listeners.portOf(listener)));
+        String fixed = bound == null ? null : bound[0].getHostPortSpec();
+        return Listeners.nameOf(listener) + "://localhost:" + (fixed == null ? "0" : fixed);
     }
 
     @Override
@@ -129,9 +166,9 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         if (isInDocker) {
             super.stop();
         } else if (isRunning()) {
-            containerIsStopping(new InspectContainerResponse());
+            containerIsStopping(new Description());
             ottla.stop();
-            containerIsStopped(new InspectContainerResponse());
+            containerIsStopped(new Description());
         }
     }
 
@@ -214,5 +251,13 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
     @Override
     public ExecResult execInContainer(Charset charset, String... command) throws IOException, InterruptedException {
         return isInDocker ? super.execInContainer(charset, command) : Scripts.run(ottla(), charset, command);
+    }
+
+    /** What the hooks of a subclass get to know of a child process. */
+    private static final class Description extends InspectContainerResponse {
+        @Override
+        public ContainerConfig getConfig() {
+            return new ContainerConfig().withHostName("localhost");
+        }
     }
 }

@@ -25,12 +25,15 @@ public final class Replacements {
         if (!isDone && isEnabled()) {
             isDone = true;
             try {
-                replaceTestKit("kafka3", "kafka.testkit.");
+                // The replacement needs this class, which the first releases of the test kit do not have.
+                if (exists("org.apache.kafka.server.fault.MockFaultHandler")) {
+                    replaceTestKit("kafka3", "kafka.testkit.");
+                }
                 replaceTestKit("kafka4", "org.apache.kafka.common.test.");
                 replaceSpring();
                 rebase("org.testcontainers.containers.KafkaContainer", "org.testcontainers.containers.GenericContainer");
-                rebase("org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.KafkaHelper");
-                rebase("org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.kafka.KafkaHelper");
+                rebase("org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
+                rebase("org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
             } catch (OttlaException e) {
                 failure = e;
             }
@@ -66,6 +69,12 @@ public final class Replacements {
             member + " needs Apache Kafka inside this JVM, but Ottla runs in its place; " + SWITCH + " turns that off");
     }
 
+    /** The authorizers of a Kafka with ZooKeeper decide like the standard one, which is the name that Ottla knows. */
+    static String authorizer(String name) {
+        boolean isOld = name.strip().matches("kafka\\.security\\.(authorizer\\.|auth\\.Simple)AclAuthorizer");
+        return isOld ? "org.apache.kafka.metadata.authorizer.StandardAuthorizer" : name;
+    }
+
     private static void replaceTestKit(String folder, String prefix) {
         if (exists(prefix + "KafkaClusterTestKit")) {
             for (String nested : new String[] {"", "$Builder", "$ClientPropertiesBuilder"}) {
@@ -84,9 +93,18 @@ public final class Replacements {
             replace("kafka3", SPRING + "EmbeddedKafkaZKBroker", neighbour);
         } else if (exists(SPRING + "EmbeddedKafkaKraftBroker")) {
             replace("kafka4", SPRING + "EmbeddedKafkaKraftBroker", neighbour);
+        } else if (exists(neighbour + "$EmbeddedZookeeper")) {
+            replace("kafka2", neighbour, neighbour + "$EmbeddedZookeeper");
         } else if (exists(neighbour)) {
             sayTooOld(neighbour);
         }
+    }
+
+    /** Null for the releases that do not set Spring Boot's property by themselves, where it would override a test's own value. */
+    static String springAddressProperty() {
+        String property = "spring.kafka.bootstrap-servers";
+        boolean isSet = exists(SPRING + "EmbeddedKafkaKraftBroker") || classFile(SPRING + "EmbeddedKafkaBroker").contains(property);
+        return isSet ? property : null;
     }
 
     private static void sayTooOld(String name) {
@@ -102,16 +120,24 @@ public final class Replacements {
      * constant with its length in front, and no offsets that a constant of another length would break.
      */
     private static void rebase(String name, String neighbour) {
-        if (exists(name) && exists(neighbour)) {
-            String original = new String(read(fileOf(name)), ISO_8859_1);
-            String superclass = constant("org/testcontainers/containers/GenericContainer");
-            if (!original.contains(superclass)) {
-                throw new OttlaException("Ottla cannot replace this release of " + name + "; " + SWITCH + " runs the original");
-            }
-            define(name, neighbour, original.replace(superclass, constant("ottla/test/replace/OttlaContainer")).getBytes(ISO_8859_1));
-        } else if (exists(name)) {
-            sayTooOld(name);
+        if (!exists(name)) {
+            return;
         }
+        String original = classFile(name);
+        String superclass = constant("org/testcontainers/containers/GenericContainer");
+        if (!original.contains(superclass)) {
+            throw new OttlaException("Ottla cannot replace this release of " + name + "; " + SWITCH + " runs the original");
+        }
+        // Before 1.16 the class keeps its port in a field that only a start in Docker fills.
+        if (original.contains(constant("PORT_NOT_ASSIGNED"))) {
+            sayTooOld(name);
+        } else {
+            define(name, neighbour, original.replace(superclass, constant("ottla/test/replace/OttlaContainer")).getBytes(ISO_8859_1));
+        }
+    }
+
+    private static String classFile(String name) {
+        return new String(read(fileOf(name)), ISO_8859_1);
     }
 
     private static String constant(String text) {

@@ -29,6 +29,10 @@ final class Scripts {
             throw new UnsupportedOperationException("Ottla runs without a container here, where only Kafka's scripts can be executed, not "
                 + words + ". A container with a network runs in Docker, and -Dottla.enabled=false runs the original");
         }
+        // This is how Testcontainers 1.16 and 1.17 tell the broker its mapped port. A child process advertises that already.
+        if (words.stream().anyMatch(word -> word.startsWith("advertised.listeners=[PLAINTEXT://" + ottla.bootstrapServers() + ","))) {
+            return result(0, "", "");
+        }
         List<String> arguments = new ArrayList<>();
         for (int index = 1; index < words.size(); index++) {
             if (words.get(index).matches("--(bootstrap-server|broker-list)")) {
@@ -46,17 +50,22 @@ final class Scripts {
         Process process = tool.redirectOutput(output.toFile()).redirectError(errors.toFile()).start();
         try {
             process.getOutputStream().close();
-            Constructor<ExecResult> result = ExecResult.class.getDeclaredConstructor(int.class, String.class, String.class);
-            result.setAccessible(true);
             int code = process.waitFor();
-            String printed = new String(Files.readAllBytes(output), charset);
-            return result.newInstance(code, printed, new String(Files.readAllBytes(errors), charset));
-        } catch (ReflectiveOperationException e) {
-            throw new OttlaException("this release of Testcontainers has another ExecResult", e);
+            return result(code, new String(Files.readAllBytes(output), charset), new String(Files.readAllBytes(errors), charset));
         } finally {
             process.destroy();
             Files.delete(output);
             Files.delete(errors);
+        }
+    }
+
+    private static ExecResult result(int code, String output, String errors) {
+        try {
+            Constructor<ExecResult> result = ExecResult.class.getDeclaredConstructor(int.class, String.class, String.class);
+            result.setAccessible(true);
+            return result.newInstance(code, output, errors);
+        } catch (ReflectiveOperationException e) {
+            throw new OttlaException("this release of Testcontainers has another ExecResult", e);
         }
     }
 }

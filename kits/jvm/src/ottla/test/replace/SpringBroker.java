@@ -1,8 +1,11 @@
 package ottla.test.replace;
 
-import java.io.IOException;
-import java.net.InetAddress;
-import java.net.ServerSocket;
+import static org.springframework.kafka.test.EmbeddedKafkaBroker.BROKER_LIST_PROPERTY;
+import static org.springframework.kafka.test.EmbeddedKafkaBroker.BROKER_NEEDED;
+import static org.springframework.kafka.test.EmbeddedKafkaBroker.DEFAULT_ADMIN_TIMEOUT;
+import static org.springframework.kafka.test.EmbeddedKafkaBroker.LOOPBACK;
+import static org.springframework.kafka.test.EmbeddedKafkaBroker.SPRING_EMBEDDED_KAFKA_BROKERS;
+
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collection;
@@ -25,20 +28,25 @@ import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import ottla.test.Ottla;
+import ottla.test.OttlaException;
 
-/** What the replacements of Spring's embedded brokers share. */
-public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
+/**
+ * What the replacements of Spring's embedded brokers share. It has the methods of {@link EmbeddedKafkaBroker}, but only its subclasses
+ * have that type, which is a class before spring-kafka-test 3.1 and an interface since.
+ */
+public abstract class SpringBroker implements InitializingBean, DisposableBean, Replacement {
     private static final Duration ASSIGNMENT_TIMEOUT = Duration.ofMinutes(1);
 
     protected final EmbeddedCluster cluster;
     private final boolean isKraft;
     private final int partitions;
     private final Set<String> topics = ConcurrentHashMap.newKeySet();
-    private String addressProperty = "spring.kafka.bootstrap-servers";
+    private String addressProperty = Replacements.springAddressProperty();
     private int adminSeconds = DEFAULT_ADMIN_TIMEOUT;
-    private boolean wasStarted;
 
     protected SpringBroker(boolean isKraft, int count, int partitions, String[] topics) {
         this.isKraft = isKraft;
@@ -49,37 +57,33 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         }
     }
 
-    @Override
     public EmbeddedKafkaBroker brokerProperties(Map<String, String> properties) {
         // Spring passes Properties here, whose values need not be strings.
         ((Map<?, ?>) properties).forEach((key, value) -> cluster.set(key.toString(), value));
-        return this;
+        return (EmbeddedKafkaBroker) this;
     }
 
     public EmbeddedKafkaBroker brokerProperty(String property, Object value) {
         cluster.set(property, value);
-        return this;
+        return (EmbeddedKafkaBroker) this;
     }
 
-    @Override
     public EmbeddedKafkaBroker kafkaPorts(int... ports) {
         if (ports.length != cluster.count) {
             throw new IllegalArgumentException(cluster.count + " brokers need as many ports, or 0 for each: " + Arrays.toString(ports));
         }
         System.arraycopy(ports, 0, cluster.ports, 0, ports.length);
-        return this;
+        return (EmbeddedKafkaBroker) this;
     }
 
-    @Override
     public EmbeddedKafkaBroker brokerListProperty(String property) {
         addressProperty = property;
-        return this;
+        return (EmbeddedKafkaBroker) this;
     }
 
-    @Override
     public EmbeddedKafkaBroker adminTimeout(int seconds) {
         adminSeconds = seconds;
-        return this;
+        return (EmbeddedKafkaBroker) this;
     }
 
     public void setAdminTimeout(int seconds) {
@@ -88,19 +92,24 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
 
     @Override
     public synchronized void afterPropertiesSet() {
-        if (wasStarted) {
+        if (cluster.isRunning()) {
             return;
         }
         cluster.setDefault("num.partitions", partitions);
         cluster.setDefault("group.initial.rebalance.delay.ms", 0);
         cluster.setDefault("offsets.topic.replication.factor", isKraft ? cluster.count : 1);
         cluster.setDefault("default.replication.factor", isKraft ? 1 : cluster.count);
-        if (isKraft) {
-            Arrays.setAll(cluster.ports, node -> freeOrAny(cluster.ports[node]));
+        try {
+            start();
+        } catch (OttlaException e) {
+            // Spring's KRaft broker ignores fixed ports, so tests that name one for several cached contexts or forks pass on it.
+            if (!isKraft || !e.getMessage().matches("(?s).*cannot listen on .* in use.*")) {
+                throw e;
+            }
+            Replacements.say("a fixed port of " + getBrokersAsString() + " is in use, so this embedded broker takes free ones");
+            cluster.forgetPorts();
+            start();
         }
-        topics.forEach(topic -> cluster.builder.topics(topic + ":" + partitions + ":" + cluster.count));
-        cluster.start(this, isKraft ? "EXTERNAL" : "PLAINTEXT", "PLAINTEXT");
-        wasStarted = true;
         if (addressProperty == null) {
             addressProperty = System.getProperty(BROKER_LIST_PROPERTY, SPRING_EMBEDDED_KAFKA_BROKERS);
         }
@@ -108,20 +117,15 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, getBrokersAsString());
     }
 
-    /** Spring's KRaft broker ignores {@code ports}, so tests that name one port for several cached contexts pass on it. */
-    private static int freeOrAny(int port) {
-        try {
-            new ServerSocket(port, 1, InetAddress.getLoopbackAddress()).close();
-            return port;
-        } catch (IOException e) {
-            Replacements.say("port " + port + " is in use, so this embedded broker takes a free one");
-            return 0;
-        }
+    private void start() {
+        Ottla.Builder builder = Ottla.builder();
+        topics.forEach(topic -> builder.topics(topic + ":" + partitions + ":" + cluster.count));
+        cluster.start(this, builder, isKraft ? "EXTERNAL" : "PLAINTEXT", "PLAINTEXT");
     }
 
     @Override
     public synchronized void destroy() {
-        if (wasStarted && !isKraft) {
+        if (cluster.isRunning() && !isKraft) {
             System.clearProperty(addressProperty);
             System.clearProperty(SPRING_EMBEDDED_KAFKA_BROKERS);
         }
@@ -133,7 +137,6 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         return cluster.ottla();
     }
 
-    @Override
     public String getBrokersAsString() {
         return cluster.addresses(isKraft ? "localhost" : LOOPBACK);
     }
@@ -142,12 +145,10 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         return cluster.ports.clone();
     }
 
-    @Override
     public Set<String> getTopics() {
         return new HashSet<>(topics);
     }
 
-    @Override
     public int getPartitionsPerTopic() {
         return partitions;
     }
@@ -165,12 +166,10 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         }
     }
 
-    @Override
     public void addTopics(String... added) {
         throwFirst(addTopicsWithResults(added));
     }
 
-    @Override
     public void addTopics(NewTopic... added) {
         throwFirst(addTopicsWithResults(added));
     }
@@ -181,13 +180,11 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         });
     }
 
-    @Override
     public Map<String, Exception> addTopicsWithResults(String... added) {
         return create(Arrays.stream(added).distinct().map(name -> new NewTopic(name, partitions, (short) cluster.count))
             .toArray(NewTopic[]::new));
     }
 
-    @Override
     public Map<String, Exception> addTopicsWithResults(NewTopic... added) {
         for (NewTopic topic : added) {
             if (topics.contains(topic.name())) {
@@ -223,32 +220,26 @@ public abstract class SpringBroker implements EmbeddedKafkaBroker, Replacement {
         }
     }
 
-    @Override
     public void consumeFromAllEmbeddedTopics(Consumer<?, ?> consumer) {
         consumeFromAllEmbeddedTopics(consumer, false);
     }
 
-    @Override
     public void consumeFromAllEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd) {
         consumeFromEmbeddedTopics(consumer, seekToEnd, topics.toArray(String[]::new));
     }
 
-    @Override
     public void consumeFromAnEmbeddedTopic(Consumer<?, ?> consumer, String topic) {
         consumeFromEmbeddedTopics(consumer, false, topic);
     }
 
-    @Override
     public void consumeFromAnEmbeddedTopic(Consumer<?, ?> consumer, boolean seekToEnd, String topic) {
         consumeFromEmbeddedTopics(consumer, seekToEnd, topic);
     }
 
-    @Override
     public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, String... wanted) {
         consumeFromEmbeddedTopics(consumer, false, wanted);
     }
 
-    @Override
     public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd, String... wanted) {
         Set<String> unknown = new HashSet<>(List.of(wanted));
         unknown.removeAll(topics);

@@ -51,6 +51,7 @@ public abstract class TestKit implements Replacement, AutoCloseable {
     public void format() { }
 
     public void startup() {
+        Ottla.Builder builder = Ottla.builder();
         if (isSasl()) {
             cluster.setDefault("sasl.enabled.mechanisms", "PLAIN");
             cluster.setDefault("sasl.mechanism.inter.broker.protocol", "PLAIN");
@@ -58,10 +59,10 @@ public abstract class TestKit implements Replacement, AutoCloseable {
                 ADMIN_LOGIN + USERS + ";");
             cluster.setDefault("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
             cluster.setDefault("super.users", "User:" + ADMIN);
-            cluster.builder.login(ADMIN + ":" + ADMIN + "-secret");
+            builder.login(ADMIN + ":" + ADMIN + "-secret");
         }
         if (!cluster.isRunning()) {
-            cluster.start(this, listener, protocol);
+            cluster.start(this, builder, listener, protocol);
         }
     }
 

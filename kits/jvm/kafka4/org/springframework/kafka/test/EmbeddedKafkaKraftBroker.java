@@ -4,7 +4,7 @@ import org.apache.kafka.common.test.KafkaClusterTestKit;
 import ottla.test.replace.SpringBroker;
 
 /** Takes the place of Spring's class of this name in spring-kafka-test 4. */
-public class EmbeddedKafkaKraftBroker extends SpringBroker {
+public class EmbeddedKafkaKraftBroker extends SpringBroker implements EmbeddedKafkaBroker {
     private KafkaClusterTestKit kit;
 
     public EmbeddedKafkaKraftBroker(int count, int partitions, String... topics) {

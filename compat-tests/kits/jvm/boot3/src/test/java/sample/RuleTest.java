@@ -25,8 +25,18 @@ public class RuleTest {
     }
 
     @Test
+    public void aServerStopsAndStartsItsNode() throws Exception {
+        var server = broker.getKafkaServers().get(1);
+        server.shutdown();
+        server.awaitShutdown();
+        assertEquals(Set.of(0), Clients.ports(broker.getBrokerAddress(0).toString()).keySet());
+        server.startup();
+        assertEquals("RUNNING", server.brokerState().name());
+    }
+
+    @Test
     public void kafkasInsidesAreRefused() {
-        assertThrows(UnsupportedOperationException.class, broker::getKafkaServers);
+        assertThrows(UnsupportedOperationException.class, broker.getKafkaServer(0)::config);
         assertThrows(UnsupportedOperationException.class, broker::getZookeeper);
     }
 }

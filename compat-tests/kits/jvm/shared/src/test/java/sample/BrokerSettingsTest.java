@@ -54,6 +54,23 @@ class BrokerSettingsTest {
     }
 
     @Test
+    void norDoesTheListenersPortInUse() throws Exception {
+        try (var taken = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+            String listener = "PLAINTEXT://localhost:" + taken.getLocalPort();
+            broker.brokerProperties(Map.of("listeners", listener, "advertised.listeners", listener)).afterPropertiesSet();
+            assertNotEquals(taken.getLocalPort(), Clients.ports(broker.getBrokersAsString()).get(0));
+        }
+    }
+
+    @Test
+    void theAuthorizerOfZooKeeperIsTheStandardOne() throws Exception {
+        broker.brokerProperties(Map.of("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer")).afterPropertiesSet();
+        try (var admin = Clients.admin(broker.getBrokersAsString())) {
+            assertTrue(admin.listTopics().names().get().isEmpty());
+        }
+    }
+
+    @Test
     void theListenerGivesThePortAndWhatTheKitOwnsIsDropped(@TempDir Path folder) throws Exception {
         int port = Clients.freePort();
         broker.brokerProperties(Map.of("listeners", "PLAINTEXT://localhost:" + port + ", CONTROLLER://localhost:0", "port", "" + port,
@@ -77,7 +94,7 @@ class BrokerSettingsTest {
     @Test
     void theLoginFileOfTheJvmHoldsForTheBroker(@TempDir Path folder) throws Exception {
         String module = "org.apache.kafka.common.security.plain.PlainLoginModule required username=shop password=hush";
-        Path logins = Files.writeString(folder.resolve("jaas.conf"), "KafkaServer { " + module + " user_shop=hush; };");
+        Path logins = Files.writeString(folder.resolve("my logins.conf"), "KafkaServer { " + module + " user_shop=hush; };");
         broker.brokerProperties(Map.of("listeners", "SASL_PLAINTEXT://localhost:0", "sasl.enabled.mechanisms", "PLAIN",
             "security.inter.broker.protocol", "SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol", "PLAIN"));
         System.setProperty("java.security.auth.login.config", logins.toString());

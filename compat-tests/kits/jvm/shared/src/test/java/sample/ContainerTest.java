@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.github.dockerjava.api.model.PortBinding;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
@@ -77,13 +78,44 @@ class ContainerTest {
     }
 
     @Test
+    void aModifierMayFixThePort() throws Exception {
+        int port = Clients.freePort();
+        try (var kafka = new KafkaContainer("apache/kafka:4.1.0").withCreateContainerCmdModifier(
+            command -> command.withName("kafka").getHostConfig().withPortBindings(PortBinding.parse(port + ":9092")))) {
+            kafka.start();
+            assertEquals("localhost:" + port, kafka.getBootstrapServers());
+        }
+    }
+
+    @Test
+    void aNodeOfAClusterDoesNotRunAlone() {
+        try (var kafka = new KafkaContainer("apache/kafka:4.1.0").withEnv("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@one:9094,2@two:9094")) {
+            String message = assertThrows(ContainerLaunchException.class, kafka::start).getMessage();
+            assertTrue(message.contains("needs Docker"), message);
+        }
+    }
+
+    @Test
+    void aConsumerThatThrowsDoesNotEndTheLog() {
+        try (var kafka = new KafkaContainer("apache/kafka:4.1.0").withLogConsumer(frame -> {
+            throw new IllegalStateException("on purpose");
+        })) {
+            kafka.start();
+            String before = kafka.getLogs();
+            kafka.stop();
+            assertTrue(kafka.getLogs().length() > before.length());
+        }
+    }
+
+    @Test
     void aLoginIsEnforced() throws Exception {
         try (var kafka = new ConfluentKafkaContainer(CONFLUENT)
             .withEnv("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "PLAINTEXT:SASL_PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT")
+            .withEnv("KAFKA_AUTHORIZER_CLASS_NAME", "kafka.security.authorizer.AclAuthorizer").withEnv("KAFKA_SUPER_USERS", "User:shop")
             .withEnv("KAFKA_LISTENER_NAME_PLAINTEXT_SASL_ENABLED_MECHANISMS", "PLAIN")
-            .withEnv("KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", PLAIN + "user_shop=\"hush\";")) {
+            .withEnv("KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", PLAIN + "user_shop=\"hüsh🤫\";")) {
             kafka.start();
-            assertEquals(0, sendAs(kafka.getBootstrapServers(), "hush"));
+            assertEquals(0, sendAs(kafka.getBootstrapServers(), "hüsh🤫"));
             var refusal = assertThrows(ExecutionException.class, () -> sendAs(kafka.getBootstrapServers(), "wrong"));
             assertInstanceOf(SaslAuthenticationException.class, refusal.getCause());
         }

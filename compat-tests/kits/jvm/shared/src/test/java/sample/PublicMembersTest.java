@@ -26,7 +26,10 @@ class PublicMembersTest {
         Stream<String> others = Stream.of("org.springframework.kafka.test.EmbeddedKafkaKraftBroker",
             "org.springframework.kafka.test.EmbeddedKafkaZKBroker", "org.testcontainers.kafka.KafkaContainer",
             "org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.containers.KafkaContainer");
-        return Stream.concat(kits, others).filter(name -> LOADER.getResource(fileOf(name)) != null);
+        // Where the broker is still a class, Kafka's test kit is too old to be replaced.
+        String broker = "org.springframework.kafka.test.EmbeddedKafkaBroker";
+        boolean isClass = LOADER.getResource(fileOf(broker + "$EmbeddedZookeeper")) != null;
+        return Stream.concat(isClass ? Stream.of(broker) : kits, others).filter(name -> LOADER.getResource(fileOf(name)) != null);
     }
 
     @ParameterizedTest(name = "{0}")

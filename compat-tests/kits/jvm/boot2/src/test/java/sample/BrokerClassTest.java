@@ -1,0 +1,25 @@
+package sample;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+
+import kafka.server.KafkaServer;
+import org.junit.jupiter.api.Test;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import ottla.test.Ottla;
+
+/** Before spring-kafka-test 3.1 the broker is a class. */
+class BrokerClassTest {
+    @Test
+    void itStartsAgainAndLeavesBootsPropertyAlone() throws Exception {
+        var broker = new EmbeddedKafkaBroker(1, true, 1, "orders").kafkaPorts(0).zkPort(0);
+        for (int round = 0; round < 2; round++) {
+            broker.afterPropertiesSet();
+            assertNotEquals(broker.getBrokersAsString(), System.getProperty("spring.kafka.bootstrap-servers"));
+            assertEquals(0, Clients.send(System.getProperty("spring.embedded.kafka.brokers"), "orders", "tea").offset());
+            broker.getKafkaServers().forEach(KafkaServer::shutdown);
+            assertEquals("stopped", Ottla.of(broker).nodes().get(0).get("state"));
+            broker.destroy();
+        }
+    }
+}
