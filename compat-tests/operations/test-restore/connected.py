@@ -38,23 +38,23 @@ class Application(Process):
         self.expected: list[int] = []
         self.received: dict[str, list[int]] = {consumer: [] for consumer in CONSUMERS}
 
-    def take_line(self) -> bool:
+    def take_line(self, answer: str = "done") -> bool:
         """Returns whether the line ends a command."""
         try:
             line = self.read_line()
         except AssertionError as error:
             raise AssertionError(f"{self.name} is to read {self.expected}, and stalls with {self.received}") from error
         kind, *words = line.split()
-        assert kind in ("record", "done"), f"{self.name}: {line}"
+        assert kind in ("record", answer), f"{self.name}: {line}"
         if kind == "record":
             self.received[words[0]].append(int(words[1]))
-        return kind == "done"
+        return kind == answer
 
-    def run(self, verb: str, values: list[int]) -> None:
+    def run(self, verb: str, values: list[int], answer: str = "done") -> None:
         self.process.stdin.write(" ".join([verb, *map(str, values)]).encode() + b"\n")
-        while not self.take_line():
+        while not self.take_line(answer):
             pass
-        self.expected += values if verb in ("produce", "transact") else []
+        self.expected += values if verb in ("produce", "transact") and answer == "done" else []
 
     def wait_until_reading(self) -> None:
         """Nothing else tells when the consumer from `latest` has its position."""
@@ -136,9 +136,24 @@ def their_open_transactions_are_aborted(broker: Broker, applications: Applicatio
         broker.call(route, **fields)
         expect(applications.contents(), contents, f"the committed records after the {route}")
         applications.each(lambda it: it.run("abort", []))
-        applications.each(Application.send_and_check)
+        # A reset removes the aborted records before the consumers have passed them, so they seek anew.
+        applications.each(Application.wait_until_reading if route == "reset" else Application.send_and_check)
         if route == "restore":
             applications.each(lambda it: it.run("begin", new_values(2)))
+
+
+def they_go_on_after_they_fail_to_commit_what_a_reset_has_aborted(broker: Broker, applications: Applications) -> None:
+    for count in 0, 1:
+        applications.each(lambda it: it.run("begin", new_values(2)))
+        broker.call("reset")
+        applications.each(lambda it, count=count: it.run("commit", new_values(count), "failed"))
+        applications.each(lambda it: it.run("abort", []))
+        for application in applications.members:
+            # It skips the sequence number of the refused record, and only that error makes it begin anew.
+            if count and application.name == "librdkafka":
+                application.run("transact", new_values(1), "failed")
+                application.run("abort", [])
+        applications.each(Application.wait_until_reading)
 
 
 def a_topic_that_a_restore_has_deleted_is_read_when_it_is_back(broker: Broker, applications: Applications) -> None:
@@ -168,5 +183,6 @@ TESTS = [
     they_find_the_cut_of_a_restore_in_a_log_that_has_grown_again,
     a_reset_empties_their_topics,
     their_open_transactions_are_aborted,
+    they_go_on_after_they_fail_to_commit_what_a_reset_has_aborted,
     a_topic_that_a_restore_has_deleted_is_read_when_it_is_back,
 ]

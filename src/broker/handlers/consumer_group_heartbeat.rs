@@ -28,9 +28,18 @@ impl Handler for ConsumerGroupHeartbeatRequest {
             Err(error @ GroupError::Retriable(RetriableGroupError::NotCoordinator)) => response
                 .with_error_code(error_mapping::group_code(&error) as i16)
                 .with_error_message(None),
-            Err(error) => response
-                .with_error_code(error_mapping::group_code(&error) as i16)
-                .with_error_message(Some(wire_str(&error.to_string()))),
+            Err(error) => {
+                let may_rejoin = broker.test_hooks.is_some() && call.request.member_epoch > 0;
+                let code = match error_mapping::group_code(&error) {
+                    // A test's calls delete a group before its expired members have noticed (D32).
+                    // Clients take the first error as fatal, and join again after the second.
+                    ErrorCode::GroupIdNotFound if may_rejoin => ErrorCode::UnknownMemberId,
+                    code => code,
+                };
+                response
+                    .with_error_code(code as i16)
+                    .with_error_message(Some(wire_str(&error.to_string())))
+            }
         }
     }
 }

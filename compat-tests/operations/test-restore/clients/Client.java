@@ -59,7 +59,7 @@ public final class Client {
         for (Future<?> result : results) {
             result.get();
         }
-        if (verb.equals("transact")) {
+        if (verb.equals("transact") || verb.equals("commit")) {
             producer.commitTransaction();
         } else if (verb.equals("abort")) {
             producer.abortTransaction();

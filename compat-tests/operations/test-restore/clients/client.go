@@ -60,8 +60,8 @@ func carryOut(producer *kgo.Client, verb string, values []string) error {
 	if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return err
 	}
-	if verb == "transact" || verb == "abort" {
-		return producer.EndTransaction(ctx, verb == "transact")
+	if verb == "transact" || verb == "commit" || verb == "abort" {
+		return producer.EndTransaction(ctx, verb != "abort")
 	}
 	return nil
 }

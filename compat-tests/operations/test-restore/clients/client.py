@@ -6,6 +6,7 @@ Each line of stdin is a verb with values, and is answered with `done` or `failed
     produce    sends the values with the idempotent producer
     transact   sends them in a transaction, and commits it
     begin      sends them in a transaction, and leaves it open
+    commit     sends them in that transaction, and commits it
     abort      aborts that transaction
 """
 
@@ -49,7 +50,7 @@ def carry_out(verb: str, values: list[str]) -> None:
     if verb in ("transact", "begin"):
         transactional.begin_transaction()
     send(idempotent if verb == "produce" else transactional, values)
-    if verb == "transact":
+    if verb in ("transact", "commit"):
         transactional.commit_transaction(PATIENCE_SECONDS)
     elif verb == "abort":
         transactional.abort_transaction(PATIENCE_SECONDS)
