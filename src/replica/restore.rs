@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::log_dirs::DeletedFiles;
-use crate::partition::Partition;
+use crate::partition::{FlushScope, Partition};
 use crate::replicas::Replicas;
-use ottla_base::common::{LeaderEpoch, TopicPartition};
+use ottla_base::common::{LeaderEpoch, Offset, TopicPartition};
 use ottla_base::env::{Env, try_map_parallel};
 use ottla_metadata::is_internal_topic;
 use ottla_storage::{
@@ -143,8 +143,31 @@ impl Drop for LogRestore {
 }
 
 impl Replicas {
-    /// Makes the start offsets of all logs durable. Blocks on the disk.
-    pub fn write_checkpoints(&self) -> Result<(), RestoreError> {
+    /// Durably raises the start offset of each replica for a reset, and frees the room of large
+    /// logs. Blocks on the disk.
+    pub fn discard_records(
+        &self,
+        ends: &[(Arc<Partition>, Offset)],
+        now_ms: i64,
+    ) -> Result<(), RestoreError> {
+        ends.iter().for_each(|(partition, offset)| partition.discard_records_below(*offset));
+        self.write_checkpoints()?;
+        for (partition, _) in ends {
+            match partition.delete_discarded_segments(now_ms) {
+                Ok(segments) if segments.is_empty() => {}
+                Ok(segments) => {
+                    // The flush notes the new start, by which a startup tells this from a loss.
+                    self.log_dirs.schedule_flush(partition, FlushScope::SealedSegments);
+                    let files = DeletedFiles::Segments(segments);
+                    self.log_dirs.schedule_removal(partition.dir_index(), 0, files);
+                }
+                Err(error) => self.log_dirs.handle_dir_error(partition.dir_index(), &error),
+            }
+        }
+        Ok(())
+    }
+
+    fn write_checkpoints(&self) -> Result<(), RestoreError> {
         self.log_dirs.write_checkpoints().then_some(()).ok_or(RestoreError::Checkpoints)
     }
 }

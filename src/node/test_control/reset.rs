@@ -50,10 +50,8 @@ async fn discard_records_and_offsets(
             partition.isr.contains(&broker.id).then_some((replica, *end_offset))
         });
         let (in_sync, replicas) = (Vec::from_iter(in_sync), broker.replicas.clone());
-        move || {
-            in_sync.iter().for_each(|(replica, offset)| replica.discard_records_below(*offset));
-            replicas.write_checkpoints().map_err(|error| error.to_string())
-        }
+        let now_ms = broker.env.clock.wall_ms();
+        move || replicas.discard_records(&in_sync, now_ms).map_err(|error| error.to_string())
     });
     discarding.await?;
     let of_members =

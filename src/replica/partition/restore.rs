@@ -3,7 +3,14 @@
 use super::Partition;
 use ottla_base::common::Offset;
 use ottla_base::env::Instant;
-use ottla_storage::{DeletedLog, DiskError, LogDir, LogSnapshot, SnapshotDir, StagedLog};
+use ottla_storage::{
+    DeletedLog, DeletedSegments, DiskError, LogDir, LogSnapshot, SnapshotDir, StagedLog,
+};
+
+/// A new segment for each small log would make a reset several times slower.
+const DISCARDED_BYTES_MAX: u64 = 1 << 20;
+/// Each snapshot adds a segment, with its files and a descriptor.
+const DISCARDED_SEGMENTS_MAX: usize = 8;
 
 impl Partition {
     /// Whether this replica leads, or can follow, with a whole log that is not being moved.
@@ -27,7 +34,7 @@ impl Partition {
 
     /// Like [`Partition::delete_records`], but for any `cleanup.policy`, and on any replica in
     /// sync. `offset` must be committed.
-    pub fn discard_records_below(&self, offset: Offset) {
+    pub(crate) fn discard_records_below(&self, offset: Offset) {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark();
             if state.log_mut().is_some_and(|log| log.advance_start_offset(offset).unwrap_or(false))
@@ -37,6 +44,24 @@ impl Partition {
                 state.waiters_mut().wake_all(wakeups);
             }
         });
+    }
+
+    /// Deletes all segments if the log has no records left, and they are large or many. Retention
+    /// would keep the active one for days. The caller removes the files.
+    pub(crate) fn delete_discarded_segments(
+        &self,
+        now_ms: i64,
+    ) -> Result<DeletedSegments, DiskError> {
+        self.with_state(|state, _| {
+            let log = state.log_mut().filter(|log| {
+                log.start_offset() == log.end_offset()
+                    && (log.size_bytes() > DISCARDED_BYTES_MAX
+                        || log.segment_count() > DISCARDED_SEGMENTS_MAX)
+            });
+            let Some(log) = log else { return Ok(DeletedSegments::default()) };
+            log.roll(now_ms)?;
+            log.delete_segments_below(log.end_offset())
+        })
     }
 
     /// Tells a follower in sync what its leader has committed, ahead of its next fetch.
