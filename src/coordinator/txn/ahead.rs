@@ -1,5 +1,6 @@
 //! Runs the sweeps at once, as they would run after some time (D34).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::coordinator::TxnCoordinator;
@@ -7,7 +8,7 @@ use super::machine::{TxnDecider, TxnRequest};
 use super::state::TxnMachine;
 use super::sweep::SweepKind;
 use crate::shards::submit_if_leading;
-use ottla_base::common::TransactionalId;
+use ottla_base::common::{TopicPartition, TransactionalId};
 use ottla_base::machine::{Runtime, SubmitError};
 
 const MARKER_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -33,14 +34,19 @@ impl TxnRequest for SweepAhead {
 impl TxnCoordinator {
     /// Aborts transactions and expires ids as if `ahead_ms` had passed. Returns the number of aborts,
     /// once their markers and those of all earlier ends are written, however long that takes.
+    /// Transactions with a partition in `unwritable` are not waited for.
     ///
     /// # Errors
     /// A shard that this broker leads cannot write.
-    pub async fn sweep_ahead(&self, ahead_ms: i64) -> Result<usize, SubmitError> {
+    pub async fn sweep_ahead(
+        &self,
+        ahead_ms: i64,
+        unwritable: &BTreeSet<TopicPartition>,
+    ) -> Result<usize, SubmitError> {
         let mut aborted = 0;
         for shard in self.inner.shards.all().values() {
             aborted += sweep_shard(shard, SweepKind::Abort, ahead_ms).await?;
-            self.wait_for_markers(shard).await;
+            self.wait_for_markers(shard, unwritable).await;
             sweep_shard(shard, SweepKind::Expire, ahead_ms).await?;
         }
         Ok(aborted)
@@ -48,10 +54,16 @@ impl TxnCoordinator {
 
     /// Waits until the transactions that are prepared now have completed, or the shard has resigned.
     /// Clients go on meanwhile, so there may never be a moment without any.
-    async fn wait_for_markers(&self, shard: &Runtime<TxnMachine>) {
+    async fn wait_for_markers(
+        &self,
+        shard: &Runtime<TxnMachine>,
+        unwritable: &BTreeSet<TopicPartition>,
+    ) {
         let prepared = shard.peek(|txns, _| {
-            let prepared =
-                txns.iter().filter(|(_, (txn, _))| txn.state.prepared_result().is_some());
+            let prepared = txns.iter().filter(|(_, (txn, _))| {
+                txn.state.prepared_result().is_some()
+                    && !txn.partitions.iter().any(|it| unwritable.contains(it))
+            });
             Vec::from_iter(prepared.map(|(id, (_, position))| (id.clone(), *position)))
         });
         for (id, position) in prepared.unwrap_or_default() {

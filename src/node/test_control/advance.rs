@@ -1,5 +1,6 @@
 //! `advance`: runs each sweep once, as if time had passed. No clock moves (D34).
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::brokers::RunningBrokers;
 use super::{TestControl, TestError};
+use ottla_base::common::TopicPartition;
 use ottla_base::machine::SubmitError;
 use ottla_broker::Broker;
 
@@ -41,11 +43,16 @@ impl TestControl {
     pub async fn advance(&self, params: AdvanceParams) -> Result<AdvanceResult, TestError> {
         let running = self.running_brokers().await?;
         let ahead_ms = params.ms.min(AHEAD_MS_MAX) as i64;
+        // A replica that stays behind only keeps the tombstones from being removed.
+        drop(running.retry(|| ready(check_in_sync(&running))).await);
         running.retry(|| ready(check_settled(&running))).await.map_err(TestError::Conflict)?;
         // An open transaction holds compaction back, so it goes first.
-        let abort = |broker: Arc<Broker>| async move { broker.txns.sweep_ahead(ahead_ms).await };
+        let abort = |broker: Arc<Broker>| {
+            let unwritable = unwritable_partitions(&running);
+            async move { broker.txns.sweep_ahead(ahead_ms, &unwritable).await }
+        };
         let aborted_transactions = sweep(&running, "abort transactions", abort).await?;
-        // A group whose members expire is not deleted with them, which would be fatal for clients.
+        // Members expire last, so that the living ones find their offsets when they rejoin.
         let expire = |broker: Arc<Broker>| async move {
             let count = broker.groups.expire_offsets_ahead(ahead_ms).await?;
             if params.sessions {
@@ -79,6 +86,17 @@ where
     Ok(counts.unwrap_or_else(late).map_err(explain)?.iter().sum())
 }
 
+/// These take no marker until a node is started, which cannot happen during a call.
+fn unwritable_partitions(running: &RunningBrokers<'_>) -> BTreeSet<TopicPartition> {
+    let image = running.image();
+    let unwritable = image.topics().partitions().filter(|(topic, index, partition)| {
+        let leader = partition.leader.and_then(|id| running.replica(id, &topic.name, *index));
+        !leader.is_some_and(|it| it.is_writable())
+            && partition.replicas.iter().any(|id| running.broker(*id).is_none())
+    });
+    unwritable.map(|(topic, index, _)| TopicPartition::new(topic.name.clone(), index)).collect()
+}
+
 /// A replica sweeps only what it knows to be committed, and a follower learns that with its next
 /// fetch. One that swept less would bring the records back if it became the leader.
 fn share_high_watermarks(running: &RunningBrokers<'_>) {
@@ -89,6 +107,18 @@ fn share_high_watermarks(running: &RunningBrokers<'_>) {
         let committed = in_sync.clone().map(|replica| replica.high_watermark()).max().unwrap_or(0);
         in_sync.for_each(|replica| replica.learn_high_watermark(committed));
     }
+}
+
+/// Fails while the replicas of a node that has just been started are on their way into the ISRs.
+fn check_in_sync(running: &RunningBrokers<'_>) -> Result<(), String> {
+    let image = running.image();
+    let is_catching_up = image.topics().partitions().any(|(topic, _, partition)| {
+        !topic.is_internal()
+            && partition.isr.len() < partition.replicas.len()
+            && !partition.is_reassigning()
+            && partition.replicas.iter().all(|id| running.broker(*id).is_some())
+    });
+    if is_catching_up { Err("a replica is out of sync".to_owned()) } else { Ok(()) }
 }
 
 /// Fails until the partitions of stopped nodes have their new leaders, and all nodes know that.
