@@ -53,6 +53,23 @@ impl RunningBrokers<'_> {
         self.broker(id)?.replicas.topics.partition(topic, index)
     }
 
+    /// Whether enough nodes run to change the metadata.
+    pub fn has_majority(&self) -> bool {
+        let config = &self.control.config;
+        let voters = config.process_node_ids().take(config.local_voter_count());
+        let stopped = voters.filter(|id| self.broker(BrokerId(*id)).is_none()).count();
+        stopped == 0 || 2 * stopped < config.local_voter_count()
+    }
+
+    /// Says so if a replica lacks its log, which would otherwise look like a missing leader.
+    pub fn explain_missing_log(&self, topic: &str, index: i32) -> Option<String> {
+        let lacks_log = |id: &BrokerId| {
+            self.replica(*id, topic, index).is_some_and(|it| it.with_log(|_| ()).is_err())
+        };
+        let id = self.brokers.iter().map(|broker| broker.id).find(lacks_log)?;
+        Some(format!("node {id} has no log of {topic}-{index}; is its disk full or broken?"))
+    }
+
     /// Repeats `attempt` until it succeeds. Returns its last error after [`STEP_TIMEOUT`].
     pub async fn retry<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, String>
     where

@@ -71,11 +71,12 @@ impl RunningBrokers<'_> {
                 isr.contains(id) && replica(id).is_some_and(|it| it.is_restorable())
             };
             let needs_all = scope == ReplicaScope::All && !topic.is_internal();
+            let explain = |reason| self.explain_missing_log(&topic.name, index).unwrap_or(reason);
             if !leader.as_ref().and_then(replica).is_some_and(|it| it.is_leading()) {
-                passing = passing.and(Err(format!("{} has no leader", name())));
+                passing = passing.and(Err(explain(format!("{} has no leader", name()))));
             } else if needs_all && (partition.is_reassigning() || !replicas.iter().all(is_ready)) {
                 let reason = format!("a replica of {} is out of sync, or being moved", name());
-                passing = passing.and(Err(reason));
+                passing = passing.and(Err(explain(reason)));
             }
         }
         passing

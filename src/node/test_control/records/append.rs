@@ -34,6 +34,12 @@ impl TestControl {
         let StagedRecords { count, topics, mut batches } = staged;
         let running = self.running_brokers().await?;
         let image = running.image();
+        if !running.has_majority()
+            && let Some(name) = topics.keys().find(|name| image.topic(name).is_none())
+        {
+            let reason = format!("cannot create topic `{name}`; start a majority of the nodes");
+            return Err(TestError::Conflict(reason));
+        }
         let existing = batches.iter().filter(|it| image.topic(&it.partition.topic).is_some());
         let existing = existing.map(|it| &it.partition).collect();
         wait_for_leaders(&running, existing).await.map_err(TestError::Conflict)?;
@@ -67,6 +73,8 @@ async fn wait_for_leaders(
         let Some(partition) = waiting.first() else { return ready(Ok(Ok(()))) };
         let reason =
             format!("{partition} has no leader, or too few replicas in sync; start its nodes");
+        let reason =
+            running.explain_missing_log(&partition.topic, partition.partition).unwrap_or(reason);
         // No election helps a partition whose replicas are all stopped.
         let may_pass = brokers.iter().any(|broker| may_have_replica(broker, partition));
         ready(if may_pass { Err(reason) } else { Ok(Err(reason)) })
