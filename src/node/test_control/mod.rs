@@ -141,7 +141,10 @@ impl TestControl {
         let has_start = || snapshot_store::exists(&self.env.files, &self.dir.join(START_SNAPSHOT));
         let adds_nothing = self.late_topics.is_empty() && self.config.ottla.test_seed.is_none();
         match &self.config.ottla.test_from {
-            Some(path) if !has_start() => self.fork(Path::new(path), adds_nothing).await?,
+            // A start may have ended between the seeding and the snapshot.
+            Some(path) if !has_start() && !self.is_seeded() => {
+                self.fork(Path::new(path), adds_nothing).await?
+            }
             Some(path) => {
                 tracing::warn!(path, "`--from` is ignored: the data directory has been used")
             }

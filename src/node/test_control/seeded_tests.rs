@@ -188,6 +188,24 @@ async fn a_seed_file_is_applied_once_per_data_directory() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_fork_that_ended_before_its_first_snapshot_keeps_its_seeded_records() {
+    let empty = r#"{"format":1,"folder":"0","node_count":1,"next_producer_id":0,"topics":[]}"#;
+    let files = Files::with_contents(&[
+        ("/in/s", r#"{"topic":"t","value":1}"#),
+        ("/in/snapshot.json", empty),
+    ]);
+    let settings = [("ottla.test.seed", "/in/s"), ("ottla.test.from", "/in")];
+    for _ in 0..2 {
+        let node = try_start(files.clone(), "t:1", &settings).await.unwrap();
+        assert_eq!(summary(&node, "t", 0), "-=1");
+        files.remove_dir_all(&control(&node).dir.join("start")).unwrap();
+        node.shut_down(Duration::from_secs(5)).await.unwrap();
+        let Files::Sim(disk) = &files else { unreachable!() };
+        disk.kill();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn retention_looks_ahead_but_calls_do_not_add_up_and_later_records_are_new() {
     let node = start("t:1; forever:1:retention.ms=-1").await;
     let old = Record::new("t", "old").timestamp(NOW_MS - 8 * DAY_MS as i64);

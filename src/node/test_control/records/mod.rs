@@ -106,12 +106,16 @@ impl TestControl {
         self.write_records(self.stage_lines(chunks).await?, None).await
     }
 
+    pub(super) fn is_seeded(&self) -> bool {
+        self.env.files.exists(&self.dir.join(DONE_MARK))
+    }
+
     /// Applies `--seed`, unless an earlier start on this data directory has.
     pub(super) async fn seed_from_file(&self) -> Result<(), TestError> {
         let Some(path) = &self.config.ottla.test_seed else { return Ok(()) };
         let files = &self.env.files;
         let [begun, done] = [BEGUN_MARK, DONE_MARK].map(|name| self.dir.join(name));
-        if files.exists(&done) {
+        if self.is_seeded() {
             tracing::warn!(path, "the seed file is ignored: this data directory has been seeded");
             return Ok(());
         }
