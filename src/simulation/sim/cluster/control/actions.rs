@@ -104,13 +104,20 @@ impl Actor {
     }
 
     pub async fn end_txn(&mut self, producer: BatchProducer, commit: bool) {
+        assert_eq!(self.try_end_txn(producer, commit).await, 0);
+    }
+
+    /// Returns the error code.
+    pub async fn try_end_txn(&mut self, producer: BatchProducer, commit: bool) -> i16 {
         let request = EndTxnRequest::default()
             .with_transactional_id(transactional_id())
             .with_producer_id(producer.id.0.into())
             .with_producer_epoch(producer.epoch.0)
             .with_committed(commit);
-        self.ask(Destination::TxnCoordinator(TRANSACTIONAL_ID), &request, 5, |it| it.error_code)
-            .await;
+        self.0.insist();
+        let coordinator = Destination::TxnCoordinator(TRANSACTIONAL_ID);
+        let response = self.0.request(coordinator, &request, 5, |it| it.error_code).await;
+        response.expect("served").error_code
     }
 
     /// The log start offset and the high watermark.

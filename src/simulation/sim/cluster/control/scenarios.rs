@@ -12,21 +12,25 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::super::super::DATA_DIR;
 use super::super::super::client::topic_name;
 use super::super::super::model::RecordValue;
 use super::super::client::Destination;
-use super::super::hosts::SimCluster;
+use super::super::hosts::{NodeStatus, SimCluster};
 use super::super::offsets::group_id;
 use super::super::scenarios::SECOND;
 use super::super::topics;
 use super::super::topology::Topology;
 use super::actions::{Actor, GROUP};
 use super::named;
+use ottla_base::common::ProducerEpoch;
 use ottla_base::env::{FileOp, seeds};
-use ottla_node::TestError;
+use ottla_node::{AdvanceParams, Record, TestError};
 use ottla_protocol::batch::BatchProducer;
+use ottla_protocol::error::ErrorCode;
 
 const ENOSPC: i32 = 28;
+const AN_HOUR: AdvanceParams = AdvanceParams { ms: 3_600_000, sessions: true };
 
 pub fn one_node() -> Topology {
     Topology::new(&[1], &[1])
@@ -185,6 +189,83 @@ fn a_group_keeps_its_member_while_its_offsets_follow_a_reset_and_a_restore() {
         assert_eq!(actor.committed("t").await, None);
         heartbeat.member_epoch = epoch;
         actor.ask(coordinator, &heartbeat, 1, |it| it.error_code).await;
+        // Once the member has expired the group goes, which must not be fatal for it.
+        cluster.control().advance(AN_HOUR).await.expect("advanced");
+        cluster.reset(&[]).await.expect("reset");
+        let response = actor.0.request(coordinator, &heartbeat, 1, |it| it.error_code).await;
+        assert_eq!(response.expect("served").error_code, ErrorCode::UnknownMemberId as i16);
+    });
+}
+
+#[test]
+fn a_producer_that_commits_what_a_reset_has_aborted_is_told_to_abort() {
+    run(async |cluster| {
+        let mut actor = cluster.actor();
+        let mut producer = actor.init_producer(true).await;
+        actor.write_as("t", producer).await;
+        cluster.reset(&[]).await.expect("reset");
+        assert_eq!(actor.try_end_txn(producer, true).await, ErrorCode::TransactionAbortable as i16);
+        actor.end_txn(producer, false).await;
+        // A commit after the producer's own abort is its mistake, as in Kafka.
+        producer.epoch = ProducerEpoch(producer.epoch.0 + 1);
+        actor.write_as("t", producer).await;
+        actor.end_txn(producer, false).await;
+        assert_eq!(actor.try_end_txn(producer, true).await, ErrorCode::InvalidTxnState as i16);
+    });
+}
+
+#[test]
+fn advance_waits_for_no_marker_that_needs_a_stopped_node_but_for_a_node_that_catches_up() {
+    run_on(&three_nodes(), &async |cluster: &mut SimCluster| {
+        let mut actor = cluster.actor();
+        actor.set_config("min.insync.replicas", "3").await;
+        let producer = actor.init_producer(true).await;
+        actor.write_as("t", producer).await;
+        cluster.stop(&[3]).await;
+        let result = cluster.control().advance(AN_HOUR).await.expect("advanced");
+        assert_eq!(result.aborted_transactions, 1);
+        cluster.start(3).await;
+        while cluster.status(3) != NodeStatus::Running {
+            cluster.clock.sleep(SECOND / 1000).await;
+        }
+        cluster.control().advance(AN_HOUR).await.expect("advanced");
+        assert_eq!(cluster.image().topic("t").expect("a topic").partitions[&0].isr.len(), 3);
+        assert_eq!(actor.read("t", 0).await, BTreeSet::new());
+    });
+}
+
+#[test]
+fn a_call_that_needs_a_majority_or_room_on_the_disk_says_so() {
+    let records = || vec![Record::new("new", 0_u64.to_be_bytes())];
+    run_on(&three_nodes(), &async |cluster: &mut SimCluster| {
+        cluster.kill(&[2, 3]).await;
+        let error = cluster.control().seed(records()).await.expect_err("refused");
+        assert_eq!(error.to_string(), "cannot create topic `new`; start a majority of the nodes");
+    });
+    run_on(&Topology::new(&[1], &[1, 2]).replicated(2, 1), &async |cluster: &mut SimCluster| {
+        cluster.fill_disk(2);
+        cluster.actor().create("new", 1).await;
+        let error = cluster.control().restore(named("start")).await.expect_err("refused");
+        assert!(error.to_string().starts_with("node 2 has no log of new-0"), "{error}");
+    });
+}
+
+#[test]
+fn a_reset_frees_the_room_of_a_large_log_which_is_no_damage_after_a_crash() {
+    run(async |cluster| {
+        let (mut actor, nodes) = (cluster.actor(), cluster.topology.nodes());
+        actor.set_config("internal.segment.bytes", "9000000").await;
+        cluster.clock.sleep(SECOND).await;
+        let records = vec![Record::new("t", 0_u64.to_be_bytes()).key(vec![0; 600_000]); 2];
+        cluster.control().seed(records).await.expect("seeded");
+        let segment = format!("{DATA_DIR}/t-0/{:020}.log", 0);
+        assert!(nodes.iter().all(|node| cluster.files(*node).exists(segment.as_ref())));
+        cluster.reset(&[]).await.expect("reset");
+        assert!(!nodes.iter().any(|node| cluster.files(*node).exists(segment.as_ref())));
+        cluster.kill(&nodes).await;
+        cluster.start_complete().await;
+        assert_eq!(actor.bounds("t", 0).await, [2, 2]);
+        cluster.assert_no_damage();
     });
 }
 
