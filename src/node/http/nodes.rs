@@ -1,5 +1,6 @@
 //! The routes that list, stop, kill and start the nodes of a local cluster.
 
+use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -72,7 +73,7 @@ async fn handle_action(
     }
 }
 
-pub(super) fn json_response(status: StatusCode, body: &Value) -> Response {
+pub(super) fn json_response(status: StatusCode, body: &dyn Display) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], format!("{body}\n")).into_response()
 }
 

@@ -64,11 +64,15 @@ impl TestRoutes {
         self.raw(move |control, body| async move { call(control, read_json(body).await?).await })
     }
 
-    /// This call may wait for long, so it ends when its client goes away.
+    /// This call may wait for long, so it ends when its client goes away. A full journal takes too
+    /// long to write for the thread of the quorum.
     fn requests(&self) -> MethodRouter {
-        let control = self.control.clone();
+        let Self { control, tasks } = self.clone();
         post(async move |body: Body| {
-            respond(async { control.requests(&read_json(body).await?).await }.await)
+            let result = async { control.requests(&read_json(body).await?).await }.await;
+            tasks.spawn_blocking(move || respond(result)).await.unwrap_or_else(|error| {
+                error_response(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string())
+            })
         })
     }
 
@@ -105,16 +109,33 @@ async fn read_json<P: DeserializeOwned>(body: Body) -> Result<P, TestError> {
         text @ [b'{', ..] => text,
         _ => return Err(TestError::Invalid("the body must be a JSON object".to_owned())),
     };
-    serde_json::from_slice(text).map_err(|error| TestError::Invalid(error.to_string()))
+    serde_json::from_slice(text).map_err(|error| {
+        TestError::Invalid(match field_of(&error, text) {
+            Some(field) => format!("`{field}`: {error}"),
+            None => error.to_string(),
+        })
+    })
+}
+
+/// The field with a wrong value. serde gives only a position, in a text that a kit's user never sees.
+fn field_of<'a>(error: &serde_json::Error, text: &'a [u8]) -> Option<&'a str> {
+    if !error.is_data() || !error.to_string().starts_with("invalid ") {
+        return None;
+    }
+    let lines = text.split_inclusive(|byte| *byte == b'\n').take(error.line().checked_sub(1)?);
+    let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
+    let mut parts = str::from_utf8(text.get(..end)?).ok()?.rsplit('"');
+    parts.find(|part| part.trim_start().starts_with(':'))?;
+    parts.next()
 }
 
 /// A call without a result is answered with `{}`.
 fn respond(result: Result<impl Serialize, TestError>) -> Response {
-    let error = match result.map(|value| serde_json::json!(value)) {
-        Ok(serde_json::Value::Null) => {
-            return json_response(StatusCode::OK, &serde_json::json!({}));
-        }
-        Ok(value) => return json_response(StatusCode::OK, &value),
+    let to_text =
+        |value| serde_json::to_string(&value).map_err(|it| TestError::Failure(it.to_string()));
+    let error = match result.and_then(to_text) {
+        Ok(text) if text == "null" => return json_response(StatusCode::OK, &"{}"),
+        Ok(text) => return json_response(StatusCode::OK, &text),
         Err(error) => error,
     };
     let status = match error {
@@ -123,4 +144,19 @@ fn respond(result: Result<impl Serialize, TestError>) -> Response {
         TestError::Failure(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     error_response(status, &error.to_string())
+}
+
+#[tokio::test]
+async fn a_wrong_value_is_refused_with_the_name_of_its_field() {
+    let table = [
+        (r#"{"match":{"api":"Fetch","partition":"0"}}"#, "`partition`: invalid type"),
+        (r#"{"match":{"topic":["a","b"]},"count":1}"#, "`topic`: invalid type"),
+        ("{\r\n \"after\": true,\r\n \"error\" : 6\r\n}", "`error`: invalid type"),
+        (r#"{"delay_ms":-1,"count":1}"#, "`delay_ms`: invalid value"),
+        (r#"{"count":1,"delay":1}"#, "unknown field `delay`"),
+    ];
+    for (text, start) in table {
+        let error = read_json::<ottla_broker::Fault>(text.into()).await.unwrap_err().to_string();
+        assert!(error.starts_with(start), "{error}");
+    }
 }
