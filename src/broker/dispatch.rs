@@ -198,6 +198,20 @@ impl Dispatcher {
         None
     }
 
+    /// Passes a request to its handler, with the `sample` that [`Self::count`] has returned for it.
+    #[inline(always)]
+    pub(super) fn route(
+        &self,
+        incoming: IncomingRequest,
+        sample: Option<RequestSample>,
+    ) -> Serving<'_> {
+        let route = move |incoming| handlers::route_on_broker(self, incoming);
+        match sample {
+            None => route(incoming),
+            Some(sample) => Box::pin(self.serve_timed(incoming, sample, route)),
+        }
+    }
+
     /// Serves a Produce. Its handler encodes the response, which may be deferred or not sent.
     pub(super) async fn serve_produce(&self, incoming: IncomingRequest) -> RequestProgress {
         let start = self.start_measuring();
@@ -287,11 +301,7 @@ impl Service for Dispatcher {
         match self.count(header) {
             // Produce is the hottest request, so it avoids the allocation in `route`.
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,
-            None => handlers::route_on_broker(self, incoming).await,
-            Some(sample) => {
-                let route = |incoming| handlers::route_on_broker(self, incoming);
-                Box::pin(self.serve_timed(incoming, sample, route)).await
-            }
+            sample => self.route(incoming, sample).await,
         }
     }
 

@@ -107,7 +107,7 @@ impl TestCall {
     }
 
     /// Returns the broker's answer.
-    pub async fn run(&self, env: &Env) -> Result<Value, Failure> {
+    pub async fn run(&self, env: &Env) -> Result<String, Failure> {
         let (path, body) = self.action.request(env)?;
         let address = self.http.as_deref().unwrap_or_default().trim_start_matches("http://");
         let address = address.trim_end_matches('/');
@@ -115,10 +115,11 @@ impl TestCall {
             Failure::runtime(format!("no answer from {address}: {error}"))
                 .hint("`--http` is the address `http` of the ready line, and speaks no TLS")
         })?;
-        let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-        if status.is_success() && answer.is_object() {
-            return self.action.check(&answer).map(|()| answer);
+        let text = String::from_utf8_lossy(bytes.trim_ascii());
+        if status.is_success() && text.starts_with('{') {
+            return self.action.check(&text).map(|()| text.into_owned());
         }
+        let answer: Value = serde_json::from_str(&text).unwrap_or_default();
         Err(match (answer["error"].as_str(), status) {
             (Some(reason), StatusCode::BAD_REQUEST) => Failure::usage(reason),
             (Some(reason), StatusCode::UNAUTHORIZED) => {
@@ -181,15 +182,16 @@ impl Action {
     }
 
     /// A script can then assert on the journal by the exit code.
-    fn check(&self, answer: &Value) -> Result<(), Failure> {
+    fn check(&self, answer: &str) -> Result<(), Failure> {
         let Self::Requests { query } = self else { return Ok(()) };
         // The broker has read the query, and written the answer, with these types.
+        let query = query.trim_start_matches('\u{feff}');
         let query: JournalQuery = serde_json::from_str(query).unwrap_or_default();
-        let found: JournalResult = serde_json::from_value(answer.clone()).unwrap_or_default();
+        let found: JournalResult = serde_json::from_str(answer).unwrap_or_default();
         found.check(query.min).map_err(|reason| {
             Failure::runtime(reason).hint(match found.dropped {
                 0 => "`wait_ms` says how long to wait for them",
-                _ => "ask only for those `after` a later number, or reset the broker",
+                _ => "a reset empties the journal",
             })
         })
     }

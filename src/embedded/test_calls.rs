@@ -99,6 +99,12 @@ impl TestCalls {
         Ok(found.requests)
     }
 
+    /// The `seq` of the journal's newest entry. With [`JournalQuery::after`], a later query then
+    /// finds only what has happened since, however full the journal is.
+    pub fn last_request_seq(&self) -> Result<u64, Error> {
+        self.call(async |control| Ok(control.requests(&JournalQuery::default()).await?.last))
+    }
+
     /// Lets retention, compaction and timeouts run as if `duration` had passed. With `sessions`, the
     /// members of groups expire too.
     pub fn advance(&self, duration: Duration, sessions: bool) -> Result<AdvanceResult, Error> {

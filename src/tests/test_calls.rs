@@ -28,6 +28,7 @@ fn check_test_calls(calls: &TestCalls, bootstrap: &str) {
     let refused = calls.requests(JournalQuery::fault(fault.unwrap())).unwrap();
     assert_eq!(refused[0].items[0].error.as_deref(), Some("NOT_ENOUGH_REPLICAS"));
     assert_eq!(read_first_order(bootstrap), "coffee");
+    assert!(calls.last_request_seq().unwrap() > refused[0].seq);
     calls.clear_faults(None).unwrap();
 
     let unmet = JournalQuery::new(RequestMatch::api("EndTxn")).wait_for(1, Duration::ZERO);

@@ -23,6 +23,13 @@ struct Writer {
     partition: i32,
 }
 
+/// `None` unless an idempotent producer writes to a known topic.
+fn batch_of(item: &Item) -> Option<(Writer, ProducedBatch)> {
+    let batch = item.batch.filter(|it| it.producer_id >= 0)?;
+    let (topic, partition) = item.topic.clone().zip(item.partition)?;
+    Some((Writer { producer_id: batch.producer_id, topic, partition }, batch))
+}
+
 struct FailedBatch {
     batch: ProducedBatch,
     error_code: i16,
@@ -48,17 +55,24 @@ impl FailedBatch {
 pub struct HeldBatches(Mutex<IndexMap<Writer, FailedBatch>>);
 
 impl HeldBatches {
+    /// Marks the items of a Produce that [`Self::hold_back`] will fail, before they meet a rule.
+    pub fn mark_held(&self, items: &mut [Item]) {
+        let failed = lock(&self.0);
+        for item in items {
+            let Some((writer, batch)) = batch_of(item) else { continue };
+            item.is_held = failed.get(&writer).is_some_and(|earliest| {
+                earliest.batch.producer_epoch == batch.producer_epoch
+                    && earliest.batch.base_sequence < batch.base_sequence
+            });
+        }
+    }
+
     /// Takes the items of a Produce, in which those that are to fail have their error code. Gives
     /// one to those that must wait for an earlier batch.
     pub fn hold_back(&self, items: &mut [Item]) {
         let mut failed = lock(&self.0);
         for item in items {
-            let (Some(topic), Some(partition), Some(batch)) =
-                (&item.topic, item.partition, item.batch.filter(|it| it.producer_id >= 0))
-            else {
-                continue;
-            };
-            let writer = Writer { producer_id: batch.producer_id, topic: topic.clone(), partition };
+            let Some((writer, batch)) = batch_of(item) else { continue };
             let (sequence, error_code) = (batch.base_sequence, item.error_code);
             let earliest = failed
                 .get_mut(&writer)

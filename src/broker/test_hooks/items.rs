@@ -30,6 +30,8 @@ pub struct Item {
     pub offset: Option<i64>,
     pub records_bytes: Option<usize>,
     pub batch: Option<ProducedBatch>,
+    /// Whether its batch will fail because an earlier one was made to.
+    pub is_held: bool,
     /// Its own error code, or else that of a struct around it.
     pub error_code: i16,
     /// Where its own error code and its offset are in the frame of a response.

@@ -46,6 +46,8 @@ struct Ring {
     last_seq: u64,
     /// The entries up to this one were cleared, so they do not count as dropped.
     cleared_seq: u64,
+    /// No dropped entry has met a rule with a higher id.
+    dropped_fault_max: Option<u64>,
 }
 
 impl Ring {
@@ -73,7 +75,9 @@ impl RequestJournal {
             let entry = StoredEntry { seq: ring.last_seq, call, omitted_items, size_bytes };
             ring.entries.push_back(Arc::new(entry));
             while ring.entries.len() > ENTRIES_MAX || ring.size_bytes > RING_BYTES_MAX {
-                ring.size_bytes -= ring.entries.pop_front().map_or(0, |entry| entry.size_bytes);
+                let Some(oldest) = ring.entries.pop_front() else { break };
+                ring.size_bytes -= oldest.size_bytes;
+                ring.dropped_fault_max = ring.dropped_fault_max.max(oldest.call.fault);
             }
         });
     }
@@ -92,7 +96,10 @@ impl RequestJournal {
         selection: &Selection,
         clock: &Clock,
     ) -> Result<JournalResult, InvalidParams> {
-        if query.min > ENTRIES_MAX {
+        if query.wait_ms > 0 && query.min.is_none() {
+            return Err(InvalidParams("`wait_ms` needs `min`, the count to wait for".to_owned()));
+        }
+        if query.min > Some(ENTRIES_MAX) {
             return Err(InvalidParams(format!(
                 "`min` is above the {ENTRIES_MAX} entries that are kept"
             )));
@@ -100,11 +107,14 @@ impl RequestJournal {
         if query.wait_ms > WAIT_MS_MAX {
             return Err(InvalidParams(format!("`wait_ms` must be at most {WAIT_MS_MAX}")));
         }
-        let matches = |entry: &&Arc<StoredEntry>| {
-            let FinishedCall { key, fault, request, .. } = &entry.call;
-            query.fault.is_none_or(|id| *fault == Some(id))
-                && selection.items_of(*key, request).next().is_some()
-        };
+        let last_seq = self.0.borrow().last_seq;
+        if query.after > last_seq {
+            return Err(InvalidParams(format!(
+                "`after` must be the `seq` of an entry, and the newest is {last_seq}"
+            )));
+        }
+        // The entries that may match by an item that they have not kept.
+        let mut cut_count = 0;
         let (mut found, mut result) =
             (VecDeque::<Arc<StoredEntry>>::new(), JournalResult::default());
         let mut ring = self.0.subscribe();
@@ -113,10 +123,22 @@ impl RequestJournal {
             let removed_seq = ring.removed_seq();
             found.drain(..found.partition_point(|entry| entry.seq <= removed_seq));
             let seen_count = query.after.max(result.last).saturating_sub(removed_seq);
-            found.extend(ring.entries.iter().skip(seen_count as usize).filter(matches).cloned());
-            result.last = ring.last_seq;
-            result.dropped = removed_seq.saturating_sub(query.after.max(ring.cleared_seq));
-            found.len() >= query.min
+            for entry in ring.entries.iter().skip(seen_count as usize) {
+                let FinishedCall { key, fault, request, .. } = &entry.call;
+                if query.fault.is_some_and(|id| *fault != Some(id)) {
+                    continue;
+                }
+                if selection.items_of(*key, request).next().is_some() {
+                    found.push_back(entry.clone());
+                } else if entry.omitted_items > 0 && selection.may_match(*key, request) {
+                    cut_count += 1;
+                }
+            }
+            (result.last, result.dropped) = (ring.last_seq, cut_count);
+            if query.fault <= ring.dropped_fault_max {
+                result.dropped += removed_seq.saturating_sub(query.after.max(ring.cleared_seq));
+            }
+            found.len() >= query.min.unwrap_or(0)
         };
         if !is_enough(&ring.borrow()) {
             let deadline = clock.deadline_in(Duration::from_millis(query.wait_ms));

@@ -43,6 +43,9 @@ impl ObservedCall {
         let (hooks, time_ms) = (hooks.clone(), broker.env.clock.wall_ms());
         let mut call =
             Self { hooks, header, image, request, rule: None, fetch_session_id: None, time_ms };
+        if call.header.key == ApiKey::Produce {
+            call.hooks.held_batches.mark_held(&mut call.request.items);
+        }
         if call.header.key == ApiKey::Fetch
             && let Ok(fetch) = FetchRequest::decode(&mut incoming.body.clone(), call.header.version)
             && fetch.session_epoch > 0
@@ -50,6 +53,11 @@ impl ObservedCall {
             call.add_session_partitions(broker, &fetch);
         }
         call
+    }
+
+    /// Whether the request has met a rule of an earlier test. This one must find no trace of it.
+    pub fn is_from_before_reset(&self) -> bool {
+        self.rule.as_ref().is_some_and(|rule| self.hooks.rules.is_from_before_reset(rule))
     }
 
     /// An incremental Fetch is also for the partitions that only its session names.
@@ -142,7 +150,7 @@ impl Drop for ObservedCall {
                     || self.rule.as_ref().is_some_and(|rule| rule.selection.covers(item))
             });
         }
-        if !request.items.is_empty() {
+        if !request.items.is_empty() && !self.is_from_before_reset() {
             let (time_ms, fault) = (self.time_ms, self.rule.as_ref().map(|rule| rule.id));
             self.hooks.journal.append(FinishedCall { time_ms, key, version, fault, request });
         }

@@ -136,7 +136,7 @@ pub struct JournalQuery {
     /// Only entries whose `seq` is above this, which is usually the `last` of an earlier result.
     pub after: u64,
     /// The number of entries to wait for, for at most `wait_ms`.
-    pub min: usize,
+    pub min: Option<usize>,
     pub wait_ms: u64,
 }
 
@@ -158,7 +158,7 @@ impl JournalQuery {
     /// Waits until there are `min` entries, or until `timeout` is over.
     #[must_use]
     pub fn wait_for(self, min: usize, timeout: Duration) -> Self {
-        Self { min, wait_ms: whole_millis(timeout), ..self }
+        Self { min: Some(min), wait_ms: whole_millis(timeout), ..self }
     }
 }
 
@@ -179,11 +179,15 @@ pub struct JournalResult {
 
 impl JournalResult {
     /// Says why an assertion on these entries cannot hold, if there are to be `min` of them.
-    pub fn check(&self, min: usize) -> Result<(), String> {
+    pub fn check(&self, min: Option<usize>) -> Result<(), String> {
+        let min = min.unwrap_or(0);
         match (self.dropped, self.requests.len()) {
             (0, count) if count >= min => Ok(()),
             (0, count) => Err(format!("only {count} of {min} requests came")),
-            (dropped, _) => Err(format!("the journal has dropped {dropped} requests")),
+            (dropped, _) => Err(format!(
+                "the journal has dropped {dropped} requests; ask with `after`, which is now {}",
+                self.last
+            )),
         }
     }
 }

@@ -71,14 +71,6 @@ pub struct Rule {
     pub is_after: bool,
 }
 
-impl Rule {
-    fn matches(&self, key: ApiKey, request: &RequestSummary) -> bool {
-        let is_error = matches!(self.effect, Effect::Error(_));
-        let mut items = self.selection.items_of(key, request);
-        items.any(|item| !is_error || ErrorScope::of(key).can_fail(item))
-    }
-}
-
 fn effect_of(fault: &Fault) -> Result<Effect, InvalidParams> {
     let invalid = |cause: &str| Err(InvalidParams(cause.to_owned()));
     match (&fault.error, fault.delay_ms, fault.disconnect) {
@@ -137,7 +129,13 @@ impl BudgetedRule {
     }
 
     fn is_due(&self, key: ApiKey, request: &RequestSummary) -> bool {
-        !self.is_spent() && self.rule.matches(key, request)
+        let is_error = matches!(self.rule.effect, Effect::Error(_));
+        // What a budget is spent on must not depend on how many batches happen to be in flight.
+        let is_affected = |item: &Item| {
+            (!item.is_held || self.remaining == FaultCount::Forever)
+                && (!is_error || ErrorScope::of(key).can_fail(item))
+        };
+        !self.is_spent() && self.rule.selection.items_of(key, request).any(is_affected)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use super::items::{Item, Meaning, request_has};
 use super::params::{InvalidParams, RequestMatch};
+use ottla_base::common::quoted;
+use ottla_controller::check_topic_name;
 use ottla_protocol::api::{ApiKey, supported_apis};
 use ottla_protocol::header::RequestHeader;
 
@@ -65,16 +67,20 @@ impl Selection {
         Ok(Self { fields, apis })
     }
 
+    /// Whether the fields hold that are not about items.
+    pub fn may_match(&self, key: ApiKey, request: &RequestSummary) -> bool {
+        self.apis.contains(&key)
+            && self.fields.node.is_none_or(|node| node == request.node)
+            && holds(&self.fields.client_id, Some(&request.client_id))
+    }
+
     /// The items of a request of `key` that match.
     pub fn items_of<'a>(
         &'a self,
         key: ApiKey,
         request: &'a RequestSummary,
     ) -> impl Iterator<Item = &'a Item> {
-        let is_selected = self.apis.contains(&key)
-            && self.fields.node.is_none_or(|node| node == request.node)
-            && holds(&self.fields.client_id, Some(&request.client_id));
-        let items = if is_selected { &request.items[..] } else { &[] };
+        let items = if self.may_match(key, request) { &request.items[..] } else { &[] };
         items.iter().filter(|item| self.covers(item))
     }
 
@@ -110,6 +116,12 @@ fn check_values(fields: &RequestMatch) -> Result<(), String> {
     }
     if fields.topic.as_deref() == Some("") {
         return Err("`topic` is empty; leave it out to match every topic".to_owned());
+    }
+    if let Some(name) = fields.topic.as_deref().filter(|name| check_topic_name(name).is_err()) {
+        return Err(format!(
+            "`topic` must be one legal name, not a list or pattern: {}",
+            quoted(name)
+        ));
     }
     if let Some(index) = fields.partition.filter(|index| *index < 0) {
         return Err(format!("`partition` is {index}; leave it out to match every partition"));
@@ -163,7 +175,13 @@ pub fn find_by_name<T>(
     known: impl Iterator<Item = (&'static str, T)>,
     expected: &str,
 ) -> Result<T, InvalidParams> {
-    let simplify = |name: &str| name.replace(['_', '-', ' '], "").to_lowercase();
+    // Java's classes have the same names with these endings.
+    let simplify = |name: &str| {
+        name.trim_end_matches("Request")
+            .trim_end_matches("Exception")
+            .replace(['_', '-', ' '], "")
+            .to_lowercase()
+    };
     let name_start: String = name.chars().take(100).collect();
     let mut nearest = (3, None);
     for (candidate, value) in known {

@@ -12,7 +12,7 @@ use super::selection::is_from_node;
 use crate::Dispatcher;
 use crate::authorization::{ErrorTarget, InjectedError};
 use crate::dispatch::{encode_frame, encode_response, refuse};
-use crate::handlers::{self, Serving};
+use crate::handlers::Serving;
 use ottla_base::common::NO_OFFSET;
 use ottla_net::{CloseReason, IncomingRequest, Reply, RequestProgress, write_error_response};
 use ottla_protocol::api::ApiKey;
@@ -61,18 +61,10 @@ impl Dispatcher {
         Some(refuse(reason))
     }
 
-    /// Does the work of a request, as a broker without hooks would, once the gate lets it.
-    async fn serve_admitted(&self, incoming: IncomingRequest) -> RequestProgress {
-        let _pass = match self.role.test_hooks.as_ref().filter(|_| !is_from_node(&incoming.header))
-        {
-            Some(hooks) => hooks.gate.admit(incoming.header.key).await,
-            None => None,
-        };
-        let route = |incoming| handlers::route_on_broker(self, incoming);
-        match self.count(&incoming.header) {
-            None => route(incoming).await,
-            Some(sample) => self.serve_timed(incoming, sample, route).await,
-        }
+    /// Does the work of a request, as a broker without hooks would.
+    fn serve_admitted(&self, incoming: IncomingRequest) -> Serving<'_> {
+        let sample = self.count(&incoming.header);
+        self.route(incoming, sample)
     }
 
     async fn serve_client(
@@ -81,6 +73,8 @@ impl Dispatcher {
         incoming: IncomingRequest,
     ) -> RequestProgress {
         let key = incoming.header.key;
+        // The gate comes first, so that a request that waits for a reset meets no rule of before.
+        let pass = hooks.gate.admit(key).await;
         let mut call = ObservedCall::new(hooks, &self.role, &incoming);
         call.rule = hooks.rules.meet(key, &call.request);
         // A Fetch that waits must not outlast a new rule, or it would return records in spite of it.
@@ -110,6 +104,7 @@ impl Dispatcher {
         };
         if rule.is_after {
             let progress = self.serve_with_error(hooks, &mut call, None, incoming).await;
+            drop(pass);
             return RequestProgress::Done(self.affect_reply(hooks, call, &rule, progress).await);
         }
         let progress = match rule.effect {
@@ -117,10 +112,10 @@ impl Dispatcher {
                 self.serve_with_error(hooks, &mut call, Some(code), incoming).await
             }
             Effect::Delay(duration) => {
+                drop(pass);
                 self.delay(hooks, &rule, duration).await;
-                // The next test must find neither its records nor its entry.
-                if hooks.rules.is_from_before_reset(&rule) {
-                    call.request.items.clear();
+                let _pass = hooks.gate.admit(key).await;
+                if call.is_from_before_reset() {
                     return RequestProgress::Done(DISCONNECT);
                 }
                 self.serve_with_error(hooks, &mut call, None, incoming).await

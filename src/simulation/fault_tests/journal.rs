@@ -90,6 +90,8 @@ fn a_query_that_cannot_match_is_refused() {
     let table = [
         (JournalQuery::new(RequestMatch::api("Prodcue")), "did you mean `Produce`?"),
         (JournalQuery::new(produces().group("g")), "Produce never has a `group`"),
+        (JournalQuery::default().after(1), "`after` must be the `seq` of an entry"),
+        (JournalQuery { wait_ms: 1, ..JournalQuery::default() }, "`wait_ms` needs `min`"),
         (JournalQuery::fault(1), "no rule has had the id 1"),
         (JournalQuery::default().wait_for(10_001, SECOND), "`min` is above"),
         (JournalQuery::default().wait_for(1, Duration::MAX), "`wait_ms` must be at most"),
@@ -105,6 +107,7 @@ fn a_query_that_cannot_match_is_refused() {
 #[test]
 fn a_full_ring_tells_what_it_has_lost_and_a_cleared_one_has_lost_nothing() {
     with_bench(async |bench| {
+        let old = bench.inject(Fault::disconnect(RequestMatch::default()));
         for _ in 0..10_005 {
             bench.send_any(ApiKey::ListGroups, 0).await;
         }
@@ -116,8 +119,12 @@ fn a_full_ring_tells_what_it_has_lost_and_a_cleared_one_has_lost_nothing() {
         assert_eq!(summary(0).await, (10_000, 10_005, 5));
         assert_eq!(summary(3).await, (10_000, 10_005, 2));
         assert_eq!(summary(10_000).await, (5, 10_005, 0));
-        assert_eq!(summary(u64::MAX).await, (0, 10_005, 0));
-        bench.inject(Fault::disconnect(produces()));
+        assert_eq!(summary(10_005).await, (0, 10_005, 0));
+        let new = bench.inject(Fault::disconnect(produces()));
+        for (id, dropped) in [(old, 5), (new, 0)] {
+            let result = bench.control.requests(&JournalQuery::fault(id)).await.unwrap();
+            assert_eq!(result.dropped, dropped);
+        }
         bench.node.broker().test_hooks.as_ref().unwrap().clear_faults_and_journal();
         assert_eq!(bench.produce().await, 0);
         assert_eq!(summary(0).await, (1, 10_006, 0));
@@ -137,5 +144,9 @@ fn huge_requests_are_cut_and_push_others_out() {
         let entry = &result.requests[0];
         assert_eq!((entry.items.len(), entry.omitted_items), (34, Some(16)));
         assert!(result.dropped > 0 && result.requests.len() as u64 + result.dropped == 70);
+        for (matching, dropped) in [(RequestMatch::default().group("h"), 1), (produces(), 0)] {
+            let query = JournalQuery::new(matching).after(69);
+            assert_eq!(bench.control.requests(&query).await.unwrap().dropped, dropped);
+        }
     });
 }

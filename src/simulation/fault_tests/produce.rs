@@ -80,6 +80,20 @@ fn the_batches_behind_a_failed_first_one_wait_for_its_retry() {
 }
 
 #[test]
+fn held_batches_use_no_budget_but_meet_a_rule_that_has_none() {
+    with_bench(async |bench| {
+        bench.inject(Fault::error(produces(), "NOT_LEADER_OR_FOLLOWER").times(2));
+        bench.inject(Fault::error(produces(), "REQUEST_TIMED_OUT").after_work());
+        let timed_out = ErrorCode::RequestTimedOut as i16;
+        for codes in [[NOT_LEADER; 3], [NOT_LEADER; 3], [timed_out, 0, 0]] {
+            assert_eq!(send_batches(&bench, 0, &[0, 2, 4]).await, codes);
+        }
+        bench.inject(Fault::error(produces(), "INVALID_RECORD").forever());
+        assert_eq!(send_batches(&bench, 0, &[6, 8]).await, [ErrorCode::InvalidRecord as i16; 2]);
+    });
+}
+
+#[test]
 fn a_producer_that_gives_up_the_failed_batch_learns_of_the_gap_and_may_start_anew() {
     let invalid = ErrorCode::InvalidRecord as i16;
     let table = [

@@ -23,6 +23,7 @@ fn a_rule_that_cannot_take_effect_is_refused_with_its_cause() {
         (error(api("BrokerHeartbeat")),                       "only nodes send BrokerHeartbeat"),
         (error(api("SaslAuthenticate")),                      "part of a login"),
         (Fault::error(produces(), "NotCoordinator"),          "did you mean `NOT_COORDINATOR`?"),
+        (Fault::error(produces(), "InvalidRequestException"), "did you mean `INVALID_REQUEST`?"),
         (Fault::error(produces(), "BOOM"),                    "`BOOM` is not an error"),
         (Fault::error(produces(), "NONE"),                    "`NONE` is no error"),
         (error(produces().group("g")),                        "Produce never has a `group`"),
@@ -33,6 +34,7 @@ fn a_rule_that_cannot_take_effect_is_refused_with_its_cause() {
         (error(produces().node(9)),                           "there is no node 9"),
         (error(produces().partition(-1)),                     "`partition` is -1"),
         (error(produces().topic("")),                         "`topic` is empty"),
+        (error(produces().topic("orders.*")),                 "not a list or pattern"),
         (error(produces().client_id(&"c".repeat(40_000))),    "`client_id` is longer"),
         (error(produces().client_id("ottla-markers")),        "client id of nodes"),
         (error(produces()).times(0),                          "`count` must be at least 1"),
@@ -113,6 +115,38 @@ fn a_request_that_is_delayed_during_a_reset_leaves_no_trace() {
         assert_eq!(bench.end_offset(0), 0);
         assert_eq!(bench.entries(JournalQuery::default()).await, []);
     });
+}
+
+#[test]
+fn a_request_that_waits_for_a_reset_meets_no_rule_of_before() {
+    with_bench(async |bench| {
+        bench.inject(Fault::error(produces(), "INVALID_RECORD").forever());
+        let hooks = bench.node.broker().test_hooks.as_ref().unwrap();
+        let hold = hooks.gate.hold();
+        let reset = async {
+            bench.clock.sleep(SECOND).await;
+            hooks.clear_faults_and_journal();
+            drop(hold);
+        };
+        assert_eq!(tokio::join!(biased; bench.produce(), reset).0, 0);
+        assert_eq!(bench.entries(JournalQuery::default()).await[0].fault, None);
+    });
+}
+
+#[test]
+fn a_delay_holds_up_no_reset() {
+    for after in [false, true] {
+        with_bench(async |bench| {
+            bench.inject(Fault { after, ..Fault::delay(produces(), 10 * SECOND) });
+            let start = bench.clock.now();
+            let pause = async {
+                bench.clock.sleep(SECOND).await;
+                bench.node.broker().test_hooks.as_ref().unwrap().gate.hold().drained().await;
+                (bench.clock.now() - start).as_secs()
+            };
+            assert_eq!(tokio::join!(biased; bench.produce(), pause), (0, 1));
+        });
+    }
 }
 
 #[test]
