@@ -164,7 +164,7 @@ func (p *process) stop() (err error) {
 	p.stopOnce.Do(func() {
 		if p.end(patience); p.exitError != nil {
 			err = p.failure("ottla ended with %w", p.exitError)
-			// A broker that was killed has left its data. The name is checked, because a comma in TMPDIR cuts the path short.
+			// A broker that was killed has left its data. Only a directory that it has named itself is removed.
 			if dir, _ := p.ready["data_dir"].(string); ephemeralDir.MatchString(dir) {
 				_ = os.RemoveAll(dir)
 			}

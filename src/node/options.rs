@@ -1,5 +1,6 @@
 //! What a node is started with.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -45,7 +46,8 @@ impl NodeOptions {
 
     /// The data directory, if it is to be removed at the end.
     pub fn ephemeral_dir(&self) -> Option<PathBuf> {
-        self.is_ephemeral.then(|| PathBuf::from(&self.config.log.directories()[0]))
+        // `log.dirs` is split at commas, and a part of the path would be somebody else's directory.
+        self.is_ephemeral.then(|| self.config.log.directories().join(",").into())
     }
 
     /// With `--test` nothing in that directory is synced, by a single node or by those of a cluster.
@@ -61,6 +63,10 @@ impl NodeOptions {
     /// Creates that directory for its owner alone, since it lies where all users may look.
     pub(crate) fn create_ephemeral_dir(&self, files: &Files) -> Result<(), NodeError> {
         let Some(dir) = self.ephemeral_dir() else { return Ok(()) };
-        files.create_private_dir(&dir).map_err(NodeError::directory(&dir))
+        let created = match self.config.log.directories().len() {
+            1 => files.create_private_dir(&dir),
+            _ => Err(io::Error::other("a data directory can have no comma; set another TMPDIR")),
+        };
+        created.map_err(NodeError::directory(&dir))
     }
 }

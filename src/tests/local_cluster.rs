@@ -144,3 +144,16 @@ fn sigterm_ends_an_ephemeral_node_that_waits_for_its_quorum() {
     process.terminate();
     assert!(is_empty(dir.path()));
 }
+
+#[test]
+fn a_comma_in_tmpdir_is_refused_and_costs_no_other_directory() {
+    for nodes in ["", "--brokers 3"] {
+        let dir = tempfile::tempdir().unwrap();
+        let [other, temporary] = ["a", "a,b"].map(|name| dir.path().join(name));
+        [&other, &temporary].iter().for_each(|path| std::fs::create_dir(path).unwrap());
+        std::fs::write(other.join("precious"), "").unwrap();
+        let log = Process::spawn(&format!("--ephemeral --port 0 {nodes}"), &temporary).log();
+        assert!(log.contains("set another TMPDIR"), "{log}");
+        assert!(other.join("precious").exists());
+    }
+}

@@ -132,7 +132,7 @@ export class Process {
     clearTimeout(timer);
     this.lastLog = this.log();
     closeSync(this.logFile);
-    // A broker that was killed has left its data. The name is checked, because a comma in TMPDIR cuts the path short.
+    // A broker that was killed has left its data. Only a directory that it has named itself is removed.
     if (problem && /\/ottla-[0-9a-f]{16}$/.test(this.dataDir)) rmSync(this.dataDir, { recursive: true, force: true });
     return problem;
   }

@@ -136,7 +136,7 @@ class Process:
             finally:
                 # Only now: the end of stdin counts as a second signal, which cuts a slow shutdown short.
                 os.close(lifeline)
-        # A broker that was killed has left its data. The name is checked, because a comma in TMPDIR cuts the path short.
+        # A broker that was killed has left its data. Only a directory that it has named itself is removed.
         if code and re.search(r"/ottla-[0-9a-f]{16}$", self.ready.get("data_dir", "")):
             shutil.rmtree(self.ready["data_dir"], ignore_errors=True)
         self._last_log = self.log()
