@@ -13,6 +13,8 @@ const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
     ("group.consumer.assignment.interval.ms",    "0",    Some("group.consumer.min.assignment.interval.ms")),
     ("group.consumer.heartbeat.interval.ms",     "100",  Some("group.consumer.min.heartbeat.interval.ms")),
     ("group.consumer.min.heartbeat.interval.ms", "1",    None),
+    ("offsets.topic.num.partitions",             "5",    None),
+    ("transaction.state.log.num.partitions",     "5",    None),
 ];
 
 pub(crate) fn apply_defaults(statics: &mut StaticConfig) {

@@ -22,6 +22,18 @@ fn waits_are_shortened_unless_a_setting_says_otherwise() {
 }
 
 #[test]
+fn internal_topics_are_small_unless_a_setting_says_otherwise() {
+    for (settings, partitions) in [
+        ("ottla.test=false", 50),
+        ("ottla.test=true", 5),
+        ("ottla.test=true;offsets.topic.num.partitions=50", 50),
+    ] {
+        let BrokerConfig { group, .. } = load(&file(settings)).unwrap().0;
+        assert_eq!(group.offsets_topic_num_partitions, partitions, "{settings}");
+    }
+}
+
+#[test]
 fn the_variable_may_be_a_word_or_a_digit() {
     for (value, expected) in [("true", true), ("1", true), ("0", false), ("", false)] {
         let (config, _) = load(&environment(&[("OTTLA_TEST", value)])).unwrap();
