@@ -100,9 +100,9 @@ impl BrokerServer {
         }
         let cleaner_config = budget.cleaner_config(&live_config.load());
         let cleaner = LogCleaner::start(env, metrics, &replicas, cleaner_config);
-        let connector = &security.to_brokers;
-        let fetchers =
-            ReplicaFetchers::new(connector, live_config, &link.applied_metadata, &replicas, epoch);
+        let (peers, applied) = (&security.to_brokers, &link.applied_metadata);
+        let is_test = context.config.ottla.test;
+        let fetchers = ReplicaFetchers::new(peers, live_config, applied, &replicas, epoch, is_test);
         let fetchers = Arc::new(fetchers);
         let subscriber = BrokerMetadataPublisher::new(
             context,

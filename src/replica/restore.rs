@@ -167,7 +167,7 @@ impl Replicas {
         Ok(())
     }
 
-    fn write_checkpoints(&self) -> Result<(), RestoreError> {
+    pub fn write_checkpoints(&self) -> Result<(), RestoreError> {
         self.log_dirs.write_checkpoints().then_some(()).ok_or(RestoreError::Checkpoints)
     }
 }

@@ -47,6 +47,9 @@ pub(super) struct Fetcher {
     /// The partitions that are left out after an error, and when each of them resumes.
     paused: BTreeMap<PartitionKey, Instant>,
     truncations: Vec<PendingTruncation>,
+    /// Under `--test`, a log has taken a new start from its leader. That may be a reset which this
+    /// node has missed, whose records must not return after a crash.
+    needs_checkpoint: bool,
 }
 
 struct FollowedPartition {
@@ -82,6 +85,7 @@ impl Fetcher {
             stale: BTreeSet::new(),
             paused: BTreeMap::new(),
             truncations: Vec::new(),
+            needs_checkpoint: false,
         }
     }
 
@@ -236,6 +240,11 @@ impl Fetcher {
         if !keys.is_empty() && !follower.truncate(truncations).await {
             keys.into_iter().for_each(|key| self.pause(key));
         }
+        if self.needs_checkpoint {
+            let replicas = context.replicas.clone();
+            let writing = context.env.tasks.spawn_blocking(move || replicas.write_checkpoints());
+            self.needs_checkpoint = !matches!(writing.await, Ok(Ok(())));
+        }
         let mut unflushed = Vec::new();
         for key in std::mem::take(&mut self.stale) {
             let Some(partition) = self.partitions.get(&key).map(|it| it.partition.clone()) else {
@@ -384,6 +393,8 @@ impl Fetcher {
             Ok(()) => {
                 let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
                 let records = LeaderRecords { batches, high_watermark, start_offset };
+                self.needs_checkpoint |= self.context.is_test
+                    && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false);
                 let is_appended = follower.append(&partition, position, &records);
                 if is_appended {
                     followed.backoff = RetryBackoff::default();

@@ -66,6 +66,7 @@ struct FetcherContext {
     publisher: Arc<Publisher>,
     replicas: Arc<Replicas>,
     pacer: CatchUpPacer,
+    is_test: bool,
 }
 
 struct FetcherHandle {
@@ -96,6 +97,7 @@ impl ReplicaFetchers {
         publisher: &Arc<Publisher>,
         replicas: &Arc<Replicas>,
         broker_epoch: i64,
+        is_test: bool,
     ) -> Self {
         let env = connector.env();
         let context = FetcherContext {
@@ -107,6 +109,7 @@ impl ReplicaFetchers {
             publisher: publisher.clone(),
             replicas: replicas.clone(),
             pacer: CatchUpPacer::new(env.clock.clone(), env.tasks.data_thread_count()),
+            is_test,
         };
         Self { context: Arc::new(context), assignments: Mutex::default() }
     }

@@ -355,6 +355,23 @@ fn a_stopped_node_prevents_a_restore_but_not_a_reset_that_can_do_without_it() {
 }
 
 #[test]
+fn a_node_that_missed_a_reset_keeps_it_through_a_crash_of_all() {
+    run_on(&three_nodes(), &async |cluster: &mut SimCluster| {
+        cluster.fill().await;
+        cluster.kill(&[3]).await;
+        cluster.reset(&[]).await.expect("reset");
+        cluster.start_complete().await;
+        cluster.clock.sleep(SECOND).await;
+        cluster.kill(&[1, 2, 3]).await;
+        let checkpoint = |node| {
+            let path = format!("{DATA_DIR}/log-start-offset-checkpoint");
+            cluster.files(node).read(path.as_ref()).map(String::from_utf8).expect("written")
+        };
+        assert_eq!(checkpoint(3), checkpoint(1));
+    });
+}
+
+#[test]
 fn a_disk_that_fills_at_any_step_of_a_snapshot_leaves_the_one_before() {
     run_on(&one_node(), &async |cluster: &mut SimCluster| {
         let values = cluster.fill().await;
