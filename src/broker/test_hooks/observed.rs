@@ -29,6 +29,8 @@ pub struct ObservedCall {
     /// The session that an incremental Fetch continues.
     pub fetch_session_id: Option<i32>,
     time_ms: i64,
+    /// How many resets came before it.
+    reset_count: u64,
 }
 
 impl ObservedCall {
@@ -41,8 +43,17 @@ impl ObservedCall {
         };
         let header = RequestHeader { client_id: None, ..incoming.header };
         let (hooks, time_ms) = (hooks.clone(), broker.env.clock.wall_ms());
-        let mut call =
-            Self { hooks, header, image, request, rule: None, fetch_session_id: None, time_ms };
+        let reset_count = hooks.rules.reset_count();
+        let mut call = Self {
+            hooks,
+            header,
+            image,
+            request,
+            rule: None,
+            fetch_session_id: None,
+            time_ms,
+            reset_count,
+        };
         if call.header.key == ApiKey::Produce {
             call.hooks.held_batches.mark_held(&mut call.request.items);
         }
@@ -55,9 +66,11 @@ impl ObservedCall {
         call
     }
 
-    /// Whether the request has met a rule of an earlier test. This one must find no trace of it.
+    /// Whether the request belongs to an earlier test, so that this one must find no trace of it. A
+    /// reset waits for no delay or acknowledgement. Other requests that outlast it serve the new test.
     pub fn is_from_before_reset(&self) -> bool {
-        self.rule.as_ref().is_some_and(|rule| self.hooks.rules.is_from_before_reset(rule))
+        (self.rule.is_some() || self.header.key == ApiKey::Produce)
+            && self.reset_count != self.hooks.rules.reset_count()
     }
 
     /// An incremental Fetch is also for the partitions that only its session names.

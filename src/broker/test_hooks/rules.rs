@@ -114,8 +114,7 @@ struct RuleList {
     /// Oldest first. A spent rule stays while a request holds it, so that clearing it ends a delay.
     rules: Vec<BudgetedRule>,
     last_id: u64,
-    /// The rules up to this one were removed by a reset.
-    reset_id: u64,
+    reset_count: u64,
 }
 
 struct BudgetedRule {
@@ -174,11 +173,13 @@ impl Rules {
 
     /// Removes all rules, and makes them those of an earlier test.
     pub fn reset(&self) {
-        self.0.send_modify(|list| (list.rules, list.reset_id) = (Vec::new(), list.last_id));
+        self.0.send_modify(|list| {
+            (list.rules, list.reset_count) = (Vec::new(), list.reset_count + 1)
+        });
     }
 
-    pub fn is_from_before_reset(&self, rule: &Rule) -> bool {
-        rule.id <= self.0.borrow().reset_id
+    pub fn reset_count(&self) -> u64 {
+        self.0.borrow().reset_count
     }
 
     /// Fails unless some rule has, or has had, this `id`.
