@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::common::run_tool;
 use crate::local_cluster::{Process, http};
@@ -27,6 +27,19 @@ fn call(ready: &Value, arguments: &str) -> (i32, String) {
 fn end_offsets(ready: &Value, time: &str) -> String {
     let arguments = format!("get-offsets --topic orders --time {time}");
     run_tool(ready["bootstrap"].as_str().unwrap(), &arguments, "").trim().to_owned()
+}
+
+#[test]
+fn an_empty_stdin_that_does_not_block_has_not_ended() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    rustix::io::ioctl_fionbio(&reader, true).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(["--test", "--ephemeral", "--port=0", "--stop-with-stdin"]).stdin(reader);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut process = Process(command.spawn().unwrap());
+    assert_eq!(call(&process.ready_line(), "reset").0, 0);
+    drop(writer);
+    assert!(process.0.wait().unwrap().success());
 }
 
 #[test]

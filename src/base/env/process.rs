@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{Access, access, stat};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, Signal, getpid, kill_process, setrlimit};
@@ -40,7 +41,11 @@ pub fn forbid_core_dumps() -> io::Result<()> {
 /// Fails if the system refuses a thread.
 pub fn terminate_at_end_of_stdin(patience: Duration) -> io::Result<()> {
     let watch = move || {
-        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        // The parent may have made the pipe non-blocking.
+        let is_only_empty = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        while io::copy(&mut io::stdin(), &mut io::sink()).is_err_and(is_only_empty) {
+            let _ = poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], None);
+        }
         let _ = kill_process(getpid(), Signal::TERM);
         std::thread::sleep(patience);
         let _ = kill_process(getpid(), Signal::TERM);
