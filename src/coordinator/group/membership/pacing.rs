@@ -1,0 +1,27 @@
+//! When a member is to send its next heartbeat (D36). Each step of a rebalance waits for one, so
+//! members return soon while their group is changing, and less and less often afterwards.
+
+use super::{GroupDraft, GroupKind};
+use crate::group::decider::GroupDecider;
+
+const INTERVAL_MS_MIN: u128 = 100;
+/// A group that is changing sends at most this many heartbeats in a millisecond.
+const HEARTBEATS_PER_MS_MAX: u128 = 10;
+/// A member waits for this fraction of the time that has passed since the last change.
+const QUIET_TIME_DIVISOR: u128 = 4;
+
+impl GroupDecider<'_> {
+    /// Call this after the draft has been written.
+    pub fn heartbeat_interval_ms<K: GroupKind>(&self, draft: &GroupDraft<K>) -> i32 {
+        let (group, settings) = (&draft.group, self.group_settings(K::TYPE, &draft.id));
+        let quiet_ms = match self.watches.get(&draft.id).and_then(|watch| watch.last_change) {
+            _ if settings.is_heartbeat_fixed => u128::MAX,
+            _ if group.target_epoch.epoch < group.epoch.epoch => 0,
+            Some(last_change) => (self.cx.now - last_change).as_millis(),
+            None => u128::MAX,
+        };
+        let shortest_ms = INTERVAL_MS_MIN.max(group.members.len() as u128 / HEARTBEATS_PER_MS_MAX);
+        let interval_ms = i32::try_from(shortest_ms.max(quiet_ms / QUIET_TIME_DIVISOR));
+        interval_ms.unwrap_or(i32::MAX).min(settings.heartbeat_interval_ms)
+    }
+}
