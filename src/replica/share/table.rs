@@ -1,0 +1,140 @@
+//! The share partitions of a broker, with the one timer that serves them all, and their gauges.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::context::{ShareContext, ShareHost};
+use super::error::ShareError;
+use super::partition::{PartitionLease, SharePartition};
+use super::persister::PersisterError;
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::partition::Partition;
+use ottla_base::common::{TopicId, lock};
+use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
+use ottla_protocol::records::share_state::SharePartitionKey;
+
+/// No lock is shorter, so a sweep sees each before it expires, and acquiring needs no timer.
+const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+pub(super) struct SharePartitionTable {
+    context: Arc<ShareContext>,
+    inner: Mutex<TableInner>,
+}
+
+#[derive(Default)]
+struct TableInner {
+    partitions: BTreeMap<SharePartitionKey, Arc<SharePartition>>,
+    has_sweeper: bool,
+}
+
+impl SharePartitionTable {
+    pub fn new(context: Arc<ShareContext>) -> Self {
+        Self { context, inner: Mutex::default() }
+    }
+
+    pub fn get(&self, key: &SharePartitionKey) -> Option<Arc<SharePartition>> {
+        lock(&self.inner).partitions.get(key).cloned()
+    }
+
+    pub fn of_group(&self, group_id: &Arc<str>) -> Vec<Arc<SharePartition>> {
+        let first =
+            SharePartitionKey { group_id: group_id.clone(), topic_id: TopicId::NONE, partition: 0 };
+        let inner = lock(&self.inner);
+        let own = inner.partitions.range(first..).take_while(|(key, _)| key.group_id == *group_id);
+        own.map(|(_, share)| share.clone()).collect()
+    }
+
+    fn all(&self) -> Vec<Arc<SharePartition>> {
+        lock(&self.inner).partitions.values().cloned().collect()
+    }
+
+    /// Finds or creates the share partition of the current leader epoch.
+    pub fn lease(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+        replica: Arc<Partition>,
+        host: &Arc<dyn ShareHost>,
+    ) -> Result<PartitionLease, ShareError> {
+        let epoch = replica.leader_offsets()?.epoch;
+        let is_full = host.headroom().is_critical();
+        let mut inner = lock(&self.inner);
+        match inner.partitions.get(&key) {
+            Some(share) if share.is_current() => return Ok(PartitionLease::new(share.clone())),
+            None if is_full => {
+                return Err(ReplicaError::from(RetriableReplicaError::ResourceExhausted).into());
+            }
+            _ if *self.context.is_stopped.borrow() => {
+                return Err(PersisterError::FencedLeaderEpoch.into());
+            }
+            _ => {}
+        }
+        let share = Arc::new(SharePartition::new(key.clone(), replica, epoch, &self.context, host));
+        inner.partitions.insert(key, share.clone());
+        if !std::mem::replace(&mut inner.has_sweeper, true) {
+            self.context.spawn(self.clone().run_sweeps());
+        }
+        Ok(PartitionLease::new(share))
+    }
+
+    /// Also called after a failed load, so that requests for groups that
+    /// do not exist leave nothing behind.
+    pub fn remove_if_closed(&self, key: &SharePartitionKey) {
+        let partitions = &mut lock(&self.inner).partitions;
+        if partitions.get(key).is_some_and(|share| share.is_closed()) {
+            partitions.remove(key);
+        }
+    }
+
+    pub fn clear(&self) {
+        let mut inner = lock(&self.inner);
+        for share in std::mem::take(&mut inner.partitions).into_values() {
+            share.close(PersisterError::FencedStateEpoch.into());
+        }
+    }
+
+    async fn run_sweeps(self: Arc<Self>) {
+        let clock = &self.context.env.clock;
+        loop {
+            let now = clock.now();
+            let mut next = now + SWEEP_INTERVAL_MAX;
+            for share in self.all() {
+                tokio::task::coop::consume_budget().await;
+                next = share.sweep(now).map_or(next, |deadline| deadline.min(next));
+                if share.is_closed() {
+                    self.remove_if_closed(&share.key);
+                }
+            }
+            clock.sleep_until(next.max(now + SWEEP_INTERVAL_MIN)).await;
+            let mut inner = lock(&self.inner);
+            inner.has_sweeper = !inner.partitions.is_empty();
+            if !inner.has_sweeper {
+                return;
+            }
+        }
+    }
+
+    pub fn report(&self, page: &mut MetricsPage) {
+        for share in self.all() {
+            let Ok(log) = share.log_offsets() else { continue };
+            let expired_count = share.expired_count();
+            let values = share.inspect(|states| {
+                let unfinished = log.high_watermark - states.start() - states.finished_count();
+                let lag = unfinished.min(log.high_watermark - log.log_start).max(0);
+                [
+                    (ScrapedMetric::ShareLag, lag),
+                    (ScrapedMetric::ShareInFlightRecords, states.end() - states.start()),
+                    (ScrapedMetric::ShareInFlightRanges, states.range_count() as i64),
+                    (ScrapedMetric::ShareWaitingDeadLetters, states.dead_letter_count()),
+                    (ScrapedMetric::ShareExpiredLocks, expired_count),
+                ]
+            });
+            let index = share.key.partition.to_string();
+            let labels = [&*share.key.group_id, &*index, &*share.replica.topic];
+            for (metric, value) in values.into_iter().flatten() {
+                page.put_labelled(metric, &labels, value);
+            }
+        }
+    }
+}
