@@ -109,7 +109,8 @@ impl Broker {
                 topic = name,
                 reason = rejection.error_message.as_deref(),
                 "cannot create an internal topic, so clients find no coordinator: check \
-                 offsets.topic.replication.factor and transaction.state.log.replication.factor"
+                 offsets.topic.replication.factor, transaction.state.log.replication.factor and \
+                 share.coordinator.state.topic.replication.factor"
             );
         }
     }
@@ -117,7 +118,7 @@ impl Broker {
     /// Like [`Self::create_topics`]. With a `client`, its permissions and its quota apply.
     async fn create_topics_for(
         &self,
-        client: Option<&Call<MetadataRequest>>,
+        client: Option<&Call<dyn Sync>>,
         topics: &[NewTopic],
         deadline: Instant,
     ) -> Vec<CreatableTopicResult> {
@@ -178,7 +179,7 @@ pub async fn create_missing_topics(
 }
 
 /// As in Kafka, a default that is set on this broker takes precedence over the controller's.
-fn new_topic(broker: &Broker, name: &str) -> NewTopic {
+pub fn new_topic(broker: &Broker, name: &str) -> NewTopic {
     let config = broker.config.load();
     let mut topic = NewTopic::for_auto_creation(name, &config);
     if let Some(factor) = automatic_factor(name, &config, &broker.image()) {
@@ -206,9 +207,9 @@ fn new_topic(broker: &Broker, name: &str) -> NewTopic {
 
 /// Requests the topics that are still missing once no other request is creating them. Returns those
 /// that the controller rejected for good.
-async fn create_once(
+pub async fn create_once(
     broker: &Broker,
-    client: Option<&Call<MetadataRequest>>,
+    client: Option<&Call<dyn Sync>>,
     mut topics: Vec<NewTopic>,
 ) -> Vec<CreatableTopicResult> {
     let is_certain = broker.active_local_controller().is_some_and(ControllerApis::is_sole_voter);

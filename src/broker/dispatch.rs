@@ -62,13 +62,13 @@ impl<S: Role> Dispatcher<S> {
 
     /// The time at which a request starts, or `None` if there is no quota to measure it for.
     #[inline]
-    fn start_measuring(&self) -> Option<Instant> {
+    pub(super) fn start_measuring(&self) -> Option<Instant> {
         self.role.quotas().has_request_quotas().then(|| self.role.env().clock.now())
     }
 
     /// Measures a request from its `start`, if it has one.
     #[inline]
-    fn meter(&self, call: &AnyCall, start: Option<Instant>) -> Meter<'_> {
+    pub(super) fn meter(&self, call: &AnyCall, start: Option<Instant>) -> Meter<'_> {
         match start {
             Some(start) if !self.is_exempt(call) => Meter::new(&*self.role, call, start),
             _ => Meter::default(),
@@ -99,7 +99,7 @@ impl<S: Role> Dispatcher<S> {
 
     /// Encodes a response after which the client must wait for at least `throttle`.
     #[inline]
-    fn throttled_reply(
+    pub(super) fn throttled_reply(
         &self,
         header: &RequestHeader,
         response: &mut impl WireResponse,
@@ -303,6 +303,10 @@ impl Service for Dispatcher {
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,
             sample => self.route(incoming, sample).await,
         }
+    }
+
+    fn end_share_sessions(&self, listener: &ListenerInfo, peer: std::net::SocketAddr) {
+        self.end_sessions_of(listener, peer);
     }
 
     fn disconnection(

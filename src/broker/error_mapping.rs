@@ -8,7 +8,7 @@ use crate::cluster::ControllerClientError;
 use ottla_base::machine::{JournalProducerError, SubmitError};
 use ottla_controller::security::{AclError, ScramError, SecurityError, TokenError};
 use ottla_controller::{BrokerRequestError, ControllerError, PartitionRequestError};
-use ottla_coordinator::group::consumer::ConsumerGroupError;
+use ottla_coordinator::group::MembershipError;
 use ottla_coordinator::group::{GroupClientError, GroupError, RetriableGroupError};
 use ottla_coordinator::txn::{RetriableTxnError, TxnCoordinatorError, TxnError};
 use ottla_protocol::StrBytes;
@@ -81,7 +81,7 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
             RetriableGroupError::NotCoordinator => ErrorCode::NotCoordinator,
             RetriableGroupError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
         },
-        GroupError::Consumer(error) => consumer_group_code(error),
+        GroupError::Membership(error) => membership_code(error),
         GroupError::Producer(error) => producer_code(*error),
         // Clients would look for another group coordinator after a NETWORK_EXCEPTION.
         GroupError::Transaction(TxnCoordinatorError::Retriable(RetriableTxnError::Unreachable)) => {
@@ -174,24 +174,26 @@ fn producer_code(error: JournalProducerError) -> ErrorCode {
     }
 }
 
-fn consumer_group_code(error: &ConsumerGroupError) -> ErrorCode {
+fn membership_code(error: &MembershipError) -> ErrorCode {
     match error {
-        ConsumerGroupError::InvalidRequest(_) => ErrorCode::InvalidRequest,
-        ConsumerGroupError::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
-        ConsumerGroupError::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
-        ConsumerGroupError::GroupNotFound(_) => ErrorCode::GroupIdNotFound,
-        ConsumerGroupError::UnknownMember { .. } | ConsumerGroupError::UnknownInstance(_) => {
+        MembershipError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        MembershipError::InvalidField(_) => ErrorCode::InvalidRequest,
+        MembershipError::InvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
+        MembershipError::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
+        MembershipError::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
+        MembershipError::GroupNotFound(_) => ErrorCode::GroupIdNotFound,
+        MembershipError::UnknownMember { .. } | MembershipError::UnknownInstance(_) => {
             ErrorCode::UnknownMemberId
         }
-        ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => {
+        MembershipError::Fenced { .. } | MembershipError::UnknownState { .. } => {
             ErrorCode::FencedMemberEpoch
         }
-        ConsumerGroupError::GroupFull(_) => ErrorCode::GroupMaxSizeReached,
-        ConsumerGroupError::InstanceUnreleased { .. } => ErrorCode::UnreleasedInstanceId,
-        ConsumerGroupError::InstanceFenced { .. } => ErrorCode::FencedInstanceId,
-        ConsumerGroupError::StaleEpoch(_) => ErrorCode::StaleMemberEpoch,
-        ConsumerGroupError::CommitVersionTooOld => ErrorCode::UnsupportedVersion,
-        ConsumerGroupError::Assignor(_) => ErrorCode::UnknownServerError,
+        MembershipError::GroupFull { .. } => ErrorCode::GroupMaxSizeReached,
+        MembershipError::InstanceUnreleased { .. } => ErrorCode::UnreleasedInstanceId,
+        MembershipError::InstanceFenced { .. } => ErrorCode::FencedInstanceId,
+        MembershipError::StaleEpoch(_) => ErrorCode::StaleMemberEpoch,
+        MembershipError::CommitVersionTooOld => ErrorCode::UnsupportedVersion,
+        MembershipError::Assignor(_) => ErrorCode::UnknownServerError,
     }
 }
 

@@ -11,7 +11,8 @@ use super::handlers::Call;
 use ottla_base::common::BrokerId;
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
-    ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC, TopicImage,
+    ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, SHARE_TOPIC, TXN_TOPIC,
+    TopicImage,
 };
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -31,6 +32,7 @@ pub(super) fn automatic_factor(name: &str, config: &BrokerConfig, image: &Image)
     let key = match name {
         GROUP_TOPIC => "offsets.topic.replication.factor",
         TXN_TOPIC => "transaction.state.log.replication.factor",
+        SHARE_TOPIC => "share.coordinator.state.topic.replication.factor",
         _ => return None,
     };
     let is_automatic = image.has_replication() && !config.is_explicit(key);
@@ -44,8 +46,12 @@ pub(super) fn automatic_min_isr(
     factor: usize,
     config: &BrokerConfig,
 ) -> Option<&'static str> {
-    let is_automatic = name == TXN_TOPIC && !config.is_explicit("transaction.state.log.min.isr");
-    (is_automatic && factor >= FACTOR).then_some("2")
+    let key = match name {
+        TXN_TOPIC => "transaction.state.log.min.isr",
+        SHARE_TOPIC => "share.coordinator.state.topic.min.isr",
+        _ => return None,
+    };
+    (!config.is_explicit(key) && factor >= FACTOR).then_some("2")
 }
 
 fn usable_brokers(image: &Image) -> Vec<BrokerId> {
@@ -61,15 +67,17 @@ impl Broker {
     /// Adds replicas to the internal partitions that this broker leads, until the future is dropped.
     pub async fn grow_internal_topics(self: Arc<Self>) {
         let mut applied = self.applied_metadata.applied_offset();
-        let mut has_seen_growth = false;
+        let mut seen_growths = [(TXN_TOPIC, false), (SHARE_TOPIC, false)];
         loop {
-            if let Some(request) = self.plan_min_isr(&mut has_seen_growth) {
+            let plans = seen_growths.each_mut().map(|(name, seen)| self.plan_min_isr(name, seen));
+            if let Some(request) = plans.into_iter().flatten().next() {
                 forward(&self, &Call::internal(request, 1)).await;
                 self.env.clock.sleep(RETRY_PAUSE).await;
                 continue;
             }
-            let topics =
-                [GROUP_TOPIC, TXN_TOPIC].into_iter().filter_map(|name| self.plan_growth(name));
+            let topics = [GROUP_TOPIC, TXN_TOPIC, SHARE_TOPIC]
+                .into_iter()
+                .filter_map(|name| self.plan_growth(name));
             let topics: Vec<_> = topics.collect();
             if topics.is_empty() {
                 // The sender lives in `self`, so waiting cannot fail.
@@ -83,13 +91,17 @@ impl Broker {
         }
     }
 
-    /// Raises the minimum ISR of the transactions' topic when that has grown. A minimum of 1 on a
+    /// Raises the minimum ISR of the topic `name` when that has grown. A minimum of 1 on a
     /// topic that this broker has not seen growing with it is an operator's choice. All brokers keep
     /// track, because any may lead the first partition by then.
-    fn plan_min_isr(&self, has_seen_growth: &mut bool) -> Option<IncrementalAlterConfigsRequest> {
+    fn plan_min_isr(
+        &self,
+        name: &str,
+        has_seen_growth: &mut bool,
+    ) -> Option<IncrementalAlterConfigsRequest> {
         let image = self.image();
-        let topic = image.topic(TXN_TOPIC)?;
-        let min_isr = image.topic_configs(TXN_TOPIC).and_then(|configs| configs.get(MIN_ISR_KEY));
+        let topic = image.topic(name)?;
+        let min_isr = image.topic_configs(name).and_then(|configs| configs.get(MIN_ISR_KEY));
         if min_isr.is_none_or(|value| value != "1") {
             *has_seen_growth = false;
             return None;
@@ -102,14 +114,14 @@ impl Broker {
             return None;
         }
         let config = self.config.load();
-        let factor = automatic_factor(TXN_TOPIC, &config, &image)?;
-        let value = automatic_min_isr(TXN_TOPIC, factor, &config)?;
+        let factor = automatic_factor(name, &config, &image)?;
+        let value = automatic_min_isr(name, factor, &config)?;
         let edit = AlterableConfig::default()
             .with_name(wire_str(MIN_ISR_KEY))
             .with_value(Some(wire_str(value)));
         let resource = AlterConfigsResource::default()
             .with_resource_type(ConfigResourceType::Topic as i8)
-            .with_resource_name(wire_str(TXN_TOPIC))
+            .with_resource_name(wire_str(name))
             .with_configs(vec![edit]);
         Some(IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))
     }

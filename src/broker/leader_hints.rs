@@ -1,4 +1,4 @@
-//! Redirects Produce and Fetch clients to a partition's current leader (KIP-951).
+//! Redirects producers and consumers to a partition's current leader (KIP-951).
 
 use std::collections::BTreeSet;
 

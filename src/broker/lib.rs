@@ -15,13 +15,15 @@
 //! Handlers share these files:
 //!
 //! - `voters.rs`: the quorum's members and leader on the wire.
-//! - `error_mapping.rs`: the errors of lower crates as Kafka's error codes.
+//! - `error_mapping.rs`, `group_errors.rs`: the errors of lower crates as Kafka's error codes.
 //! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
 //! - `repeats.rs`: the limit on what repeated items add to a response.
 //! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
 //! - `auto_create.rs`: automatic topic creation. `internal_topics.rs`: the replicas of the
 //!   coordinators' topics.
 //! - `transactions/`: the check before a transactional write, and the delivery of markers.
+//! - `share_delivery/`: ShareFetch and ShareAcknowledge, and the topics for dead letters.
+//! - `share_state/`: the way to the share coordinators.
 //! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
@@ -46,6 +48,7 @@ mod envelope;
 mod error_mapping;
 mod fetch_memory;
 mod forwarding;
+mod group_errors;
 mod handlers;
 mod internal_topics;
 mod leader_hints;
@@ -54,6 +57,8 @@ mod partition_memory;
 mod repeats;
 mod request_metrics;
 mod role;
+mod share_delivery;
+mod share_state;
 mod test_hooks;
 mod throttling;
 mod transactions;
@@ -75,6 +80,7 @@ use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::txn::TxnCoordinator;
 use ottla_metadata::{Image, Publisher};
 use ottla_replica::{LogCleaner, Partition, ReplicaError, Replicas, RetriableReplicaError};
+use ottla_security::client_metrics::ClientMetrics;
 use ottla_security::quota::ClientQuotas;
 
 use role::Role;
@@ -86,6 +92,7 @@ pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
 pub use request_metrics::RequestCounters;
+pub use share_state::StatePersister;
 pub use test_hooks::{
     Fault, FaultCount, GateHold, InvalidParams, JournalEntry, JournalItem, JournalQuery,
     JournalResult, RequestMatch, TestHooks,
@@ -109,6 +116,7 @@ pub struct Broker {
     pub cleaner: Arc<LogCleaner>,
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
+    pub share_persister: Arc<StatePersister>,
     pub markers: LocalMarkerWriter,
     /// The connections to the transaction coordinators on other brokers.
     pub txn_peers: BrokerPeers,
@@ -118,6 +126,7 @@ pub struct Broker {
     pub producer_ids: Arc<ProducerIdAllocator>,
     pub request_counters: Arc<RequestCounters>,
     pub quotas: Arc<ClientQuotas>,
+    pub client_metrics: ClientMetrics,
     pub auto_creations: AutoCreations,
     pub headroom: Headroom,
     pub partition_memory: PartitionMemoryLimit,

@@ -128,6 +128,12 @@ impl<'a> Meter<'a> {
         Ok(throttle.max(for_time))
     }
 
+    /// How long the client must wait because of the bytes that it has fetched before. A ShareFetch
+    /// asks this first, because withholding acquired records would use up their delivery attempts.
+    pub fn fetch_debt(&self) -> Duration {
+        self.0.as_ref().map_or(Duration::ZERO, |it| it.quotas.fetch_throttle(&it.client, 0))
+    }
+
     /// Charges the rest of a Fetch response that was admitted.
     #[inline]
     pub fn charge_fetch_reply(&self, reply: &Reply) {

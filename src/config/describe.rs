@@ -1,12 +1,15 @@
-//! Builds the DescribeConfigs entries of topics, groups and brokers. The behaviour follows recorded
+//! Builds the DescribeConfigs entries of every type of resource. The behaviour follows recorded
 //! responses of Apache Kafka 4.4. Also names the static values that stored ones override.
 
 use super::ConfigMap;
-use crate::describe_order::{BROKER_BUCKETS, GROUP_BUCKETS, TOPIC_BUCKETS, position};
+use crate::describe_order::{
+    BROKER_BUCKETS, GROUP_BUCKETS, SUBSCRIPTION_BUCKETS, TOPIC_BUCKETS, position,
+};
 use crate::keys::broker::BrokerConfig;
 use crate::keys::group;
 use crate::keys::key::{ConfigKey, ConfigType, ConfigValue};
 use crate::keys::known;
+use crate::keys::subscription;
 use crate::keys::table::RawConfig;
 use crate::keys::topic::TopicConfig;
 use crate::static_config::ConfigOrigin;
@@ -21,6 +24,7 @@ pub enum ConfigSource {
     DynamicDefaultBroker = 3,
     StaticBroker = 4,
     Default = 5,
+    DynamicClientMetrics = 7,
     DynamicGroup = 8,
 }
 
@@ -66,7 +70,7 @@ fn synonym_chain(name: &str) -> Vec<&str> {
     }
 }
 
-/// Builds the entry of a topic or group key. Its source is that of the first synonym.
+/// Builds the entry of a key that is not a broker's. Its source is that of the first synonym.
 fn alterable_entry(
     key: &ConfigKey,
     value: Option<String>,
@@ -242,6 +246,19 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
         broker_entry(name, Some(text), vec![ConfigSynonym { name: name.clone(), value, source }])
     };
     requested.map(entry).collect()
+}
+
+/// Describes the keys in `names`, or all keys if it is empty, for a subscription to clients' metrics.
+pub fn describe_subscription(settings: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
+    let keys = subscription::KEYS.iter().filter(|it| names.is_empty() || names.contains(&it.name));
+    let entry = |key: &ConfigKey| {
+        let value = settings.get(key.name).map(|text| canonical_value(key, text));
+        let source = ConfigSource::DynamicClientMetrics;
+        let synonym = ConfigSynonym { name: key.name.to_owned(), value: value.clone(), source };
+        let synonyms = Vec::from_iter(value.is_some().then_some(synonym));
+        alterable_entry(key, value.or(key.default_text().map(str::to_owned)), synonyms)
+    };
+    in_order(keys, SUBSCRIPTION_BUCKETS).map(entry).collect()
 }
 
 fn broker_entry(name: &str, text: Option<&str>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {

@@ -34,6 +34,7 @@ const FIRST_IN_BUCKET: &[&str] = &[
 /// The number of buckets that Kafka's table has for each type of resource.
 pub const TOPIC_BUCKETS: usize = 64;
 pub const GROUP_BUCKETS: usize = 32;
+pub const SUBSCRIPTION_BUCKETS: usize = 4;
 pub const BROKER_BUCKETS: usize = 512;
 
 /// What to sort the key `name` by. A key that is not public is listed only if it is set, and first.

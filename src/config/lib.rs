@@ -51,22 +51,27 @@ mod validation;
 mod warnings;
 
 pub use access::changes::check_direct_change;
-pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default};
+pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default, describe_subscription};
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
 pub use image::zookeeper_broker::ZooKeeperConnect;
 pub use keys::broker::{
-    BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, SaslKeys, SslKeys, TxnKeys,
+    BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, SaslKeys, ShareCoordinatorKeys, SslKeys,
+    TxnKeys,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use keys::broker::{honoured_keys, key_fields};
 pub use keys::duration::parse as parse_iso_duration;
-pub use keys::group::{GroupSettings, ignored_group_settings, validate_group_setting};
+pub use keys::group::{ignored_group_settings, validate_group_setting};
+pub use keys::group_settings::{GroupSettings, GroupType};
 pub(crate) use keys::key::KeySupport;
 #[cfg(any(test, feature = "testing"))]
 pub use keys::key::Validator;
 pub use keys::key::{ConfigKey, ConfigType, UpdateMode};
 pub use keys::known::{broker_key, may_be_secret, nearest_broker_key};
+pub use keys::share_settings::{ShareOffsetReset, ShareSettings};
+pub use keys::streams_settings::StreamsSettings;
+pub use keys::subscription::SubscriptionConfig;
 pub use keys::topic::{self, TopicConfig, is_throttled_replica};
 pub use keys::value::{ClientAuth, CompressionType, MigrationPolicy, TimestampType};
 pub use per_listener::HTTP_LISTENER;

@@ -3,7 +3,7 @@
 use super::request::NewTopic;
 use ottla_base::common::TopicName;
 use ottla_config::BrokerConfig;
-use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
+use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
 
 impl NewTopic {
     /// Describes the topic `name` for automatic creation. Internal topics get their dedicated
@@ -12,6 +12,7 @@ impl NewTopic {
     /// success.
     pub fn for_auto_creation(name: impl Into<TopicName>, config: &BrokerConfig) -> Self {
         let name = name.into();
+        let share = &config.share_coordinator;
         match &*name {
             GROUP_TOPIC => Self {
                 partitions: config.group.offsets_topic_num_partitions,
@@ -32,6 +33,20 @@ impl NewTopic {
                     ("cleanup.policy", "compact"),
                     ("min.insync.replicas", &config.txn.state_log_min_isr.to_string()),
                     ("segment.bytes", &config.txn.state_log_segment_bytes.to_string()),
+                ]),
+                ..Self::with_defaults(name)
+            },
+            SHARE_TOPIC => Self {
+                partitions: share.state_topic_num_partitions,
+                replication_factor: share.state_topic_replication_factor,
+                configs: to_owned_configs(&[
+                    ("compression.type", "producer"),
+                    ("cleanup.policy", "delete"),
+                    ("min.insync.replicas", &share.state_topic_min_isr.to_string()),
+                    ("segment.bytes", &share.state_topic_segment_bytes.to_string()),
+                    ("retention.ms", "-1"),
+                    // Unlike in Kafka, the broker's `log.retention.bytes` must not delete state.
+                    ("retention.bytes", "-1"),
                 ]),
                 ..Self::with_defaults(name)
             },

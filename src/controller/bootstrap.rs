@@ -8,7 +8,7 @@ use ottla_base::common::Offset;
 use ottla_base::machine::{AppendMode, JournalBatch, Record};
 use ottla_metadata::{
     BrokerRegistration, ConfigResourceType, FeatureRange, REPLICATION_FEATURE, SECURITY_FEATURE,
-    TXN_FEATURE,
+    STREAMS_FEATURE, TXN_FEATURE,
 };
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -32,6 +32,8 @@ impl SupportedFeature {
 pub const METADATA_FEATURE: &str = "metadata.version";
 pub const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 pub const GROUP_FEATURE: &str = "group.version";
+/// Level 1 has share groups, and level 2 their dead letters.
+pub const SHARE_FEATURE: &str = "share.version";
 /// Level 1 tells tools that the voters can be changed. Ottla's quorum can always do that, so the
 /// level has no effect and is an ordinary record, whereas Kafka keeps it in a control record.
 pub const KRAFT_FEATURE: &str = "kraft.version";
@@ -52,14 +54,15 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
 
 /// The features that brokers register with and that a new cluster finalizes. `metadata.version`
 /// comes first because it determines how later records are read. The default levels are those of
-/// Kafka 4.4.0. Its share and streams features are absent because they need coordinators of their
-/// own. Replication is finalized when the second broker registers, and security when it is
+/// Kafka 4.4.0. Replication is finalized when the second broker registers, and security when it is
 /// first needed.
 pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
     SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
     SupportedFeature { name: GROUP_FEATURE, min: 0, max: 1, default_level: 1 },
     SupportedFeature { name: KRAFT_FEATURE, min: 0, max: 1, default_level: 0 },
+    SupportedFeature { name: SHARE_FEATURE, min: 0, max: 2, default_level: 2 },
+    SupportedFeature { name: STREAMS_FEATURE, min: 0, max: 1, default_level: 1 },
     SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
     SupportedFeature { name: REPLICATION_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: SECURITY_FEATURE, min: 0, max: 1, default_level: 0 },

@@ -11,6 +11,7 @@ use ottla_config::{
     broker_key, topic, validate_group_setting,
 };
 use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_security::client_metrics::{Subscription, SubscriptionError};
 
 /// Validates configs against this node's configuration, as Kafka's controller does.
 pub struct KafkaConfigRules {
@@ -44,8 +45,22 @@ fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool 
             dynamic_scope(resource).check_stored_value(name, value).is_ok()
         }
         ConfigResourceType::Group => validate_group_setting(name, value).is_ok(),
-        ConfigResourceType::ClientMetrics | ConfigResourceType::BrokerLogger => true,
+        ConfigResourceType::ClientMetrics => {
+            Subscription::parse(&[(name.to_owned(), value.to_owned())].into()).is_ok()
+        }
+        ConfigResourceType::BrokerLogger => true,
     }
+}
+
+fn validate_subscription(settings: &ConfigMap) -> Result<(), ControllerError> {
+    Subscription::parse(settings).map(drop).map_err(|error| match error {
+        SubscriptionError::UnknownKey(_) | SubscriptionError::Interval(_) => {
+            InvalidRequestError::Subscription(error.to_string()).into()
+        }
+        SubscriptionError::Pattern(_) | SubscriptionError::Value(_) => {
+            InvalidConfigError::Value(error.to_string()).into()
+        }
+    })
 }
 
 impl KafkaConfigRules {
@@ -128,7 +143,6 @@ impl ConfigRules for KafkaConfigRules {
         resource: &ConfigResource,
         proposed: &ProposedConfigs<'_>,
     ) -> Result<(), ControllerError> {
-        let first_key = proposed.set_keys.first();
         // A request may have 100 000 keys. Searching their list for each would take minutes.
         let set_keys: BTreeSet<_> = proposed.set_keys.iter().collect();
         // An invalid setting written by another version must not block unrelated changes.
@@ -153,11 +167,7 @@ impl ConfigRules for KafkaConfigRules {
                 };
                 checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
             }
-            // Client metrics are not implemented, so every key is unknown.
-            ConfigResourceType::ClientMetrics => first_key.map_or(Ok(()), |key| {
-                let text = format!("Unknown client metrics configuration: {key}");
-                Err(InvalidRequestError::BrokerConfig(text).into())
-            }),
+            ConfigResourceType::ClientMetrics => validate_subscription(&settings),
             ConfigResourceType::Group => self
                 .effective_config(proposed.image)
                 .check_group(&settings)

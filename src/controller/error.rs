@@ -261,6 +261,8 @@ pub enum InvalidRequestError {
     DefaultResource(&'static str),
     #[error("Subscription name can't be empty")]
     EmptySubscription,
+    #[error("{0}")]
+    Subscription(String),
     #[error("Node id must be an integer, but it is: {0}")]
     NodeIdNotANumber(String),
     #[error("Invalid negative broker ID.")]

@@ -72,8 +72,8 @@ mod wait_warnings;
 
 pub use alter_configs::{ConfigOperation, parse_node_id};
 pub use bootstrap::{
-    FEATURES, FeatureLevels, GROUP_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, SupportedFeature,
-    bootstrap, default_feature_levels, encode_metadata_batch,
+    FEATURES, FeatureLevels, GROUP_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, SHARE_FEATURE,
+    SupportedFeature, bootstrap, default_feature_levels, encode_metadata_batch,
 };
 pub use config::ControllerConfig;
 pub use cordon::supports_cordons;

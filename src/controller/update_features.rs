@@ -16,9 +16,6 @@ use ottla_metadata::{
 };
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
-/// Kafka 4.4's remaining features. They are at level 0, and setting them to 0 succeeds.
-const UNSUPPORTED_FEATURES: &[&str] = &["share.version", "streams.version"];
-
 /// The metadata versions that changed the record format, and so cannot be downgraded past. Source:
 /// `MetadataVersion` in Kafka 4.4.
 const METADATA_FORMAT_CHANGES: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
@@ -133,9 +130,7 @@ fn validate_update(
             return fail(FeatureLevelError::Replicated(topic.name.clone()));
         }
     }
-    if !FEATURES.iter().any(|known| known.name == feature)
-        && !UNSUPPORTED_FEATURES.contains(&feature)
-    {
+    if !FEATURES.iter().any(|known| known.name == feature) {
         return fail(FeatureLevelError::UnknownFeature(feature.to_owned()));
     }
     Ok(())

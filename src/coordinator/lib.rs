@@ -1,11 +1,12 @@
-//! The group and transaction coordinators. Each runs one `Machine` (a shard) per partition of its
-//! internal topic, and routes a request to a shard by the hash of its group id or transactional id.
+//! The group, transaction and share coordinators. Each runs one `Machine` (a shard) per partition of
+//! its internal topic, and routes a request to a shard by the hash of the id that it is about.
 //!
 //! - `group/`: groups and committed offsets, stored in `__consumer_offsets`.
 //! - `txn/`: transactions, stored in `__transaction_state`.
+//! - `share/`: the state of share partitions, stored in `__share_group_state`.
 //! - `shards.rs`: starts and stops shards as replicas come and go.
 //! - `hash.rs`: maps an id to a partition exactly as Kafka does.
-//! - `pattern/`: the regular expressions that clients send to either coordinator.
+//! - `pattern/`: the regular expressions that clients send to a coordinator.
 //!
 //! A shard serves requests only while this broker leads its partition. Files, sockets, wire
 //! requests and Kafka's error codes do not belong here.
@@ -14,6 +15,7 @@ pub mod group;
 mod hash;
 mod pattern;
 mod shards;
+pub mod share;
 pub mod txn;
 
 use bytes::Bytes;

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 
+use crate::hash::partition_for;
 use ottla_base::common::{BrokerId, lock};
 use ottla_base::machine::{Journal, Machine, NotReadyError, RequestHandler, Runtime, SubmitError};
-use ottla_metadata::MetadataDelta;
+use ottla_metadata::{Image, MetadataDelta};
 
 /// Returns the journal for a partition of the coordinator's topic, if this broker has a replica.
 pub type JournalProvider = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;
@@ -87,6 +88,15 @@ impl<M: Machine> Shards<M> {
             shard.stop();
         }
     }
+}
+
+/// Whether `image` has the election that made this broker the coordinator of `id` in `epoch`. A shard
+/// may load just before that image is published. A topic that it knows and its image lacks is then
+/// new, and not deleted.
+pub(super) fn knows_leadership(image: &Image, topic: &str, id: &str, epoch: i32) -> bool {
+    let topic = image.topic(topic);
+    let shard = topic.and_then(|topic| topic.partition(partition_for(id, topic.partition_count())));
+    shard.is_some_and(|shard| shard.leader_epoch.0 >= epoch)
 }
 
 /// Submits `request` once the shard has loaded. Returns `None` if another broker leads it.

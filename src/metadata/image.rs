@@ -244,6 +244,15 @@ impl Image {
         self.configs.iter()
     }
 
+    /// The resources of one type that have configs, by name.
+    pub fn configs_of(
+        &self,
+        kind: ConfigResourceType,
+    ) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
+        let from_first = self.configs.range(ConfigResource { kind, name: Arc::default() }..);
+        from_first.take_while(move |(resource, _)| resource.kind == kind)
+    }
+
     /// Finalized features with a level above 0, by name.
     pub fn features(&self) -> impl Iterator<Item = (&Arc<str>, i16)> {
         self.features.iter().map(|(name, level)| (name, *level))
@@ -343,6 +352,7 @@ impl TopicImage {
     }
 }
 
+pub const STREAMS_FEATURE: &str = "streams.version";
 /// The feature whose level selects the transaction protocol (KIP-890).
 pub const TXN_FEATURE: &str = "transaction.version";
 
@@ -365,8 +375,10 @@ pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 pub const GROUP_TOPIC: &str = "__consumer_offsets";
 /// The topic that stores the state of transactions.
 pub const TXN_TOPIC: &str = "__transaction_state";
+/// The share coordinator's topic.
+pub const SHARE_TOPIC: &str = "__share_group_state";
 
 /// Whether `name` is one of the topics in which Kafka stores coordinator state.
 pub fn is_internal_topic(name: &str) -> bool {
-    matches!(name, GROUP_TOPIC | TXN_TOPIC | "__share_group_state")
+    matches!(name, GROUP_TOPIC | TXN_TOPIC | SHARE_TOPIC)
 }

@@ -22,7 +22,8 @@
 //! - A completely received request is processed even after a half-close (the peer still gets its
 //!   responses), a reset or the start of shutdown.
 //! - Only requests that wait for other clients (Fetch, JoinGroup, SyncGroup) are abandoned, after a
-//!   reset or at shutdown. As in Kafka, an orderly close is noticed only by the next write.
+//!   reset or at shutdown. As in Kafka, an orderly close is noticed only by the next write. A
+//!   ShareFetch is abandoned then too, because it would lock records for a consumer that is gone.
 //!
 //! The meaning of a request, and anything about topics or groups, does not belong here.
 
@@ -160,6 +161,9 @@ pub trait Service: Send + Sync + 'static {
     ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
         None
     }
+
+    /// Called when a connection that has sent a ShareFetch is closed.
+    fn end_share_sessions(&self, _listener: &ListenerInfo, _peer: SocketAddr) {}
 
     /// The text with which to answer `word` and close, if a peer sends that where the size of a
     /// frame belongs.

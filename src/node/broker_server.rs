@@ -24,6 +24,7 @@ use ottla_broker::cluster::{self, BrokerLifecycle, LogReporter, ReplicaFetchers,
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
 use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
+use ottla_security::client_metrics::ClientMetrics;
 use ottla_security::quota::ClientQuotas;
 use ottla_storage::LogDir;
 
@@ -204,8 +205,10 @@ impl BrokerServer {
         self.socket_server.listeners.close(deadline).await;
         self.fetchers.stop();
         self.lifecycle.stop();
+        self.broker.replicas.shares.stop();
         self.broker.txns.stop();
         self.broker.groups.stop();
+        self.broker.share_persister.coordinator().stop();
         self.link.stop();
     }
 
@@ -241,12 +244,18 @@ fn assemble_broker(
         cleaner,
         groups: coordinators.groups,
         txns: coordinators.txns,
+        share_persister: coordinators.share_persister,
         markers: coordinators.markers,
         txn_peers: coordinators.txn_peers,
         producer_ids: coordinators.producer_ids,
         controller: link.client.clone(),
         local_controller: link.local.clone(),
         request_counters: context.request_counters.clone(),
+        client_metrics: ClientMetrics::new(
+            context.config.network.telemetry_max_bytes as usize,
+            context.config.ottla.client_metrics_max_series as usize,
+            context.headroom.clone(),
+        ),
         auto_creations: Default::default(),
         headroom: context.headroom.clone(),
         partition_memory: budget.partition_memory(),

@@ -1,4 +1,4 @@
-//! Builds the group and transaction coordinators and connects them to their topics' partitions.
+//! Builds the coordinators and connects them to their topics' partitions.
 
 use std::sync::Arc;
 
@@ -7,24 +7,29 @@ use arc_swap::ArcSwap;
 use super::NodeContext;
 use super::controller_link::ControllerLink;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
+use ottla_base::common::millis;
 use ottla_base::machine::Journal;
 use ottla_broker::cluster::{BrokerPeers, ProducerIdAllocator};
-use ottla_broker::{LocalMarkerWriter, MarkerChannel};
+use ottla_broker::{LocalMarkerWriter, MarkerChannel, StatePersister};
 use ottla_config::{GroupKeys, TxnKeys};
 use ottla_coordinator::JournalProvider;
 use ottla_coordinator::group::GroupCoordinator;
+use ottla_coordinator::share::ShareCoordinator;
 use ottla_coordinator::txn::{ProducerIdSource, TxnCoordinator};
-use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
+use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
 use ottla_net::PeerPool;
 use ottla_protocol::batch::Compression;
 use ottla_replica::{PartitionJournal, Replicas};
 
 /// How many writes at once can ask the transaction coordinator on one other broker.
 const ENROLLMENT_CONNECTIONS_MAX: usize = 8;
+/// How many share groups at once can ask the share coordinator on one other broker.
+const SHARE_STATE_CONNECTIONS_MAX: usize = 8;
 
 pub struct Coordinators {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
+    pub share_persister: Arc<StatePersister>,
     pub markers: LocalMarkerWriter,
     pub txn_peers: BrokerPeers,
     pub producer_ids: Arc<ProducerIdAllocator>,
@@ -75,7 +80,20 @@ impl Coordinators {
             producer_id_source(producer_ids.clone()),
             Arc::new(marker_channel),
         ));
-        Self { groups, txns, markers, txn_peers, producer_ids, group_keys, txn_keys }
+        let share_peers = peers("ottla-share-state", SHARE_STATE_CONNECTIONS_MAX);
+        let persister = share_persister(context, controller, replicas, share_peers);
+        let share_persister = Arc::new(persister.clone());
+        groups.connect_share_state(Box::new(move |it| Box::pin(persister.clone().call_all(it))));
+        Self {
+            groups,
+            txns,
+            share_persister,
+            markers,
+            txn_peers,
+            producer_ids,
+            group_keys,
+            txn_keys,
+        }
     }
 
     pub fn subscribe(&self, dynamic_config: &mut DynamicConfigPublisher) {
@@ -87,6 +105,21 @@ impl Coordinators {
             txn.store(Arc::new(update.config.txn.clone()));
         });
     }
+}
+
+fn share_persister(
+    context: &NodeContext,
+    controller: &ControllerLink,
+    replicas: &Arc<Replicas>,
+    peers: BrokerPeers,
+) -> StatePersister {
+    let NodeContext { env, id, config, headroom, .. } = context;
+    let keys = &config.share_coordinator;
+    let codec = Compression::from_id(keys.state_topic_compression_codec as u8);
+    let journals = journal_provider(replicas, SHARE_TOPIC, codec.unwrap_or_default());
+    let local = ShareCoordinator::new(env.clone(), *id, keys.clone(), journals, headroom.clone());
+    let (metadata, timeout) = (controller.applied_metadata.clone(), millis(keys.write_timeout_ms));
+    StatePersister::new(env.clone(), *id, Arc::new(local), metadata, peers, timeout)
 }
 
 fn producer_id_source(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {

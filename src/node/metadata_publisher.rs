@@ -13,6 +13,7 @@ use super::{NodeContext, settings};
 use ottla_broker::cluster::ReplicaFetchers;
 use ottla_config::ReplicationKeys;
 use ottla_coordinator::group::GroupCoordinator;
+use ottla_coordinator::share::ShareCoordinator;
 use ottla_coordinator::txn::TxnCoordinator;
 use ottla_metadata::{MetadataDelta, MetadataSubscriber};
 use ottla_replica::{LogCleaner, ReplicaLifecycle, Replicas};
@@ -26,6 +27,7 @@ pub struct BrokerMetadataPublisher {
     authorizer: Option<Arc<StandardAuthorizer>>,
     groups: Arc<GroupCoordinator>,
     txns: Arc<TxnCoordinator>,
+    share_coordinator: Arc<ShareCoordinator>,
     /// Notified when the listener settings change. The socket server cannot be called directly,
     /// because it starts after the first image has been applied.
     pub listener_changes: Arc<Notify>,
@@ -44,6 +46,7 @@ impl MetadataSubscriber for BrokerMetadataPublisher {
         if let Some(authorizer) = &self.authorizer {
             authorizer.set_acls(delta.after.acls());
         }
+        self.share_coordinator.on_metadata_update(delta);
         self.groups.on_metadata_update(delta);
         self.txns.on_metadata_update(delta);
     }
@@ -93,6 +96,7 @@ impl BrokerMetadataPublisher {
             authorizer,
             groups: coordinators.groups.clone(),
             txns: coordinators.txns.clone(),
+            share_coordinator: coordinators.share_persister.coordinator().clone(),
             listener_changes,
         }
     }

@@ -156,6 +156,7 @@ mod tests {
             "listeners" => "PLAINTEXT://localhost:9092,OTHER://localhost:9094",
             "max.connections.per.ip.overrides" => "127.0.0.1:7",
             "cordoned.log.dirs" => "*",
+            "errors.deadletterqueue.topic.name.prefix" => "dead.",
             name => panic!("which other value may {name} have?"),
         }
     }

@@ -29,7 +29,13 @@ fn library_max_versions(key: ApiKey) -> (i16, i16) {
         ApiKey::DeleteGroups => (2, 2),
         ApiKey::DescribeLogDirs => (4, 4),
         ApiKey::BrokerHeartbeat => (1, 1),
-        ApiKey::AddRaftVoter => (0, 0),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => (1, 1),
+        ApiKey::AddRaftVoter
+        | ApiKey::WriteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary
+        | ApiKey::DescribeShareGroupOffsets => (0, 0),
+        // The library refuses null metrics, which Kafka reads.
+        ApiKey::PushTelemetry => (-1, 0),
         _ => (i16::MAX, i16::MAX),
     }
 }

@@ -233,6 +233,7 @@ macro_rules! field {
                 $crate::dsl::or!("none" $(, $null)?)
             ),
             tag: $crate::dsl::or!(None $(, Some($tag))?),
+            is_copied: matches!(stringify!($kind).as_bytes(), b"text" | b"[text]"),
             #[cfg(any(test, feature = "testing"))]
             default: $crate::dsl::or!("" $(, stringify!($default))?),
         }

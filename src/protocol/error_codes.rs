@@ -30,6 +30,7 @@ macro_rules! visit_field_error_codes {
         $visit($value)
     };
     ($field:ident [int8], $($rest:tt)*) => {};
+    ($field:ident [int16], $($rest:tt)*) => {};
     ($field:ident [int32], $($rest:tt)*) => {};
     ($field:ident [int64], $($rest:tt)*) => {};
     ($field:ident [uuid], $($rest:tt)*) => {};

@@ -39,6 +39,8 @@ pub const fn charge_max(body_bytes: usize) -> usize {
 /// allocates a node, and each further entry takes a share of a half-full node.
 const FIRST_TAG_BYTES: usize = 432;
 const NEXT_TAG_BYTES: usize = 96;
+/// The two counters in front of a copied string, and its padding.
+const COPY_OVERHEAD_BYTES: usize = 24;
 
 /// What the schemas call the name that precedes a topic's partitions.
 const TOPIC_FIELDS: [&str; 3] = ["name", "topic", "topic_name"];
@@ -252,11 +254,16 @@ impl<'a> BodyWalker<'a> {
         }
         // The test for ASCII is much the cheaper one for short text.
         let text = &value[..length];
+        let mut decoded_bytes = length;
         if is_string && !text.is_ascii() && std::str::from_utf8(text).is_err() {
             if let Some(positions) = &mut self.invalid_utf8 {
                 positions.push(value.len());
             }
-            self.add_charge(replaced_bytes_max(length))?;
+            decoded_bytes = replaced_bytes_max(length);
+            self.add_charge(decoded_bytes)?;
+        }
+        if field.is_copied {
+            self.add_charge(decoded_bytes + COPY_OVERHEAD_BYTES)?;
         }
         Ok(true)
     }

@@ -101,6 +101,8 @@ pub struct Field {
     pub nullable: Versions,
     /// The tag of a tagged field. Untagged fields are encoded in declaration order.
     pub tag: Option<u32>,
+    /// Whether decoding copies the field's strings, so that keeping them does not keep the frame.
+    pub is_copied: bool,
     /// The default as Rust source text, or empty for the type's own default (0, false, "", []).
     #[cfg(any(test, feature = "testing"))]
     pub default: &'static str,

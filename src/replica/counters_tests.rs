@@ -83,7 +83,7 @@ async fn a_late_error_does_not_recreate_the_series_of_a_deleted_topic() {
     let mut node = TestNode::with_topic(&[]);
     let topic = node.replicas.topics.by_name("t").unwrap();
     node.delete_topic(1);
-    topic.count_error(&node.metrics.failed_fetch_requests, 1);
+    topic.count_uncached(&node.metrics.failed_fetch_requests, 1);
     assert_eq!(totals(&node), "failedfetchrequests 1");
     assert!(!node.metrics.render().contains("topic=\"t\""));
 }

@@ -57,6 +57,7 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>) {
         page.put_labelled(ScrapedMetric::PurgatorySize, &["Fetch"], reader.delayed_count());
         page.put_labelled(ScrapedMetric::PurgatorySize, &["Produce"], writer.delayed_count());
         report_directories(log_dirs, page);
+        replicas.shares.report(page);
     });
 }
 

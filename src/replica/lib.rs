@@ -12,6 +12,7 @@
 //! | `produce/` | `ReplicaWriter` | Produce, transaction markers, coordinator journals |
 //! | `fetch/` | `ReplicaReader` | Fetch and ListOffsets |
 //! | `fetch/` | `FetchSessionCache` | incremental fetch sessions |
+//! | `share/` | `ShareManager` | hands records to the members of share groups |
 //! | `replication/` | `ReplicaFollower` | appends and truncates as leaders say |
 //! | `replication/` | `IsrManager` | takes changes of ISRs to the controller |
 //! | `cleaner/` | [`LogCleaner`] | schedules compaction |
@@ -47,6 +48,7 @@ mod repair;
 mod replicas;
 mod replication;
 mod restore;
+pub mod share;
 #[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
@@ -57,7 +59,7 @@ pub use cleaner::LogCleaner;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
     FetchParams, FetchPartition, FetchResult, FetchSessionError, FetchSessionParams,
-    FetchedPartition, ListOffsetParams, ParkingParams, SessionTicket,
+    FetchedPartition, ListOffsetParams, ParkingParams, ReplicaReader, SessionTicket,
 };
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;

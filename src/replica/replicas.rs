@@ -12,6 +12,7 @@ use super::memory::ReplicaMemoryLimits;
 use super::produce::ReplicaWriter;
 use super::repair::LogRepairer;
 use super::replication::{IsrManager, ReplicaFollower};
+use super::share::ShareManager;
 use super::topics::{ReplicaLifecycle, TopicTable};
 use ottla_base::common::BrokerId;
 use ottla_base::env::Env;
@@ -52,6 +53,7 @@ pub struct Replicas {
     pub follower: Arc<ReplicaFollower>,
     pub isr_manager: Arc<IsrManager>,
     pub fetch_sessions: FetchSessionCache,
+    pub shares: ShareManager,
 }
 
 impl Replicas {
@@ -112,6 +114,7 @@ impl Replicas {
                 &log_dirs,
                 config.memory.replicated_bytes,
             )),
+            shares: ShareManager::new(&env, &metrics, &topics),
             isr_manager,
             topics,
             log_dirs,

@@ -1,4 +1,4 @@
-//! Authentication and authorization of clients and nodes, and the clients' quotas.
+//! Authentication and authorization of clients and nodes, and the clients' quotas and metrics.
 //!
 //! - `tls/`: key stores, rustls configurations, and the principal of a certificate.
 //! - `sasl/`: JAAS, and both sides of each mechanism, as exchanges of bytes.
@@ -6,6 +6,7 @@
 //! - `authorizer.rs`: the [`Authorizer`] trait with its resources and operations.
 //! - `acl/`: ACLs, their filters, and the authorizer that decides by them.
 //! - `quota/`: which quota applies to a client, its usage, and the throttle time.
+//! - `client_metrics/`: which metrics a client should push, and what it has pushed.
 //!
 //! The order of a connection's requests (`net`), Kafka's error codes and the storage of rules
 //! (`metadata`) do not belong here. Neither do the permissions that each API requires, which are in
@@ -13,6 +14,7 @@
 
 pub mod acl;
 mod authorizer;
+pub mod client_metrics;
 pub mod quota;
 pub mod sasl;
 mod session;

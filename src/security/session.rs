@@ -2,9 +2,11 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::authorizer::{AclOperation, Authorizer, ClientIdentity, Resource};
+use super::client_metrics::ClientConnection;
+use ottla_base::common::lock;
 
 const USER_TYPE: &str = "User";
 const ANONYMOUS_NAME: &str = "ANONYMOUS";
@@ -57,6 +59,7 @@ struct SessionState {
     principal: Principal,
     origin: Origin,
     is_token_authenticated: bool,
+    connection: Mutex<ClientConnection>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -71,7 +74,8 @@ enum Origin {
 
 impl Session {
     fn new(principal: Principal, origin: Origin, is_token_authenticated: bool) -> Self {
-        Self(Arc::new(SessionState { principal, origin, is_token_authenticated }))
+        let connection = Mutex::default();
+        Self(Arc::new(SessionState { principal, origin, is_token_authenticated, connection }))
     }
 
     /// Creates the session of a connection with neither a SASL login nor a client certificate.
@@ -107,6 +111,21 @@ impl Session {
 
     pub fn principal(&self) -> &Principal {
         &self.0.principal
+    }
+
+    pub(crate) fn connection(&self) -> MutexGuard<'_, ClientConnection> {
+        lock(&self.0.connection)
+    }
+
+    /// Remembers the software that the client has named in ApiVersions.
+    pub fn set_software(&self, name: &str, version: &str) {
+        self.connection().set_software(name, version);
+    }
+
+    /// Takes over what the client has told about itself before this login on the same connection.
+    pub fn continue_from(&self, earlier: &Self) {
+        let connection = std::mem::take(&mut *earlier.connection());
+        *self.connection() = connection;
     }
 
     /// What ACLs see of this session's client, whose address is `peer`.

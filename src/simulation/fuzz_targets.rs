@@ -16,6 +16,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("metadata_records", ottla_protocol::fuzz::metadata_records),
     ("patterns", ottla_coordinator::fuzz_patterns),
     ("properties", ottla_config::fuzz_properties),
+    ("client_metrics", ottla_security::client_metrics::fuzz_payload),
     ("jaas", ottla_security::sasl::fuzz::jaas),
     ("sasl_plain", ottla_security::sasl::fuzz::plain),
     ("sasl_scram", ottla_security::sasl::fuzz::scram),

@@ -303,8 +303,13 @@ fn every_response_mutes_its_connection_and_tells_the_time_if_it_has_the_field() 
                 }
             }
         }
-        use ApiKey::{DescribeQuorum, SaslAuthenticate, SaslHandshake, WriteTxnMarkers};
-        assert_eq!(untold, [SaslHandshake, WriteTxnMarkers, SaslAuthenticate, DescribeQuorum]);
+        use ApiKey::*;
+        #[rustfmt::skip]
+        let without_the_field = [
+            SaslHandshake, WriteTxnMarkers, SaslAuthenticate, DescribeQuorum, InitializeShareGroupState,
+            ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState, ReadShareGroupStateSummary,
+        ];
+        assert_eq!(untold, without_the_field);
     });
 }
 

@@ -172,7 +172,11 @@ impl RequestWriter {
                 | "operation"
                 | "permission_type" => self.body.put_i8(3),
                 "resource_type" if self.key == ApiKey::CreateAcls => self.body.put_i8(3),
-                "cursor" => self.body.put_i8(-1),
+                _ if matches!(field.kind, FieldType::Struct(_))
+                    && field.nullable.contains(version) =>
+                {
+                    self.body.put_i8(-1);
+                }
                 _ => self.write_value(&field.kind),
             }
         }

@@ -84,22 +84,7 @@ fn format_api(api: &ApiVersion) -> String {
 /// that Ottla serves in full, they come from [`ApiKey::spec`].
 fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     match key {
-        ApiKey::GetTelemetrySubscriptions
-        | ApiKey::PushTelemetry
-        | ApiKey::InitializeShareGroupState
-        | ApiKey::ReadShareGroupState
-        | ApiKey::DeleteShareGroupState
-        | ApiKey::AlterShareGroupOffsets
-        | ApiKey::DeleteShareGroupOffsets
-        | ApiKey::StreamsGroupTopologyDescriptionUpdate => Some(0..=0),
-        ApiKey::WriteShareGroupState
-        | ApiKey::ReadShareGroupStateSummary
-        | ApiKey::StreamsGroupHeartbeat
-        | ApiKey::StreamsGroupDescribe
-        | ApiKey::DescribeShareGroupOffsets => Some(0..=1),
         ApiKey::InitProducerId => Some(0..=6),
-        ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => Some(1..=1),
-        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Some(1..=2),
         _ => {
             let spec = key.spec().filter(|spec| spec.scope.has_broker())?;
             Some(spec.min_version..=spec.max_version)

@@ -1,4 +1,4 @@
-//! Decodes records of `__consumer_offsets` and `__transaction_state` to JSON. The console consumer
+//! Decodes records of the coordinators' internal topics to JSON. The console consumer
 //! and `kafka-dump-log` each wrap the parts in their own output format.
 
 use bytes::{Buf, Bytes};

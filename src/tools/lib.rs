@@ -21,6 +21,7 @@ mod admin;
 mod argparse;
 mod broker_api_versions;
 mod client;
+mod client_metrics;
 mod cluster;
 mod columns;
 mod configs;
@@ -101,9 +102,6 @@ fn run(tool: &Tool, arguments: &[OsString], out: &mut Output) -> Option<ToolResu
     Some(match tool.support {
         Support::Broker => return None,
         Support::Main(main) => to_utf8(arguments).and_then(|arguments| main(&arguments, out)),
-        Support::MissingApi(api) => Err(ToolError::message(format!(
-            "{script} is not included: it needs the {api} API, which Ottla does not serve yet."
-        ))),
         Support::JavaOnly => Err(ToolError::message(format!(
             "{script} is not included. Apache Kafka's own {script}.sh works against Ottla."
         ))),

@@ -61,7 +61,7 @@ const COMMON: &[OptionSpec] = &[
 /// A parsed command line.
 #[derive(Debug)]
 pub struct Options {
-    specs: &'static [OptionSpec],
+    specs: Vec<OptionSpec>,
     occurrences: Vec<Occurrence>,
     stray_words: Vec<String>,
 }
@@ -78,7 +78,7 @@ impl Options {
     /// stderr with exit code 1, and an empty command line also prints it.
     pub fn parse(
         about: &str,
-        specs: &'static [OptionSpec],
+        specs: &[OptionSpec],
         arguments: &[String],
         out: &mut Output,
     ) -> ToolResult<Self> {
@@ -98,7 +98,8 @@ impl Options {
     }
 
     /// Parses a command line without printing anything.
-    pub fn read(specs: &'static [OptionSpec], arguments: &[String]) -> ToolResult<Self> {
+    pub fn read(specs: &[OptionSpec], arguments: &[String]) -> ToolResult<Self> {
+        let specs = [specs, COMMON].concat();
         let mut options = Self { specs, occurrences: Vec::new(), stray_words: Vec::new() };
         let mut words = arguments.iter().map(String::as_str).peekable();
         while let Some(word) = words.next_if(|word| *word != "--") {
@@ -135,8 +136,13 @@ impl Options {
         Ok(options)
     }
 
-    fn spec(&self, name: &str) -> Option<&'static OptionSpec> {
-        self.specs.iter().chain(COMMON).find(|spec| spec.name == name)
+    fn spec(&self, name: &str) -> Option<OptionSpec> {
+        self.specs.iter().copied().find(|spec| spec.name == name)
+    }
+
+    /// Those of `names` that this tool has.
+    pub fn known<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
+        names.iter().copied().filter(|name| self.spec(name).is_some()).collect()
     }
 
     /// All options in the order in which they were given.
@@ -222,7 +228,7 @@ impl Options {
     /// Creates an error that shows `message`, followed by the list of options.
     pub fn usage_error(&self, message: impl Display) -> ToolError {
         let mut text = format!("{message}\n\nOptions:");
-        for OptionSpec { name, argument, help } in self.specs.iter().chain(COMMON) {
+        for OptionSpec { name, argument, help } in &self.specs {
             let argument = match argument {
                 Argument::None => String::new(),
                 Argument::Required(placeholder) => format!(" <{placeholder}>"),

@@ -1,7 +1,6 @@
 //! Every script of Kafka's `bin/`, Ottla's own `kafka-rebalance`, and what happens when it is called.
 
 use super::{Output, ToolResult};
-use ottla_protocol::api::ApiKey;
 
 pub struct Tool {
     /// The name of the script, without `.sh`.
@@ -14,8 +13,6 @@ pub enum Support {
     Main(fn(&[String], &mut Output) -> ToolResult),
     /// The broker itself, whose command line `cli/` reads.
     Broker,
-    /// The tool needs this API, which Ottla does not serve yet.
-    MissingApi(ApiKey),
     /// The tool is not included, but Kafka's own works against Ottla.
     JavaOnly,
     /// The tool does not apply to Ottla, for the given reason.
@@ -38,21 +35,25 @@ pub const TOOLS: &[Tool] = &[
     // Topics and settings.
     tool("kafka-topics", Support::Main(super::topics::main)),
     tool("kafka-configs", Support::Main(super::configs::main)),
+    tool("kafka-client-metrics", Support::Main(super::client_metrics::main)),
     tool("kafka-get-offsets", Support::Main(super::get_offsets::main)),
     tool("kafka-broker-api-versions", Support::Main(super::broker_api_versions::main)),
 
     // Records.
     tool("kafka-console-consumer", Support::Main(super::console::consumer::main)),
+    tool("kafka-console-share-consumer", Support::Main(super::console::consumer::share::main)),
     tool("kafka-console-producer", Support::Main(super::console::producer::main)),
 
     // Groups, transactions and the cluster.
     tool("kafka-cluster", Support::Main(super::cluster::main)),
-    tool("kafka-consumer-groups", Support::Main(super::consumer_groups::main)),
+    tool("kafka-consumer-groups", Support::Main(super::consumer_groups::consumer_main)),
     tool("kafka-delete-records", Support::Main(super::delete_records::main)),
     tool("kafka-features", Support::Main(super::features::main)),
     tool("kafka-groups", Support::Main(super::groups::main)),
     tool("kafka-log-dirs", Support::Main(super::log_dirs::main)),
     tool("kafka-metadata-quorum", Support::Main(super::metadata_quorum::main)),
+    tool("kafka-share-groups", Support::Main(super::consumer_groups::share_main)),
+    tool("kafka-streams-groups", Support::Main(super::consumer_groups::streams_main)),
     tool("kafka-transactions", Support::Main(super::transactions::main)),
 
     // Leaders and replicas.
@@ -76,20 +77,16 @@ pub const TOOLS: &[Tool] = &[
     tool("ub", Support::Main(super::kafka_ready::main)),
 
     // Not included.
-    tool("kafka-client-metrics", Support::MissingApi(ApiKey::GetTelemetrySubscriptions)),
-    tool("kafka-console-share-consumer", Support::MissingApi(ApiKey::ShareFetch)),
-    tool("kafka-share-consumer-perf-test", Support::MissingApi(ApiKey::ShareFetch)),
-    tool("kafka-share-groups", Support::MissingApi(ApiKey::ShareGroupDescribe)),
-    tool("kafka-streams-groups", Support::MissingApi(ApiKey::StreamsGroupDescribe)),
-    tool("kafka-verifiable-share-consumer", Support::MissingApi(ApiKey::ShareFetch)),
     tool("connect-distributed", Support::JavaOnly),
     tool("connect-mirror-maker", Support::JavaOnly),
     tool("connect-standalone", Support::JavaOnly),
     tool("kafka-consumer-perf-test", Support::JavaOnly),
     tool("kafka-e2e-latency", Support::JavaOnly),
     tool("kafka-producer-perf-test", Support::JavaOnly),
+    tool("kafka-share-consumer-perf-test", Support::JavaOnly),
     tool("kafka-streams-application-reset", Support::JavaOnly),
     tool("kafka-verifiable-consumer", Support::JavaOnly),
+    tool("kafka-verifiable-share-consumer", Support::JavaOnly),
     tool("kafka-verifiable-producer", Support::JavaOnly),
     tool("connect-plugin-path", Support::None("it manages the Java plugins of Kafka Connect")),
     tool("kafka-jmx", Support::None("Ottla has no JMX; its metrics are at /metrics on its HTTP port")),
@@ -97,17 +94,3 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-replica-verification", Support::None("Kafka has deprecated it; kafka-topics --describe shows the replicas that are in sync")),
     tool("trogdor", Support::None("it is the test framework of Apache Kafka")),
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn apis_listed_as_missing_are_not_served() {
-        for tool in TOOLS {
-            if let Support::MissingApi(api) = tool.support {
-                assert!(api.spec().is_none(), "{api} is served: write {}", tool.script);
-            }
-        }
-    }
-}

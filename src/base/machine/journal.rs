@@ -203,6 +203,9 @@ pub trait Journal: Send + Sync + 'static {
     /// The first offset that can be read.
     fn start_offset(&self) -> Offset;
 
+    /// Lets the journal drop the committed records below `offset`, which no load needs any more.
+    fn prune_before(&self, _offset: Offset) {}
+
     /// The size of the largest batch that [`Journal::append`] accepts.
     fn batch_bytes_max(&self) -> usize;
 

@@ -43,6 +43,10 @@ impl Metrics {
             &self.fetch_requests,
             &self.failed_produce_requests,
             &self.failed_fetch_requests,
+            &self.share_fetches,
+            &self.failed_share_fetches,
+            &self.share_acknowledgements,
+            &self.failed_share_acknowledgements,
         ];
         counters.into_iter().for_each(|counter| counter.remove(topic));
     }
@@ -51,7 +55,8 @@ impl Metrics {
     pub fn render(&self) -> String {
         let mut page = MetricsPage::new();
         lock(&self.scrape_callbacks).iter_mut().for_each(|callback| callback(&mut page));
-        self.sections().chain(page.0).map(FamilySection::finish).collect()
+        let families = self.sections().chain(page.sections).map(FamilySection::finish);
+        families.chain(page.other_families).collect()
     }
 }
 

@@ -28,6 +28,6 @@ pub use distribution::Distribution;
 pub use logging::init_logging;
 pub use metrics::TopicCounter;
 pub use node_pages::merge_node_pages;
-pub use page::MetricsPage;
+pub use page::{MetricsPage, push_label};
 pub use rate_limit::RateLimit;
 pub use table::{Metrics, ScrapedMetric};

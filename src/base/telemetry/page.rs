@@ -77,27 +77,42 @@ impl MetricFamily {
         }
         out.push_str(name);
         for (index, (label, text)) in self.labels.iter().zip(labels).enumerate() {
-            out.extend([if index == 0 { "{" } else { "," }, *label, "=\""]);
-            for character in text.chars() {
-                match character {
-                    '\n' => out.push_str("\\n"),
-                    '"' | '\\' => out.extend(['\\', character]),
-                    _ => out.push(character),
-                }
-            }
-            out.push('"');
+            out.push(if index == 0 { '{' } else { ',' });
+            push_label(out, label, text);
         }
         let _ = writeln!(out, "{} {value}", if labels.is_empty() { "" } else { "}" });
     }
 }
 
+/// Appends `name="text"`, with the text escaped.
+pub fn push_label(out: &mut String, name: &str, text: &str) {
+    out.extend([name, "=\""]);
+    for character in text.chars() {
+        match character {
+            '\n' => out.push_str("\\n"),
+            '"' | '\\' => out.extend(['\\', character]),
+            _ => out.push(character),
+        }
+    }
+    out.push('"');
+}
+
 /// Collects the scraped metrics of one scrape, in any order. Nothing carries over to the next
 /// scrape.
-pub struct MetricsPage(pub(super) Vec<FamilySection>);
+pub struct MetricsPage {
+    pub(super) sections: Vec<FamilySection>,
+    pub(super) other_families: Vec<String>,
+}
 
 impl MetricsPage {
     pub(super) fn new() -> Self {
-        Self(ScrapedMetric::FAMILIES.iter().map(FamilySection::new).collect())
+        let sections = ScrapedMetric::FAMILIES.iter().map(FamilySection::new).collect();
+        Self { sections, other_families: Vec::new() }
+    }
+
+    /// Adds rendered families that are not in the table, each with its header.
+    pub fn put_families(&mut self, families: Vec<String>) {
+        self.other_families.extend(families);
     }
 
     pub fn put(&mut self, metric: ScrapedMetric, value: impl Display) {
@@ -107,6 +122,6 @@ impl MetricsPage {
     /// Adds a series. `labels` holds the label values in the order of the metric's row in the
     /// table.
     pub fn put_labelled(&mut self, metric: ScrapedMetric, labels: &[&str], value: impl Display) {
-        self.0[metric as usize].put(labels, &value);
+        self.sections[metric as usize].put(labels, &value);
     }
 }

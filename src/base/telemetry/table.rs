@@ -137,11 +137,30 @@ counted! {
     /// Failed re-authentications.
     counter relogins_failed["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_failed_reauthentication_total";
 
+    /// ShareFetch requests that read a topic.
+    counter share_fetches["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalsharefetchrequests_total";
+    /// ShareFetch requests that failed for a partition of a topic.
+    counter failed_share_fetches["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedsharefetchrequests_total";
+    /// Requests that acknowledged records of a topic.
+    counter share_acknowledgements["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalshareacknowledgementrequests_total";
+    /// Requests whose acknowledgements failed for a partition of a topic.
+    counter failed_share_acknowledgements["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedshareacknowledgementrequests_total";
+    /// Records that share groups have acknowledged: Accept, Release, Reject, Renew.
+    counter acknowledged_records["ackType"] in IntCounterVec: "kafka_server_sharegroupmetrics_recordacknowledgements_total";
+    /// Share sessions that ended because their connection closed.
+    counter share_sessions_evicted in IntCounter: "kafka_server_sharesessioncache_sharesessionevictions_total";
+    /// Dead letters written.
+    counter dead_letters["group"] in IntCounterVec: "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total";
+    /// Attempts to write a batch of dead letters.
+    counter dead_letter_writes["group"] in IntCounterVec: "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests_total";
+    /// Failed attempts to write a batch of dead letters; each is repeated.
+    counter failed_dead_letter_writes["group"] in IntCounterVec: "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total";
+
     /// Fetch sessions evicted from the cache.
     counter fetch_sessions_evicted in IntCounter: "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total";
     /// Log directories taken offline by an I/O error.
     gauge log_dirs_offline in IntGauge: "kafka_log_logmanager_offlinelogdirectorycount";
-    /// Delayed requests: Produce waiting for acknowledgements, Fetch waiting for data.
+    /// Delayed requests: Produce waiting for acknowledgements, Fetch and ShareFetch waiting for data.
     gauge delayed["delayedOperation"] in IntGaugeVec: "kafka_server_delayedoperationpurgatory_numdelayedoperations";
     /// Duration of log flushes, in milliseconds.
     gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
@@ -195,6 +214,10 @@ counted! {
     /// Rebalances of consumer groups (KIP-848), excluding those caused by a member leaving.
     gauge consumer_group_rebalances in IntCounter: "kafka_server_group_coordinator_metrics_consumer_group_rebalance_count",
         alias counter "kafka_server_groupcoordinatormetrics_consumer_group_rebalance_count";
+    /// Rebalances of share groups, excluding those caused by a member leaving.
+    gauge share_group_rebalances in IntCounter: "kafka_server_group_coordinator_metrics_share_group_rebalance_count";
+    /// Rebalances of streams groups, excluding those caused by a member leaving.
+    gauge streams_group_rebalances in IntCounter: "kafka_server_group_coordinator_metrics_streams_group_rebalance_count";
     /// Offsets committed.
     gauge offset_commits in IntCounter: "kafka_server_group_coordinator_metrics_offset_commit_count";
     /// Offsets deleted by OffsetDelete.
@@ -263,6 +286,20 @@ scraped! {
     gauge ProducerIds: "kafka_server_replicamanager_produceridcount";
     /// Leader partitions with a transaction open five minutes beyond transaction.max.timeout.ms.
     gauge LateTransactions: "kafka_server_replicamanager_partitionswithlatetransactionscount";
+    /// Share sessions.
+    gauge ShareSessions: "kafka_server_sharesessioncache_sharesessionscount";
+    /// Partitions in share sessions.
+    gauge ShareSessionPartitions: "kafka_server_sharesessioncache_sharepartitionscount";
+    /// Offsets from a share group's first unfinished record to the last one handed out.
+    gauge ShareInFlightRecords["group", "partition", "topic"]: "kafka_server_sharepartitionmetrics_inflightmessagecount";
+    /// Ranges in which the states of those offsets are kept.
+    gauge ShareInFlightRanges["group", "partition", "topic"]: "kafka_server_sharepartitionmetrics_inflightbatchcount";
+    /// Records whose lock has expired.
+    counter ShareExpiredLocks["group", "partition", "topic"]: "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
+    /// Offsets below the high watermark that a share group has not finished.
+    gauge ShareLag["group", "partition", "topic"]: "ottla_share_partition_lag";
+    /// Records whose dead letter has not been written yet.
+    gauge ShareWaitingDeadLetters["group", "partition", "topic"]: "ottla_share_partition_waiting_dead_letters";
     /// Fetch sessions in the cache.
     gauge FetchSessions: "kafka_server_fetchsessioncache_numincrementalfetchsessions";
     /// Partitions in cached fetch sessions.
@@ -345,6 +382,14 @@ scraped! {
 
     /// Days until the first certificate of a listener's chain expires; negative once it has.
     gauge CertificateDaysLeft["listener"]: "ottla_tls_certificate_days_left";
+    /// Client instances that have lately asked what to push, or pushed metrics.
+    gauge ClientInstances: "kafka_server_client_metrics_instance_count";
+    /// Pushes of clients' metrics that were refused because the subscriptions had changed.
+    gauge UnknownSubscriptions: "kafka_server_client_metrics_unknown_subscription_request_count";
+    /// Series on this page that clients have pushed.
+    gauge ClientSeries: "ottla_client_metrics_series";
+    /// Values that clients have pushed and that were dropped at a limit.
+    counter DroppedClientPoints: "ottla_client_metrics_dropped_points_total";
     /// Bytes per second of a user or client id that has a byte quota.
     gauge QuotaByteRate["clientId", "resource", "user"]: "kafka_server_quota_byte_rate";
     /// Percentage of one thread used by a user or client id that has a request quota.
@@ -363,6 +408,14 @@ scraped! {
     gauge ClassicGroups["state"]: "kafka_server_group_coordinator_metrics_state_{state}_classic_group_count";
     /// Consumer groups by state: empty, assigning, reconciling, stable, dead.
     gauge ConsumerGroups["state"]: "kafka_server_group_coordinator_metrics_state_{state}_consumer_group_count";
+    /// Share groups by state: empty, stable, dead.
+    gauge ShareGroups["state"]: "kafka_server_group_coordinator_metrics_state_{state}_share_group_count";
+    /// Share coordinator partitions by state: loading, active, failed.
+    gauge ShareCoordinatorPartitions["state"]: "kafka_server_share_coordinator_metrics_state_{state}_num_partitions";
+    /// Changes of share partitions that the share coordinator has stored.
+    counter ShareCoordinatorWrites: "kafka_server_share_coordinator_metrics_write_total";
+    /// Streams groups by state: empty, notready, assigning, reconciling, stable, dead.
+    gauge StreamsGroups["state"]: "kafka_server_group_coordinator_metrics_state_{state}_streams_group_count";
     /// Group coordinator partitions by state: loading, active, failed.
     gauge GroupPartitions["state"]: "kafka_server_group_coordinator_metrics_state_{state}_num_partitions";
     /// Committed offsets currently stored.

@@ -1,14 +1,18 @@
-//! Authorization of the APIs that describe or change configs.
+//! Authorization of the APIs that describe or change configs, and of client telemetry.
 
-use super::{AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, take_denied};
+use super::{
+    AccessContext, AccessDecision, Authorize, cluster_rules, denial_message, open_rules,
+    take_denied,
+};
 use ottla_metadata::ConfigResourceType;
 use ottla_protocol::messages::describe_configs::{
     StreamedDescribeConfigsRequest, StreamedDescribeConfigsResponse,
 };
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::{
-    AlterConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    alter_configs_response, incremental_alter_configs_response,
+    AlterConfigsRequest, GetTelemetrySubscriptionsRequest, IncrementalAlterConfigsRequest,
+    ListConfigResourcesRequest, PushTelemetryRequest, alter_configs_response,
+    incremental_alter_configs_response,
 };
 use ottla_security::AclOperation::{AlterConfigs, ClusterAction, DescribeConfigs};
 use ottla_security::Resource;
@@ -69,6 +73,9 @@ impl Authorize for IncrementalAlterConfigsRequest {
 }
 
 cluster_rules! { ListConfigResourcesRequest: DescribeConfigs; }
+
+// The subscriptions say which clients push, and changing them needs a permission.
+open_rules! { GetTelemetrySubscriptionsRequest, PushTelemetryRequest }
 
 /// The resource whose permissions protect a config resource.
 fn acl_resource(resource_type: i8, name: &str) -> Resource<'_> {

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
 use ottla_security::AclOperation::{Delete, Describe, Read};
 use ottla_security::Resource::{Cluster, Group, Topic};
 
-const HIDDEN_TOPICS_MESSAGE: &str =
+pub(super) const HIDDEN_TOPICS_MESSAGE: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 impl Authorize for JoinGroupRequest {

@@ -6,8 +6,8 @@
 //! adds their errors to the handler's response. Amendments also remove hidden entries from
 //! listings. Handlers have no access to the authorizer, and without an authorizer no rule runs.
 //!
-//! The rules are grouped by subject: `records.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
-//! `transactions.rs`, `configs.rs`, `cluster.rs`, `nodes.rs` and `rights.rs`. Their tests need a
+//! The rules are grouped by subject: `records.rs`, `share_members.rs`, `topics.rs`, `groups.rs`, `offsets.rs`,
+//! `share_groups.rs`, `streams.rs`, `transactions.rs`, `configs.rs`, `cluster.rs`, `nodes.rs` and `rights.rs`. Their tests need a
 //! whole node and are in `simulation/authorization_tests/`. With `injection.rs` they also carry the
 //! errors of tests, for which they run even without an authorizer.
 //!
@@ -29,6 +29,9 @@ mod nodes;
 mod offsets;
 mod records;
 mod rights;
+mod share_groups;
+mod share_members;
+mod streams;
 mod topics;
 mod transactions;
 
@@ -50,6 +53,7 @@ use ottla_security::{AclOperation, Authorizer, ClientIdentity, Resource};
 pub use injection::{ErrorTarget, InjectedError, NoRestrictions};
 pub use nodes::authorize_quorum_message;
 pub use records::{authorize_fetch, authorize_fetch_session};
+pub use share_members::authorize_share_member;
 
 /// The authorization rule of one API. A handler's request type must implement it.
 #[diagnostic::on_unimplemented(note = "state the API's permissions in `broker/authorization/`")]

@@ -113,7 +113,7 @@ fn take_uncreatable_topics(
     existing.into_iter().map(|topic| metadata::describe_topic(topic, image, &options)).collect()
 }
 
-fn creation_denial(topic: &str, access: &AccessContext) -> Option<i16> {
+pub(super) fn creation_denial(topic: &str, access: &AccessContext) -> Option<i16> {
     match access.allows(Create, Cluster) {
         true => access.injected_code(Topic(topic)),
         false => access.denial(Create, Topic(topic)),

@@ -7,7 +7,7 @@ use crate::Role;
 use crate::convert::wire_str;
 use ottla_base::common::{java_hash, sort_in_hash_order, sort_in_sized_hash_order};
 use ottla_controller::FEATURES;
-use ottla_metadata::{Image, REPLICATION_FEATURE, SECURITY_FEATURE};
+use ottla_metadata::{ConfigResourceType, Image, REPLICATION_FEATURE, SECURITY_FEATURE};
 use ottla_protocol::api::{self, ApiKey, ApiSpec};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::api_versions::{
@@ -22,18 +22,29 @@ impl<S: Role> Handler<S> for ApiVersionsRequest {
         if let Some(code) = validation_error(role, call) {
             return ApiVersionsResponse::default().with_error_code(code as i16);
         }
+        if version >= 3 {
+            let Self { client_software_name, client_software_version, .. } = &call.request;
+            call.session.set_software(client_software_name, client_software_version);
+        }
+        let image = role.image();
         let served = api::supported_apis().filter(|spec| match call.listener.is_controller {
             true => spec.scope.has_controller(),
-            false => spec.scope.has_broker(),
+            false => spec.scope.has_broker() && is_advertised(spec.key, &image),
         });
         let release = imitated_release(role).filter(|_| !call.listener.is_controller);
         let api_keys = served.filter_map(|spec| version_range(spec, release));
-        let mut response = with_features(&role.image(), version).with_api_keys(api_keys.collect());
+        let mut response = with_features(&image, version).with_api_keys(api_keys.collect());
         if let Some(release) = release {
             limit_features(&mut response, release);
         }
         response
     }
+}
+
+/// Clients that see the APIs of telemetry keep asking what to push, even if nobody wants anything.
+fn is_advertised(key: ApiKey, image: &Image) -> bool {
+    !matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry)
+        || image.configs_of(ConfigResourceType::ClientMetrics).next().is_some()
 }
 
 /// The release of `--as-kafka`.

@@ -67,7 +67,7 @@ fn described_group(
         Err(error) => {
             let group = group.with_error_code(error_mapping::group_code(error) as i16);
             match error {
-                GroupError::Consumer(_) => {
+                GroupError::Membership(_) => {
                     group.with_error_message(Some(wire_str(&error.to_string())))
                 }
                 _ => group,
@@ -77,7 +77,7 @@ fn described_group(
 }
 
 fn described_member(described: &ConsumerMemberDescription) -> wire::Member {
-    let subscription = &described.member.subscription;
+    let subscription = &described.member.metadata;
     let current = &described.member.current;
     let topics = subscription.topics.iter().map(|name| messages::TopicName(wire_str(name)));
     wire::Member::default()

@@ -6,11 +6,10 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{arc_str, optional_arc_str, wire_str};
 use crate::error_mapping;
+use crate::group_errors::heartbeat_code;
 use ottla_base::common::TopicId;
-use ottla_coordinator::group::consumer::{
-    Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
-};
-use ottla_coordinator::group::{GroupError, RetriableGroupError};
+use ottla_coordinator::group::consumer::{ConsumerHeartbeatParams, ConsumerHeartbeatResult};
+use ottla_coordinator::group::{Assignment, GroupError, RetriableGroupError};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -29,13 +28,7 @@ impl Handler for ConsumerGroupHeartbeatRequest {
                 .with_error_code(error_mapping::group_code(&error) as i16)
                 .with_error_message(None),
             Err(error) => {
-                let may_rejoin = broker.test_hooks.is_some() && call.request.member_epoch > 0;
-                let code = match error_mapping::group_code(&error) {
-                    // A test's calls delete a group before its expired members have noticed (D32).
-                    // Clients take the first error as fatal, and join again after the second.
-                    ErrorCode::GroupIdNotFound if may_rejoin => ErrorCode::UnknownMemberId,
-                    code => code,
-                };
+                let code = heartbeat_code(broker, &error, call.request.member_epoch);
                 response
                     .with_error_code(code as i16)
                     .with_error_message(Some(wire_str(&error.to_string())))

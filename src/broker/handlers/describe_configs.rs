@@ -20,9 +20,6 @@ use ottla_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
-/// The `config_source` of a client-metrics subscription's configs.
-const CLIENT_METRICS_SOURCE: i8 = 7;
-
 impl<S: Role> Handler<S> for StreamedDescribeConfigsRequest {
     async fn handle(role: &S, call: &Call<Self>) -> Self::Response {
         let StreamedDescribeConfigsRequest(request) = &call.request;
@@ -47,13 +44,15 @@ impl<S: Role> Handler<S> for StreamedDescribeConfigsRequest {
 }
 
 /// The name under which a resource counts as repeated. A client could otherwise invent any number
-/// of groups, which need not exist, or of ways to spell this broker's id.
+/// of groups and subscriptions, which need not exist, or of ways to spell this broker's id.
 fn described_name<'a>(role: &dyn Role, resource: &'a DescribeConfigsResource) -> Option<&'a str> {
     let name: &str = &resource.resource_name;
     let is_distinct = match ConfigResourceType::from_number(resource.resource_type)? {
-        ConfigResourceType::Group => role.image().configs(&ConfigResource::group(name)).is_some(),
+        kind @ (ConfigResourceType::Group | ConfigResourceType::ClientMetrics) => {
+            role.image().configs(&ConfigResource { kind, name: name.into() }).is_some()
+        }
         ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => name.is_empty(),
-        ConfigResourceType::Topic | ConfigResourceType::ClientMetrics => true,
+        ConfigResourceType::Topic => true,
     };
     is_distinct.then_some(name)
 }
@@ -88,7 +87,11 @@ fn describe_resource(
         Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
             Err(invalid("Client metrics subscription name must not be empty"))
         }
-        Some(ConfigResourceType::ClientMetrics) => Ok(describe_client_metrics(role, name, &keys)),
+        Some(kind @ ConfigResourceType::ClientMetrics) => {
+            let settings =
+                role.image().configs(&ConfigResource { kind, name: name.into() }).cloned();
+            Ok(to_entries(config::describe_subscription(&settings.unwrap_or_default(), &keys)))
+        }
         Some(ConfigResourceType::Group) if name.is_empty() => {
             Err(invalid("Group name must not be empty"))
         }
@@ -144,26 +147,6 @@ fn check_broker_id(role: &dyn Role, name: &str, alternative: &str) -> Result<(),
         )));
     }
     Ok(())
-}
-
-/// Lists only the configs that are set, because there is no table of subscription keys.
-fn describe_client_metrics(
-    role: &dyn Role,
-    name: &str,
-    keys: &[&str],
-) -> Vec<DescribeConfigsResourceResult> {
-    let image = role.image();
-    let resource = ConfigResource { kind: ConfigResourceType::ClientMetrics, name: name.into() };
-    let configs = image.configs(&resource).cloned().unwrap_or_default();
-    let selected =
-        configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));
-    let entries = selected.map(|(key, value)| {
-        DescribeConfigsResourceResult::default()
-            .with_name(wire_str(key))
-            .with_value(Some(wire_str(value)))
-            .with_config_source(CLIENT_METRICS_SOURCE)
-    });
-    entries.collect()
 }
 
 fn config_entry(

@@ -5,10 +5,11 @@ use super::{Call, Handler};
 use crate::convert::wire_str;
 use crate::error_mapping::INVALID_REQUEST_MESSAGE;
 use crate::{Broker, Role};
-use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
+use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::{self, FindCoordinatorRequest, FindCoordinatorResponse};
+use ottla_protocol::records::share_state::SharePartitionKey;
 
 pub const KEY_TYPE_GROUP: i8 = 0;
 pub const KEY_TYPE_TRANSACTION: i8 = 1;
@@ -16,13 +17,17 @@ const KEY_TYPE_SHARE: i8 = 2;
 
 /// Earlier versions name a single key.
 pub const FIRST_BATCHED_VERSION: i16 = 4;
+const FIRST_SHARE_VERSION: i16 = 6;
 
 impl Handler for FindCoordinatorRequest {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let request = &call.request;
         let version = call.header.version;
-        if let Some(topic) = internal_topic(request.key_type)
-            && (version < FIRST_BATCHED_VERSION || !request.coordinator_keys.is_empty())
+        let is_valid =
+            |key: &str| request.key_type != KEY_TYPE_SHARE || parse_share_key(key).is_some();
+        if let Some(topic) = internal_topic(request.key_type, version)
+            && (version < FIRST_BATCHED_VERSION
+                || request.coordinator_keys.iter().any(|key| is_valid(key)))
         {
             broker.ensure_internal_topic(topic).await;
         }
@@ -49,12 +54,21 @@ impl Handler for FindCoordinatorRequest {
 }
 
 /// The topic whose leaders are the coordinators for `key_type`.
-fn internal_topic(key_type: i8) -> Option<&'static str> {
+fn internal_topic(key_type: i8, version: i16) -> Option<&'static str> {
     match key_type {
         KEY_TYPE_GROUP => Some(GROUP_TOPIC),
         KEY_TYPE_TRANSACTION => Some(TXN_TOPIC),
+        KEY_TYPE_SHARE if version >= FIRST_SHARE_VERSION => Some(SHARE_TOPIC),
         _ => None,
     }
+}
+
+/// Reads `group:topicId:partition`. The group id may have colons itself.
+fn parse_share_key(text: &str) -> Option<SharePartitionKey> {
+    let mut parts = text.trim_end_matches(':').rsplitn(3, ':');
+    let (partition, topic_id) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let group_id = parts.next().filter(|id| !id.trim().is_empty())?.into();
+    Some(SharePartitionKey { group_id, topic_id, partition })
 }
 
 fn find_coordinator(
@@ -62,12 +76,20 @@ fn find_coordinator(
     call: &Call<FindCoordinatorRequest>,
     key: &str,
 ) -> Coordinator {
-    let Some(name) = internal_topic(call.request.key_type) else {
+    let Some(name) = internal_topic(call.request.key_type, call.header.version) else {
         return no_coordinator(ErrorCode::InvalidRequest as i16);
     };
     let image = broker.image();
     let partition = match call.request.key_type {
         KEY_TYPE_TRANSACTION => broker.txns.coordinator_partition(key),
+        KEY_TYPE_SHARE => {
+            match parse_share_key(key).map(|key| broker.share_persister.coordinator().locate(&key))
+            {
+                Some(Some((partition, _))) => partition,
+                Some(None) => return no_coordinator(ErrorCode::CoordinatorNotAvailable as i16),
+                None => return no_coordinator(ErrorCode::InvalidRequest as i16),
+            }
+        }
         _ => broker.groups.coordinator_partition(key),
     };
     let topic = image.topic(name);

@@ -56,8 +56,7 @@ fn resource_names(image: &Image, kind: ConfigResourceType, listener: &str) -> Ve
             reachable.map(|broker| broker.id.to_string()).collect()
         }
         ConfigResourceType::Group | ConfigResourceType::ClientMetrics => {
-            let configured = image.all_configs().filter(|(resource, _)| resource.kind == kind);
-            configured.map(|(resource, _)| resource.name.to_string()).collect()
+            image.configs_of(kind).map(|(resource, _)| resource.name.to_string()).collect()
         }
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! To add an API, implement [`Handler`] for its request in a new file, once for each role that
 //! serves it, list the request in `handlers!` below, and implement [`Authorize`] for it. The crate
-//! does not compile until every served key has all three. Produce, a broker's Fetch and Envelope
-//! run in several stages, so the dispatchers have a method for each instead.
+//! does not compile until every served key has all three. Produce, a broker's Fetch, ShareFetch,
+//! ShareAcknowledge and Envelope run in several stages, so the dispatchers have a method for each instead.
 
 mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
@@ -14,6 +14,7 @@ mod alter_configs;
 mod alter_partition;
 pub mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
 mod assign_replicas_to_dirs;
@@ -29,6 +30,7 @@ pub mod create_topics;
 pub mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -39,6 +41,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -49,6 +52,7 @@ pub mod fetch;
 pub mod fetch_metadata;
 mod fetch_snapshot;
 pub mod find_coordinator;
+mod get_telemetry_subscriptions;
 mod heartbeat;
 pub mod incremental_alter_configs;
 mod init_producer_id;
@@ -65,11 +69,18 @@ mod offset_delete;
 pub mod offset_fetch;
 mod offset_for_leader_epoch;
 pub mod produce;
+mod push_telemetry;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod security_requests;
+mod share_group_describe;
+pub mod share_group_heartbeat;
+mod share_group_state;
+mod streams_group_describe;
+pub mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -98,6 +109,7 @@ use ottla_protocol::messages::describe_configs::StreamedDescribeConfigsRequest;
 use ottla_protocol::messages::*;
 use ottla_protocol::wire::WireRequest;
 use ottla_security::Session;
+use streams_group_heartbeat::StreamsHeartbeat;
 
 /// Builds the response that fails a whole request with a code.
 pub type ErrorResponder<R> = fn(&Call<R>, ErrorCode) -> <R as WireRequest>::Response;
@@ -180,6 +192,8 @@ macro_rules! handlers {
             match incoming.header.key {
                 ApiKey::Produce => Box::pin(dispatcher.serve_produce(incoming)),
                 ApiKey::Fetch => Box::pin(dispatcher.serve_fetch(incoming)),
+                ApiKey::ShareFetch => Box::pin(dispatcher.serve_share_fetch(incoming)),
+                ApiKey::ShareAcknowledge => Box::pin(dispatcher.serve_share_acknowledge(incoming)),
                 $($broker::KEY => Box::pin(dispatcher.serve::<$broker>(incoming)),)*
                 $($forwarded::KEY => Box::pin(dispatcher.serve::<$forwarded>(incoming)),)*
                 key => Box::pin(ready(refuse(format!("{key} is not served on a broker listener")))),
@@ -212,7 +226,7 @@ macro_rules! handlers {
         }
 
         const BROKER_KEYS: &[ApiKey] =
-            &[ApiKey::Produce, ApiKey::Fetch, $($broker::KEY),*];
+            &[ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch, ApiKey::ShareAcknowledge, $($broker::KEY),*];
         const CONTROLLER_KEYS: &[ApiKey] =
             &[ApiKey::Envelope, $($controller::KEY),*];
         const FORWARDED_KEYS: &[ApiKey] = &[$($forwarded::KEY),*];
@@ -242,6 +256,7 @@ handlers! {
         DescribeUserScramCredentialsRequest
         EndTxnRequest
         FindCoordinatorRequest
+        GetTelemetrySubscriptionsRequest
         HeartbeatRequest
         InitProducerIdRequest
         JoinGroupRequest
@@ -255,8 +270,22 @@ handlers! {
         OffsetDeleteRequest
         OffsetFetchRequest
         OffsetForLeaderEpochRequest
+        PushTelemetryRequest
         SaslAuthenticateRequest
         SaslHandshakeRequest
+        ShareGroupHeartbeatRequest
+        ShareGroupDescribeRequest
+        InitializeShareGroupStateRequest
+        ReadShareGroupStateRequest
+        WriteShareGroupStateRequest
+        DeleteShareGroupStateRequest
+        ReadShareGroupStateSummaryRequest
+        DescribeShareGroupOffsetsRequest
+        AlterShareGroupOffsetsRequest
+        DeleteShareGroupOffsetsRequest
+        StreamsGroupDescribeRequest
+        StreamsGroupTopologyDescriptionUpdateRequest
+        StreamsHeartbeat
         SyncGroupRequest
         TxnOffsetCommitRequest
         WriteTxnMarkersRequest

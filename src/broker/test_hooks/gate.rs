@@ -31,6 +31,10 @@ impl RequestGate {
         GateHold(self.state.clone())
     }
 
+    pub(crate) async fn wait_for_hold(&self) {
+        let _ = self.state.subscribe().wait_for(|state| state.hold_count > 0).await;
+    }
+
     /// Has all connections of clients close, once their received requests are answered.
     pub fn disconnect_clients(&self) {
         self.disconnections.send_replace(());

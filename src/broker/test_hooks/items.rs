@@ -83,6 +83,8 @@ fn meaning_of(parent: &Schema, field: &Field) -> Option<Meaning> {
         "records" => Meaning::Records,
         "error_code" | "partition_error_code" => Meaning::ErrorCode,
         "topic_partitions" if parent.name.starts_with("ConsumerGroup") => Meaning::Aside,
+        "topology" | "topology_description" | "active_tasks" | "standby_tasks" => Meaning::Aside,
+        "warmup_tasks" | "task_offsets" | "task_end_offsets" => Meaning::Aside,
         "assignments" | "cursor" | "forgotten_topics_data" => Meaning::Aside,
         _ => return None,
     })

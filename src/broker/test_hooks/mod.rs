@@ -20,6 +20,7 @@ mod restored_ends;
 mod rules;
 mod selection;
 mod serving;
+mod share_fetch;
 
 use gate::RequestGate;
 use held_batches::HeldBatches;

@@ -57,6 +57,9 @@ impl ObservedCall {
         if call.header.key == ApiKey::Produce {
             call.hooks.held_batches.mark_held(&mut call.request.items);
         }
+        if call.header.key == ApiKey::ShareFetch {
+            call.add_share_partitions(broker, incoming);
+        }
         if call.header.key == ApiKey::Fetch
             && let Ok(fetch) = FetchRequest::decode(&mut incoming.body.clone(), call.header.version)
             && fetch.session_epoch > 0
@@ -156,7 +159,15 @@ impl Drop for ObservedCall {
         let RequestHeader { key, version, .. } = self.header;
         let mut request = std::mem::take(&mut self.request);
         // Idle consumers would soon fill the ring.
-        if matches!(key, ApiKey::Fetch | ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat) {
+        if matches!(
+            key,
+            ApiKey::Fetch
+                | ApiKey::ShareFetch
+                | ApiKey::Heartbeat
+                | ApiKey::ConsumerGroupHeartbeat
+                | ApiKey::ShareGroupHeartbeat
+                | ApiKey::StreamsGroupHeartbeat
+        ) {
             request.items.retain(|item| {
                 item.error_code != 0
                     || item.records_bytes.is_some_and(|size_bytes| size_bytes > 0)

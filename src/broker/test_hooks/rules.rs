@@ -42,12 +42,17 @@ impl ErrorScope {
     pub fn of(key: ApiKey) -> Self {
         use ApiKey::*;
         match key {
-            Produce | Fetch | ListOffsets | OffsetCommit => Self::Partition,
+            Produce | Fetch | ListOffsets | OffsetCommit | ShareFetch | ShareAcknowledge
+                => Self::Partition,
             Metadata | DescribeTopicPartitions => Self::Topic,
             AlterPartitionReassignments | AlterReplicaLogDirs | DescribeLogDirs | DescribeQuorum
-            | ElectLeaders | ListPartitionReassignments | WriteTxnMarkers => Self::Cluster,
+            | ElectLeaders | ListPartitionReassignments | WriteTxnMarkers
+            | InitializeShareGroupState | ReadShareGroupState | WriteShareGroupState
+            | DeleteShareGroupState | ReadShareGroupStateSummary
+                => Self::Cluster,
             ApiVersions | DescribeCluster | ListGroups | ListTransactions | CreateDelegationToken
             | DescribeDelegationToken | ExpireDelegationToken | RenewDelegationToken
+            | GetTelemetrySubscriptions | PushTelemetry
                 => Self::Response,
             _ => Self::Resource,
         }
@@ -99,7 +104,8 @@ fn check_error(key: ApiKey, fault: &Fault) -> Result<(), String> {
     }
     if fault.matching.partition.is_some() && ErrorScope::of(key) != ErrorScope::Partition {
         return Err(format!(
-            "`error` with `partition` is for Produce, Fetch, ListOffsets and OffsetCommit, not {key}"
+            "`error` with `partition` is for Produce, Fetch, ListOffsets, OffsetCommit, ShareFetch \
+             and ShareAcknowledge, not {key}"
         ));
     }
     Ok(())

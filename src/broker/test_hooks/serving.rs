@@ -141,8 +141,11 @@ impl Dispatcher {
             }));
         }
         match injected_error(hooks, call, code) {
-            Some(error) => self.with_injected_error(error).serve_admitted(incoming).await,
-            None => self.serve_admitted(incoming).await,
+            Some(error) => {
+                let dispatcher = self.with_injected_error(error);
+                call.supervise(&self.role, hooks, dispatcher.serve_admitted(incoming)).await
+            }
+            None => call.supervise(&self.role, hooks, self.serve_admitted(incoming)).await,
         }
     }
 
@@ -207,7 +210,15 @@ fn fails_response(call: &ObservedCall, code: ErrorCode) -> bool {
         code,
         FetchSessionIdNotFound | FetchSessionTopicIdError | InvalidFetchSessionEpoch
     );
+    let is_of_member = matches!(
+        code,
+        ErrorCode::ShareSessionNotFound
+            | ErrorCode::InvalidShareSessionEpoch
+            | ErrorCode::ShareSessionLimitReached
+            | ErrorCode::GroupAuthorizationFailed
+    );
     ErrorScope::of(call.header.key) == ErrorScope::Response
+        || is_of_member && matches!(call.header.key, ApiKey::ShareFetch | ApiKey::ShareAcknowledge)
         || is_of_session && call.header.key == ApiKey::Fetch && call.header.version >= 7
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The doc comment of a key is sent to clients by DescribeConfigs.
 
-use super::broker::{BrokerConfig, GroupKeys};
+use super::broker::BrokerConfig;
 use super::key::{ConfigKey, ConfigValue};
 use super::table::row;
 use crate::ConfigMap;
@@ -269,89 +269,9 @@ fn check_tags(values: &ConfigMap) -> Result<(), ConfigError> {
     }
 }
 
-/// The effective settings of a consumer group (KIP-848).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupSettings {
-    /// How long a member may go without a heartbeat.
-    pub session_timeout_ms: i32,
-    /// The heartbeat interval that is sent to members.
-    pub heartbeat_interval_ms: i32,
-    /// The minimum time between two assignments.
-    pub assignment_interval_ms: i32,
-}
-
-impl GroupSettings {
-    /// Applies a group's `overrides` from the metadata image, if any, to the broker's defaults.
-    /// Overrides are clamped to the broker's bounds, which may have changed since they were set.
-    pub fn resolve(overrides: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
-        let value = |name: &str, broker: i32, min: i32, max: i32| {
-            let stored = overrides.and_then(|values| values.get(name)?.trim().parse::<i32>().ok());
-            // Kafka checks the lower bound first, so it wins if the bounds cross.
-            stored.map_or(broker, |value| if value < min { min } else { value.min(max) })
-        };
-        Self {
-            session_timeout_ms: value(
-                "consumer.session.timeout.ms",
-                keys.consumer_session_timeout_ms,
-                keys.consumer_min_session_timeout_ms,
-                keys.consumer_max_session_timeout_ms,
-            ),
-            heartbeat_interval_ms: value(
-                "consumer.heartbeat.interval.ms",
-                keys.consumer_heartbeat_interval_ms,
-                keys.consumer_min_heartbeat_interval_ms,
-                keys.consumer_max_heartbeat_interval_ms,
-            ),
-            assignment_interval_ms: value(
-                "consumer.assignment.interval.ms",
-                keys.consumer_assignment_interval_ms,
-                keys.consumer_min_assignment_interval_ms,
-                keys.consumer_max_assignment_interval_ms,
-            ),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    type GroupOverrides<'a> = &'a [(&'a str, &'a str)];
-
-    #[test]
-    fn group_overrides_are_clamped_to_the_broker_bounds() {
-        let keys = BrokerConfig::default().group;
-        let session = "consumer.session.timeout.ms";
-        let heartbeat = "consumer.heartbeat.interval.ms";
-        let assignment = "consumer.assignment.interval.ms";
-        #[rustfmt::skip]
-        let table: &[(GroupOverrides<'_>, [i32; 3])] = &[
-            // overrides               session, heartbeat, assignment
-            (&[],                      [45_000, 5_000, 1_000]),
-            (&[(session, "50000")],    [50_000, 5_000, 1_000]),
-            (&[(session, " 50000 ")],  [50_000, 5_000, 1_000]),
-            (&[(session, "1")],        [45_000, 5_000, 1_000]),
-            (&[(session, "90000")],    [60_000, 5_000, 1_000]),
-            (&[(heartbeat, "6000")],   [45_000, 6_000, 1_000]),
-            (&[(heartbeat, "99999")],  [45_000, 15_000, 1_000]),
-            (&[(assignment, "0")],     [45_000, 5_000, 0]),
-            (&[(assignment, "20000")], [45_000, 5_000, 15_000]),
-            (&[(session, "soon")],     [45_000, 5_000, 1_000]),
-            (&[("share.session.timeout.ms", "50000")], [45_000, 5_000, 1_000]),
-        ];
-        for (overrides, [session, heartbeat, assignment]) in table {
-            let pairs =
-                overrides.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let actual = GroupSettings::resolve(Some(&pairs.collect()), &keys);
-            let expected = GroupSettings {
-                session_timeout_ms: *session,
-                heartbeat_interval_ms: *heartbeat,
-                assignment_interval_ms: *assignment,
-            };
-            assert_eq!(actual, expected, "{overrides:?}");
-        }
-        assert_eq!(GroupSettings::resolve(None, &keys).session_timeout_ms, 45_000);
-    }
 
     #[test]
     fn invalid_stored_group_settings_are_reported() {

@@ -1,7 +1,8 @@
 //! The tables in which each key is declared once, with its type, default, bounds and documentation.
 //!
 //! - `broker/`, `topic` and `group` declare the keys that have an effect. `known/` declares the
-//!   remaining broker keys, grouped by why they have none.
+//!   remaining broker keys, grouped by why they have none. `group_settings` resolves a group's values.
+//! - `subscription` declares the keys of a subscription to clients' metrics.
 //! - `table` has the macros, `key` and `duration` parse values, and `value` converts them to field
 //!   types.
 //! - `reference` generates the reference in `docs/settings.md`.
@@ -9,10 +10,14 @@
 pub(crate) mod broker;
 pub(crate) mod duration;
 pub(crate) mod group;
+pub(crate) mod group_settings;
 pub(crate) mod key;
 pub(crate) mod known;
 #[cfg(test)]
 mod reference;
+pub(crate) mod share_settings;
+pub(crate) mod streams_settings;
+pub(crate) mod subscription;
 pub(crate) mod table;
 pub mod topic;
 pub(crate) mod value;

@@ -62,7 +62,7 @@ fn is_used_topic_key(key: &ConfigKey) -> bool {
 /// A group key takes effect if the broker key that supplies its default does.
 fn is_used_group_key(key: &ConfigKey) -> bool {
     let synonym = key.broker_synonym.and_then(known::broker_key);
-    synonym.is_some_and(|synonym| synonym.support == KeySupport::Honoured)
+    synonym.is_none_or(|synonym| synonym.support == KeySupport::Honoured)
 }
 
 fn ottla_keys_table() -> String {
@@ -138,12 +138,12 @@ fn keys_without_effect_table() -> String {
     };
     let topic_row = [
         "topic".to_owned(),
-        "There are no share groups or tiered storage.".to_owned(),
+        "There is no tiered storage.".to_owned(),
         unused_names(TopicConfig::KEYS, is_used_topic_key),
     ];
     let group_row = [
         "group".to_owned(),
-        "There are no share groups, streams groups or assignor threads.".to_owned(),
+        "There are no warm-up tasks, other assignors or assignor threads.".to_owned(),
         unused_names(group::KEYS, is_used_group_key),
     ];
     format_table(["resource", "reason", "keys"], broker_rows.chain([topic_row, group_row]))

@@ -51,9 +51,12 @@ pub(crate) fn defaults<T>(read: fn(&dyn RawConfig) -> Result<T, ConfigError>) ->
 /// field: Type = "default" | null | required, Validator;
 ///     key "key.name", dynamic UpdateMode[, internal];
 /// ```
+///
+/// Fields in braces after the family's name have no key; the caller of `read` derives them.
 macro_rules! config_keys {
     (
-        $(#[doc = $head:literal])+ $family:ident;
+        $(#[doc = $head:literal])+ $family:ident
+            $({ $($(#[doc = $derived_doc:literal])+ $derived:ident: $derived_type:ty,)+ })?;
         $(
             $(#[doc = $doc:literal])+
             $field:ident: $type:ty = $default:tt, $validator:expr;
@@ -64,6 +67,7 @@ macro_rules! config_keys {
         #[derive(Debug, Clone, PartialEq)]
         pub struct $family {
             $($(#[doc = $doc])+ pub $field: $type,)+
+            $($($(#[doc = $derived_doc])+ pub $derived: $derived_type,)+)?
         }
 
         impl $family {
@@ -88,6 +92,7 @@ macro_rules! config_keys {
                         );
                         $crate::keys::table::read_typed(&KEY, raw)?
                     },)+
+                    $($($derived: Default::default(),)+)?
                 })
             }
         }

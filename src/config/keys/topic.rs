@@ -12,11 +12,10 @@ use crate::error::ConfigError;
 use crate::stored::IgnoredSetting;
 use ottla_base::common::BrokerId;
 
-/// Topic keys that have a typed field but no reader, because there are no share groups and no remote
+/// Topic keys that have a typed field but no reader, because there is no remote
 /// storage. Their values are still validated and stored.
 #[cfg(any(test, feature = "testing"))]
 pub const UNUSED_TOPIC_KEYS: &[&str] = &[
-    "errors.deadletterqueue.group.enable",
     "local.retention.bytes",
     "local.retention.ms",
     "remote.copy.lag.bytes",

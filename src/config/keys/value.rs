@@ -55,7 +55,7 @@ impl FromConfigValue for Secret {
 }
 
 /// The full name of a Java class. Validation admits only those whose behaviour is built in.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClassName(String);
 
 impl ClassName {

@@ -15,6 +15,14 @@ const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
     ("group.consumer.min.heartbeat.interval.ms", "1",    None),
     ("offsets.topic.num.partitions",             "5",    None),
     ("transaction.state.log.num.partitions",     "5",    None),
+    ("group.share.assignment.interval.ms",       "0",    Some("group.share.min.assignment.interval.ms")),
+    ("group.share.heartbeat.interval.ms",        "100",  Some("group.share.min.heartbeat.interval.ms")),
+    ("group.share.min.heartbeat.interval.ms",    "1",    None),
+    ("share.coordinator.state.topic.num.partitions", "3", None),
+    ("group.streams.initial.rebalance.delay.ms", "0",    None),
+    ("group.streams.assignment.interval.ms",     "0",    Some("group.streams.min.assignment.interval.ms")),
+    ("group.streams.heartbeat.interval.ms",      "100",  Some("group.streams.min.heartbeat.interval.ms")),
+    ("group.streams.min.heartbeat.interval.ms",  "1",    None),
 ];
 
 pub(crate) fn apply_defaults(statics: &mut StaticConfig) {

@@ -158,6 +158,7 @@ fn fixture_config() -> BrokerConfig {
 
 fn format_entry(row: &ConfigEntry) -> String {
     let source = |source: ConfigSource| match source {
+        ConfigSource::DynamicClientMetrics => "DYNAMIC_CLIENT_METRICS_CONFIG",
         ConfigSource::DynamicTopic => "DYNAMIC_TOPIC_CONFIG",
         ConfigSource::DynamicBroker => "DYNAMIC_BROKER_CONFIG",
         ConfigSource::DynamicDefaultBroker => "DYNAMIC_DEFAULT_BROKER_CONFIG",

@@ -346,6 +346,8 @@ fn bootstrap_records_match_those_of_a_new_kafka_cluster() {
         ("eligible.leader.replicas.version", 1),
         ("group.version", 1),
         ("metadata.version", 33),
+        ("share.version", 2),
+        ("streams.version", 1),
         ("transaction.version", 2),
     ];
     assert_eq!(features, expected);

@@ -88,11 +88,10 @@ impl GroupRequest for ListSessions {
             group.members.iter().for_each(|(member, it)| add(id, member, it.session_timeout_ms));
         }
         for (id, stored) in decider.state.groups_from(GroupId::default()) {
-            let StoredGroup::Consumer(group) = stored else { continue };
-            let timeout_ms = decider.group_settings(id).session_timeout_ms;
-            for (member_id, member) in &group.members {
-                let classic = member.subscription.classic.as_ref();
-                add(id, member_id, classic.map_or(timeout_ms, |it| it.session_timeout_ms));
+            let StoredGroup::Modern(group) = stored else { continue };
+            let timeout_ms = decider.group_settings(group.group_type(), id).session_timeout_ms;
+            for (member_id, timeout_ms) in group.sessions(timeout_ms) {
+                add(id, member_id, timeout_ms);
             }
         }
         sessions

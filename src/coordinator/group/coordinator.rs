@@ -10,15 +10,17 @@ use indexmap::IndexSet;
 
 use super::consumer::{
     ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
-    DescribeConsumerGroup, JOIN_EPOCH, StoreResolvedRegexes, resolve_regexes, validate_heartbeat,
+    DescribeConsumerGroup, StoreResolvedRegexes, resolve_regexes, validate_heartbeat,
 };
 use super::decider::{DeletionProgress, GroupResponse};
 use super::delete::DeleteGroup;
 use super::describe::DescribeClassicGroup;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupEffect, GroupInputs};
+use super::membership::{JOIN_EPOCH, Sender};
 use super::metrics::GroupCounts;
 use super::offsets::DeleteTopicOffsets;
+use super::share::{ResumeShareSyncs, ShareSyncs};
 use super::state::GroupMachine;
 use super::types::{
     ClassicGroupDescription, GroupId, GroupListing, HeartbeatParams, JoinGroupError, JoinParams,
@@ -51,6 +53,7 @@ struct GroupCoordinatorInner {
     shards: Shards<GroupMachine>,
     headroom: Headroom,
     authorizer: OnceLock<Arc<dyn Authorizer>>,
+    share_syncs: ShareSyncs,
 }
 
 impl GroupCoordinator {
@@ -67,8 +70,16 @@ impl GroupCoordinator {
         let inputs = Arc::new(ArcSwap::from_pointee(GroupInputs::new(config.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
         let authorizer = OnceLock::new();
-        let inner =
-            GroupCoordinatorInner { env, config, inputs, on_effect, shards, headroom, authorizer };
+        let inner = GroupCoordinatorInner {
+            env,
+            config,
+            inputs,
+            on_effect,
+            shards,
+            headroom,
+            share_syncs: ShareSyncs::default(),
+            authorizer,
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -76,6 +87,14 @@ impl GroupCoordinator {
     /// the first call has an effect.
     pub fn restrict_regexes(&self, authorizer: Arc<dyn Authorizer>) {
         self.inner.authorizer.get_or_init(|| authorizer);
+    }
+
+    pub(super) fn env(&self) -> &Env {
+        &self.inner.env
+    }
+
+    pub(super) fn share_syncs(&self) -> &ShareSyncs {
+        &self.inner.share_syncs
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -164,6 +183,18 @@ impl GroupCoordinator {
         }
     }
 
+    /// [`Self::check_memory`] for a heartbeat, which may add its sender to a modern group.
+    pub(super) fn check_memory_for_member(
+        &self,
+        group_id: &str,
+        sender: Sender<'_>,
+    ) -> Result<(), GroupError> {
+        self.check_memory(group_id, |machine| {
+            let group = machine.modern_group(group_id);
+            sender.epoch == JOIN_EPOCH && !group.is_some_and(|it| it.has_member(sender.member_id))
+        })
+    }
+
     /// Handles JoinGroup. If the join takes part in a rebalance, this waits for the new generation.
     pub async fn join_group(&self, params: JoinParams) -> Result<JoinResult, JoinGroupError> {
         let group_id = params.group_id.clone();
@@ -217,11 +248,7 @@ impl GroupCoordinator {
         params: ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
         validate_heartbeat(&params, &self.inner.config.load())?;
-        self.check_memory(&params.group_id, |machine| {
-            let group = machine.consumer_group(&params.group_id);
-            params.member_epoch == JOIN_EPOCH
-                && !group.is_some_and(|group| group.members.contains_key(&params.member_id))
-        })?;
+        self.check_memory_for_member(&params.group_id, params.sender())?;
         self.submit(&params.group_id.clone(), params).await?
     }
 
@@ -290,9 +317,13 @@ impl GroupCoordinator {
         deleted
     }
 
-    async fn delete_group(&self, group_id: &GroupId) -> Result<(), GroupError> {
+    pub(super) async fn delete_group(&self, group_id: &GroupId) -> Result<(), GroupError> {
         let request = || DeleteGroup { group_id: group_id.clone() };
-        while self.submit(group_id, request()).await?? == DeletionProgress::Partial {}
+        while self.submit(group_id, request()).await?? == DeletionProgress::Partial {
+            if self.read_share_group(group_id).await?.is_ok() {
+                self.sync_share_state(group_id, &self.take_share_turn(group_id).await).await?;
+            }
+        }
         Ok(())
     }
 
@@ -371,6 +402,11 @@ impl GroupCoordinatorInner {
             GroupEffect::ResolveRegexes { group_id, regexes, client } => {
                 spawn_regex_resolution(&inner, group_id, regexes, client);
             }
+            GroupEffect::SyncShareState(group_id) => {
+                if let Some(inner) = inner.upgrade() {
+                    GroupCoordinator { inner }.spawn_share_sync(group_id);
+                }
+            }
             effect => report(effect),
         });
         let runtime = Runtime::new(GroupMachine::default(), journal, env, inputs, on_effect);
@@ -410,6 +446,7 @@ fn spawn_regex_resolution(
 /// broker, its offsets remain until they expire, as in Kafka.
 async fn delete_offsets_of_topics(shards: Arc<ShardMap<GroupMachine>>, topics: Vec<TopicName>) {
     for shard in shards.values() {
+        drop(shard.submit(ResumeShareSyncs));
         let request = || DeleteTopicOffsets { topics: topics.clone() };
         while let Ok((DeletionProgress::Partial, _)) = shard.submit(request()).await {}
     }

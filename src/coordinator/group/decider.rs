@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::classic::{ClassicGroup, ClassicGroups};
-use super::consumer::TopicWatches;
 use super::error::GroupError;
 use super::machine::{GroupContext, GroupSoftState};
+use super::membership::GroupWatches;
 use super::record::GroupRecord;
 use super::state::GroupMachine;
 use super::timers::{GroupTimer, GroupTimers};
@@ -41,7 +41,7 @@ impl<R: GroupRequest> RequestHandler<R> for GroupMachine {
         ticket: Ticket<R::Response>,
         cx: &GroupContext<'_>,
     ) -> Decision<Self> {
-        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.watches, cx);
         let response = request.handle(&mut decider, &mut soft.classic_groups);
         decider.decision.respond(ticket, response);
         decider.decision
@@ -55,7 +55,7 @@ pub struct GroupDecider<'a> {
     /// The replicated state before this decision; it does not reflect the records added so far.
     pub state: &'a GroupMachine,
     pub timers: &'a mut GroupTimers,
-    pub topic_watches: &'a mut TopicWatches,
+    pub watches: &'a mut GroupWatches,
     pub config: Arc<GroupKeys>,
     pub image: Arc<Image>,
     pub regex_refresh_offset: Offset,
@@ -69,13 +69,13 @@ impl<'a> GroupDecider<'a> {
     pub fn new(
         state: &'a GroupMachine,
         timers: &'a mut GroupTimers,
-        topic_watches: &'a mut TopicWatches,
+        watches: &'a mut GroupWatches,
         cx: &'a GroupContext<'a>,
     ) -> Self {
         Self {
             state,
             timers,
-            topic_watches,
+            watches,
             config: cx.inputs.config.load_full(),
             image: cx.inputs.image.load_full(),
             regex_refresh_offset: cx.inputs.regex_refresh_offset.load(Ordering::Relaxed),

@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::classic::ClassicGroups;
-use super::consumer::{ConsumerGroup, tombstones};
 use super::decider::{DeletionProgress, GroupDecider, GroupRequest};
 use super::error::{GroupClientError, GroupError, RetriableGroupError, group_not_found};
+use super::membership::GroupDraft;
 use super::record::GroupRecord;
+use super::share::Share;
 use super::state::OffsetKey;
 use super::timers::GroupTimer;
 use super::types::{ClassicGroupState, GroupId};
 
 /// Deletes an empty group: first its offsets, then the group itself. Each decision writes one
-/// batch, so the caller resubmits this until the response is [`DeletionProgress::Done`].
+/// batch, so the caller resubmits this until the response is [`DeletionProgress::Done`]. For a
+/// share group it must have the share coordinator delete the state in between.
 #[derive(Debug)]
 pub struct DeleteGroup {
     pub group_id: GroupId,
@@ -26,18 +28,21 @@ impl GroupRequest for DeleteGroup {
         if !decider.state.has_group(group_id) {
             return Err(group_not_found(group_id));
         }
-        let consumer = decider.state.consumer_group(group_id).cloned();
         if decider.has_members(groups, group_id) {
             return Err(GroupClientError::GroupNotEmpty.into());
+        }
+        if let Some(group) = decider.state.group::<Share>(group_id)
+            && !group.state_topics().is_empty()
+        {
+            let mut draft = GroupDraft::new(group_id, group);
+            draft.delete_state(|_| true);
+            return decider.write_draft(groups, &mut draft).map(|()| DeletionProgress::Partial);
         }
         let committed = decider.state.group_offsets(group_id).map(|(key, _)| key);
         let keys: BTreeSet<&OffsetKey> =
             committed.chain(decider.state.pending_offset_keys(group_id)).collect();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
-        let group = match decider.state.unsupported_group(group_id) {
-            Some(unsupported) => unsupported.tombstones(group_id),
-            None => group_tombstones(group_id, consumer.as_deref()),
-        };
+        let group = decider.group_tombstones(group_id);
         let progress = decider.add_records_that_fit(tombstones.chain(group))?;
         if progress == DeletionProgress::Done {
             decider.drop_soft_state(groups, group_id);
@@ -48,24 +53,22 @@ impl GroupRequest for DeleteGroup {
 
 impl GroupDecider<'_> {
     pub fn has_members(&self, groups: &ClassicGroups, group_id: &GroupId) -> bool {
-        self.state.consumer_group(group_id).is_some_and(|group| !group.members.is_empty())
+        self.state.modern_group(group_id).is_some_and(|group| group.has_members())
             || groups.get(group_id).is_some_and(|group| group.state != ClassicGroupState::Empty)
     }
 
     /// Drops the soft state of a deleted group of any type.
     pub fn drop_soft_state(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
-        self.topic_watches.remove(group_id);
+        self.watches.remove(group_id);
         self.unload_classic_group(groups, group_id);
     }
 
-    /// Deletes an empty consumer group so that a classic group can replace it. Its offsets remain.
-    pub fn delete_empty_consumer_group(
-        &mut self,
-        group_id: &GroupId,
-        group: &ConsumerGroup,
-    ) -> Result<(), GroupError> {
-        self.topic_watches.remove(group_id);
-        self.try_add_records(group_tombstones(group_id, Some(group)))
+    /// The tombstones that delete an empty group of any type. Its offsets remain.
+    pub fn group_tombstones(&self, group_id: &GroupId) -> Vec<GroupRecord> {
+        match self.state.modern_group(group_id) {
+            Some(group) => group.tombstones(group_id),
+            None => vec![GroupRecord::group_tombstone(group_id.clone())],
+        }
     }
 
     /// Drops the soft state of a classic group that was deleted or upgraded. Parked joins and syncs
@@ -86,11 +89,4 @@ impl GroupDecider<'_> {
         self.timers.cancel(&GroupTimer::Join(group_id.clone()));
         self.timers.cancel(&GroupTimer::Sync(group_id.clone()));
     }
-}
-
-/// The tombstones that delete an empty group: `consumer` if given, otherwise a classic group.
-pub fn group_tombstones(group_id: &GroupId, consumer: Option<&ConsumerGroup>) -> Vec<GroupRecord> {
-    let Some(group) = consumer else { return vec![GroupRecord::group_tombstone(group_id.clone())] };
-    let changes = tombstones(group).into_iter();
-    changes.map(|change| GroupRecord::Consumer { group_id: group_id.clone(), change }).collect()
 }

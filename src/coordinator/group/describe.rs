@@ -1,12 +1,12 @@
 //! Decides DescribeGroups (classic groups only) and ListGroups (all group types).
 
-use super::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroups, ClassicMember};
+use super::classic::{ClassicGroup, ClassicGroups, ClassicMember};
 use super::decider::{GroupDecider, GroupRequest};
 use super::error::{GroupClientError, GroupError, group_not_found};
 use super::state::{GroupMetadata, StoredGroup};
 use super::types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupDescription, ClassicGroupState,
-    ClassicMemberDescription, GroupId, GroupListing, ListGroupsParams,
+    CLASSIC_TYPE, ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, GroupId,
+    GroupListing, ListGroupsParams,
 };
 
 impl ListGroupsParams {
@@ -27,13 +27,9 @@ impl GroupRequest for ListGroupsParams {
         let filter = Self { states, ..self };
         let listings = decider.state.groups_from(GroupId::default()).map(|(id, stored)| {
             let (protocol_type, state, group_type) = match (groups.get(id), stored) {
-                (_, StoredGroup::Consumer(group)) => {
-                    (Some(CONSUMER_PROTOCOL_TYPE.into()), group.state(), CONSUMER_TYPE)
-                }
-                (_, StoredGroup::Unsupported(group)) => {
-                    // Its members cannot heartbeat to this broker, so it counts as empty.
-                    let name = group.type_name();
-                    (Some(name.into()), ClassicGroupState::Empty.name(), name)
+                (_, StoredGroup::Modern(group)) => {
+                    let name = group.group_type().name();
+                    (Some(name.into()), group.state(), name)
                 }
                 (Some(group), _) => (group.protocol_type.clone(), group.state.name(), CLASSIC_TYPE),
                 (None, StoredGroup::Classic(metadata)) => {

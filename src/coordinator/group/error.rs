@@ -1,6 +1,6 @@
 //! Errors of the group coordinator. The broker maps them to Kafka error codes.
 
-use super::consumer::ConsumerGroupError;
+use super::membership::MembershipError;
 use super::types::GroupId;
 use crate::txn::TxnCoordinatorError;
 use ottla_base::common::TopicId;
@@ -15,9 +15,9 @@ pub enum GroupError {
     /// The same request may succeed later or on another broker.
     #[error(transparent)]
     Retriable(#[from] RetriableGroupError),
-    /// A consumer group (KIP-848) rejected the request.
+    /// A consumer, share or streams group rejected the request.
     #[error(transparent)]
-    Consumer(#[from] ConsumerGroupError),
+    Membership(#[from] MembershipError),
     /// The offsets log rejected the producer of a transactional commit or marker.
     #[error(transparent)]
     Producer(#[from] JournalProducerError),

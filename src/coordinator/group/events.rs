@@ -6,6 +6,7 @@ use super::machine::GroupEffect;
 use super::types::{GroupId, MemberId};
 use ottla_base::common::truncate_chars;
 use ottla_base::telemetry::Metrics;
+use ottla_config::GroupType;
 
 /// Client-supplied strings are truncated to this length in the log. Kafka's clients apply the same
 /// limit to their reasons.
@@ -15,7 +16,7 @@ const TEXT_CHARS_MAX: usize = 255;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RebalanceStart {
     pub group_id: GroupId,
-    /// The group type: `classic` or `consumer`.
+    /// The group type, such as `classic`.
     pub protocol: &'static str,
     /// The generation or group epoch that the rebalance leads to.
     pub epoch: i32,
@@ -40,6 +41,7 @@ pub enum RebalanceReason {
     StaticRejoin,
     Subscription,
     Topics,
+    Settings,
     SessionTimeout,
     JoinTimeout,
     SyncTimeout,
@@ -61,6 +63,7 @@ impl RebalanceReason {
             Self::StaticRejoin => "a static member came back",
             Self::Subscription => "a member changed its subscription or metadata",
             Self::Topics => "the subscribed topics changed",
+            Self::Settings => "the group's settings changed",
             Self::SessionTimeout => "a member's session timed out",
             Self::JoinTimeout => "a member did not join again in time",
             Self::SyncTimeout => "a member did not fetch its assignment in time",
@@ -100,12 +103,14 @@ impl GroupEffect {
                 );
             }
             Self::RebalanceCompleted => metrics.group_rebalances.inc(),
-            Self::ConsumerEpochBumped => metrics.consumer_group_rebalances.inc(),
+            Self::EpochBumped(GroupType::Consumer) => metrics.consumer_group_rebalances.inc(),
+            Self::EpochBumped(GroupType::Share) => metrics.share_group_rebalances.inc(),
+            Self::EpochBumped(GroupType::Streams) => metrics.streams_group_rebalances.inc(),
             Self::OffsetsCommitted { count } => metrics.offset_commits.inc_by(count as u64),
             Self::OffsetsDeleted { count } => metrics.offset_deletions.inc_by(count as u64),
             Self::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
-            // The coordinator executes this effect itself; there is nothing to report.
-            Self::ResolveRegexes { .. } => {}
+            // The coordinator executes these effects itself; there is nothing to report.
+            Self::ResolveRegexes { .. } | Self::SyncShareState(_) => {}
         }
     }
 }

@@ -5,10 +5,19 @@ use std::collections::{HashMap, HashSet};
 
 use bytes::Buf;
 
-use ottla_protocol::records::group::{GroupRecordTypes, UnsupportedGroupType};
+/// The types of the records on whose tombstones Kafka insists, in the order in which it needs them.
+struct RecordTypes {
+    /// A member's current assignment, target assignment and metadata.
+    member: [i16; 3],
+    /// The epoch of the target assignment.
+    target: i16,
+    /// The group's epoch, whose tombstone deletes the group.
+    epoch: i16,
+}
 
-const CONSUMER_TYPES: GroupRecordTypes =
-    GroupRecordTypes { member: [8, 7, 5], target: 6, epoch: 3 };
+const CONSUMER_TYPES: RecordTypes = RecordTypes { member: [8, 7, 5], target: 6, epoch: 3 };
+const SHARE_TYPES: RecordTypes = RecordTypes { member: [14, 13, 10], target: 12, epoch: 11 };
+const STREAMS_TYPES: RecordTypes = RecordTypes { member: [22, 21, 19], target: 20, epoch: 17 };
 
 /// What Kafka knows of the groups of one partition, as far as its conditions depend on it.
 #[derive(Default)]
@@ -29,16 +38,14 @@ impl KafkaReplay {
     /// Takes the partition's next record. Returns whether Kafka accepts it.
     pub fn accepts(&mut self, key: &[u8], has_value: bool) -> bool {
         let Some((kind, group_id, member)) = split_key(key) else { return true };
-        let share = UnsupportedGroupType::Share.record_types();
-        let streams = UnsupportedGroupType::Streams.record_types();
         let types = match kind {
             // A classic group's record replaces any group.
             2 => {
                 self.groups.remove(group_id);
                 return true;
             }
-            10..=15 => share,
-            17..=23 => streams,
+            10..=15 => SHARE_TYPES,
+            17..=23 => STREAMS_TYPES,
             _ => CONSUMER_TYPES,
         };
         // A committed offset creates a group too, which then takes the type of the next record.

@@ -7,16 +7,16 @@ use std::sync::atomic::AtomicI64;
 use arc_swap::ArcSwap;
 
 use super::classic::{ClassicGroup, ClassicGroups};
-use super::consumer::TopicWatches;
 use super::decider::GroupDecider;
 use super::events::{RebalanceReason, RebalanceStart};
+use super::membership::GroupWatches;
 use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
 use super::timers::{GroupTimer, GroupTimers, TimerFired};
 use super::types::GroupId;
 use ottla_base::env::Instant;
 use ottla_base::machine::{Context, Decision, Machine, Position, ReplayEntry};
-use ottla_config::GroupKeys;
+use ottla_config::{GroupKeys, GroupType};
 use ottla_metadata::Image;
 use ottla_security::ClientIdentity;
 
@@ -45,8 +45,8 @@ impl GroupInputs {
 pub enum GroupEffect {
     RebalanceStarted(RebalanceStart),
     RebalanceCompleted,
-    /// A consumer group's epoch was bumped. As in Kafka, bumps for removed members are not counted.
-    ConsumerEpochBumped,
+    /// A group's epoch was bumped. As in Kafka, bumps for removed members are not counted.
+    EpochBumped(GroupType),
     OffsetsCommitted {
         count: usize,
     },
@@ -56,6 +56,8 @@ pub enum GroupEffect {
     OffsetsExpired {
         count: usize,
     },
+    /// The share coordinator must initialize or delete what this share group has marked for it.
+    SyncShareState(GroupId),
     /// The coordinator must resolve these regular expressions and submit the result to the group.
     ResolveRegexes {
         group_id: GroupId,
@@ -70,7 +72,7 @@ pub enum GroupEffect {
 pub struct GroupSoftState {
     pub(super) classic_groups: ClassicGroups,
     pub(super) timers: GroupTimers,
-    pub(super) topic_watches: TopicWatches,
+    pub(super) watches: GroupWatches,
     /// The group at which the current expiry scan resumes.
     pub(super) expiry_cursor: Option<GroupId>,
 }
@@ -88,16 +90,16 @@ impl Machine for GroupMachine {
     /// coordinator.
     fn on_elected(&self, cx: &GroupContext<'_>) -> (GroupSoftState, Decision<Self>) {
         let mut soft = GroupSoftState::default();
-        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.watches, cx);
         decider.arm_expiry_timer();
+        decider.resume_share_syncs();
         for (id, stored) in self.groups_from(GroupId::default()) {
             let metadata = match stored {
                 StoredGroup::Classic(metadata) => metadata,
-                StoredGroup::Consumer(group) => {
-                    decider.arm_consumer_group_timers(id, group);
+                StoredGroup::Modern(group) => {
+                    group.arm_timers(&mut decider, id);
                     continue;
                 }
-                StoredGroup::Unsupported(_) => continue,
             };
             if metadata.members.is_empty() {
                 continue;
@@ -120,7 +122,7 @@ impl Machine for GroupMachine {
         fired: TimerFired,
         cx: &GroupContext<'_>,
     ) -> Decision<Self> {
-        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.watches, cx);
         let groups = &mut soft.classic_groups;
         if decider.timers.fire(&fired.timer, fired.deadline) {
             match fired.timer {

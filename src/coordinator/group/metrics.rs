@@ -4,13 +4,19 @@ use std::collections::BTreeMap;
 
 use super::machine::GroupSoftState;
 use super::state::{GroupMachine, StoredGroup};
-use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupState, GroupId};
+use super::types::{CLASSIC_TYPE, ClassicGroupState, GroupId};
 use ottla_base::machine::{NotReadyError, Runtime, SubmitError};
 use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
+use ottla_config::GroupType;
 
 const CLASSIC_STATES: [&str; 5] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"];
-const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
+#[rustfmt::skip]
+const MODERN_STATES: [(GroupType, ScrapedMetric, &[&str]); 3] = [
+    (GroupType::Consumer, ScrapedMetric::ConsumerGroups, &["Empty", "Assigning", "Reconciling", "Stable", "Dead"]),
+    (GroupType::Share,    ScrapedMetric::ShareGroups,    &["Empty", "Stable", "Dead"]),
+    (GroupType::Streams,  ScrapedMetric::StreamsGroups,  &["Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"]),
+];
 
 /// Counts keyed by the name of a state.
 type CountsByState = BTreeMap<&'static str, usize>;
@@ -19,7 +25,7 @@ type CountsByState = BTreeMap<&'static str, usize>;
 #[derive(Debug, Default)]
 pub struct GroupCounts {
     pub(super) classic: CountsByState,
-    consumer: CountsByState,
+    modern: [CountsByState; GroupType::ALL.len()],
     partitions: CountsByState,
     pub(super) offsets: usize,
 }
@@ -46,8 +52,9 @@ impl GroupCounts {
                         .map_or(ClassicGroupState::Empty, |group| group.state);
                     self.classic.entry(state.name())
                 }
-                StoredGroup::Consumer(group) => self.consumer.entry(group.state()),
-                StoredGroup::Unsupported(_) => continue,
+                StoredGroup::Modern(group) => {
+                    self.modern[group.group_type() as usize].entry(group.state())
+                }
             };
             *count.or_default() += 1;
         }
@@ -61,7 +68,9 @@ impl GroupCounts {
         };
         put_by_state(ScrapedMetric::ClassicGroups, &self.classic, &CLASSIC_STATES);
         put_by_state(ScrapedMetric::NumGroupsInState, &self.classic, &CLASSIC_STATES);
-        put_by_state(ScrapedMetric::ConsumerGroups, &self.consumer, &CONSUMER_STATES);
+        for (kind, metric, states) in MODERN_STATES {
+            put_by_state(metric, &self.modern[kind as usize], states);
+        }
         put_by_state(
             ScrapedMetric::GroupPartitions,
             &self.partitions,
@@ -70,11 +79,10 @@ impl GroupCounts {
         let classic: usize = self.classic.values().sum();
         page.put(ScrapedMetric::NumGroups, classic);
         page.put_labelled(ScrapedMetric::Groups, &[CLASSIC_TYPE], classic);
-        page.put_labelled(
-            ScrapedMetric::Groups,
-            &[CONSUMER_TYPE],
-            self.consumer.values().sum::<usize>(),
-        );
+        for kind in GroupType::ALL {
+            let count: usize = self.modern[kind as usize].values().sum();
+            page.put_labelled(ScrapedMetric::Groups, &[kind.name()], count);
+        }
         page.put(ScrapedMetric::Offsets, self.offsets);
         page.put(ScrapedMetric::NumOffsets, self.offsets);
     }

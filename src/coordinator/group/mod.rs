@@ -1,4 +1,4 @@
-//! The group coordinator: classic groups, consumer groups (KIP-848) and committed offsets.
+//! The group coordinator: classic, consumer, share and streams groups, and committed offsets.
 //!
 //! A group id hashes to a partition of `__consumer_offsets`. Each such partition on this broker has
 //! a *shard*: a [`Runtime`](ottla_base::machine::Runtime) that runs a
@@ -26,9 +26,8 @@
 //! - `types.rs`, `error.rs`: the parameters, results and errors of that API.
 //! - `machine.rs`, `decider.rs`, `timers.rs`: the `Machine` implementation and its building blocks.
 //! - `state.rs`, `record.rs`: the replicated state and the records that change it.
-//! - `classic/`, `consumer/`: the two rebalance protocols. A further group type gets its own
-//!   directory and a variant of [`StoredGroup`](state::StoredGroup).
-//! - `unsupported.rs`: share and streams groups, which are retained but not served.
+//! - `classic/`: the classic protocol, in which a member computes the assignment.
+//! - `membership/`: what the other kinds have in common. `consumer/`, `share/` and `streams/` add their own.
 //! - `kafka_replay.rs`: the order of tombstones that Kafka needs after an export.
 //! - `offsets/`: committing, fetching, deleting and expiring offsets.
 //! - `describe.rs`, `delete.rs`: describing, listing and deleting groups.
@@ -38,7 +37,7 @@
 //!
 //! # Invariants
 //!
-//! - Offsets, consumer groups and the last completed generation of each classic group are
+//! - Offsets, the other kinds of group and the last completed generation of each classic group are
 //!   replicated, and change only by replaying records.
 //! - Classic rebalances in progress, parked requests and timers are soft state. After a failover a
 //!   classic group resumes from its last record, as in Kafka.
@@ -58,19 +57,22 @@ mod error;
 mod events;
 mod kafka_replay;
 mod machine;
+mod membership;
 mod metrics;
 mod offsets;
 mod record;
+pub mod share;
 mod state;
+pub mod streams;
 #[cfg(test)]
 mod tests;
 mod timers;
 mod types;
-mod unsupported;
 
 pub use coordinator::{GroupCoordinator, GroupEffectHandler};
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
 pub use kafka_replay::KafkaReplay;
+pub use membership::{Assignment, MembershipError};
 pub use offsets::GroupOffset;
 pub use types::{
     ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, FetchedOffset,

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::consumer::ConsumerChange;
+use super::share::ShareChange;
 use super::state::{CommittedOffset, GroupMetadata, OffsetKey};
+use super::streams::StreamsChange;
 use super::types::GroupId;
 use crate::expect_encoded;
 use ottla_base::common::{NO_TIMESTAMP, TopicId};
@@ -13,20 +15,11 @@ use ottla_protocol::records::group as stored;
 /// One change to the replicated state. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupRecord {
-    Group {
-        group_id: GroupId,
-        value: Option<Arc<GroupMetadata>>,
-    },
-    Consumer {
-        group_id: GroupId,
-        change: ConsumerChange,
-    },
-    Offset {
-        key: OffsetKey,
-        value: Option<CommittedOffset>,
-    },
-    /// A record of a share or streams group.
-    Unsupported(stored::UnsupportedGroupRecord),
+    Group { group_id: GroupId, value: Option<Arc<GroupMetadata>> },
+    Consumer { group_id: GroupId, change: ConsumerChange },
+    Share { group_id: GroupId, change: ShareChange },
+    Streams { group_id: GroupId, change: StreamsChange },
+    Offset { key: OffsetKey, value: Option<CommittedOffset> },
 }
 
 /// The longest string that a record can hold, given its two-byte length prefix.
@@ -49,8 +42,8 @@ impl GroupRecord {
     pub fn affects_offset_fetch(&self, id: &GroupId) -> bool {
         match self {
             Self::Offset { key, .. } => key.group_id == *id,
-            Self::Consumer { group_id, .. } => group_id == id,
-            Self::Group { .. } | Self::Unsupported(_) => false,
+            Self::Streams { group_id, .. } | Self::Consumer { group_id, .. } => group_id == id,
+            Self::Group { .. } | Self::Share { .. } => false,
         }
     }
 
@@ -67,9 +60,8 @@ impl GroupRecord {
                     key.group_id.len() + key.topic.len() + metadata
                 }
                 Self::Consumer { group_id, change } => group_id.len() + change.size_bytes_max(),
-                Self::Unsupported(record) => {
-                    record.key.len() + record.value.as_ref().map_or(0, |value| value.len())
-                }
+                Self::Share { group_id, change } => group_id.len() + change.size_bytes_max(),
+                Self::Streams { group_id, change } => group_id.len() + change.size_bytes_max(),
                 Self::Group { group_id, value: None } => group_id.len(),
                 Self::Group { group_id, value: Some(value) } => {
                     let members = value.members.iter().map(|member| {
@@ -97,7 +89,12 @@ impl GroupRecord {
             Self::Consumer { group_id, change } => {
                 stored::GroupRecord::Consumer(change.to_stored(group_id))
             }
-            Self::Unsupported(record) => stored::GroupRecord::Unsupported(record.clone()),
+            Self::Share { group_id, change } => {
+                stored::GroupRecord::Share(change.to_stored(group_id))
+            }
+            Self::Streams { group_id, change } => {
+                stored::GroupRecord::Streams(change.to_stored(group_id))
+            }
             Self::Offset { key, value } => {
                 let key = stored::OffsetCommitKey {
                     group: key.group_id.clone(),
@@ -131,7 +128,14 @@ impl Record for GroupRecord {
                 let (group_id, change) = ConsumerChange::from_stored(record);
                 Some(Self::Consumer { group_id, change })
             }
-            stored::GroupRecord::Unsupported(record) => Some(Self::Unsupported(record)),
+            stored::GroupRecord::Share(record) => {
+                let (group_id, change) = ShareChange::from_stored(record);
+                Some(Self::Share { group_id, change })
+            }
+            stored::GroupRecord::Streams(record) => {
+                let (group_id, change) = StreamsChange::from_stored(record);
+                Some(Self::Streams { group_id, change })
+            }
             stored::GroupRecord::Unknown { .. } => None,
         })
     }

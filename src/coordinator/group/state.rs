@@ -1,21 +1,22 @@
 //! The replicated state of one partition of `__consumer_offsets`, and how records change it.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use super::consumer::{ConsumerChange, ConsumerGroup};
+use super::consumer::ConsumerGroup;
 use super::error::RetriableGroupError;
+use super::membership::{AnyGroup, Group, GroupChange, GroupKind};
 use super::record::GroupRecord;
 use super::types::{
     ClassicGroupState, FetchedOffset, FetchedTopicOffsets, GroupId, MemberId, OffsetFetchTopic,
 };
-use super::unsupported::UnsupportedGroup;
 use ottla_base::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use ottla_base::machine::{EntryKind, Position, ReplayEntry};
-use ottla_protocol::records::group::{MemberMetadata, UnsupportedGroupRecord};
+use ottla_protocol::records::group::MemberMetadata;
 
-/// The durable state of one shard: committed offsets, consumer groups, and the last completed
+/// The durable state of one shard: committed offsets, modern groups, and the last completed
 /// generation of each classic group. A classic rebalance in progress is soft state, as in Kafka.
 #[derive(Debug, Clone, Default)]
 pub struct GroupMachine {
@@ -31,8 +32,8 @@ pub struct GroupMachine {
 #[derive(Debug, Clone)]
 pub enum StoredGroup {
     Classic(Arc<GroupMetadata>),
-    Consumer(Arc<ConsumerGroup>),
-    Unsupported(UnsupportedGroup),
+    /// A consumer, share or streams group.
+    Modern(Arc<dyn AnyGroup>),
 }
 
 /// The latest record of a classic group.
@@ -96,9 +97,14 @@ impl GroupMachine {
                 None => {}
             },
             (_, Some(GroupRecord::Consumer { group_id, change })) => {
-                self.apply_consumer_change(group_id, change);
+                self.apply_change(group_id, change);
             }
-            (_, Some(GroupRecord::Unsupported(record))) => self.apply_unsupported(record),
+            (_, Some(GroupRecord::Share { group_id, change })) => {
+                self.apply_change(group_id, change);
+            }
+            (_, Some(GroupRecord::Streams { group_id, change })) => {
+                self.apply_change(group_id, change);
+            }
             (_, Some(GroupRecord::Offset { key, value: None })) => self.remove_offset(key),
             (kind, Some(GroupRecord::Offset { key, value: Some(value) })) => {
                 // A commit implicitly creates an empty classic group without a protocol type.
@@ -116,33 +122,23 @@ impl GroupMachine {
         }
     }
 
-    /// A consumer group is created by its first record other than a tombstone, replacing any
-    /// offsets-only classic group. The tombstone of its epoch deletes it.
-    fn apply_consumer_change(&mut self, group_id: &GroupId, change: &ConsumerChange) {
-        if let Some(StoredGroup::Consumer(group)) = self.groups.get_mut(group_id) {
-            if matches!(change, ConsumerChange::Epoch(None)) {
-                self.groups.remove(group_id);
-            } else {
-                Arc::make_mut(group).apply(change);
-            }
-        } else if !change.is_tombstone() {
-            let mut group = ConsumerGroup::default();
-            group.apply(change);
-            self.groups.insert(group_id.clone(), StoredGroup::Consumer(Arc::new(group)));
+    /// A group is created by its first record other than a tombstone, replacing any offsets-only
+    /// classic group. The tombstone of its epoch deletes it.
+    fn apply_change<K: GroupKind>(&mut self, group_id: &GroupId, change: &GroupChange<K>) {
+        if change.is_tombstone() && self.group::<K>(group_id).is_none() {
+            return;
         }
-    }
-
-    /// Applies a record of a share or streams group, which replaces any offsets-only classic group.
-    fn apply_unsupported(&mut self, record: &UnsupportedGroupRecord) {
-        let mut group = match self.groups.get(&record.group_id) {
-            Some(StoredGroup::Unsupported(group)) => group.clone(),
-            _ if record.value.is_none() => return,
-            _ => UnsupportedGroup::new(record.kind),
-        };
-        if group.apply(record) {
-            self.groups.insert(record.group_id.clone(), StoredGroup::Unsupported(group));
+        if matches!(change, GroupChange::Epoch(None)) {
+            self.groups.remove(group_id);
+        } else if let Some(StoredGroup::Modern(stored)) = self.groups.get_mut(group_id)
+            && let Some(unshared) = Arc::get_mut(stored)
+            && let Some(group) = (unshared as &mut dyn Any).downcast_mut::<Group<K>>()
+        {
+            group.apply(change);
         } else {
-            self.groups.remove(&record.group_id);
+            let mut group = self.group::<K>(group_id).cloned().unwrap_or_default();
+            group.apply(change);
+            self.groups.insert(group_id.clone(), StoredGroup::Modern(Arc::new(group)));
         }
     }
 
@@ -206,23 +202,25 @@ impl GroupMachine {
     pub fn classic_metadata(&self, group_id: &str) -> Option<&Arc<GroupMetadata>> {
         match self.groups.get(group_id)? {
             StoredGroup::Classic(metadata) => Some(metadata),
-            StoredGroup::Consumer(_) | StoredGroup::Unsupported(_) => None,
+            StoredGroup::Modern(_) => None,
         }
     }
 
-    pub fn consumer_group(&self, group_id: &str) -> Option<&Arc<ConsumerGroup>> {
+    /// The consumer, share or streams group with this id.
+    pub fn modern_group(&self, group_id: &str) -> Option<&dyn AnyGroup> {
         match self.groups.get(group_id)? {
-            StoredGroup::Consumer(group) => Some(group),
-            StoredGroup::Classic(_) | StoredGroup::Unsupported(_) => None,
+            StoredGroup::Modern(group) => Some(&**group),
+            StoredGroup::Classic(_) => None,
         }
     }
 
-    /// The share or streams group with this id.
-    pub fn unsupported_group(&self, group_id: &str) -> Option<&UnsupportedGroup> {
-        match self.groups.get(group_id)? {
-            StoredGroup::Unsupported(group) => Some(group),
-            StoredGroup::Classic(_) | StoredGroup::Consumer(_) => None,
-        }
+    /// The group with this id, if it is of the kind `K`.
+    pub fn group<K: GroupKind>(&self, group_id: &str) -> Option<&Group<K>> {
+        (self.modern_group(group_id)? as &dyn Any).downcast_ref()
+    }
+
+    pub fn consumer_group(&self, group_id: &str) -> Option<&ConsumerGroup> {
+        self.group(group_id)
     }
 
     /// Iterates over the groups in id order, starting at `first`.

@@ -8,9 +8,9 @@ use ottla_base::env::Instant;
 /// Identifies a timer. Arming it again replaces its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupTimer {
-    /// The session timeout of a member, in either group type.
+    /// The session timeout of a member, in a group of any type.
     Session(GroupId, MemberId),
-    /// The deadline for a member of a consumer group to revoke partitions.
+    /// The deadline for a member of a consumer or streams group to revoke partitions.
     Revocation(GroupId, MemberId),
     /// The deadline for a classic member of a consumer group to rejoin.
     ClassicJoin(GroupId, MemberId),
@@ -20,8 +20,25 @@ pub enum GroupTimer {
     Join(GroupId),
     /// The deadline for all members of a classic group to send SyncGroup.
     Sync(GroupId),
+    /// The end of a streams group's initial rebalance delay.
+    InitialDelay(GroupId),
     /// The next scan for expired offsets.
     OffsetExpiry,
+}
+
+impl GroupTimer {
+    pub fn group_id(&self) -> Option<&GroupId> {
+        match self {
+            Self::Session(id, _)
+            | Self::Revocation(id, _)
+            | Self::ClassicJoin(id, _)
+            | Self::ClassicSync(id, _)
+            | Self::InitialDelay(id)
+            | Self::Join(id)
+            | Self::Sync(id) => Some(id),
+            Self::OffsetExpiry => None,
+        }
+    }
 }
 
 /// An expired timer, with the deadline that it had when it expired.

@@ -287,7 +287,6 @@ pub struct OffsetDeleteParams {
 
 /// The name of the classic group type in ListGroups, metrics and logs.
 pub const CLASSIC_TYPE: &str = "classic";
-pub const CONSUMER_TYPE: &str = "consumer";
 
 /// The state of a classic group. Kafka's `Dead` has no variant: such a group does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

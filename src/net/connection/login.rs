@@ -159,6 +159,7 @@ impl<S: Service> Connection<S> {
     }
 
     fn begin_session(&mut self, session: Session, kind: LoginKind) {
+        session.continue_from(&self.session);
         self.session = session;
         self.context.login_succeeded(&self.listener.name, kind);
     }

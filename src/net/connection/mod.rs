@@ -147,6 +147,7 @@ pub struct Connection<S> {
     /// The reason to report once all received requests are processed.
     disconnect_reason: DisconnectReason,
     is_first_request: bool,
+    has_sent_share_fetch: bool,
     /// Moves the connection from the control runtime to the data runtime.
     control_exit: Option<oneshot::Sender<()>>,
     /// Declared after `stream`, so that the descriptor is free before another connection is let in.
@@ -190,6 +191,7 @@ impl<S: Service> Connection<S> {
             is_shutting_down: false,
             disconnect_reason: DisconnectReason::PeerClosed,
             is_first_request: true,
+            has_sent_share_fetch: false,
             control_exit: None,
             slot: None,
             context,
@@ -211,6 +213,9 @@ impl<S: Service> Connection<S> {
     /// Serves requests until either side closes the connection.
     pub async fn run(mut self) {
         let Err(mut reason) = self.serve().await;
+        if self.has_sent_share_fetch {
+            self.service.end_share_sessions(&self.listener, self.peer);
+        }
         if matches!(reason, DisconnectReason::Closed(_)) {
             // Responses to earlier requests are still sent.
             let finish = async {
@@ -475,7 +480,8 @@ impl<S: Service> Connection<S> {
         incoming: IncomingRequest,
         charges: &mut Option<RequestCharges>,
     ) -> Result<thread::Result<RequestProgress>, DisconnectReason> {
-        let waits_for_others = waits_for_other_clients(incoming.header.key);
+        let key = incoming.header.key;
+        self.has_sent_share_fetch |= key == ApiKey::ShareFetch;
         let service = self.service.clone();
         let call = pin!(service.call(incoming));
         let mut call = AssertUnwindSafe(call).catch_unwind();
@@ -484,10 +490,11 @@ impl<S: Service> Connection<S> {
                 if let Poll::Ready(progress) = call.poll_unpin(cx) {
                     return Poll::Ready(ConnectionEvent::CallFinished(progress));
                 }
-                if waits_for_others {
+                if waits_for_other_clients(key) {
                     // The wait can be long, and other requests need the memory to start.
                     *charges = None;
-                    if self.discards_responses || self.is_shutting_down {
+                    let has_left = key == ApiKey::ShareFetch && self.input == InputState::Closed;
+                    if self.discards_responses || self.is_shutting_down || has_left {
                         return Poll::Ready(ConnectionEvent::CallAbandoned);
                     }
                 }
@@ -553,7 +560,7 @@ impl<S: Service> Connection<S> {
 /// connection error or at shutdown, and the changes it has made remain. All other requests run to
 /// completion.
 fn waits_for_other_clients(key: ApiKey) -> bool {
-    matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+    matches!(key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
 #[cfg(test)]

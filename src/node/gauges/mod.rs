@@ -47,8 +47,10 @@ pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<A
             count_partitions_with_late_transactions(&broker.replicas.topics, timeout_ms, now_ms);
         page.put(ScrapedMetric::LateTransactions, late);
         measure_metadata(page, &broker);
+        broker.client_metrics.write_metrics(page, broker.env.clock.now());
         broker.request_counters.report_metrics(page);
         broker.groups.count_groups().write_metrics(page);
+        broker.share_persister.coordinator().write_metrics(page);
     });
 }
 

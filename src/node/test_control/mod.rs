@@ -8,6 +8,7 @@
 //! `faults.rs` has the faults and the journal, and `release.rs` has `--as-kafka`.
 //! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
 //! `reset.rs`, `snapshot.rs` and `restore.rs` work in a `pause.rs`; `snapshot_store.rs` has the files.
+//! `share_groups.rs` has what those three do with share groups.
 //!
 //! HTTP and the library's interface only translate, and do not belong here.
 
@@ -21,6 +22,7 @@ mod reset;
 mod restore;
 #[cfg(test)]
 mod seeded_tests;
+mod share_groups;
 mod snapshot;
 mod snapshot_store;
 

@@ -39,6 +39,7 @@ async fn discard_records_and_offsets(
     running: &RunningBrokers<'_>,
     keep: &[String],
 ) -> Result<(), String> {
+    running.unload_shares();
     let (image, mut partitions) = running.settle(true).await?;
     partitions.retain(|it| !keep.iter().any(|name| **name == *it.leader.topic));
     let ends = BTreeMap::from_iter(partitions.iter().map(|it| (it.leader.name(), it.end_offset)));
@@ -62,5 +63,13 @@ async fn discard_records_and_offsets(
         }
         _ => committed,
     });
-    running.replace_offsets(offsets.collect()).await
+    let offsets = offsets.collect();
+    let mut shares = Vec::new();
+    for (mut share, has_members) in running.list_shares().await? {
+        if let Some(&end_offset) = ends.get(&share.partition) {
+            (share.state.start_offset, share.state.batches) = (end_offset, Vec::new());
+        }
+        shares.extend(has_members.then_some(share));
+    }
+    running.replace_groups(offsets, shares).await
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::brokers::RunningBrokers;
 use super::pause::ReplicaScope;
+use super::share_groups::GroupShare;
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
 use super::{START_SNAPSHOT, TestControl, TestError};
@@ -19,7 +20,7 @@ use ottla_controller::{
     ControllerRequest, NewTopic, ReadImageParams, RestoreTopicsParams, RestoredTopic,
 };
 use ottla_coordinator::group::GroupOffset;
-use ottla_metadata::{GROUP_TOPIC, Image};
+use ottla_metadata::{GROUP_TOPIC, Image, SHARE_TOPIC};
 use ottla_replica::{LogRestore, RestoredLog};
 use ottla_storage::LogSnapshot;
 
@@ -83,16 +84,22 @@ impl TestControl {
         let _reservation = reservation.map_err(|error| TestError::Conflict(error.to_string()))?;
         let _hold = running.pause(ReplicaScope::All).await?;
         let restoring = async {
+            running.unload_shares();
             running.settle(true).await?;
             if disconnects_clients {
                 self.hooks.gate.disconnect_clients();
             }
             let begin = |broker: &Arc<Broker>| LogRestore::begin(&broker.env, &broker.replicas);
             let restores = Vec::from_iter(running.brokers.iter().map(begin));
-            let offsets = committed_offsets(snapshot);
-            let logs = self.restore_topics(running, snapshot, !offsets.is_empty()).await?;
+            let (offsets, shares) = group_states(snapshot);
+            let internal_topics: &[_] = match (offsets.is_empty(), shares.is_empty()) {
+                (true, true) => &[],
+                (false, true) => &[GROUP_TOPIC],
+                (_, false) => &[GROUP_TOPIC, SHARE_TOPIC],
+            };
+            let logs = self.restore_topics(running, snapshot, internal_topics).await?;
             replace_logs(running, restores, &logs, snapshot).await?;
-            running.replace_offsets(offsets).await
+            running.replace_groups(offsets, shares).await
         };
         let explain = |reason| format!("the restore is incomplete, so repeat it: {reason}");
         restoring.await.map_err(|reason: String| TestError::Failure(explain(reason)))
@@ -114,7 +121,7 @@ impl TestControl {
         &self,
         running: &RunningBrokers<'_>,
         snapshot: &Snapshot,
-        has_offsets: bool,
+        internal_topics: &[&'static str],
     ) -> Result<RestoredLogs, String> {
         let before = submit(running, ReadImageParams).await?;
         let mut logs = RestoredLogs::new();
@@ -137,7 +144,7 @@ impl TestControl {
         let next_producer_id = snapshot.manifest.next_producer_id;
         let changed = submit(running, RestoreTopicsParams { topics, next_producer_id }).await?;
         changed.map_err(|error| error.to_string())?;
-        let after = running.retry(|| read_applied_image(running, has_offsets)).await?;
+        let after = running.retry(|| read_applied_image(running, internal_topics)).await?;
         for (name, (log, epoch)) in &logs {
             if let Some(id) = after.topics().id(&name.topic).or(before.topics().id(&name.topic)) {
                 self.hooks.restored_ends.set(id, name.partition, *epoch, log.restored_end_offset());
@@ -186,20 +193,21 @@ where
     running.retry(attempt).await
 }
 
-/// Returns the active controller's image once all brokers have applied it.
+/// Returns the active controller's image once all brokers have applied it, with `internal_topics`.
 async fn read_applied_image(
     running: &RunningBrokers<'_>,
-    needs_groups: bool,
+    internal_topics: &[&'static str],
 ) -> Result<Image, String> {
-    if needs_groups && running.image().topic(GROUP_TOPIC).is_none() {
+    for &name in internal_topics {
+        if running.image().topic(name).is_some() {
+            continue;
+        }
         let (broker, tasks) = (running.brokers[0].clone(), &running.brokers[0].env.tasks);
-        drop(
-            tasks.spawn_data(async move { broker.ensure_internal_topic(GROUP_TOPIC).await }).await,
-        );
+        drop(tasks.spawn_data(async move { broker.ensure_internal_topic(name).await }).await);
     }
     let image = submit(running, ReadImageParams).await?;
-    if needs_groups && image.topic(GROUP_TOPIC).is_none() {
-        return Err(format!("{GROUP_TOPIC} cannot be created; the broker's log says why"));
+    if let Some(name) = internal_topics.iter().find(|name| image.topic(name).is_none()) {
+        return Err(format!("{name} cannot be created; the broker's log says why"));
     }
     for broker in &running.brokers {
         let mut applied = broker.applied_metadata.applied_offset();
@@ -241,8 +249,8 @@ fn step<E: ToString>(
     }
 }
 
-fn committed_offsets(snapshot: &Snapshot) -> Vec<GroupOffset> {
-    let mut offsets = Vec::new();
+fn group_states(snapshot: &Snapshot) -> (Vec<GroupOffset>, Vec<GroupShare>) {
+    let (mut offsets, mut shares) = (Vec::new(), Vec::new());
     for topic in &snapshot.manifest.topics {
         for (index, partition) in (0..).zip(&topic.partitions) {
             offsets.extend(partition.offsets.iter().map(|(group_id, entry)| GroupOffset {
@@ -252,7 +260,12 @@ fn committed_offsets(snapshot: &Snapshot) -> Vec<GroupOffset> {
                 leader_epoch: entry.leader_epoch,
                 metadata: entry.metadata.as_str().into(),
             }));
+            shares.extend(partition.shares.iter().map(|(group_id, entry)| GroupShare {
+                group_id: group_id.as_str().into(),
+                partition: TopicPartition::new(topic.name.as_str(), index),
+                state: entry.to_state(),
+            }));
         }
     }
-    offsets
+    (offsets, shares)
 }

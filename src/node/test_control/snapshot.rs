@@ -11,7 +11,7 @@ use super::TestError::{self, Failure};
 use super::brokers::RunningBrokers;
 use super::pause::{ReplicaScope, SettledPartition};
 use super::snapshot_store::{
-    self, FORMAT, Manifest, OffsetEntry, PartitionEntry, Snapshot, TopicEntry,
+    self, FORMAT, Manifest, OffsetEntry, PartitionEntry, ShareEntry, Snapshot, TopicEntry,
 };
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Env;
@@ -87,15 +87,22 @@ impl TestControl {
         let (image, partitions) = running.settle(false).await.map_err(Failure)?;
         let offsets = running.list_offsets().await.map_err(Failure)?;
         let offsets = offsets.into_iter().map(|(offset, _)| offset);
+        let shares = running.list_shares().await.map_err(Failure)?;
         let linking = running.on_each_disk(|broker| link_logs(broker, &partitions, &logs));
         let linked = linking.await.map_err(Failure)?;
         drop(hold);
+        let mut entries = BTreeMap::from_iter(linked.into_iter().flatten());
+        for (share, _) in shares {
+            if let Some(entry) = entries.get_mut(&share.partition) {
+                entry.shares.insert(share.group_id.to_string(), ShareEntry::new(&share.state));
+            }
+        }
         let manifest = Manifest {
             format: FORMAT,
             folder: String::new(),
             node_count: self.config.process_node_count(),
             next_producer_id: image.next_producer_id(),
-            topics: describe_topics(&image, linked.into_iter().flatten().collect(), offsets),
+            topics: describe_topics(&image, entries, offsets),
         };
         self.run_blocking(move |_| Snapshot { manifest, logs }.commit().map_err(Failure)).await
     }
@@ -116,8 +123,8 @@ fn link_logs(
             let taken = replica.take_snapshot(&target, number, now_ms);
             let taken = taken.ok_or_else(|| format!("the log of {} is offline", replica.name()))?;
             let log = taken.map_err(|error| error.to_string())?;
-            let (leader_epoch, offsets) = (replica.leader_epoch().0, BTreeMap::new());
-            entries.push((replica.name(), PartitionEntry { leader_epoch, log, offsets }));
+            let (leader_epoch, (offsets, shares)) = (replica.leader_epoch().0, Default::default());
+            entries.push((replica.name(), PartitionEntry { leader_epoch, log, offsets, shares }));
         }
         Ok(entries)
     }

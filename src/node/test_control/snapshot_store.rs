@@ -15,6 +15,7 @@ use ottla_base::env::{Env, Files, OpenMode, try_map_parallel};
 use ottla_config::TopicConfig;
 use ottla_controller::check_topic_name;
 use ottla_metadata::{Configs, METADATA_TOPIC, is_internal_topic};
+use ottla_protocol::records::share_state::{ShareState, StateBatch};
 use ottla_storage::{LogSnapshot, SnapshotDir};
 
 const MANIFEST_NAME: &str = "snapshot.json";
@@ -52,6 +53,39 @@ pub(super) struct PartitionEntry {
     pub log: LogSnapshot,
     /// By group.
     pub offsets: BTreeMap<String, OffsetEntry>,
+    /// By share group.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shares: BTreeMap<String, ShareEntry>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ShareEntry {
+    start_offset: Offset,
+    delivery_complete_count: i32,
+    /// The first offset, the last offset, the state and the delivery count of each range.
+    batches: Vec<(Offset, Offset, i8, i16)>,
+}
+
+impl ShareEntry {
+    pub fn new(state: &ShareState) -> Self {
+        let ShareState { start_offset, delivery_complete_count, .. } = *state;
+        let to_tuple = |it: &StateBatch| {
+            (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count)
+        };
+        let batches = state.batches.iter().map(to_tuple).collect();
+        Self { start_offset, delivery_complete_count, batches }
+    }
+
+    /// The state epoch is the restoring coordinator's to choose.
+    pub fn to_state(&self) -> ShareState {
+        let Self { start_offset, delivery_complete_count, .. } = *self;
+        let batches = Vec::from_iter(self.batches.iter().map(|batch| {
+            let (first_offset, last_offset, delivery_state, delivery_count) = *batch;
+            StateBatch { first_offset, last_offset, delivery_state, delivery_count }
+        }));
+        ShareState { state_epoch: -1, start_offset, delivery_complete_count, batches }
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -50,6 +50,26 @@ fn output_slice(buffer: &mut Vec<u8>, size: usize) -> &mut [u8] {
     &mut buffer[..size]
 }
 
+/// Decompresses a whole payload. Returns `None` as soon as it exceeds `bytes_max`.
+///
+/// # Errors
+/// [`BatchError::Undecodable`] if the payload is corrupt.
+pub fn decompress(
+    compression: Compression,
+    payload: Bytes,
+    bytes_max: usize,
+) -> Result<Option<Bytes>, BatchError> {
+    let mut decompressor = Decompressor::new(compression, payload)?;
+    let mut output = Vec::new();
+    while decompressor.advance()? {
+        if output.len() + decompressor.block().len() > bytes_max {
+            return Ok(None);
+        }
+        output.extend_from_slice(decompressor.block());
+    }
+    Ok(Some(output.into()))
+}
+
 /// Yields the decompressed payload of a batch one block at a time.
 pub(super) struct Decompressor {
     /// The input that the decoder has not consumed yet.

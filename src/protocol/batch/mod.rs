@@ -38,6 +38,7 @@ pub use check::{
     find_framing_error,
 };
 pub use codec::{Codec, Compression};
+pub use decompress::decompress;
 pub use error::{BatchError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, compute_crc};
 pub use rebuild::{build_empty_batch, retain_records};

@@ -23,23 +23,40 @@ use super::wire::{
 mod acls;
 pub mod allocate_producer_ids;
 pub mod alter_partition;
+pub mod alter_share_group_offsets;
 pub mod api_versions;
 pub mod assign_replicas_to_dirs;
 pub mod delete_groups;
+pub mod delete_share_group_offsets;
+pub mod delete_share_group_state;
 pub mod describe_configs;
 pub mod describe_log_dirs;
+pub mod describe_share_group_offsets;
 pub mod elect_leaders;
 pub mod envelope;
 pub mod fetch;
 pub mod fetch_snapshot;
+pub mod get_telemetry_subscriptions;
+pub mod initialize_share_group_state;
 pub mod list_offsets;
 pub mod offsets;
 pub mod ottla_quorum;
 pub mod produce;
+pub mod push_telemetry;
 pub mod raft_voters;
+pub mod read_share_group_state;
+pub mod read_share_group_state_summary;
 pub mod reassignments;
 pub mod registration;
+pub mod share_acknowledge;
+pub mod share_fetch;
+pub mod share_group_describe;
+pub mod share_group_heartbeat;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
+pub mod streams_group_topology_description_update;
 pub mod transactions;
+pub mod write_share_group_state;
 
 /// The values of DescribeCluster's `endpoint_type`.
 pub mod endpoint_type {
@@ -279,6 +296,23 @@ api_messages! {
     AddRaftVoter: own AddRaftVoterRequest, AddRaftVoterResponse in raft_voters;
     RemoveRaftVoter: own RemoveRaftVoterRequest, RemoveRaftVoterResponse in raft_voters;
     UpdateRaftVoter: own UpdateRaftVoterRequest, UpdateRaftVoterResponse in raft_voters;
+    GetTelemetrySubscriptions: own GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse in get_telemetry_subscriptions;
+    PushTelemetry: own PushTelemetryRequest, PushTelemetryResponse in push_telemetry;
+    ShareGroupHeartbeat: own ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse in share_group_heartbeat;
+    ShareGroupDescribe: own ShareGroupDescribeRequest, ShareGroupDescribeResponse in share_group_describe;
+    ShareFetch: own ShareFetchRequest, ShareFetchResponse in share_fetch;
+    ShareAcknowledge: own ShareAcknowledgeRequest, ShareAcknowledgeResponse in share_acknowledge;
+    InitializeShareGroupState: own InitializeShareGroupStateRequest, InitializeShareGroupStateResponse in initialize_share_group_state;
+    ReadShareGroupState: own ReadShareGroupStateRequest, ReadShareGroupStateResponse in read_share_group_state;
+    WriteShareGroupState: own WriteShareGroupStateRequest, WriteShareGroupStateResponse in write_share_group_state;
+    DeleteShareGroupState: own DeleteShareGroupStateRequest, DeleteShareGroupStateResponse in delete_share_group_state;
+    ReadShareGroupStateSummary: own ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse in read_share_group_state_summary;
+    StreamsGroupHeartbeat: own StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse in streams_group_heartbeat;
+    StreamsGroupDescribe: own StreamsGroupDescribeRequest, StreamsGroupDescribeResponse in streams_group_describe;
+    DescribeShareGroupOffsets: own DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse in describe_share_group_offsets;
+    AlterShareGroupOffsets: own AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse in alter_share_group_offsets;
+    DeleteShareGroupOffsets: own DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse in delete_share_group_offsets;
+    StreamsGroupTopologyDescriptionUpdate: own StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse in streams_group_topology_description_update;
     UnregisterController: own UnregisterControllerRequest, UnregisterControllerResponse in registration;
     OttlaQuorum: own OttlaQuorumRequest, OttlaQuorumResponse in ottla_quorum;
 }

@@ -2,67 +2,14 @@
 
 use bytes::Bytes;
 
-use super::RecordSchemas;
-use super::group::{decode_value, encode_record, split_prefix};
+use super::table::coordinator_records;
 use crate::codec::{self, WireFormat, WireValue};
 use crate::dsl::{describe, messages};
-#[cfg(any(test, feature = "testing"))]
-use crate::schema::{HasMessageSchema, MessageSchema};
-use crate::wire::{DecodeError, EncodeError, MessageCodec, WireOutput};
+use crate::wire::{DecodeError, EncodeError, WireOutput};
 use ottla_base::common::varint;
 
-/// Declares each record type by its id, variant, key and value. All of them use version 0.
-macro_rules! consumer_group_records {
-    ($($(#[$doc:meta])* $kind:literal $name:ident($key:ident, $value:ident);)*) => {
-        /// A consumer group record. A value of `None` is a tombstone.
-        #[derive(Debug, Clone, PartialEq)]
-        pub enum ConsumerGroupRecord {
-            $($(#[$doc])* $name($key, Option<$value>),)*
-        }
-
-        impl ConsumerGroupRecord {
-            /// Encodes the key and value of the log record.
-            ///
-            /// # Errors
-            /// [`EncodeError`] if a field is too long.
-            pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
-                match self {
-                    $(Self::$name(key, value) => encode_record($kind, key, value, 0),)*
-                }
-            }
-
-            /// Decodes a record whose two-byte type prefix, `kind`, has been removed from `key`.
-            /// Returns `None` if the type does not belong to consumer groups.
-            ///
-            /// # Errors
-            /// [`DecodeError`] if the record is corrupt or its value has a version above 0.
-            pub fn decode(
-                kind: i16,
-                key: &mut Bytes,
-                value: Option<&[u8]>,
-            ) -> Result<Option<Self>, DecodeError> {
-                let value = value.map(split_prefix).transpose()?;
-                match kind {
-                    $($kind => Ok(Some(Self::$name($key::decode(key, 0)?, decode_value(value)?))),)*
-                    _ => Ok(None),
-                }
-            }
-        }
-
-        /// The schemas of the records above.
-        #[cfg(any(test, feature = "testing"))]
-        pub(crate) const MESSAGES: &[&MessageSchema] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
-
-        pub(super) fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
-            match kind {
-                $($kind => Some(RecordSchemas::new::<$key, $value>()),)*
-                _ => None,
-            }
-        }
-    };
-}
-
-consumer_group_records! {
+coordinator_records! {
+    ConsumerGroupRecord;
     /// The group's epoch.
     3 Metadata(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue);
     /// Topics and racks as stored by Kafka before 4.1. Ottla only reads and deletes this record.

@@ -1,12 +1,12 @@
 //! Records of `__consumer_offsets` in Kafka 4.4's format; other tools read this topic, so the bytes
 //! are a contract. A key starts with the record type, a value with its version, two bytes each.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 
 use super::RecordSchemas;
 use super::consumer_group::{self, ConsumerGroupRecord};
+use super::share_group::{self, ShareGroupRecord};
+use super::streams_group::{self, StreamsGroupRecord};
 use crate::codec::{WireFormat, WireValue};
 use crate::dsl::messages;
 #[cfg(any(test, feature = "testing"))]
@@ -30,70 +30,12 @@ pub enum GroupRecord {
     OffsetCommit(OffsetCommitKey, Option<OffsetCommitValue>),
     GroupMetadata(GroupMetadataKey, Option<GroupMetadataValue>),
     Consumer(ConsumerGroupRecord),
-    Unsupported(UnsupportedGroupRecord),
+    Share(ShareGroupRecord),
+    Streams(StreamsGroupRecord),
     /// A record type that Kafka 4.4 does not define. Replay skips it.
     Unknown {
         kind: i16,
     },
-}
-
-/// A record of an unsupported group type, preserved exactly as it is in the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnsupportedGroupRecord {
-    pub kind: UnsupportedGroupType,
-    pub group_id: Arc<str>,
-    pub key: Bytes,
-    pub value: Option<Bytes>,
-}
-
-/// The group types that Ottla does not support yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UnsupportedGroupType {
-    /// A share group (KIP-932).
-    Share,
-    /// A streams group (KIP-1071).
-    Streams,
-}
-
-impl UnsupportedGroupType {
-    fn from_record_type(kind: i16) -> Option<Self> {
-        match kind {
-            10..=15 => Some(Self::Share),
-            17..=23 => Some(Self::Streams),
-            _ => None,
-        }
-    }
-
-    pub fn record_types(self) -> GroupRecordTypes {
-        match self {
-            Self::Share => GroupRecordTypes { member: [14, 13, 10], target: 12, epoch: 11 },
-            Self::Streams => GroupRecordTypes { member: [22, 21, 19], target: 20, epoch: 17 },
-        }
-    }
-}
-
-/// The types of the records on whose tombstones Kafka insists, in the order in which it needs them.
-pub struct GroupRecordTypes {
-    /// A member's current assignment, target assignment and metadata. Their keys differ only in the
-    /// type.
-    pub member: [i16; 3],
-    /// The epoch of the target assignment.
-    pub target: i16,
-    /// The group's epoch, whose tombstone deletes the group.
-    pub epoch: i16,
-}
-
-impl UnsupportedGroupRecord {
-    /// Decodes only the record type and the group id, with which all such keys start.
-    fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
-        let (mut rest, kind) = split_prefix(key).ok()?;
-        let kind = UnsupportedGroupType::from_record_type(kind)?;
-        let group_id =
-            Arc::<str>::read(&mut rest, WireFormat { version: 0, flexible: false }).ok()?;
-        let key = Bytes::copy_from_slice(key);
-        let value = value.map(Bytes::copy_from_slice);
-        Some(Self { kind, group_id, key, value })
-    }
 }
 
 impl GroupRecord {
@@ -116,7 +58,8 @@ impl GroupRecord {
                 encode_record(GROUP_METADATA, key, value, GROUP_METADATA_VERSION)
             }
             Self::Consumer(record) => record.encode(),
-            Self::Unsupported(record) => Ok((record.key.clone(), record.value.clone())),
+            Self::Share(record) => record.encode(),
+            Self::Streams(record) => record.encode(),
             Self::Unknown { kind } => {
                 Err(EncodeError::Version { message: "GroupRecord", version: *kind })
             }
@@ -128,13 +71,16 @@ impl GroupRecord {
     /// # Errors
     /// [`DecodeError`] if the record is corrupt or its value is newer than Kafka 4.4's.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
-        if let Some(record) = UnsupportedGroupRecord::decode(key, value) {
-            return Ok(Self::Unsupported(record));
-        }
-        let (mut key, kind) = split_prefix(key)?;
-        if let Some(record) = ConsumerGroupRecord::decode(kind, &mut key, value)? {
+        if let Some(record) = ConsumerGroupRecord::decode(key, value)? {
             return Ok(Self::Consumer(record));
         }
+        if let Some(record) = ShareGroupRecord::decode(key, value)? {
+            return Ok(Self::Share(record));
+        }
+        if let Some(record) = StreamsGroupRecord::decode(key, value)? {
+            return Ok(Self::Streams(record));
+        }
+        let (mut key, kind) = split_prefix(key)?;
         let value = value.map(split_prefix).transpose()?;
         match kind {
             LEGACY_OFFSET_COMMIT => {
@@ -198,7 +144,9 @@ pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
         }
         OFFSET_COMMIT => Some(RecordSchemas::new::<OffsetCommitKey, OffsetCommitValue>()),
         GROUP_METADATA => Some(RecordSchemas::new::<GroupMetadataKey, GroupMetadataValue>()),
-        _ => consumer_group::schemas_for_type(kind),
+        _ => consumer_group::schemas_for_type(kind)
+            .or_else(|| share_group::schemas_for_type(kind))
+            .or_else(|| streams_group::schemas_for_type(kind)),
     }
 }
 
@@ -346,24 +294,5 @@ mod tests {
         assert_eq!((&*key.topic, value.offset, value.leader_epoch), ("t", 9, -1));
         let unknown = GroupRecord::decode(b"\0\x63\0\x01g", None);
         assert_eq!(unknown, Ok(GroupRecord::Unknown { kind: 99 }));
-    }
-
-    #[test]
-    fn records_of_unsupported_group_types_are_preserved_verbatim() {
-        let table = [
-            (10, UnsupportedGroupType::Share),
-            (15, UnsupportedGroupType::Share),
-            (23, UnsupportedGroupType::Streams),
-        ];
-        for (kind, expected) in table {
-            let key = [&[0, kind][..], b"\0\x01g\0\x06member"].concat();
-            for value in [None, Some(&b"\0\x09of a later version"[..])] {
-                let record = GroupRecord::decode(&key, value).unwrap();
-                let GroupRecord::Unsupported(other) = &record else { panic!("{record:?}") };
-                assert_eq!((other.kind, &*other.group_id), (expected, "g"));
-                let written = record.encode().unwrap();
-                assert_eq!((&written.0[..], written.1.as_deref()), (&key[..], value));
-            }
-        }
     }
 }

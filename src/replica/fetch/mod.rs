@@ -8,11 +8,12 @@
 //!    sends the others directly from their files.
 //!
 //! `parking.rs` leaves a follower's idle partitions out of its fetches, and `list_offsets.rs` serves
-//! ListOffsets.
+//! ListOffsets. `batches.rs` reads for share groups.
 //!
 //! Records are located and read without holding the partition's lock, and so are the aborted
 //! transactions that they may belong to.
 
+mod batches;
 mod list_offsets;
 mod parking;
 mod planner;
@@ -34,9 +35,11 @@ use ottla_base::env::{Clock, DiskReaders, Env};
 use ottla_base::telemetry::Metrics;
 use ottla_storage::DiskError;
 
+pub(super) use batches::{BatchReadParams, LocatedBatches};
 pub use list_offsets::ListOffsetParams;
 pub use parking::ParkingParams;
 pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
+pub(super) use records::COPIED_BYTES_MAX;
 pub(super) use session::FetchSessionCache;
 pub use session::{FetchSessionError, FetchSessionParams, SessionTicket};
 
@@ -106,7 +109,7 @@ impl ReplicaReader {
         let replica_error = ReplicaError::from_read_error(&error);
         if matches!(replica_error, ReplicaError::Corrupt) {
             if let Some(topic) = self.topics.by_id(partition.topic_id) {
-                topic.count_error(&self.metrics.failed_fetch_requests, 1);
+                topic.count_uncached(&self.metrics.failed_fetch_requests, 1);
             }
             self.log_dirs.report_corruption();
             // Every client retries after this error, whereas corruption ends most consumers.

@@ -99,7 +99,7 @@ pub struct FetchedPartition {
 }
 
 /// Records within this distance of the log end are assumed to be in the page cache.
-const WARM_BYTES: u64 = 8 << 20;
+pub(super) const WARM_BYTES: u64 = 8 << 20;
 
 /// The result of one pass over all partitions of a request.
 struct FetchPlan {
@@ -346,7 +346,7 @@ impl ReplicaReader {
             match &fetched.result {
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) => continue,
                 Err(ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_))) => {
-                    topic.count_error(&self.metrics.failed_fetch_requests, 1);
+                    topic.count_uncached(&self.metrics.failed_fetch_requests, 1);
                 }
                 Ok(_) | Err(_) => {}
             }

@@ -16,9 +16,9 @@ use ottla_storage::{DiskError, LogSlices};
 /// Smaller slices are copied, which is cheaper than sending another chunk from a file.
 const SENDFILE_BYTES_MIN: usize = 16 << 10;
 /// The limit on the bytes copied into memory for one response.
-const COPIED_BYTES_MAX: usize = 1 << 20;
+pub(crate) const COPIED_BYTES_MAX: usize = 1 << 20;
 /// How much a fetch verifies before it yields the disk reader to other fetches.
-const VERIFY_CHUNK_BYTES: usize = 1 << 20;
+pub(super) const VERIFY_CHUNK_BYTES: usize = 1 << 20;
 
 impl ReplicaReader {
     /// Returns the records of each partition, in order. If a partition's records cannot be read,
@@ -106,7 +106,8 @@ fn log_slices(fetched: &FetchedPartition) -> Option<&LogSlices> {
 
 /// Copies a small, cached slice into memory if `copy_budget` allows it. Any other slice is left in
 /// its file.
-fn copy_if_small(
+#[inline]
+pub(super) fn copy_if_small(
     readers: &Arc<DiskReaders>,
     slices: &LogSlices,
     slice: FileSlice,
@@ -128,7 +129,7 @@ fn copy_if_small(
 /// Copies records from a segment that cannot be held open until a slow client has received them.
 /// Returns `None` if that is not possible right now. The first copy of a response may exceed
 /// `copy_budget`.
-async fn copy_on_disk_reader(
+pub(super) async fn copy_on_disk_reader(
     readers: &Arc<DiskReaders>,
     slices: LogSlices,
     copy_budget: &mut usize,

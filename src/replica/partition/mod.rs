@@ -73,7 +73,7 @@ pub(super) use parking::{ParkingPosition, ReturnedTickets};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
-pub(super) use read::{FetchWaiter, PartitionReadParams, retry_if_segment_deleted};
+pub(super) use read::{FetchWaiter, LeaderOffsets, PartitionReadParams, retry_if_segment_deleted};
 pub(super) use repair::RewritePermit;
 pub(super) use role::ReplicaRole;
 #[cfg(any(test, feature = "testing"))]

@@ -130,7 +130,35 @@ impl FetchWaiter {
     }
 }
 
+/// The offsets of a partition that this broker leads.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaderOffsets {
+    pub epoch: LeaderEpoch,
+    pub log_start: Offset,
+    pub last_stable: Offset,
+    pub high_watermark: Offset,
+    pub log_end: Offset,
+}
+
 impl Partition {
+    pub(crate) fn leader_offsets(&self) -> Result<LeaderOffsets, ReplicaError> {
+        self.with_state(|state, _| {
+            let (epoch, high_watermark) = (state.role().leader_epoch, state.high_watermark());
+            let log = state.leader_log()?;
+            let (log_start, log_end) = (log.start_offset(), log.end_offset());
+            let last_stable = last_stable_offset(log, high_watermark);
+            Ok(LeaderOffsets { epoch, log_start, last_stable, high_watermark, log_end })
+        })
+    }
+
+    /// Has `notify` woken whenever there may be more to read, or the leadership ends.
+    pub(crate) fn watch_reads(self: &Arc<Self>, notify: Arc<Notify>) -> FetchWaiter {
+        let condition = WaitCondition::HighWatermark { above: 0 };
+        let registration = self
+            .with_state(|state, _| WaiterRegistration::new(self, state, condition, notify.clone()));
+        FetchWaiter { notify, registrations: vec![registration] }
+    }
+
     /// Plans a read. If `waiter` is given, it is registered in the same critical section, so that it
     /// is woken by any record that this read does not see.
     #[inline]

@@ -228,7 +228,7 @@ impl ProduceContext<'_> {
             Err(error) => self.count_invalid_batch(topic, sent_bytes, error),
         }
         if appended.result.as_ref().is_err_and(counts_as_failure) {
-            topic.count_error(&self.writer.metrics.failed_produce_requests, 1);
+            topic.count_uncached(&self.writer.metrics.failed_produce_requests, 1);
         }
     }
 
@@ -236,7 +236,7 @@ impl ProduceContext<'_> {
         let metrics = &self.writer.metrics;
         match error {
             BatchError::TooLarge { .. } => {
-                topic.count_error(&metrics.bytes_rejected, sent_bytes as u64);
+                topic.count_uncached(&metrics.bytes_rejected, sent_bytes as u64);
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
             BatchError::InvalidRecords(errors) => {

@@ -91,6 +91,12 @@ impl Journal for PartitionJournal {
         self.partition.with_log(|log| log.start_offset()).unwrap_or(0)
     }
 
+    fn prune_before(&self, offset: Offset) {
+        if let Err(error) = self.partition.delete_records(offset) {
+            tracing::debug!(partition = %self.partition.name(), %error, "the log was not pruned");
+        }
+    }
+
     fn batch_bytes_max(&self) -> usize {
         let config = self.partition.config();
         usize::try_from(config.max_message_bytes).unwrap_or(0)

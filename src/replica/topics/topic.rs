@@ -108,10 +108,10 @@ impl Topic {
         self.is_deleted.load(Ordering::Acquire)
     }
 
-    /// Increments a counter that is used too rarely to be cached. The lookup creates the topic's
+    /// Increments a counter that most topics never need. The lookup creates the topic's
     /// series, so the series is removed again if the topic has been deleted in the meantime.
     #[cold]
-    pub(crate) fn count_error(&self, counter: &TopicCounter, amount: u64) {
+    pub(crate) fn count_uncached(&self, counter: &TopicCounter, amount: u64) {
         counter.for_topic(&self.name).inc_by(amount);
         if self.is_deleted() {
             counter.remove(&self.name);

@@ -79,7 +79,7 @@ pub fn is_valid_network(host: &str) -> bool {
 
 /// An address as Java prints it, which is the only spelling of one address that an ACL matches:
 /// IPv6 is not shortened, and a mapped IPv4 address is IPv4.
-pub(super) fn host_text(host: IpAddr) -> String {
+pub(crate) fn host_text(host: IpAddr) -> String {
     match host.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|segment| format!("{segment:x}")).join(":"),

@@ -22,6 +22,7 @@ pub use binding::{
     ANY_CODE, AclBinding, AclFilter, CLUSTER_NAME, PatternFilter, PatternType, Permission,
     ResourceType, WILDCARD,
 };
+pub(crate) use host::host_text;
 pub use host::is_valid_network;
 pub use set::AclSet;
 pub use standard::StandardAuthorizer;

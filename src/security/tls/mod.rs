@@ -19,7 +19,7 @@ pub mod fuzz;
 mod generate;
 mod hosts;
 mod identity;
-mod java_regex;
+pub(crate) mod java_regex;
 mod listener;
 mod mapping;
 mod names;

@@ -53,7 +53,9 @@ fn each_listener_serves_exactly_the_keys_that_it_lists() {
         for client in [DispatchClient::unrestricted(node), controller_client(node)] {
             let listed = client.call_as_node(&request).await.api_keys;
             assert!(listed.iter().all(|api| api.api_key != ApiKey::OttlaQuorum as i16));
-            for api in supported_apis() {
+            // These are listed only while there is a subscription.
+            let telemetry = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
+            for api in supported_apis().filter(|api| !telemetry.contains(&api.key)) {
                 let body = request_body(node, api.key, api.min_version);
                 let reply = client.send_body(api.key, api.min_version, body).await;
                 let is_listed = listed.iter().any(|it| it.api_key == api.key as i16);

@@ -6,6 +6,7 @@ mod envelope;
 mod repeats;
 mod second_broker;
 mod security_records;
+mod telemetry;
 
 use super::test_client::{DispatchClient, request_body, response_frame};
 use super::testing::{Ending, TestHost};

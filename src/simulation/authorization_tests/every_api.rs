@@ -19,7 +19,7 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
     use ApiKey::*;
     Some(match key {
         ApiVersions | DescribeCluster | ListGroups | ListTransactions | SaslHandshake
-        | SaslAuthenticate => return None,
+        | SaslAuthenticate | GetTelemetrySubscriptions | PushTelemetry => return None,
         // An anonymous client may have no tokens, whatever its permissions.
         CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken
         | DescribeDelegationToken
@@ -32,7 +32,10 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
             => ErrorCode::TopicAuthorizationFailed,
         OffsetCommit | OffsetFetch | OffsetDelete | FindCoordinator | JoinGroup | Heartbeat
         | LeaveGroup | SyncGroup | DescribeGroups | DeleteGroups | ConsumerGroupHeartbeat
-        | ConsumerGroupDescribe
+        | ShareFetch | ShareAcknowledge | ConsumerGroupDescribe
+        | StreamsGroupHeartbeat | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate
+        | ShareGroupHeartbeat | ShareGroupDescribe | DescribeShareGroupOffsets
+        | AlterShareGroupOffsets | DeleteShareGroupOffsets
             => ErrorCode::GroupAuthorizationFailed,
         InitProducerId | AddPartitionsToTxn | AddOffsetsToTxn | EndTxn | TxnOffsetCommit
         | DescribeTransactions
@@ -44,7 +47,9 @@ fn expected_denial(key: ApiKey, version: i16) -> Option<ErrorCode> {
         | RemoveRaftVoter | UpdateRaftVoter | Envelope | FetchSnapshot | BrokerRegistration
         | BrokerHeartbeat | AllocateProducerIds | ControllerRegistration | AssignReplicasToDirs
         | DescribeAcls | CreateAcls | DeleteAcls | DescribeClientQuotas | AlterClientQuotas
-        | DescribeUserScramCredentials | AlterUserScramCredentials
+        | DescribeUserScramCredentials | AlterUserScramCredentials | InitializeShareGroupState
+        | ReadShareGroupState | WriteShareGroupState | DeleteShareGroupState
+        | ReadShareGroupStateSummary
             => ErrorCode::ClusterAuthorizationFailed,
         _ => panic!("add the code with which {key} is denied"),
     })
@@ -121,7 +126,14 @@ fn a_client_with_all_permissions_gets_the_same_responses_as_without_an_authorize
 #[test]
 fn group_and_transaction_apis_also_need_a_permission_on_their_topics() {
     use ApiKey::*;
-    let keys = [OffsetCommit, OffsetFetch, TxnOffsetCommit, ConsumerGroupHeartbeat];
+    let keys = [
+        OffsetCommit,
+        OffsetFetch,
+        TxnOffsetCommit,
+        ConsumerGroupHeartbeat,
+        ShareGroupHeartbeat,
+        DescribeShareGroupOffsets,
+    ];
     with_node(async |node| {
         let client =
             DispatchClient::with_rule(node, |_, resource| resource != Resource::Topic("t"));

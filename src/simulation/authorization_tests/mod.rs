@@ -7,6 +7,7 @@ mod every_api;
 mod groups;
 mod quorum;
 mod records;
+mod streams;
 mod topics;
 mod transactions;
 

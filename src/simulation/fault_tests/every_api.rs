@@ -21,6 +21,10 @@ fn selections(key: ApiKey) -> [RequestMatch; 5] {
 /// The generated requests name a group in FindCoordinator, and no valid kind of config resource.
 fn is_generated(key: ApiKey, matching: &RequestMatch) -> bool {
     match key {
+        // The group `t` is no share group, and that error hides those of its topics.
+        ApiKey::AlterShareGroupOffsets | ApiKey::DeleteShareGroupOffsets => {
+            matching.topic.is_none()
+        }
         ApiKey::FindCoordinator => matching.transactional_id.is_none(),
         _ if key.name().ends_with("Configs") => *matching == RequestMatch::api(key.name()),
         _ => true,
@@ -37,6 +41,8 @@ fn every_error_that_is_accepted_reaches_the_response_and_changes_nothing() {
         // DescribeLogDirs has no place for an error before v3. From v4 on, only nodes add partitions.
         let versions = client_versions().filter(|it| {
             !matches!(it, (ApiKey::DescribeLogDirs, ..3) | (ApiKey::AddPartitionsToTxn, 4..))
+                // These need a session, which `share_fetch.rs` opens.
+                && !matches!(it.0, ApiKey::ShareFetch | ApiKey::ShareAcknowledge)
         });
         for (key, version) in versions {
             for matching in selections(key).into_iter().filter(|it| is_generated(key, it)) {

@@ -7,6 +7,8 @@ mod journal;
 mod older_kafka;
 mod produce;
 mod rules;
+mod share_fetch;
+mod share_groups;
 
 use std::time::Duration;
 

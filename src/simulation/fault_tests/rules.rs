@@ -19,7 +19,7 @@ fn a_rule_that_cannot_take_effect_is_refused_with_its_cause() {
         (Fault { disconnect: true, ..error(produces()) },     "exactly one of `error`"),
         (error(api("produce")),                               "did you mean `Produce`?"),
         (error(api("Publish")),                               "`Publish` is not an API"),
-        (error(api("ShareFetch")),                            "does not serve ShareFetch"),
+        (error(api("StopReplica")),                           "does not serve StopReplica"),
         (error(api("BrokerHeartbeat")),                       "only nodes send BrokerHeartbeat"),
         (error(api("SaslAuthenticate")),                      "part of a login"),
         (Fault::error(produces(), "NotCoordinator"),          "did you mean `NOT_COORDINATOR`?"),

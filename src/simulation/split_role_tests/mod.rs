@@ -2,6 +2,7 @@
 
 mod health;
 mod metrics;
+mod share_groups;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ impl TestCluster {
                 // These tests stop coordinators that nobody is to replace.
                 ("offsets.topic.replication.factor", "1"),
                 ("transaction.state.log.replication.factor", "1"),
+                ("share.coordinator.state.topic.replication.factor", "1"),
             ];
             let mut options = node_options(&settings, "unused");
             options.topics.clear();

@@ -29,10 +29,16 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("segment_jitter_ms",        &["log.roll.jitter.ms", "log.roll.jitter.hours"]),
     ("local_client_ports",           &["ottla.brokers.ports"]),
     ("segment_size_bytes",           &["internal.segment.bytes"]),
-    ("session_timeout_ms",       &["group.consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"]),
-    ("heartbeat_interval_ms",    &["group.consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"]),
-    ("assignment_interval_ms",   &["group.consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"]),
+    ("standby_replicas",         &["group.streams.num.standby.replicas"]),
+    ("rack_tags",                &["group.streams.rack.aware.assignment.tags"]),
+    ("size_max",                 &["group.consumer.max.size", "group.share.max.size", "group.streams.max.size"]),
 ];
+
+/// The default and the bounds of a group's setting are read as that setting: `share_min_x` as `x`.
+fn group_setting(field: &str) -> Option<&str> {
+    let name = ["consumer_", "share_", "streams_"].iter().find_map(|it| field.strip_prefix(it))?;
+    Some(name.trim_start_matches("min_").trim_start_matches("max_"))
+}
 
 /// Whether a setting is validated and stored, but has no effect yet.
 fn is_unused_setting(key: &str) -> bool {
@@ -58,7 +64,9 @@ fn every_honoured_setting_has_a_reader_outside_config() {
     for (key, field) in ottla_config::key_fields().filter(|(key, _)| !is_unused_setting(key)) {
         let alias = READ_AS.iter().find(|(_, keys)| keys.contains(&key));
         let name = alias.map_or(field, |(name, _)| name);
-        if !fields_read.contains(name) {
+        if !fields_read.contains(name)
+            && !group_setting(name).is_some_and(|it| fields_read.contains(it))
+        {
             problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));
         }
     }

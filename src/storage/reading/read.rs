@@ -15,12 +15,13 @@ use super::view::{LogView, SegmentView};
 use crate::error::{DiskError, IoContext, LogClientError, StorageError};
 use crate::formats::file_names::FileKind;
 use crate::repair::gaps::GapMeaning;
-use crate::segments::batch_reader::{BatchLocation, PositionedHeader, find_batch};
+use crate::segments::batch_reader::{BatchLocation, HeaderReader, PositionedHeader, find_batch};
 use crate::segments::segment::PositionHint;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::{File, FileSlice};
+use ottla_protocol::batch::BatchHeader;
 
 /// The size limit of a read that must be copied into memory, unless its first batch is larger.
 const COPIED_BYTES_MAX: usize = 64 << 10;
@@ -253,6 +254,44 @@ impl LogSlices {
             slice.verify(&handle)?;
         }
         Ok(self)
+    }
+
+    /// The first `size_bytes`, or all if there are fewer.
+    #[must_use]
+    pub fn prefix(&self, size_bytes: usize) -> Self {
+        let mut prefix = self.clone();
+        if let Some(slice) = &mut prefix.slice {
+            slice.size_bytes = slice.size_bytes.min(size_bytes);
+            slice.unverified =
+                slice.unverified.filter(|_| !slice.file.verified.covers(&slice.range()));
+            prefix.end = self.end.map(|(index, _)| (index, slice.range().end as u32));
+        }
+        prefix
+    }
+
+    /// Calls `visit` with the header of each whole batch and the number of bytes up to its end, until
+    /// that returns false or a header is corrupt.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the first header cannot be read.
+    pub fn visit_headers(
+        &self,
+        mut visit: impl FnMut(&BatchHeader, usize) -> bool,
+    ) -> Result<(), DiskError> {
+        let Some(slice) = &self.slice else { return Ok(()) };
+        let start = slice.position as u32;
+        let mut headers =
+            HeaderReader::new(&slice.file, start, start + self.available_bytes as u32)?;
+        let mut next = headers.next().map_err(|error| slice.classify_error(error))?;
+        while let Some((position, header)) = next {
+            let end = (position - start) as usize + header.size_bytes();
+            if end > slice.size_bytes || !visit(&header, end) {
+                break;
+            }
+            // The read that starts at a bad header reports it.
+            next = headers.next().unwrap_or(None);
+        }
+        Ok(())
     }
 
     /// The distance from the first byte to the log end. Distant data may not be in the page cache.

@@ -29,6 +29,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::peer::PeerRequest;
+use ottla_protocol::schema::HasMessageSchema;
 
 pub use bootstrap::{Bootstrap, address, await_resolution};
 pub use commits::{Position, Positions};
@@ -316,13 +317,28 @@ impl Admin {
     }
 
     /// Like [`Self::send`], for a request with Ottla's own codec.
-    fn ask<R: PeerRequest>(
+    pub fn ask<R: PeerRequest>(
         &mut self,
         target: RequestTarget<'_>,
         request: &R,
         versions: RangeInclusive<i16>,
     ) -> Result<R::Response, AttemptError> {
         self.on_node(target, |it| it.write(request, versions).and_then(|()| it.read::<R>()))
+    }
+
+    /// Like [`Self::call_with_retries`], for a request with Ottla's own codec to a group's coordinator.
+    pub fn ask_coordinator<R: PeerRequest>(
+        &mut self,
+        group: &str,
+        request: &R,
+        error_code: fn(&R::Response) -> Option<i16>,
+    ) -> Result<R::Response, Exception> {
+        let versions = R::Response::MESSAGE.versions;
+        self.retry(R::KEY.name(), |admin| {
+            let target = RequestTarget::GroupCoordinator(group);
+            let response = admin.ask(target, request, versions.first..=versions.last)?;
+            check_retriable(error_code(&response).unwrap_or(0)).map(|()| response)
+        })
     }
 
     pub fn on_node<T>(

@@ -1,12 +1,13 @@
 //! Fetches topic metadata and finds partition leaders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
+use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 
 use super::{Admin, AttemptError, RequestTarget, check_attempt, check_retriable, topic_name};
 use crate::Exception;
@@ -33,6 +34,23 @@ impl Admin {
     pub fn describe_topics(&mut self, names: &[&str]) -> Result<Topics, Exception> {
         names.iter().copied().try_for_each(reject_empty_name)?;
         self.retry("describeTopics", |admin| admin.query_topics(Some(names), false))
+    }
+
+    pub fn delete_topics(&mut self, topics: &BTreeSet<String>) -> Result<(), Exception> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let names = topics.iter().map(|name| topic_name(name));
+        let mut request = DeleteTopicsRequest::default().with_timeout_ms(self.timeout_ms());
+        if self.version::<DeleteTopicsRequest>(RequestTarget::Controller)? >= 6 {
+            request.topics =
+                names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect();
+        } else {
+            request.topic_names = names.collect();
+        }
+        self.change(RequestTarget::Controller, &request, |response| {
+            response.responses.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+        })
     }
 
     pub fn query_topics(

@@ -7,9 +7,8 @@ use crate::admin::{Admin, RequestTarget, ResourceType, config_target, delete_con
 use crate::client::properties::{ClientProperties, shown_key};
 use crate::input::{Notes, suggestion};
 use crate::options::Options;
-use crate::{Exception, Output, ToolError, ToolResult, java};
+use crate::{Output, ToolError, ToolResult, java};
 use ottla_config::ConfigMap;
-use ottla_protocol::api::ApiKey;
 
 pub(super) fn alter(
     entity: &ConfigEntity<'_>,
@@ -38,7 +37,7 @@ pub(super) fn alter(
         ResourceType::Broker if options.has("bootstrap-controller") => RequestTarget::Controller,
         resource => config_target(resource, name),
     };
-    admin.alter_configs(target, entity.resource, name, &changes).map_err(explain_rejection)?;
+    admin.alter_configs(target, entity.resource, name, &changes)?;
     print_completion(entity.plural, name, out)
 }
 
@@ -49,18 +48,6 @@ pub(super) fn print_completion(plural: &str, name: &str, out: &mut Output) -> To
         _ => {
             writeln!(out, "Completed updating config for {} {name}.", plural.trim_end_matches('s'))
         }
-    }
-}
-
-/// Only a rejected request reveals that a broker lacks client metrics: Kafka accepts their configs
-/// even while it does not advertise their APIs.
-fn explain_rejection(exception: Exception) -> ToolError {
-    match exception.message.strip_prefix("Unknown client metrics configuration: ") {
-        Some("interval.ms" | "match" | "metrics") => ToolError::message(format!(
-            "The entity type client-metrics needs the {} API, which Ottla does not serve yet.",
-            ApiKey::GetTelemetrySubscriptions
-        )),
-        _ => exception.into(),
     }
 }
 

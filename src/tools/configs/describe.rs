@@ -123,7 +123,7 @@ fn list_entities(admin: &mut Admin, resource: ResourceType) -> Result<EntityList
     Ok(EntityListing { names, is_complete })
 }
 
-fn names_with_settings(
+pub fn names_with_settings(
     admin: &mut Admin,
     resource: ResourceType,
 ) -> Result<Vec<String>, Exception> {

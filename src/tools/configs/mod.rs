@@ -7,6 +7,7 @@ mod describe;
 mod entity;
 mod quotas;
 
+pub use describe::names_with_settings;
 use entity::{ConfigEntity, Selection};
 
 use super::admin::Admin;

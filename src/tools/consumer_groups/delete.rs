@@ -1,14 +1,16 @@
-//! `kafka-consumer-groups --delete` and `--delete-offsets`.
+//! The actions `--delete` and `--delete-offsets`.
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 
 use super::partitions::{TopicSelection, fetch_leaders};
-use super::{WIDTH, or_dash, print_error};
+use super::streams_topics::{InternalTopics, delete_after_groups};
+use super::{GroupKind, WIDTH, or_dash, print_error, unchecked};
 use crate::admin::{Admin, RequestTarget, by_topic, single_result, str_bytes};
 use crate::columns::Columns;
 use crate::options::Options;
@@ -18,27 +20,71 @@ use ottla_protocol::error::ErrorCode;
 
 type DeletionResults = BTreeMap<TopicPartition, Result<(), Exception>>;
 
-pub fn groups(admin: &mut Admin, ids: &[String], out: &mut Output) -> ToolResult {
-    let mut successes = Vec::new();
-    let mut failures = Vec::new();
+pub fn groups(
+    kind: GroupKind,
+    admin: &mut Admin,
+    ids: &[String],
+    options: &Options,
+    out: &mut Output,
+) -> ToolResult {
+    let listing = match kind {
+        GroupKind::Consumer => Vec::new(),
+        _ => kind.list(admin, Default::default()).map_err(unchecked)?,
+    };
+    let (mut successes, mut failures, mut internal_topics) = (Vec::new(), Vec::new(), Vec::new());
+    // A deleted group no longer names its topics, so a failure to learn them must come first.
+    let mut candidates = Vec::new();
     for id in ids {
+        match check_listing(kind, &listing, id) {
+            Ok(()) => candidates.push((id, InternalTopics::select(admin, id, options, out)?)),
+            Err(exception) => failures.push((id, exception)),
+        }
+    }
+    for (id, topics) in candidates {
         match delete_group(admin, id) {
-            Ok(()) => successes.push(id),
+            Ok(()) => {
+                successes.push(id);
+                internal_topics.push(topics);
+            }
             Err(exception) => failures.push((id, exception)),
         }
     }
     java::sort_in_hash_order(&mut successes, |id| java::string_hash(id));
     java::sort_in_hash_order(&mut failures, |(id, _)| java::string_hash(id));
     let names = java::join(successes.iter().map(|id| format!("'{id}'")), ", ");
+    let adjective = kind.name();
     if failures.is_empty() {
-        return writeln!(out, "Deletion of requested consumer groups ({names}) was successful.");
+        writeln!(out, "Deletion of requested {adjective} groups ({names}) was successful.")?;
+    } else {
+        print_error(format!("Deletion of some {adjective} groups failed:"), out)?;
+        for (id, exception) in failures {
+            writeln!(out, "* Group '{id}' could not be deleted due to: {exception}")?;
+        }
+        if !successes.is_empty() {
+            let end = if kind == GroupKind::Streams { "." } else { "" };
+            writeln!(out, "\nThese {adjective} groups were deleted successfully: {names}{end}")?;
+        }
     }
-    print_error("Deletion of some consumer groups failed:", out)?;
-    for (id, exception) in failures {
-        writeln!(out, "* Group '{id}' could not be deleted due to: {exception}")?;
-    }
-    if !successes.is_empty() {
-        writeln!(out, "\nThese consumer groups were deleted successfully: {names}")?;
+    delete_after_groups(admin, internal_topics, out)
+}
+
+/// DeleteGroups takes a group of any type. Only Kafka's tool for consumer groups does not mind.
+fn check_listing(kind: GroupKind, listing: &[ListedGroup], id: &str) -> Result<(), Exception> {
+    let (title, absence) = match kind {
+        GroupKind::Consumer => return Ok(()),
+        GroupKind::Share => ("Share", "is not a share group"),
+        GroupKind::Streams => ("Streams", "does not exist or is not a streams group"),
+    };
+    let Some(group) = listing.iter().find(|group| group.group_id.as_str() == id) else {
+        let message = format!("Group '{id}' {absence}.");
+        return Err(match kind {
+            GroupKind::Share => Exception::from_code(ErrorCode::GroupIdNotFound, Some(&message)),
+            _ => Exception::new("java.lang.IllegalArgumentException", message),
+        });
+    };
+    if !group.group_state.eq_ignore_ascii_case("Empty") {
+        let message = format!("{title} group '{id}' is not EMPTY.");
+        return Err(Exception::from_code(ErrorCode::NonEmptyGroup, Some(&message)));
     }
     Ok(())
 }
@@ -52,9 +98,17 @@ fn delete_group(admin: &mut Admin, id: &str) -> Result<(), Exception> {
     Exception::check(single_result(response.results)?.error_code, None)
 }
 
-pub fn offsets(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
+pub fn offsets(
+    kind: GroupKind,
+    admin: &mut Admin,
+    options: &Options,
+    out: &mut Output,
+) -> ToolResult {
     let id = options.required("group")?;
-    let TopicSelection { mut partitions, whole_topics } = TopicSelection::parse(options)?;
+    let TopicSelection { mut partitions, whole_topics } = TopicSelection::parse(kind, options)?;
+    if options.has("all-input-topics") {
+        partitions.extend(kind.fetch_partitions(admin, id)?);
+    }
     let mut rows = DeletionResults::new();
     for topic in whole_topics {
         match fetch_leaders(admin, [topic]) {

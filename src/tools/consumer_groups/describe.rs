@@ -125,9 +125,10 @@ fn print_members(group: &GroupDetails, is_verbose: bool, out: &mut Output) -> To
     columns.add_fixed("#PARTITIONS", WIDTH + usize::from(!is_verbose), |it| it.assignment.len());
     if is_verbose {
         columns.add_fixed("CURRENT-EPOCH", WIDTH, |it| or_dash(it.epoch));
-        columns.add_growing("CURRENT-ASSIGNMENT", 20, |it| assignment_text(&it.assignment));
+        columns
+            .add_growing("CURRENT-ASSIGNMENT", 20, |it| or_dash(assignment_text(&it.assignment)));
         columns.add_fixed("TARGET-EPOCH", WIDTH, |_| or_dash(group.target_epoch));
-        columns.add_growing("TARGET-ASSIGNMENT", 20, |it| assignment_text(&it.target));
+        columns.add_growing("TARGET-ASSIGNMENT", 20, |it| or_dash(assignment_text(&it.target)));
         let protocols: BTreeSet<_> = group.members.iter().filter_map(|it| it.is_upgraded).collect();
         if protocols.len() > 1 {
             columns.add_fixed("UPGRADED", 0, |it| or_dash(it.is_upgraded));
@@ -138,10 +139,10 @@ fn print_members(group: &GroupDetails, is_verbose: bool, out: &mut Output) -> To
 }
 
 /// Formats an assignment like `orders:0,1;payments:2`.
-fn assignment_text(assignment: &BTreeSet<TopicPartition>) -> String {
+pub fn assignment_text(assignment: &BTreeSet<TopicPartition>) -> Option<String> {
     let topics = by_topic(assignment, |it| it.partition)
         .map(|(name, indexes)| format!("{}:{}", name.0, java::join(indexes, ",")));
-    or_dash((!assignment.is_empty()).then(|| java::join(BTreeSet::from_iter(topics), ";")))
+    (!assignment.is_empty()).then(|| java::join(BTreeSet::from_iter(topics), ";"))
 }
 
 fn print_state(

@@ -119,6 +119,6 @@ fn classic_member(member: &DescribedGroupMember) -> Result<MemberDetails, Except
     })
 }
 
-fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
+pub fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
     indexes.iter().map(move |index| TopicPartition::new(topic, *index))
 }

@@ -1,50 +1,66 @@
-//! `kafka-consumer-groups`: lists, describes and deletes consumer groups, and edits their offsets.
+//! `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups`: they list, describe and
+//! delete groups, and edit their offsets. Each has its own views; the other actions are common, and
+//! ask `kind` for what differs.
 
 mod command_line;
 mod delete;
 mod describe;
 mod group;
+mod kind;
 mod partitions;
 mod plan;
 mod reset;
+mod share_offsets;
+mod share_views;
+mod streams_topics;
+mod streams_views;
 mod time;
 
 use std::fmt::Display;
 use std::time::Duration;
 
 use kafka_protocol::messages::ListGroupsRequest;
-use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
 use super::admin::{Admin, str_bytes};
 use super::columns::{Columns, width};
 use super::options::Options;
 use super::{Exception, Output, ToolError, ToolResult, groups, java};
+use kind::GroupKind;
 use ottla_coordinator::check_subscription_pattern;
 
 const TYPES: &[&str] = &["Consumer", "Classic"];
-#[rustfmt::skip]
-const STATES: &[&str] =
-    &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
 /// The minimum width of most columns.
 const WIDTH: usize = 15;
 
-/// Like Kafka's tool, this one exits with 1 only for a mistake in the command line. Any other
-/// failure is a line on stdout that begins with `Error:`, and the exit code is 0.
-pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let options = command_line::parse(arguments, out)?;
-    match run(&options, out) {
+pub fn consumer_main(arguments: &[String], out: &mut Output) -> ToolResult {
+    main(GroupKind::Consumer, arguments, out)
+}
+
+pub fn share_main(arguments: &[String], out: &mut Output) -> ToolResult {
+    main(GroupKind::Share, arguments, out)
+}
+
+pub fn streams_main(arguments: &[String], out: &mut Output) -> ToolResult {
+    main(GroupKind::Streams, arguments, out)
+}
+
+/// As in Kafka, a failure other than a mistake in the command line is a line on stdout that begins
+/// with `Error:`, after which only the tool for streams groups exits with 1.
+fn main(kind: GroupKind, arguments: &[String], out: &mut Output) -> ToolResult {
+    let options = command_line::parse(kind, arguments, out)?;
+    match run(kind, &options, out) {
         Err(ToolError::Exception(exception)) => {
-            let cause = &exception.message;
-            print_error(format!("Executing consumer group command failed due to {cause}"), out)?;
+            let (name, cause) = (kind.name(), &exception.message);
+            print_error(format!("Executing {name} group command failed due to {cause}"), out)?;
             out.warn(exception);
-            Ok(())
+            if kind == GroupKind::Streams { Err(ToolError::Exit(1)) } else { Ok(()) }
         }
         result => result,
     }
 }
 
-fn run(options: &Options, out: &mut Output) -> ToolResult {
+fn run(kind: GroupKind, options: &Options, out: &mut Output) -> ToolResult {
     if let Some(regex) = options.value("validate-regex")? {
         return match check_subscription_pattern(regex) {
             Ok(()) => writeln!(out, "The regular expression `{regex}` is valid."),
@@ -58,27 +74,38 @@ fn run(options: &Options, out: &mut Output) -> ToolResult {
     let timeout_ms: u32 = options.number("timeout")?.unwrap_or(30_000);
     admin.set_timeout(Duration::from_millis(timeout_ms.into()));
     if options.has("list") && options.count(&["state", "type"]) > 0 {
-        return list_with_details(admin, options, out);
+        return list_with_details(kind, admin, options, out);
     }
     if options.has("delete-offsets") {
-        return delete::offsets(admin, options, out);
+        return match kind {
+            GroupKind::Share => share_offsets::delete(admin, options, out),
+            _ => delete::offsets(kind, admin, options, out),
+        };
     }
-    let ids = group_ids(admin, options)?;
+    let ids = group_ids(kind, admin, options)?;
     if options.has("describe") {
-        describe::run(admin, &ids, options, out)
+        match kind {
+            GroupKind::Consumer => describe::run(admin, &ids, options, out),
+            GroupKind::Share => share_views::run(admin, &ids, options, out),
+            GroupKind::Streams => streams_views::run(admin, &ids, options, out),
+        }
     } else if options.has("delete") {
-        delete::groups(admin, &ids, out)
+        delete::groups(kind, admin, &ids, options, out)
     } else if options.has("reset-offsets") {
-        reset::run(admin, &ids, options, out)
+        reset::run(kind, admin, &ids, options, out)
     } else {
         ids.iter().try_for_each(|id| writeln!(out, "{id}"))
     }
 }
 
-/// Returns the `--group` values, or else all consumer groups, in Java's hash order.
-fn group_ids(admin: &mut Admin, options: &Options) -> Result<Vec<String>, Exception> {
+/// Returns the `--group` values, or else all groups of the kind, in Java's hash order.
+fn group_ids(
+    kind: GroupKind,
+    admin: &mut Admin,
+    options: &Options,
+) -> Result<Vec<String>, Exception> {
     if !options.has("group") {
-        let groups = list(admin, &ListGroupsRequest::default()).map_err(unchecked)?;
+        let groups = kind.list(admin, ListGroupsRequest::default()).map_err(unchecked)?;
         return Ok(groups.iter().map(|group| group.group_id.to_string()).collect());
     }
     let distinct: indexmap::IndexSet<&str> = options.values("group").into_iter().collect();
@@ -87,12 +114,12 @@ fn group_ids(admin: &mut Admin, options: &Options) -> Result<Vec<String>, Except
     Ok(ids)
 }
 
-fn list(admin: &mut Admin, request: &ListGroupsRequest) -> Result<Vec<ListedGroup>, Exception> {
-    groups::list(admin, request, |group| groups::is_consumer_protocol(&group.protocol_type))
-        .map_err(Exception::into_execution_exception)
-}
-
-fn list_with_details(admin: &mut Admin, options: &Options, out: &mut Output) -> ToolResult {
+fn list_with_details(
+    kind: GroupKind,
+    admin: &mut Admin,
+    options: &Options,
+    out: &mut Output,
+) -> ToolResult {
     let filter = |option: &str, noun: &str, names: &[&'static str]| -> ToolResult<Vec<StrBytes>> {
         let list = options.value(option)?.unwrap_or_default();
         let words = list.split_terminator(',');
@@ -105,17 +132,20 @@ fn list_with_details(admin: &mut Admin, options: &Options, out: &mut Output) -> 
     };
     let request = ListGroupsRequest::default()
         .with_types_filter(filter("type", "types", TYPES)?)
-        .with_states_filter(filter("state", "state", STATES)?);
-    let groups = list(admin, &request)?;
+        .with_states_filter(filter("state", "state", kind.states())?);
+    let groups = kind.list(admin, request)?;
     let name = |names, word| groups::canonical_name(names, word).unwrap_or("Unknown");
     let widest = groups.iter().map(|group| width(&group.group_id)).fold(WIDTH, usize::max);
     let mut columns = Columns::new(&groups);
-    columns.add_fixed("GROUP", widest + 10, |group| group.group_id.as_str());
+    let (margin, state_width) = if kind == GroupKind::Consumer { (10, 20) } else { (0, 0) };
+    columns.add_fixed("GROUP", widest + margin, |group| group.group_id.as_str());
     if options.has("type") {
         columns.add_fixed("TYPE", 20, |group| name(TYPES, group.group_type.as_str()));
     }
     if options.has("state") {
-        columns.add_fixed("STATE", 20, |group| name(STATES, group.group_state.as_str()));
+        columns.add_fixed("STATE", state_width, |group| {
+            name(kind.states(), group.group_state.as_str())
+        });
     }
     columns.print(out)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::unchecked_call;
+use super::{GroupKind, unchecked_call};
 use crate::admin::{Admin, partitions_in};
 use crate::input::warn_of_failed_topics;
 use crate::options::Options;
@@ -20,9 +20,9 @@ pub struct TopicSelection<'a> {
 }
 
 impl<'a> TopicSelection<'a> {
-    pub fn parse(options: &'a Options) -> ToolResult<Self> {
+    pub fn parse(kind: GroupKind, options: &'a Options) -> ToolResult<Self> {
         let mut selection = Self::default();
-        for value in options.values("topic") {
+        for value in options.values(kind.topic_option()) {
             if !value.contains(':') {
                 selection.whole_topics.push(value);
                 continue;

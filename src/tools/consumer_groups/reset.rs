@@ -1,16 +1,17 @@
-//! `kafka-consumer-groups --reset-offsets`: computes new offsets and optionally commits them.
+//! The action `--reset-offsets`: computes new offsets and optionally commits them.
 
 use indexmap::IndexSet;
 
 use super::command_line::{SCENARIOS, in_brackets};
 use super::partitions::{Offsets, TopicSelection, fetch_leaders, offsets_at};
 use super::plan::{self, NewOffset};
-use super::{WIDTH, group, print_error, time, unchecked, unchecked_call};
+use super::streams_topics::InternalTopics;
+use super::{GroupKind, WIDTH, print_error, time, unchecked, unchecked_call};
 use crate::admin::{Admin, EARLIEST, LATEST};
 use crate::columns::{Columns, width};
 use crate::input::{Notes, read_text};
 use crate::options::Options;
-use crate::{Exception, Output, ToolResult, java};
+use crate::{Exception, Output, ToolResult, ensure, java};
 use ottla_base::common::{NO_OFFSET, Offset, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
@@ -49,7 +50,7 @@ impl ResetScenario {
         } else {
             return Err(options.usage_error(format!(
                 "Option '[reset-offsets]' requires one of the following scenarios: [{}]",
-                in_brackets(SCENARIOS)
+                in_brackets(&options.known(SCENARIOS))
             )));
         })
     }
@@ -59,12 +60,19 @@ fn only_group(options: &Options) -> Option<&str> {
     options.value("group").ok().flatten()
 }
 
-pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Output) -> ToolResult {
-    let message = "One of the reset scopes should be defined: --all-topics, --topic.";
-    options.ensure(options.count(&["all-topics", "topic", "from-file"]) > 0, message)?;
-    let wider_scope = ["from-file", "all-topics"].into_iter().find(|name| options.has(name));
-    if let Some(name) = wider_scope.filter(|_| options.has("topic")) {
-        out.warn(format!("Warning: --topic does not narrow what --{name} resets."));
+pub fn run(
+    kind: GroupKind,
+    admin: &mut Admin,
+    ids: &[String],
+    options: &Options,
+    out: &mut Output,
+) -> ToolResult {
+    let (topic, all_topics) = (kind.topic_option(), kind.all_topics_option());
+    let message = format!("One of the reset scopes should be defined: --{all_topics}, --{topic}.");
+    options.ensure(options.count(&[all_topics, topic, "from-file"]) > 0, message)?;
+    let wider_scope = ["from-file", all_topics].into_iter().find(|name| options.has(name));
+    if let Some(name) = wider_scope.filter(|_| options.has(topic)) {
+        out.warn(format!("Warning: --{topic} does not narrow what --{name} resets."));
     }
     let scenario = ResetScenario::parse(options, ids)?;
     if ids.is_empty() {
@@ -77,26 +85,33 @@ pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Outpu
     });
     let mut rows_by_index = std::collections::BTreeMap::new();
     for (index, id) in reset_order {
-        rows_by_index.insert(index, GroupReset { admin, id, options, out }.run(&scenario)?);
+        rows_by_index.insert(index, GroupReset { kind, admin, id, options, out }.run(&scenario)?);
     }
     let rows: Vec<NewOffset> = rows_by_index.into_values().flatten().collect();
-    if options.has("export") || ids.is_empty() {
+    if options.has("export") || ids.is_empty() || kind == GroupKind::Share && rows.is_empty() {
         let with_group = only_group(options).is_none();
         rows.iter().try_for_each(|row| writeln!(out, "{}", row.to_csv(with_group)))?;
         return writeln!(out);
     }
     let mut columns = Columns::new(&rows);
-    columns
-        .add_fixed("GROUP", ids.iter().map(|id| width(id)).fold(WIDTH, usize::max), |it| &it.group);
-    columns.add_growing("TOPIC", WIDTH, |it| &it.partition.topic);
+    let is_streams = kind == GroupKind::Streams;
+    if is_streams {
+        columns.add_fixed("GROUP", 30, |it| &it.group);
+        columns.add_fixed("TOPIC", 30, |it| &it.partition.topic);
+    } else {
+        let group_width = ids.iter().map(|id| width(id)).fold(WIDTH, usize::max);
+        columns.add_fixed("GROUP", group_width, |it| &it.group);
+        columns.add_growing("TOPIC", WIDTH, |it| &it.partition.topic);
+    }
     columns.add_fixed("PARTITION", 10, |it| it.partition.partition);
-    columns.add_fixed("NEW-OFFSET", 0, |it| it.offset);
+    columns.add_fixed("NEW-OFFSET", if is_streams { WIDTH } else { 0 }, |it| it.offset);
     writeln!(out)?;
     columns.print(out)
 }
 
 /// The reset of one group.
 struct GroupReset<'a> {
+    kind: GroupKind,
     admin: &'a mut Admin,
     id: &'a str,
     options: &'a Options,
@@ -106,8 +121,9 @@ struct GroupReset<'a> {
 impl GroupReset<'_> {
     fn run(&mut self, scenario: &ResetScenario) -> ToolResult<Vec<NewOffset>> {
         let id = self.id;
-        match group::describe(self.admin, id).map(|group| group.state) {
+        let exists = match self.kind.fetch_state(self.admin, id) {
             Ok(state) if state != "Empty" && state != "Dead" => {
+                ensure(self.kind != GroupKind::Share, format!("Share group '{id}' is not empty."))?;
                 let rule = format!("Assignments can only be reset if the group '{id}' is inactive");
                 print_error(format!("{rule}, but the current state is {state}."), self.out)?;
                 return Ok(Vec::new());
@@ -115,24 +131,41 @@ impl GroupReset<'_> {
             Err(exception) if !exception.is(ErrorCode::GroupIdNotFound) => {
                 return Err(unchecked_call(exception).into());
             }
-            _ => {}
-        }
+            state => state.is_ok(),
+        };
         let mut partitions = Vec::from_iter(self.scope(scenario)?);
         self.check_leaders(&partitions)?;
+        if self.names_foreign_input(&partitions)? {
+            print_error(format!("One or more topics are not part of the group '{id}'."), self.out)?;
+            return Ok(Vec::new());
+        }
         java::sort_in_hash_order(&mut partitions, java::partition_hash);
         let offsets = self.new_offsets(scenario, &partitions)?;
         if self.options.has("execute") {
-            self.commit(&offsets)?;
+            self.kind.commit(self.admin, id, &offsets)?;
+            if exists {
+                InternalTopics::select(self.admin, id, self.options, self.out)?
+                    .delete_after_reset(self.admin, self.out)?;
+            }
         }
         let row =
             |partition| NewOffset { group: id.into(), offset: offsets[&partition], partition };
         Ok(partitions.into_iter().map(row).collect())
     }
 
+    /// A streams group is reset only where it has an offset.
+    fn names_foreign_input(&mut self, partitions: &[TopicPartition]) -> Result<bool, Exception> {
+        if !self.options.has("input-topic") {
+            return Ok(false);
+        }
+        let offsets = self.kind.fetch_offsets(self.admin, self.id)?;
+        Ok(partitions.iter().any(|it| !offsets.contains_key(it)))
+    }
+
     fn scope(&mut self, scenario: &ResetScenario) -> ToolResult<IndexSet<TopicPartition>> {
         if let ResetScenario::Plan(rows) = scenario {
             // The plan determines the scope, but Kafka's tool still fails on an invalid --topic.
-            if self.options.has("topic") {
+            if self.options.has(self.kind.topic_option()) {
                 let selection = Vec::from_iter(self.selection()?);
                 self.check_leaders(&selection)?;
             }
@@ -147,14 +180,15 @@ impl GroupReset<'_> {
     }
 
     fn selection(&mut self) -> ToolResult<IndexSet<TopicPartition>> {
-        if self.options.has("all-topics") {
-            let offsets = self.committed_offsets()?;
-            if offsets.is_empty() {
+        if self.options.has(self.kind.all_topics_option()) {
+            let partitions = self.kind.fetch_partitions(self.admin, self.id)?;
+            if partitions.is_empty() {
                 self.out.warn(format!("Warning: the group {:?} has no offsets to reset.", self.id));
             }
-            return Ok(offsets.into_keys().collect());
+            return Ok(partitions.into_iter().collect());
         }
-        let TopicSelection { partitions, whole_topics } = TopicSelection::parse(self.options)?;
+        let TopicSelection { partitions, whole_topics } =
+            TopicSelection::parse(self.kind, self.options)?;
         let count = whole_topics.len();
         let mut expanded =
             Vec::from_iter(fetch_leaders(self.admin, whole_topics.clone())?.into_keys());
@@ -181,11 +215,6 @@ impl GroupReset<'_> {
         Ok(())
     }
 
-    fn committed_offsets(&mut self) -> Result<Offsets, Exception> {
-        let commits = self.admin.fetch_commits(self.id).map_err(unchecked_call)?;
-        Ok(commits.into_iter().map(|(partition, commit)| (partition, commit.offset)).collect())
-    }
-
     /// Computes the new offset of every partition.
     fn new_offsets(
         &mut self,
@@ -197,7 +226,7 @@ impl GroupReset<'_> {
             ResetScenario::Latest => return Ok(offsets_at(self.admin, partitions, LATEST)?),
             ResetScenario::Time(timestamp) => return self.offsets_at_time(partitions, *timestamp),
             ResetScenario::Current => {
-                let current = self.committed_offsets()?;
+                let current = self.kind.fetch_offsets(self.admin, self.id)?;
                 let mut offsets = offsets_at(self.admin, partitions, LATEST)?;
                 for (partition, offset) in &mut offsets {
                     *offset = *current.get(partition).unwrap_or(offset);
@@ -208,7 +237,7 @@ impl GroupReset<'_> {
                 partitions.iter().map(|it| (it.clone(), *offset)).collect()
             }
             ResetScenario::Shift(distance) => {
-                let current = self.committed_offsets()?;
+                let current = self.kind.fetch_offsets(self.admin, self.id)?;
                 if let Some(it) = partitions.iter().filter(|it| !current.contains_key(it)).min() {
                     return Err(self.options.usage_error(format!(
                         "Cannot shift offset for partition {it} since there is no current \
@@ -264,10 +293,5 @@ impl GroupReset<'_> {
             *offset = bound;
         }
         Ok(offsets)
-    }
-
-    fn commit(&mut self, offsets: &Offsets) -> Result<(), Exception> {
-        let positions = offsets.iter().map(|(partition, it)| (partition.clone(), (*it).into()));
-        self.admin.commit(self.id, &positions.collect())
     }
 }

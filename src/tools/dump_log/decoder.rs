@@ -7,7 +7,7 @@ use crate::options::Options;
 use crate::{ToolError, ToolResult, ensure};
 use ottla_coordinator::txn::TxnState;
 use ottla_protocol::batch::{EndTxnMarker, Record};
-use ottla_protocol::records::{control, group, json, txn};
+use ottla_protocol::records::{control, group, json, share_state, txn};
 use ottla_protocol::schema::HasMessageSchema;
 use ottla_protocol::wire::DecodeError;
 
@@ -27,18 +27,14 @@ pub struct DecodedRecord {
 
 impl Decoder {
     pub fn from_options(options: &Options) -> ToolResult<Option<Self>> {
-        if options.has("share-group-state-decoder") {
-            return Err(ToolError::message(
-                "--share-group-state-decoder needs the records of the WriteShareGroupState API, \
-                 which Ottla does not serve yet.",
-            ));
-        }
         let message = "--remote-log-metadata-decoder is not included: Ottla has no remote storage.";
         ensure(!options.has("remote-log-metadata-decoder"), message)?;
         Ok(if options.has("offsets-decoder") {
             Some(Self::Coordinator(group::schemas_for_type))
         } else if options.has("transaction-log-decoder") {
             Some(Self::Coordinator(txn::schemas_for_type))
+        } else if options.has("share-group-state-decoder") {
+            Some(Self::Coordinator(share_state::schemas_for_type))
         } else if options.has("cluster-metadata-decoder") {
             Some(Self::Metadata)
         } else {

@@ -32,7 +32,7 @@ const OPTIONS: &[OptionSpec] = &[
     flag("cluster-metadata-decoder", "Decode records of __cluster_metadata or __ottla_metadata."),
     optional("key-decoder-class", "CLASS", "Kafka's StringDecoder, IntegerDecoder or LongDecoder, with its package."),
     optional("value-decoder-class", "CLASS", "The same for values."),
-    flag("share-group-state-decoder", "Not available: Ottla has no share groups yet."),
+    flag("share-group-state-decoder", "Decode records of __share_group_state."),
     flag("remote-log-metadata-decoder", "Not available: Ottla has no remote storage."),
 ];
 

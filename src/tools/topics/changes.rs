@@ -9,10 +9,7 @@ use kafka_protocol::messages::create_partitions_request::{
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{
-    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-};
+use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest};
 
 use super::existing_topics;
 use crate::admin::{
@@ -111,20 +108,7 @@ pub(super) fn add_partitions(options: &Options, admin: &mut Admin) -> ToolResult
 
 pub(super) fn delete(options: &Options, admin: &mut Admin) -> ToolResult {
     let topics = existing_topics(options, admin)?;
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let names = topics.keys().map(|name| topic_name(name));
-    let mut request = DeleteTopicsRequest::default().with_timeout_ms(admin.timeout_ms());
-    if admin.version::<DeleteTopicsRequest>(RequestTarget::Controller)? >= 6 {
-        request.topics =
-            names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect();
-    } else {
-        request.topic_names = names.collect();
-    }
-    Ok(admin.change(RequestTarget::Controller, &request, |response| {
-        response.responses.into_iter().map(|it| (it.error_code, it.error_message)).collect()
-    })?)
+    Ok(admin.delete_topics(&topics.into_keys().collect())?)
 }
 
 /// Parses the replicas of each partition. An empty result leaves the assignment to the controller.

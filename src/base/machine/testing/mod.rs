@@ -207,6 +207,10 @@ impl Journal for MemoryJournal {
         0
     }
 
+    fn prune_before(&self, offset: Offset) {
+        self.lock().entries.retain(|entry| entry.position.0 >= offset);
+    }
+
     fn batch_bytes_max(&self) -> usize {
         self.lock().batch_bytes_max
     }

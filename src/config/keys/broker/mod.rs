@@ -13,6 +13,7 @@ mod quota;
 mod replication;
 mod sasl;
 mod security;
+mod share_coordinator;
 mod ssl;
 mod topics;
 mod txn;
@@ -32,10 +33,12 @@ pub use quota::QuotaKeys;
 pub use replication::ReplicationKeys;
 pub use sasl::SaslKeys;
 pub use security::SecurityKeys;
+pub use share_coordinator::ShareCoordinatorKeys;
 pub use ssl::SslKeys;
 pub use topics::TopicKeys;
 pub use txn::TxnKeys;
 
+use super::group_settings::GroupType;
 use super::key::{ConfigKey, ConfigValue};
 use super::known;
 use super::table::RawConfig;
@@ -64,6 +67,7 @@ pub struct BrokerConfig {
     pub replication: ReplicationKeys,
     pub group: GroupKeys,
     pub txn: TxnKeys,
+    pub share_coordinator: ShareCoordinatorKeys,
     /// The static values without a listener's prefix; see [`BrokerConfig::listener_ssl`].
     pub ssl: SslKeys,
     /// The static values without a listener's prefix; see [`BrokerConfig::listener_sasl`].
@@ -147,6 +151,7 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
         ReplicationKeys::KEYS,
         GroupKeys::KEYS,
         TxnKeys::KEYS,
+        ShareCoordinatorKeys::KEYS,
         SslKeys::KEYS,
         SaslKeys::KEYS,
         SecurityKeys::KEYS,
@@ -168,6 +173,7 @@ pub fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)> {
         ReplicationKeys::FIELDS,
         GroupKeys::FIELDS,
         TxnKeys::FIELDS,
+        ShareCoordinatorKeys::FIELDS,
         SslKeys::FIELDS,
         SaslKeys::FIELDS,
         SecurityKeys::FIELDS,
@@ -204,7 +210,8 @@ impl BrokerConfig {
     /// port of Ottla's own would have to be free, and an internal topic would keep one replica.
     fn format_statics(&self, is_hidden: fn(&str, &str) -> bool) -> String {
         let statics = &self.layers.statics;
-        let omitted_prefixes = ["ottla.", "offsets.topic.", "transaction.state.log."];
+        let omitted_prefixes =
+            ["ottla.", "offsets.topic.", "transaction.state.log.", "share.coordinator."];
         let is_printed = |name: &str| {
             statics.is_explicit(name) || !omitted_prefixes.iter().any(|it| name.starts_with(it))
         };
@@ -222,6 +229,11 @@ impl BrokerConfig {
         let log = LogKeys::read(&layers)?;
         let mut group = GroupKeys::read(&layers)?;
         group.normalize_assignor_names();
+        group.fixed_heartbeats = Vec::from_iter(GroupType::ALL.into_iter().filter(|kind| {
+            let is_set =
+                |min| layers.is_explicit(&format!("group.{kind}.{min}heartbeat.interval.ms"));
+            is_set("") || is_set("min.")
+        }));
         let is_map_explicit = layers.is_explicit("listener.security.protocol.map");
         let config = Self {
             listeners: Listeners::from_keys(&node, is_map_explicit)?,
@@ -232,6 +244,7 @@ impl BrokerConfig {
             replication: ReplicationKeys::read(&layers)?,
             group,
             txn: TxnKeys::read(&layers)?,
+            share_coordinator: ShareCoordinatorKeys::read(&layers)?,
             ssl: SslKeys::read(&*layers.statics)?,
             sasl: SaslKeys::read(&*layers.statics)?,
             security: SecurityKeys::read(&*layers.statics)?,

@@ -40,6 +40,9 @@ config_keys! {
     /// Maximum number of partitions in a DescribeTopicPartitions response.
     max_request_partition_size_limit: i32 = "2000", AtLeast(1);
         key "max.request.partition.size.limit", dynamic ReadOnly;
+    /// Maximum size of the metrics in one push of a client, before and after decompression.
+    telemetry_max_bytes: i32 = "1048576", AtLeast(1);
+        key "telemetry.max.bytes", dynamic ReadOnly;
 }
 
 impl NetworkKeys {

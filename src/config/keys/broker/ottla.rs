@@ -88,6 +88,9 @@ config_keys! {
     /// reach, instead of the machine's host name.
     advertise_per_client: bool = "false", Any;
         key "ottla.advertise.per.client", dynamic ReadOnly;
+    /// Maximum number of series on `/metrics` that clients have pushed. One client gets a tenth.
+    client_metrics_max_series: i32 = "20000", AtLeast(0);
+        key "ottla.client.metrics.max.series", dynamic ReadOnly;
     /// Log level, or targets with levels, such as `warn,ottla::broker=debug`.
     log_filter: String = "info", NotEmpty;
         key "ottla.log.filter", dynamic ReadOnly;

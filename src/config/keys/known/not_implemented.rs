@@ -1,82 +1,21 @@
-//! Keys of features that Ottla does not implement yet: two-phase commit, share and streams groups,
-//! client telemetry and tiered storage.
+//! Keys of features that Ottla does not implement yet, such as two-phase commit and tiered storage.
 
 use super::untyped_keys;
 
 untyped_keys! {
-    /// Share and streams groups, two-phase commit and client telemetry are not built yet.
+    /// There are no plug-ins, no warm-up tasks and no two-phase commit.
     FEATURES, NotImplemented;
 
     "client.quota.callback.class": Class =
         null, Any, ReadOnly, rejected "Ottla loads no Java classes";
-    "errors.deadletterqueue.auto.create.topics.enable": Boolean = "false", Any, ClusterWide;
-    "errors.deadletterqueue.topic.name.prefix": String = "dlq.", Any, ClusterWide;
-    "group.share.assignment.interval.ms": Int = "1000", AtLeast(0), ClusterWide;
-    "group.share.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
     "group.share.assignors": List = "simple", NotEmptyList, ReadOnly;
-    "group.share.delivery.count.limit": Int = "5", Between(2, 10), ReadOnly;
     "group.share.dlq.manager.class.name": String =
         "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, ReadOnly, internal;
-    "group.share.heartbeat.interval.ms": Int = "5000", AtLeast(1), ReadOnly;
-    "group.share.initialize.retry.interval.ms": Int = "30000", AtLeast(1), ReadOnly, internal;
-    "group.share.max.assignment.interval.ms": Int = "15000", AtLeast(0), ReadOnly;
-    "group.share.max.delivery.count.limit": Int = "10", Between(5, 25), ReadOnly;
-    "group.share.max.heartbeat.interval.ms": Int = "15000", AtLeast(1), ReadOnly;
-    "group.share.max.partition.max.record.locks": Int = "4000", Between(2000, 10000), ReadOnly;
-    "group.share.max.record.lock.duration.ms": Int = "60000", Between(30000, 3600000), ReadOnly;
-    "group.share.max.session.timeout.ms": Int = "60000", AtLeast(1), ReadOnly;
-    "group.share.max.share.sessions": Int = "2000", AtLeast(1), ReadOnly;
-    "group.share.max.size": Int = "200", Between(1, 1000), ReadOnly;
-    "group.share.min.assignment.interval.ms": Int = "0", AtLeast(0), ReadOnly;
-    "group.share.min.delivery.count.limit": Int = "2", Between(2, 5), ReadOnly;
-    "group.share.min.heartbeat.interval.ms": Int = "5000", AtLeast(1), ReadOnly;
-    "group.share.min.partition.max.record.locks": Int = "100", Between(100, 2000), ReadOnly;
-    "group.share.min.record.lock.duration.ms": Int = "15000", Between(1000, 30000), ReadOnly;
-    "group.share.min.session.timeout.ms": Int = "45000", AtLeast(1), ReadOnly;
-    "group.share.partition.max.record.locks": Int = "2000", Between(100, 10000), ReadOnly;
     "group.share.persister.class.name": String =
         "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, ReadOnly, internal;
-    "group.share.record.lock.duration.ms": Int = "30000", Between(1000, 3600000), ReadOnly;
-    "group.share.session.timeout.ms": Int = "45000", AtLeast(1), ReadOnly;
-    "group.streams.acceptable.recovery.lag": Long = "10000", AtLeast(0), ReadOnly, internal;
-    "group.streams.assignment.interval.ms": Int = "1000", AtLeast(0), ClusterWide;
-    "group.streams.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
     "group.streams.assignors": List = "sticky", NotEmptyList, ReadOnly;
-    "group.streams.heartbeat.interval.ms": Int = "5000", AtLeast(1), ReadOnly;
-    "group.streams.initial.rebalance.delay.ms": Int = "3000", AtLeast(0), ReadOnly;
-    "group.streams.max.assignment.interval.ms": Int = "15000", AtLeast(0), ReadOnly;
-    "group.streams.max.heartbeat.interval.ms": Int = "15000", AtLeast(1), ReadOnly;
-    "group.streams.max.session.timeout.ms": Int = "60000", AtLeast(1), ReadOnly;
-    "group.streams.max.size": Int = "2147483647", AtLeast(1), ReadOnly;
-    "group.streams.max.standby.replicas": Int = "2", AtLeast(0), ReadOnly;
     "group.streams.max.warmup.replicas": Int = "20", AtLeast(0), ReadOnly, internal;
-    "group.streams.min.assignment.interval.ms": Int = "0", AtLeast(0), ReadOnly;
-    "group.streams.min.heartbeat.interval.ms": Int = "5000", AtLeast(1), ReadOnly;
-    "group.streams.min.session.timeout.ms": Int = "45000", AtLeast(1), ReadOnly;
-    "group.streams.min.task.offset.interval.ms": Int = "15000", AtLeast(1), ReadOnly, internal;
-    "group.streams.num.standby.replicas": Int = "0", AtLeast(0), ReadOnly;
     "group.streams.num.warmup.replicas": Int = "2", AtLeast(0), ReadOnly, internal;
-    "group.streams.rack.aware.assignment.tags": List = "", Any, ReadOnly;
-    "group.streams.session.timeout.ms": Int = "45000", AtLeast(1), ReadOnly;
-    "group.streams.task.offset.interval.ms": Int = "60000", AtLeast(1), ReadOnly, internal;
-    "group.streams.topology.description.plugin.class": Class = null, Any, ReadOnly;
-    "share.coordinator.append.linger.ms": Int = "-1", AtLeast(-1), ReadOnly;
-    "share.coordinator.cached.buffer.max.bytes": Int = "1048588", AtLeast(524288), ClusterWide;
-    "share.coordinator.cold.partition.snapshot.interval.ms": Int =
-        "300000", AtLeast(1), ReadOnly, internal;
-    "share.coordinator.load.buffer.size": Int = "5242880", AtLeast(1), ReadOnly;
-    "share.coordinator.snapshot.update.records.per.snapshot": Int =
-        "500", Between(0, 500), ReadOnly;
-    "share.coordinator.state.topic.compression.codec": Int = "0", Any, ReadOnly;
-    "share.coordinator.state.topic.min.isr": Short = "2", AtLeast(1), ReadOnly;
-    "share.coordinator.state.topic.num.partitions": Int = "50", AtLeast(1), ReadOnly;
-    "share.coordinator.state.topic.prune.interval.ms": Int =
-        "300000", AtLeast(1), ReadOnly, internal;
-    "share.coordinator.state.topic.replication.factor": Short = "3", AtLeast(1), ReadOnly;
-    "share.coordinator.state.topic.segment.bytes": Int = "104857600", AtLeast(1), ReadOnly;
-    "share.coordinator.threads": Int = "1", AtLeast(1), ReadOnly;
-    "share.coordinator.write.timeout.ms": Int = "5000", AtLeast(1), ReadOnly;
-    "telemetry.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
     "transaction.two.phase.commit.enable": Boolean = "false", Any, ReadOnly;
 }
 

@@ -18,6 +18,12 @@ untyped_keys! {
     "group.coordinator.background.threads": Int = "2", AtLeast(1), ReadOnly;
     "group.coordinator.cached.buffer.max.bytes": Int = "1048588", AtLeast(524288), ClusterWide;
     "group.coordinator.threads": Int = "4", AtLeast(1), ReadOnly;
+    "group.share.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
+    "group.share.initialize.retry.interval.ms": Int = "30000", AtLeast(1), ReadOnly, internal;
+    "share.coordinator.append.linger.ms": Int = "-1", AtLeast(-1), ReadOnly;
+    "share.coordinator.cached.buffer.max.bytes": Int = "1048588", AtLeast(524288), ClusterWide;
+    "share.coordinator.load.buffer.size": Int = "5242880", AtLeast(1), ReadOnly;
+    "share.coordinator.threads": Int = "1", AtLeast(1), ReadOnly;
     "internal.metadata.delete.delay.millis": Long = "60000", Any, ReadOnly, internal;
     "internal.metadata.log.segment.bytes": Int = null, Any, ReadOnly, internal;
     "internal.metadata.max.batch.size.in.bytes": Int = "8388608", Any, ReadOnly, internal;
@@ -44,6 +50,7 @@ untyped_keys! {
     "num.replica.alter.log.dirs.threads": Int = null, Any, ReadOnly;
     "transaction.state.log.load.buffer.size": Int = "5242880", AtLeast(1), ReadOnly;
     "group.consumer.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
+    "group.streams.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
     "unstable.api.versions.enable": Boolean = "false", Any, ReadOnly, internal;
     "unstable.feature.versions.enable": Boolean = "false", Any, ReadOnly, internal;
 }

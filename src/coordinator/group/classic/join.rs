@@ -14,6 +14,7 @@ use crate::group::types::{
 };
 use ottla_base::env::Random;
 use ottla_base::machine::{Decision, RequestHandler, Ticket};
+use ottla_config::GroupType;
 
 /// How long a new member may wait in its first rebalance (fixed at 5 minutes, as in Kafka). It
 /// cannot heartbeat yet, so without this limit a client that gave up would stay forever.
@@ -32,7 +33,7 @@ impl RequestHandler<JoinParams> for GroupMachine {
         ticket: JoinTicket,
         cx: &GroupContext<'_>,
     ) -> Decision<Self> {
-        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.watches, cx);
         if let Err(error) = decider.join_group(&mut soft.classic_groups, request, ticket) {
             decider.decision.respond(ticket, Err(error));
         }
@@ -54,31 +55,24 @@ impl GroupDecider<'_> {
         if !names_fit_in_record(&params) {
             return Err(JoinGroupError::new(params.member_id, GroupClientError::NameTooLong));
         }
-        if let Some(group) = self.state.unsupported_group(&id) {
-            if !group.is_replaceable_by_classic() {
+        if let Some(group) = self.state.consumer_group(&id).filter(|it| !it.members.is_empty()) {
+            let joined = self.join_in_consumer_group(groups, group, params)?;
+            self.decision.respond(ticket, Ok(joined));
+            return Ok(());
+        }
+        if let Some(group) = self.state.modern_group(&id) {
+            if group.has_members() || group.group_type() == GroupType::Share {
                 let error = GroupClientError::InconsistentProtocol;
                 return Err(JoinGroupError::new(MemberId::default(), error));
             }
-            if params.member_id.is_empty()
-                && let Err(error) = self.try_add_records(group.tombstones(&id))
-            {
-                return Err(JoinGroupError::new(params.member_id, error));
-            }
-        }
-        let is_new_group = self.state.classic_metadata(&id).is_none();
-        if let Some(group) = self.state.consumer_group(&id).cloned() {
-            if !group.members.is_empty() {
-                let joined = self.join_in_consumer_group(groups, &group, params)?;
-                self.decision.respond(ticket, Ok(joined));
-                return Ok(());
-            }
-            if params.member_id.is_empty()
-                && let Err(error) = self.delete_empty_consumer_group(&id, &group)
-            {
-                return Err(JoinGroupError::new(params.member_id, error));
+            if params.member_id.is_empty() {
+                self.watches.remove(&id);
+                let deletion = self.try_add_records(group.tombstones(&id));
+                deletion.map_err(|error| JoinGroupError::new(MemberId::default(), error))?;
             }
         }
 
+        let is_new_group = self.state.classic_metadata(&id).is_none();
         let records_before = self.decision.records.len();
         if is_new_group {
             if !params.member_id.is_empty() {

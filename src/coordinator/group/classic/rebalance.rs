@@ -177,11 +177,10 @@ impl GroupDecider<'_> {
 
     /// Dispatches an expired timer to its classic group or consumer group.
     pub fn handle_group_timer(&mut self, groups: &mut ClassicGroups, timer: GroupTimer) {
-        let id = match &timer {
-            GroupTimer::Join(id) | GroupTimer::Sync(id) => id,
-            GroupTimer::Session(id, _) if self.state.consumer_group(id).is_none() => id,
-            _ => return self.handle_member_timeout(groups, &timer),
-        };
+        let Some(id) = timer.group_id() else { return };
+        if let Some(group) = self.state.modern_group(id) {
+            return group.on_timer(self, groups, &timer);
+        }
         // A group that is not loaded has neither members nor timers.
         let Some(group) = groups.get_mut(id) else { return };
         match &timer {

@@ -29,7 +29,7 @@ impl RequestHandler<SyncParams> for GroupMachine {
         ticket: SyncTicket,
         cx: &GroupContext<'_>,
     ) -> Decision<Self> {
-        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.watches, cx);
         if let Err(error) = decider.sync_group(&mut soft.classic_groups, request, ticket) {
             decider.decision.respond(ticket, Err(error));
         }

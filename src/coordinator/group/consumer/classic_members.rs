@@ -6,19 +6,18 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::draft::GroupDraft;
-use super::error::{ConsumerGroupError, unknown_member_error};
-use super::fence::validate_instance_owner;
-use super::heartbeat::replace_static_member;
-use super::record::without_epochs;
 use super::state::{
-    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, MemberState,
+    ClassicMemberSettings, Consumer, ConsumerDraft, ConsumerGroup, ConsumerMember,
     MemberSubscription,
 };
 use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroups};
 use crate::group::decider::GroupDecider;
 use crate::group::error::{GroupClientError, GroupError, RetriableGroupError};
 use crate::group::events::RebalanceReason;
+use crate::group::membership::{
+    Assignment, GroupKind, MemberState, MembershipError, unknown_member_error,
+    validate_instance_owner, without_epochs,
+};
 use crate::group::timers::GroupTimer;
 use crate::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinResult, LeaveParams,
@@ -62,7 +61,8 @@ impl GroupDecider<'_> {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
         let instance = params.group_instance_id.as_ref();
-        self.check_capacity(group, member_id, instance)?;
+        let mut draft = ConsumerDraft::new(&params.group_id, group);
+        self.check_capacity(&draft, member_id, instance)?;
         if !supports_protocols(group, &params) {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
@@ -77,16 +77,15 @@ impl GroupDecider<'_> {
         let downgrades =
             replaced.is_some_and(|(_, member)| self.can_downgrade_by_replacing(group, member));
 
-        let mut draft = GroupDraft::new(&params.group_id, group);
         let cause = draft.rebalance_cause(member_id).with_client_reason(params.reason.as_ref());
         let previous = get_or_create_member(&mut draft, &params, member_id)?;
         let session_timeout_ms = params.session_timeout_ms;
         let rebalance_timeout_ms = params.rebalance_timeout_ms;
         let owned = resolve_topic_ids(&embedded.owned_partitions, &self.image);
-        let subscription = merge_subscription(&previous.subscription, params, embedded);
-        let before = &previous.subscription;
+        let subscription = merge_subscription(&previous.metadata, params, embedded);
+        let before = &previous.metadata;
         let update = self.update_subscription(&mut draft, member_id, before, subscription, None)?;
-        self.update_group_epoch(&mut draft, update.topics_changed.then(|| cause.clone()));
+        self.update_consumer_epoch(&mut draft, update.topics_changed.then(|| cause.clone()));
         if downgrades {
             let is_stale = draft.group.target_epoch.epoch < draft.group.epoch.epoch;
             if !is_stale {
@@ -175,7 +174,7 @@ impl GroupDecider<'_> {
     fn arm_rejoin_timer(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         let timer = GroupTimer::ClassicJoin(group.clone(), id.clone());
         if !self.timers.is_armed(&timer) {
-            self.arm_timer(timer, member.subscription.rebalance_timeout_ms);
+            self.arm_timer(timer, member.metadata.rebalance_timeout_ms);
         }
     }
 
@@ -199,9 +198,10 @@ impl GroupDecider<'_> {
             results.push(MemberLeaveResult { member, result });
         }
         if let Some(cause) = cause
-            && let Err(error) = self.fence_members(
+            && let Err(error) = Consumer::fence(
+                self,
                 groups,
-                GroupDraft::new(&params.group_id, group),
+                ConsumerDraft::new(&params.group_id, group),
                 &member_ids,
                 cause,
             )
@@ -256,8 +256,7 @@ fn join_result(
 
 /// Whether the joining member is a consumer and lists a protocol that all classic members support.
 fn supports_protocols(group: &ConsumerGroup, params: &JoinParams) -> bool {
-    let classic =
-        || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
+    let classic = || group.members.values().filter_map(|member| member.metadata.classic.as_ref());
     let all_support = |name| {
         classic().all(|settings| settings.supported_protocols.iter().any(|p| p.name == name))
     };
@@ -266,7 +265,7 @@ fn supports_protocols(group: &ConsumerGroup, params: &JoinParams) -> bool {
 }
 
 fn get_or_create_member(
-    draft: &mut GroupDraft,
+    draft: &mut ConsumerDraft,
     params: &JoinParams,
     id: &MemberId,
 ) -> Result<ConsumerMember, GroupError> {
@@ -276,9 +275,9 @@ fn get_or_create_member(
         draft.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
     match static_member {
         None if params.member_id.is_empty() => Ok(existing),
-        None => Err(ConsumerGroupError::UnknownInstance(instance.clone()).into()),
+        None => Err(MembershipError::UnknownInstance(instance.clone()).into()),
         Some((owner, member)) if params.member_id.is_empty() => {
-            Ok(replace_static_member(draft, &owner, &member, id))
+            Ok(draft.replace_static_member(&owner, &member, id))
         }
         Some((owner, member)) => {
             validate_instance_owner(id, instance, &owner)?;
@@ -329,7 +328,7 @@ fn validate_classic_member<'g>(
             member
         }
     };
-    let classic = member.subscription.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;
+    let classic = member.metadata.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;
     let current = member.current.epoch;
     if generation_id != current {
         return Err(GroupClientError::IllegalGeneration { sent: generation_id, current }.into());

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::heartbeat::find_consumer_group;
-use super::record::without_epochs;
-use super::state::{Assignment, ConsumerMember};
+use super::state::{Consumer, ConsumerMember};
 use crate::group::classic::ClassicGroups;
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
+use crate::group::membership::{Assignment, without_epochs};
 use crate::group::types::{GroupId, MemberId};
 use ottla_base::common::{TopicId, TopicName};
 use ottla_metadata::Image;
@@ -51,7 +50,7 @@ impl GroupRequest for DescribeConsumerGroup {
     type Response = Result<ConsumerGroupDescription, GroupError>;
 
     fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
-        let group = find_consumer_group(decider.state, &self.group_id)?;
+        let group = decider.state.find_group::<Consumer>(&self.group_id)?;
         let members = group.members.iter().map(|(id, member)| {
             let mut assigned = without_epochs(&member.current.assigned);
             for (topic, partitions) in without_epochs(&member.current.revoking) {
@@ -65,7 +64,7 @@ impl GroupRequest for DescribeConsumerGroup {
             }
         });
         Ok(ConsumerGroupDescription {
-            state: group.state(),
+            state: group.reconciliation_state(),
             epoch: group.epoch.epoch,
             target_epoch: group.target_epoch.epoch,
             assignor: decider.assignor_name(group),
@@ -74,7 +73,7 @@ impl GroupRequest for DescribeConsumerGroup {
     }
 }
 
-fn with_topic_names(assignment: &Assignment, image: &Image) -> Vec<AssignedTopic> {
+pub fn with_topic_names(assignment: &Assignment, image: &Image) -> Vec<AssignedTopic> {
     let topics = assignment.iter().filter_map(|(id, partitions)| {
         let topic = image.topics().by_id(*id)?;
         let partitions = partitions.iter().copied().collect();

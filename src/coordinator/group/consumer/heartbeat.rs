@@ -3,25 +3,19 @@
 use std::sync::Arc;
 
 use super::assignor::Assignor;
-use super::draft::GroupDraft;
-use super::error::{ConsumerGroupError, not_found_error, unknown_member_error};
-use super::fence::validate_instance_owner;
-use super::record::{ConsumerChange, without_epochs};
-use super::state::{
-    Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberSubscription,
-};
-use super::types::{
-    ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
-};
+use super::record::ConsumerChange;
+use super::state::{Consumer, ConsumerDraft, MemberSubscription};
+use super::types::{ConsumerHeartbeatParams, ConsumerHeartbeatResult};
 use crate::group::classic::ClassicGroups;
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
-use crate::group::state::GroupMachine;
-use crate::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
+use crate::group::membership::{
+    JOIN_EPOCH, LEAVE_EPOCH, MembershipError, STATIC_LEAVE_EPOCH, Sender, without_epochs,
+};
+use crate::group::types::{ClassicGroupState, GroupId, MemberId};
 use ottla_base::common::format_uuid;
 use ottla_base::env::Random;
-use ottla_config::{GroupKeys, GroupSettings};
-use ottla_metadata::ConfigResource;
+use ottla_config::GroupKeys;
 use ottla_security::ClientIdentity;
 
 /// The consequences of updating a member's subscription.
@@ -37,10 +31,24 @@ impl GroupRequest for ConsumerHeartbeatParams {
     type Response = Result<ConsumerHeartbeatResult, GroupError>;
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
-        match self.member_epoch {
-            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => decider.handle_leave_heartbeat(groups, &self),
-            _ => decider.handle_heartbeat(groups, &self),
+        if ![LEAVE_EPOCH, STATIC_LEAVE_EPOCH].contains(&self.member_epoch) {
+            return decider.handle_heartbeat(groups, &self);
         }
+        decider.handle_leave_heartbeat::<Consumer>(groups, &self.group_id, self.sender())?;
+        let Self { member_id, member_epoch, .. } = self;
+        Ok(ConsumerHeartbeatResult {
+            member_id,
+            member_epoch,
+            heartbeat_interval_ms: 0,
+            assignment: None,
+        })
+    }
+}
+
+impl ConsumerHeartbeatParams {
+    pub(in crate::group) fn sender(&self) -> Sender<'_> {
+        let instance_id = self.instance_id.as_ref();
+        Sender { member_id: &self.member_id, instance_id, epoch: self.member_epoch }
     }
 }
 
@@ -52,22 +60,26 @@ impl GroupDecider<'_> {
         classic_groups: &mut ClassicGroups,
         params: &ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        let mut draft =
-            self.open_draft(classic_groups, &params.group_id, params.member_epoch == JOIN_EPOCH)?;
-        self.check_capacity(&draft.group, &params.member_id, params.instance_id.as_ref())?;
+        let mut draft = self.open_consumer_draft(
+            classic_groups,
+            &params.group_id,
+            params.member_epoch == JOIN_EPOCH,
+        )?;
+        self.check_capacity(&draft, &params.member_id, params.instance_id.as_ref())?;
         let member_id = match params.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
             false => params.member_id.clone(),
         };
         let cause = draft.rebalance_cause(&member_id);
-        let previous = get_or_create_member(&mut draft, params, &member_id)?;
+        let sender = Sender { member_id: &member_id, ..params.sender() };
+        let previous = draft.get_or_create_member(sender, params.owned.as_ref())?;
 
         // Apply the heartbeat to the draft. An error up to `write_draft` discards its records.
-        let subscription = merge_subscription(&previous.subscription, params);
-        let (before, client) = (&previous.subscription, Some(&params.client));
+        let subscription = merge_subscription(&previous.metadata, params);
+        let (before, client) = (&previous.metadata, Some(&params.client));
         let update =
             self.update_subscription(&mut draft, &member_id, before, subscription, client)?;
-        self.update_group_epoch(&mut draft, update.needs_epoch_bump.then_some(cause));
+        self.update_consumer_epoch(&mut draft, update.needs_epoch_bump.then_some(cause));
         self.update_target_assignment(&mut draft)?;
         self.reconcile_member(
             &mut draft,
@@ -77,10 +89,8 @@ impl GroupDecider<'_> {
         )?;
         self.write_draft(classic_groups, &mut draft)?;
 
-        let settings = self.group_settings(&draft.id);
-        self.arm_session_timer(&draft.id, &member_id, settings.session_timeout_ms);
         let member = draft.group.members.get(&member_id).cloned().unwrap_or_default();
-        self.update_revocation_timer(&draft.id, &member_id, &previous.current, &member);
+        self.renew_member_timers(&draft.id, &member_id, &previous.current, &member);
 
         // Clients send all fields after an error or a lost response, so they get the assignment
         // again. Otherwise it is only sent on a join or a change.
@@ -93,57 +103,32 @@ impl GroupDecider<'_> {
         Ok(ConsumerHeartbeatResult {
             member_id,
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: settings.heartbeat_interval_ms,
+            heartbeat_interval_ms: self.heartbeat_interval_ms(&draft),
             assignment: sends_assignment.then(|| without_epochs(&member.current.assigned)),
         })
     }
 
     /// Starts a draft of the consumer group. A joining member creates the group if necessary: an
     /// empty classic group is replaced, and one with members is upgraded.
-    fn open_draft(
+    fn open_consumer_draft(
         &mut self,
         classic_groups: &mut ClassicGroups,
         id: &GroupId,
         is_joining: bool,
-    ) -> Result<GroupDraft, GroupError> {
-        if let Some(group) = self.state.consumer_group(id) {
-            return Ok(GroupDraft::new(id, group));
-        }
-        if !self.state.has_group(id) {
-            return match is_joining {
-                true => Ok(GroupDraft::new(id, &ConsumerGroup::default())),
-                false => Err(not_found_error(format!("Consumer group {id} not found."))),
-            };
-        }
-        if !is_joining || self.state.unsupported_group(id).is_some() {
-            return Err(not_found_error(format!("Group {id} is not a consumer group.")));
+    ) -> Result<ConsumerDraft, GroupError> {
+        if !is_joining || self.state.classic_metadata(id).is_none() {
+            return self.open_draft(id, is_joining);
         }
         match classic_groups.get(id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
             true => self.upgrade_to_consumer_group(classic_groups, id),
-            false => Ok(GroupDraft::replacing_classic(id)),
+            false => Ok(ConsumerDraft::replacing_classic(id)),
         }
-    }
-
-    /// Enforces `group.consumer.max.size`. Existing members are always admitted.
-    pub fn check_capacity(
-        &self,
-        group: &ConsumerGroup,
-        member_id: &MemberId,
-        instance: Option<&InstanceId>,
-    ) -> Result<(), ConsumerGroupError> {
-        let size_max = self.config.consumer_max_size;
-        let is_static_member = instance.is_some_and(|i| group.static_member(i).is_some());
-        let has_capacity = group.members.len() < usize::try_from(size_max).unwrap_or(0);
-        if has_capacity || is_static_member || group.members.contains_key(member_id) {
-            return Ok(());
-        }
-        Err(ConsumerGroupError::GroupFull(size_max))
     }
 
     /// Records the member's subscription in the draft if it has changed.
     pub fn update_subscription(
         &mut self,
-        draft: &mut GroupDraft,
+        draft: &mut ConsumerDraft,
         id: &MemberId,
         previous: &MemberSubscription,
         subscription: MemberSubscription,
@@ -164,25 +149,19 @@ impl GroupDecider<'_> {
             needs_epoch_bump: names_changed || is_resolved || assignor_changed,
         })
     }
-
-    /// The group's dynamic configs, with the broker's settings as defaults.
-    pub fn group_settings(&self, id: &GroupId) -> GroupSettings {
-        let overrides = self.image.configs(&ConfigResource::group(id.clone()));
-        GroupSettings::resolve(overrides.map(|overrides| &**overrides), &self.config)
-    }
 }
 
 /// Runs the checks that do not depend on the state of the group.
 ///
 /// # Errors
-/// [`ConsumerGroupError::InvalidRequest`] or [`ConsumerGroupError::UnsupportedAssignor`].
+/// [`MembershipError::InvalidRequest`] or [`MembershipError::UnsupportedAssignor`].
 pub fn validate_heartbeat(
     params: &ConsumerHeartbeatParams,
     config: &GroupKeys,
-) -> Result<(), ConsumerGroupError> {
+) -> Result<(), MembershipError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
-    let invalid = |message| Err(ConsumerGroupError::InvalidRequest(message));
+    let invalid = |message| Err(MembershipError::InvalidRequest(message));
     let needs_id = params.requires_member_id
         || params.member_epoch > JOIN_EPOCH
         || params.member_epoch == LEAVE_EPOCH;
@@ -226,103 +205,7 @@ pub fn validate_heartbeat(
         return Ok(());
     }
     let supported = supported.join(", ");
-    Err(ConsumerGroupError::UnsupportedAssignor { sent: sent.clone(), supported })
-}
-
-/// Looks up an existing consumer group.
-///
-/// # Errors
-/// [`ConsumerGroupError::GroupNotFound`] if the group does not exist or has another type.
-pub fn find_consumer_group<'g>(
-    machine: &'g GroupMachine,
-    id: &GroupId,
-) -> Result<&'g ConsumerGroup, GroupError> {
-    match machine.consumer_group(id) {
-        Some(group) => Ok(group),
-        None if machine.has_group(id) => {
-            Err(not_found_error(format!("Group {id} is not a consumer group.")))
-        }
-        None => Err(not_found_error(format!("Group {id} not found."))),
-    }
-}
-
-/// Validates the sender and returns its state before this heartbeat, or the default for a new
-/// member. A joining static member replaces the departed member with the same instance id.
-fn get_or_create_member(
-    draft: &mut GroupDraft,
-    params: &ConsumerHeartbeatParams,
-    id: &MemberId,
-) -> Result<ConsumerMember, ConsumerGroupError> {
-    let is_joining = params.member_epoch == JOIN_EPOCH;
-    let Some(instance) = &params.instance_id else {
-        let Some(member) = draft.group.members.get(id) else {
-            return is_joining
-                .then(ConsumerMember::default)
-                .ok_or_else(|| unknown_member_error(id, &draft.id));
-        };
-        validate_member_epoch(&member.current, params)?;
-        return Ok(member.clone());
-    };
-    let static_member =
-        draft.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
-    let Some((owner, member)) = static_member else {
-        if !is_joining {
-            return Err(ConsumerGroupError::UnknownInstance(instance.clone()));
-        }
-        return Ok(draft.group.members.get(id).cloned().unwrap_or_default());
-    };
-    if is_joining {
-        if member.subscription.classic.is_none() && member.current.epoch != STATIC_LEAVE_EPOCH {
-            let member = id.clone();
-            let instance = instance.clone();
-            return Err(ConsumerGroupError::InstanceUnreleased { member, instance, owner });
-        }
-        return Ok(replace_static_member(draft, &owner, &member, id));
-    }
-    validate_instance_owner(id, instance, &owner)?;
-    validate_member_epoch(&member.current, params)?;
-    Ok(member)
-}
-
-/// Moves a static member's subscription and assignments to a new member id.
-pub fn replace_static_member(
-    draft: &mut GroupDraft,
-    old: &MemberId,
-    member: &ConsumerMember,
-    new: &MemberId,
-) -> ConsumerMember {
-    let target = draft.group.target_assignment(old);
-    draft.remove_member(old);
-    let current = Arc::new(CurrentAssignment {
-        epoch: 0,
-        previous_epoch: 0,
-        ..CurrentAssignment::clone(&member.current)
-    });
-    draft.push(ConsumerChange::Member(new.clone(), Some(member.subscription.clone())));
-    draft.push(ConsumerChange::Target(new.clone(), Some(target)));
-    draft.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
-    ConsumerMember { subscription: member.subscription.clone(), current }
-}
-
-/// Accepts the current epoch and the join epoch. The previous epoch is also accepted if the member
-/// owns only partitions that are assigned to it, because it may have missed the last response.
-fn validate_member_epoch(
-    current: &CurrentAssignment,
-    params: &ConsumerHeartbeatParams,
-) -> Result<(), ConsumerGroupError> {
-    let sent = params.member_epoch;
-    let is_subset = |owned: &Assignment| {
-        owned.iter().all(|(topic, partitions)| {
-            let assigned = current.assigned.get(topic);
-            assigned.is_some_and(|a| partitions.iter().all(|p| a.contains_key(p)))
-        })
-    };
-    let is_retry =
-        || sent == current.previous_epoch && params.owned.as_ref().is_some_and(is_subset);
-    if sent == JOIN_EPOCH || sent == current.epoch || sent < current.epoch && is_retry() {
-        return Ok(());
-    }
-    Err(ConsumerGroupError::Fenced { sent, current: current.epoch })
+    Err(MembershipError::UnsupportedAssignor { sent: sent.clone(), supported })
 }
 
 /// Applies a heartbeat to the member's previous subscription. Omitted fields keep their values.

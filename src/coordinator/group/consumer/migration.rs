@@ -6,19 +6,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::classic_members::{encode_assignment, resolve_topic_ids};
-use super::draft::GroupDraft;
-use super::error::not_found_error;
-use super::metadata_hash::hash_topics;
 use super::record::ConsumerChange;
 use super::state::{
-    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
-    FIRST_EPOCH, GroupEpoch, MemberState, MemberSubscription, TargetEpoch,
+    ClassicMemberSettings, Consumer, ConsumerDraft, ConsumerGroup, ConsumerMember,
+    MemberSubscription,
 };
 use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroups, ClassicMember};
 use crate::group::decider::GroupDecider;
 use crate::group::error::GroupError;
 use crate::group::events::RebalanceCause;
 use crate::group::machine::GroupEffect;
+use crate::group::membership::{
+    Assignment, CurrentAssignment, FIRST_EPOCH, GroupEpoch, GroupKind, MemberState, TargetEpoch,
+    hash_topics, not_found_error,
+};
 use crate::group::record::GroupRecord;
 use crate::group::types::{ClassicGroupState, GroupId, MemberId};
 use ottla_config::MigrationPolicy;
@@ -40,13 +41,13 @@ impl GroupDecider<'_> {
         &mut self,
         groups: &ClassicGroups,
         id: &GroupId,
-    ) -> Result<GroupDraft, GroupError> {
+    ) -> Result<ConsumerDraft, GroupError> {
         let reject = |reason: &str| {
             not_found_error(format!(
                 "Cannot upgrade classic group {id} to consumer group because {reason}"
             ))
         };
-        let Some(group) = groups.get(id) else { return Ok(GroupDraft::replacing_classic(id)) };
+        let Some(group) = groups.get(id) else { return Ok(ConsumerDraft::replacing_classic(id)) };
         if !self.is_migration_allowed(MigrationPolicy::Upgrade) {
             return Err(reject("online upgrade is disabled."));
         }
@@ -66,14 +67,14 @@ impl GroupDecider<'_> {
             members.push((member.id.clone(), Arc::new(subscription), Arc::new(assigned)));
         }
 
-        let mut draft = GroupDraft::replacing_classic(id);
+        let mut draft = ConsumerDraft::replacing_classic(id);
         // A group that is still in its first rebalance has generation 0.
         let epoch = group.generation_id.max(FIRST_EPOCH);
         for (id, subscription, _) in &members {
             draft.push(ConsumerChange::Member(id.clone(), Some(subscription.clone())));
         }
-        let metadata_hash = hash_topics(&draft.group.subscribed_topics(), &self.image);
-        draft.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
+        let metadata_hash = hash_topics(&Consumer::topics(&draft.group), &self.image);
+        draft.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash, details: () })));
         for (id, _, assigned) in &members {
             draft.push(ConsumerChange::Target(id.clone(), Some(assigned.clone())));
         }
@@ -136,7 +137,7 @@ impl GroupDecider<'_> {
     ) -> bool {
         let remaining = || group.members.iter().filter(|(id, _)| !leaving.contains(*id));
         self.is_migration_allowed(MigrationPolicy::Downgrade)
-            && remaining().all(|(_, member)| member.subscription.classic.is_some())
+            && remaining().all(|(_, member)| member.metadata.classic.is_some())
             && (1..=self.classic_size_max()).contains(&remaining().count())
     }
 
@@ -148,7 +149,7 @@ impl GroupDecider<'_> {
     ) -> bool {
         let member_count = group.members.len();
         let classic_count = group.classic_member_count();
-        member.subscription.classic.is_none()
+        member.metadata.classic.is_none()
             && classic_count + 1 == member_count
             && self.is_migration_allowed(MigrationPolicy::Downgrade)
             && member_count <= self.classic_size_max()
@@ -162,7 +163,7 @@ impl GroupDecider<'_> {
     pub fn downgrade_to_classic_group(
         &mut self,
         groups: &mut ClassicGroups,
-        mut draft: GroupDraft,
+        mut draft: ConsumerDraft,
         leaving: &BTreeSet<MemberId>,
         rebalance: Option<RebalanceCause>,
     ) -> Result<(), GroupError> {
@@ -190,14 +191,14 @@ impl GroupDecider<'_> {
 
         // Collect the ids first: the tombstones remove the members from the draft.
         let members: Vec<MemberId> = draft.group.members.keys().cloned().collect();
-        for change in tombstones(&draft.group) {
+        for change in ConsumerChange::tombstones(&draft.group) {
             draft.push(change);
         }
         draft.push_classic_record(GroupRecord::group(draft.id.clone(), classic.to_metadata()));
         // A rebalance started in this draft continues as the classic one, which is reported below.
         draft.effects.retain(|effect| !matches!(effect, GroupEffect::RebalanceStarted(_)));
         self.write_draft(groups, &mut draft)?;
-        self.topic_watches.remove(&draft.id);
+        self.watches.remove(&draft.id);
         for id in members.iter().chain(leaving) {
             self.cancel_member_timers(&draft.id, id);
         }
@@ -223,7 +224,7 @@ enum GroupUpgradeError {
 }
 
 fn to_classic_member(id: &MemberId, member: &ConsumerMember) -> ClassicMember {
-    let subscription = &member.subscription;
+    let subscription = &member.metadata;
     let classic = subscription.classic.clone();
     let (session_timeout_ms, protocols) =
         classic.map_or((0, Vec::new()), |it| (it.session_timeout_ms, it.supported_protocols));
@@ -240,18 +241,4 @@ fn to_classic_member(id: &MemberId, member: &ConsumerMember) -> ClassicMember {
         awaiting_sync: None,
         is_new: false,
     }
-}
-
-/// The tombstones that delete a consumer group. The one for the group epoch comes last.
-pub fn tombstones(group: &ConsumerGroup) -> Vec<ConsumerChange> {
-    let ids = || group.members.keys().cloned();
-    let mut changes: Vec<ConsumerChange> =
-        ids().map(|id| ConsumerChange::Current(id, None)).collect();
-    changes.extend(ids().map(|id| ConsumerChange::Target(id, None)));
-    changes.push(ConsumerChange::TargetEpoch(None));
-    changes.extend(ids().map(|id| ConsumerChange::Member(id, None)));
-    changes.extend(group.regexes.keys().map(|regex| ConsumerChange::Regex(regex.clone(), None)));
-    changes.push(ConsumerChange::PartitionMetadata { exists: false });
-    changes.push(ConsumerChange::Epoch(None));
-    changes
 }

@@ -1,44 +1,30 @@
 //! [`ConsumerChange`], and its conversion to and from Kafka's consumer group records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::state::{
-    Assignment, CurrentAssignment, GroupEpoch, MemberState, MemberSubscription, OwnedPartitions,
-    ResolvedRegex, TargetEpoch,
+use super::state::{Consumer, MemberSubscription, ResolvedRegex};
+use crate::group::membership::{
+    Assignment, CurrentAssignment, GroupChange, GroupEpoch, MemberState, OwnedPartitions,
+    TargetEpoch,
 };
-use crate::group::types::{GroupId, MemberId};
+use crate::group::types::GroupId;
 use ottla_base::common::TopicId;
 use ottla_protocol::records::consumer_group::{self as stored, ConsumerGroupRecord};
 
-/// One record of a consumer group. A `None` value is a tombstone; `Epoch(None)` deletes the group.
+pub type ConsumerChange = GroupChange<Consumer>;
+
+/// The records that only consumer groups have. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConsumerChange {
-    Epoch(Option<GroupEpoch>),
+pub enum ConsumerDetail {
     /// Written by Kafka before 4.1. Its content is ignored because the image has the same data.
     PartitionMetadata {
         exists: bool,
     },
-    Member(MemberId, Option<Arc<MemberSubscription>>),
-    TargetEpoch(Option<TargetEpoch>),
-    Target(MemberId, Option<Arc<Assignment>>),
-    Current(MemberId, Option<Arc<CurrentAssignment>>),
     Regex(Arc<str>, Option<Arc<ResolvedRegex>>),
 }
 
 impl ConsumerChange {
-    pub fn is_tombstone(&self) -> bool {
-        match self {
-            Self::Epoch(value) => value.is_none(),
-            Self::PartitionMetadata { exists } => !exists,
-            Self::Member(_, value) => value.is_none(),
-            Self::TargetEpoch(value) => value.is_none(),
-            Self::Target(_, value) => value.is_none(),
-            Self::Current(_, value) => value.is_none(),
-            Self::Regex(_, value) => value.is_none(),
-        }
-    }
-
     /// An upper bound on the size of key and value, excluding the group id, without encoding them.
     pub fn size_bytes_max(&self) -> usize {
         const LENGTH_BYTES: usize = 5;
@@ -46,7 +32,9 @@ impl ConsumerChange {
         let string_bytes =
             |text: &Option<Arc<str>>| LENGTH_BYTES + text.as_ref().map_or(0, |text| text.len());
         match self {
-            Self::Epoch(_) | Self::PartitionMetadata { .. } | Self::TargetEpoch(_) => 0,
+            Self::Epoch(_)
+            | Self::Detail(ConsumerDetail::PartitionMetadata { .. })
+            | Self::TargetEpoch(_) => 0,
             Self::Member(id, subscription) => {
                 let subscription = subscription.as_ref().map_or(0, |subscription| {
                     let topics = subscription.topics.iter().map(|topic| LENGTH_BYTES + topic.len());
@@ -75,7 +63,7 @@ impl ConsumerChange {
                     current.iter().flat_map(|c| c.assigned.values().chain(c.revoking.values()));
                 id.len() + owned.map(|p| UUID_BYTES + 4 * LENGTH_BYTES + 8 * p.len()).sum::<usize>()
             }
-            Self::Regex(regex, resolved) => {
+            Self::Detail(ConsumerDetail::Regex(regex, resolved)) => {
                 let topics = resolved.iter().flat_map(|resolved| &resolved.topics);
                 regex.len() + topics.map(|topic| LENGTH_BYTES + topic.len()).sum::<usize>()
             }
@@ -92,10 +80,12 @@ impl ConsumerChange {
                     metadata_hash: e.metadata_hash,
                 }),
             ),
-            Self::PartitionMetadata { exists } => ConsumerGroupRecord::PartitionMetadata(
-                stored::ConsumerGroupPartitionMetadataKey { group_id },
-                exists.then(stored::ConsumerGroupPartitionMetadataValue::default),
-            ),
+            Self::Detail(ConsumerDetail::PartitionMetadata { exists }) => {
+                ConsumerGroupRecord::PartitionMetadata(
+                    stored::ConsumerGroupPartitionMetadataKey { group_id },
+                    exists.then(stored::ConsumerGroupPartitionMetadataValue::default),
+                )
+            }
             Self::Member(member_id, subscription) => ConsumerGroupRecord::MemberMetadata(
                 stored::ConsumerGroupMemberMetadataKey { group_id, member_id: member_id.clone() },
                 subscription.as_deref().map(Into::into),
@@ -125,7 +115,7 @@ impl ConsumerChange {
                 let key = stored::ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
                 ConsumerGroupRecord::CurrentMember(key, current.as_deref().map(Into::into))
             }
-            Self::Regex(regex, resolved) => {
+            Self::Detail(ConsumerDetail::Regex(regex, resolved)) => {
                 let regular_expression = regex.clone();
                 let key =
                     stored::ConsumerGroupRegularExpressionKey { group_id, regular_expression };
@@ -146,12 +136,14 @@ impl ConsumerChange {
                 let epoch = value.map(|value| GroupEpoch {
                     epoch: value.epoch,
                     metadata_hash: value.metadata_hash,
+                    details: (),
                 });
                 (key.group_id, Self::Epoch(epoch))
             }
-            ConsumerGroupRecord::PartitionMetadata(key, value) => {
-                (key.group_id, Self::PartitionMetadata { exists: value.is_some() })
-            }
+            ConsumerGroupRecord::PartitionMetadata(key, value) => (
+                key.group_id,
+                Self::Detail(ConsumerDetail::PartitionMetadata { exists: value.is_some() }),
+            ),
             ConsumerGroupRecord::MemberMetadata(key, value) => {
                 let subscription = value.map(|value| Arc::new(value.into()));
                 (key.group_id, Self::Member(key.member_id, subscription))
@@ -182,7 +174,13 @@ impl ConsumerChange {
                     version: value.version,
                     timestamp_ms: value.timestamp,
                 });
-                (key.group_id, Self::Regex(key.regular_expression, resolved.map(Arc::new)))
+                (
+                    key.group_id,
+                    Self::Detail(ConsumerDetail::Regex(
+                        key.regular_expression,
+                        resolved.map(Arc::new),
+                    )),
+                )
             }
         }
     }
@@ -269,13 +267,5 @@ fn owned_from_stored(topics: Vec<stored::TopicPartitions>, epoch: i32) -> OwnedP
         let partitions: BTreeMap<i32, i32> = topic.partitions.into_iter().zip(epochs).collect();
         (TopicId(topic.topic_id), partitions)
     });
-    topics.collect()
-}
-
-/// Strips the assignment epochs from `owned`.
-pub fn without_epochs(owned: &OwnedPartitions) -> Assignment {
-    let topics = owned
-        .iter()
-        .map(|(topic, partitions)| (*topic, partitions.keys().copied().collect::<BTreeSet<i32>>()));
     topics.collect()
 }

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::draft::GroupDraft;
-use super::error::ConsumerGroupError;
-use super::record::ConsumerChange;
-use super::state::ResolvedRegex;
+use super::record::ConsumerDetail;
+use super::state::{ConsumerDraft, ResolvedRegex};
 use crate::group::classic::ClassicGroups;
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::events::RebalanceReason;
 use crate::group::machine::GroupEffect;
+use crate::group::membership::MembershipError;
 use crate::group::types::GroupId;
 use crate::pattern::{Alphabet, compile};
 use ottla_base::common::TopicName;
@@ -33,22 +32,22 @@ impl GroupRequest for StoreResolvedRegexes {
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
         let id = &self.group_id;
-        if let Some(watch) = decider.topic_watches.get_mut(id) {
+        if let Some(watch) = decider.watches.get_mut(id) {
             watch.is_resolving = false;
         }
         let Some(group) = decider.state.consumer_group(id) else { return };
-        let mut draft = GroupDraft::new(id, group);
+        let mut draft = ConsumerDraft::new(id, group);
         let mut topics_changed = false;
         let used = self.resolved.into_iter().filter(|(it, _)| group.regex_subscriber_count(it) > 0);
         for (regex, resolved) in used {
-            topics_changed |= match group.regexes.get(&regex) {
+            topics_changed |= match group.details.regexes.get(&regex) {
                 Some(previous) => previous.topics != resolved.topics,
                 None => !resolved.topics.is_empty(),
             };
-            draft.push(ConsumerChange::Regex(regex, Some(resolved)));
+            draft.push_detail(ConsumerDetail::Regex(regex, Some(resolved)));
         }
         let cause = topics_changed.then(|| RebalanceReason::Topics.into());
-        decider.update_group_epoch(&mut draft, cause);
+        decider.update_consumer_epoch(&mut draft, cause);
         // If the records do not fit in a batch, the next refresh tries again.
         let _ = decider.write_draft(groups, &mut draft);
     }
@@ -62,16 +61,16 @@ impl GroupDecider<'_> {
     /// permissions of its `client`. Members of the classic protocol have neither.
     pub fn update_regexes(
         &mut self,
-        draft: &mut GroupDraft,
+        draft: &mut ConsumerDraft,
         old: &Arc<str>,
         new: &Arc<str>,
         client: Option<&ClientIdentity>,
-    ) -> Result<bool, ConsumerGroupError> {
+    ) -> Result<bool, MembershipError> {
         let mut is_resolved = false;
         let mut is_due = false;
         if old != new {
             if !old.is_empty() && draft.group.regex_subscriber_count(old) == 0 {
-                draft.push(ConsumerChange::Regex(old.clone(), None));
+                draft.push_detail(ConsumerDetail::Regex(old.clone(), None));
             }
             if new.is_empty() {
                 is_resolved = true;
@@ -79,24 +78,24 @@ impl GroupDecider<'_> {
                 validate_regex(new)?;
                 is_due = true;
             } else {
-                is_resolved = draft.group.regexes.contains_key(new);
+                is_resolved = draft.group.details.regexes.contains_key(new);
             }
         }
 
         let Some(client) = client.filter(|_| !new.is_empty()) else { return Ok(is_resolved) };
         let regexes = draft.group.subscribed_regexes();
-        let watch = self.topic_watches.entry(draft.id.clone()).or_default();
+        let watch = self.watches.entry(draft.id.clone()).or_default();
         if watch.is_resolving {
             return Ok(is_resolved);
         }
-        let last = draft.group.regexes.values().next();
+        let last = draft.group.details.regexes.values().next();
         if last
             .is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS)
         {
             return Ok(is_resolved);
         }
         let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
-        is_due |= regexes.len() != draft.group.regexes.len();
+        is_due |= regexes.len() != draft.group.details.regexes.len();
         is_due |= last.is_none_or(|last| {
             last.version < self.regex_refresh_offset
                 || self.cx.now_ms > last.timestamp_ms + refresh_ms
@@ -114,9 +113,9 @@ impl GroupDecider<'_> {
 /// Checks that `regex` compiles.
 ///
 /// # Errors
-/// [`ConsumerGroupError::InvalidRegex`] if it does not.
-fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
-    let invalid = |reason| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), reason };
+/// [`MembershipError::InvalidRegex`] if it does not.
+fn validate_regex(regex: &str) -> Result<(), MembershipError> {
+    let invalid = |reason| MembershipError::InvalidRegex { regex: regex.to_owned(), reason };
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }
 

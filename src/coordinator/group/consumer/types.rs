@@ -2,17 +2,10 @@
 
 use std::sync::Arc;
 
-use super::state::Assignment;
+use crate::group::membership::Assignment;
 use crate::group::types::{GroupId, InstanceId, MemberId};
 use ottla_base::common::TopicName;
 use ottla_security::ClientIdentity;
-
-/// The member epoch that a member sends to join or rejoin.
-pub const JOIN_EPOCH: i32 = 0;
-/// The member epoch that a member sends to leave the group.
-pub const LEAVE_EPOCH: i32 = -1;
-/// The member epoch that a static member sends to leave temporarily, keeping its assignment.
-pub const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The parameters of ConsumerGroupHeartbeat (key 68). `None` means unchanged since the last one.
 #[derive(Debug, Clone)]
@@ -40,7 +33,7 @@ pub struct ConsumerHeartbeatParams {
     pub requires_member_id: bool,
 }
 
-/// The result of a successful ConsumerGroupHeartbeat.
+/// The result of a successful ConsumerGroupHeartbeat or ShareGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerHeartbeatResult {
     pub member_id: MemberId,

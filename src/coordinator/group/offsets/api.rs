@@ -123,7 +123,9 @@ impl GroupCoordinator {
 
         let shard = self.shard_for_group(&params.group_id)?;
         let query = |machine: &GroupMachine| {
-            if let Some(group) = machine.consumer_group(&params.group_id) {
+            if let Some(group) = machine.modern_group(&params.group_id)
+                && !machine.is_share_group(&params.group_id)
+            {
                 group.validate_offset_fetch(
                     &params.group_id,
                     params.member_id.as_ref(),

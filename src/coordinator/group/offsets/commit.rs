@@ -41,17 +41,17 @@ impl GroupDecider<'_> {
         if params.group_id.len() > NAME_BYTES_MAX {
             return Err(GroupClientError::NameTooLong.into());
         }
-        if self.state.unsupported_group(&params.group_id).is_some_and(|it| !it.has_offsets()) {
-            return Err(group_not_found(&params.group_id));
-        }
-        let consumer = self.state.consumer_group(&params.group_id).cloned();
-        let stale_member = match &consumer {
-            Some(group) => group.validate_offset_commit(params)?,
-            None => {
-                self.validate_classic_commit(groups, params)?;
-                None
-            }
+        let is_written = |commit: &OffsetCommitPartition| {
+            let metadata = commit.metadata.as_deref().unwrap_or_default();
+            !self.is_metadata_too_large(metadata, params.retention_ms.is_some())
         };
+        match self.state.modern_group(&params.group_id) {
+            Some(_) if self.state.is_share_group(&params.group_id) => {
+                return Err(group_not_found(&params.group_id));
+            }
+            Some(group) => group.validate_offset_commit(params, &is_written)?,
+            None => self.validate_classic_commit(groups, params)?,
+        }
 
         let now_ms = self.cx.now_ms;
         let expire_timestamp_ms = params.retention_ms.map(|ms| now_ms.saturating_add(ms));
@@ -65,10 +65,6 @@ impl GroupDecider<'_> {
                     partitions
                         .push((commit.partition, Err(GroupClientError::MetadataTooLarge.into())));
                     continue;
-                }
-                // A single partition that the member has lost fails the whole commit (KIP-1251).
-                if let Some(member) = stale_member {
-                    member.validate_partition_commit(params, topic.id, commit.partition)?;
                 }
                 partitions.push((commit.partition, Ok(())));
                 let (key, value) = to_committed_offset(&params.group_id, topic, commit, now_ms);

@@ -15,7 +15,8 @@ impl GroupRequest for OffsetDeleteParams {
     type Response = Result<Vec<OffsetTopicResult>, GroupError>;
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
-        if !decider.state.has_group(&self.group_id) {
+        if !decider.state.has_group(&self.group_id) || decider.state.is_share_group(&self.group_id)
+        {
             return Err(group_not_found(&self.group_id));
         }
         let classic = groups.get(&self.group_id).map(|group| &**group);
@@ -32,10 +33,10 @@ impl GroupDecider<'_> {
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         let mut records = Vec::new();
         let mut topic_results = Vec::with_capacity(params.topics.len());
-        let consumer = self.state.consumer_group(&params.group_id);
+        let modern = self.state.modern_group(&params.group_id);
         for (name, partitions) in params.topics {
             let is_subscribed = group.is_some_and(|group| group.is_subscribed(&name))
-                || consumer.is_some_and(|group| group.is_subscribed(&name));
+                || modern.is_some_and(|group| group.is_subscribed(&name));
             let mut results = Vec::with_capacity(partitions.len());
             for partition in partitions {
                 if is_subscribed {

@@ -2,13 +2,14 @@
 
 use crate::group::classic::{ClassicGroup, ClassicGroups};
 use crate::group::decider::{DeletionProgress, GroupDecider};
-use crate::group::delete::group_tombstones;
 use crate::group::machine::GroupEffect;
 use crate::group::record::GroupRecord;
 use crate::group::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
 use crate::group::timers::GroupTimer;
 use crate::group::types::{ClassicGroupState, GroupId};
 use ottla_base::common::millis;
+use ottla_config::GroupType;
+use ottla_metadata::STREAMS_FEATURE;
 
 /// The maximum number of groups that the expiry scan visits in one decision.
 const EXPIRY_GROUPS_MAX: usize = 1_000;
@@ -56,6 +57,15 @@ impl GroupDecider<'_> {
         count
     }
 
+    fn may_expire(&self, kind: GroupType) -> bool {
+        match kind {
+            GroupType::Consumer => true,
+            GroupType::Share => false,
+            // Without the feature its members cannot commit, so old offsets may still be needed.
+            GroupType::Streams => self.image.feature_level(STREAMS_FEATURE) > 0,
+        }
+    }
+
     fn expire_group(
         &mut self,
         groups: &mut ClassicGroups,
@@ -64,18 +74,18 @@ impl GroupDecider<'_> {
         time_ms: i64,
     ) -> DeletionProgress {
         let classic = groups.get(group_id);
-        let (metadata, consumer) = match stored {
+        let (metadata, modern) = match stored {
             StoredGroup::Classic(metadata) => (Some(metadata), None),
-            StoredGroup::Consumer(group) => (None, Some(group)),
-            // Its members cannot commit to this broker, so old offsets may still be needed.
-            StoredGroup::Unsupported(_) => return DeletionProgress::Done,
+            StoredGroup::Modern(group) if !self.may_expire(group.group_type()) => {
+                return DeletionProgress::Done;
+            }
+            StoredGroup::Modern(group) => (None, Some(group)),
         };
-        let is_empty = classic.is_none_or(|group| group.state == ClassicGroupState::Empty)
-            && consumer.is_none_or(|group| group.members.is_empty());
+        let is_empty = !self.has_members(groups, group_id);
         let mut records = Vec::new();
         let mut all_expired = true;
         for (key, committed) in self.state.group_offsets(group_id) {
-            let start_ms = match (classic, consumer) {
+            let start_ms = match (classic, modern) {
                 (_, Some(group)) => {
                     let is_unused = !group.is_subscribed(&key.topic);
                     is_unused.then_some(committed.commit_timestamp_ms)
@@ -96,7 +106,7 @@ impl GroupDecider<'_> {
         let deletes_group =
             all_expired && is_empty && self.state.pending_offset_keys(group_id).next().is_none();
         if deletes_group {
-            records.extend(group_tombstones(group_id, consumer.map(|group| &**group)));
+            records.extend(self.group_tombstones(group_id));
         }
         let progress = self.add_records_that_fit(records);
         if deletes_group && progress == Ok(DeletionProgress::Done) {

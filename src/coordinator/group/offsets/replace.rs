@@ -30,7 +30,7 @@ impl GroupCoordinator {
     }
 
     /// Makes `offsets` the only ones in `shard`, and deletes the groups that then have neither
-    /// offsets nor members. Offsets of unknown partitions are left out.
+    /// offsets nor members. Offsets of unknown partitions are left out, and share groups stay.
     pub async fn replace_offsets(
         &self,
         shard: i32,
@@ -85,7 +85,10 @@ impl GroupRequest for ReplaceOffsets {
         let wanted_groups = BTreeSet::from_iter(wanted.keys().map(|key| &key.group_id));
         let mut records = Vec::new();
         for (group_id, _) in state.groups_from(GroupId::default()) {
-            if wanted_groups.contains(group_id) || decider.has_members(groups, group_id) {
+            if wanted_groups.contains(group_id)
+                || decider.has_members(groups, group_id)
+                || state.is_share_group(group_id)
+            {
                 let keys = state.group_offsets(group_id).map(|(key, _)| key);
                 let surplus = keys.filter(|key| !wanted.contains_key(key));
                 records.extend(surplus.cloned().map(GroupRecord::offset_tombstone));

@@ -298,7 +298,7 @@ fn regex_is_resolved_by_an_effect_and_dropped_when_unused() {
         ..heartbeat("a", 2)
     };
     assert_eq!(send(&mut fixture, none), "2 []");
-    assert!(fixture.machine.consumer_group("g").unwrap().regexes.is_empty());
+    assert!(fixture.machine.consumer_group("g").unwrap().details.regexes.is_empty());
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn offset_commit_and_fetch_validate_the_member_epoch() {
     send(&mut fixture, heartbeat("a", 2));
     send(&mut fixture, heartbeat_owning("a", 2, &[(1, &[0])]));
     assert_eq!(fixture.commit(commit("a", 2)), "ok", "a has owned partition 0 since epoch 2");
-    let group = fixture.machine.consumer_group("g").unwrap();
+    let group = fixture.machine.modern_group("g").unwrap();
     let id = "g".into();
     assert!(group.validate_offset_fetch(&id, Some(&"a".into()), 3).is_ok());
     assert!(group.validate_offset_fetch(&id, Some(&"a".into()), 2).is_err());
@@ -488,9 +488,9 @@ fn failover_restores_the_group_and_renews_all_sessions() {
     assert_eq!(describe(&mut fixture).state, "Empty");
     let deleted = fixture.call(DeleteGroup { group_id: "g".into() }).summary();
     assert_eq!(deleted, "ok");
-    assert!(fixture.soft.topic_watches.is_empty(), "the soft state is dropped");
+    assert!(fixture.soft.watches.is_empty(), "the soft state is dropped");
     fixture.submit(StoreResolvedRegexes { group_id: "g".into(), resolved: Vec::new() });
-    assert!(fixture.soft.topic_watches.is_empty(), "a late resolution does not recreate it");
+    assert!(fixture.soft.watches.is_empty(), "a late resolution does not recreate it");
     assert!(!fixture.machine.has_group("g"));
 }
 

@@ -424,22 +424,25 @@ impl Summarize for GroupError {
                 RetriableGroupError::NotCoordinator => "not coordinator",
                 RetriableGroupError::NotAvailable => "not available",
             },
-            Self::Consumer(error) => match error {
-                ConsumerGroupError::GroupNotFound(_) => "no group",
-                ConsumerGroupError::UnknownMember { .. }
-                | ConsumerGroupError::UnknownInstance(_) => "unknown member",
-                ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => {
+            Self::Membership(error) => match error {
+                MembershipError::GroupNotFound(_) => "no group",
+                MembershipError::UnknownMember { .. } | MembershipError::UnknownInstance(_) => {
+                    "unknown member"
+                }
+                MembershipError::Fenced { .. } | MembershipError::UnknownState { .. } => {
                     "fenced epoch"
                 }
-                ConsumerGroupError::InstanceFenced { .. } => "fenced",
-                ConsumerGroupError::InstanceUnreleased { .. } => "unreleased",
-                ConsumerGroupError::StaleEpoch(_) => "stale epoch",
-                ConsumerGroupError::CommitVersionTooOld => "too old",
-                ConsumerGroupError::GroupFull(_) => "full",
-                ConsumerGroupError::InvalidRegex { .. } => "regex",
-                ConsumerGroupError::InvalidRequest(_)
-                | ConsumerGroupError::UnsupportedAssignor { .. }
-                | ConsumerGroupError::Assignor(_) => "invalid",
+                MembershipError::InstanceFenced { .. } => "fenced",
+                MembershipError::InstanceUnreleased { .. } => "unreleased",
+                MembershipError::StaleEpoch(_) => "stale epoch",
+                MembershipError::CommitVersionTooOld => "too old",
+                MembershipError::GroupFull { .. } => "full",
+                MembershipError::InvalidRegex { .. } => "regex",
+                MembershipError::InvalidRequest(_)
+                | MembershipError::InvalidField(_)
+                | MembershipError::InvalidTopology(_)
+                | MembershipError::UnsupportedAssignor { .. }
+                | MembershipError::Assignor(_) => "invalid",
             },
             Self::Client(error) => match error {
                 GroupClientError::NotClassic(_) => "not classic",

@@ -9,13 +9,15 @@ mod coordinator_fixture;
 mod events;
 mod fixture;
 mod offsets;
+mod pacing;
 mod rebalance;
 mod rebalance_properties;
+mod share_groups;
 mod sim;
 mod states;
 mod static_members;
+mod streams;
 mod transactions;
-mod unsupported;
 
 // The test files import these with `use super::*`.
 use super::classic::{JoinTicket, SyncTicket};
@@ -26,6 +28,7 @@ use super::describe::DescribeClassicGroup;
 use super::error::*;
 use super::events::{RebalanceReason, RebalanceStart};
 use super::machine::{GroupEffect, GroupInputs, GroupSoftState};
+use super::membership::*;
 use super::offsets::DeleteTopicOffsets;
 use super::record::GroupRecord;
 use super::state::{GroupMachine, GroupMetadata};

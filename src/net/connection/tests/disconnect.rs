@@ -187,3 +187,16 @@ async fn a_connection_on_probation_stays_only_if_its_first_request_is_a_nodes() 
         assert_eq!((is_open, was_served), (stays, stays), "{client_id:?}");
     }
 }
+
+#[test]
+fn an_orderly_close_ends_a_waiting_share_fetch_and_then_its_session() {
+    run_in_paused_time(async {
+        let mut client = connect();
+        let _held = client.hold(1);
+        // The header's tags, no group or member, six numbers, two empty lists, the body's tags.
+        let body = [&[0; 27][..], &[1, 1, 0]].concat();
+        client.write(&request_frame(ApiKey::ShareFetch, 1, &body)).await;
+        client.stream.shutdown().await.expect("open connection");
+        assert_eq!(client.take_events().await, ["started 1", "dropped 1", "sessions ended"]);
+    });
+}

@@ -70,6 +70,10 @@ fn empty_reply(id: i32) -> Reply {
 }
 
 impl Service for FakeService {
+    fn end_share_sessions(&self, _: &ListenerInfo, _: SocketAddr) {
+        self.events.lock().expect("events").push("sessions ended".to_owned());
+    }
+
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let id = incoming.header.correlation_id;
         self.events.lock().expect("events").push(format!("started {id}"));
@@ -184,6 +188,7 @@ fn request_frame(key: ApiKey, id: i32, body: &[u8]) -> BytesMut {
     let version: i16 = match key {
         ApiKey::Produce => 3,
         ApiKey::Fetch => 4,
+        ApiKey::ShareFetch => 1,
         _ => 0,
     };
     let mut frame = BytesMut::new();

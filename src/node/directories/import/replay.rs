@@ -166,9 +166,6 @@ impl KafkaLogReplay {
     fn check_configs(&self) -> Result<(), String> {
         for (resource, configs) in self.image.all_configs() {
             let name = &resource.name;
-            if resource.kind == ConfigResourceType::ClientMetrics {
-                return Err(format!("it has client metrics `{name}`, which are not supported"));
-            }
             let is_remote = configs
                 .get(REMOTE_STORAGE_ENABLE)
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));

@@ -141,7 +141,7 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
         (vec![topic("t", 1)],                                               Err("no broker 1 is registered; advice")),
         (vec![broker(1), broker(2)],                                        Err("its cluster has other brokers, such as 2; advice")),
         (vec![broker(1), vec![1, 99, 0]],                                   Err("metadata record type 99 is not known")),
-        (vec![broker(1), config(16, "m", "metrics", Some("*"))],            Err("it has client metrics `m`, which are not supported")),
+        (vec![broker(1), config(16, "m", "metrics", Some("*"))],            Ok(&[])),
         (vec![broker(1), config(16, "m", "metrics", Some("*")), config(16, "m", "metrics", None)], Ok(&[])),
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("true"))],    Err("topic `t` has `remote.storage.enable`, but remote storage is not supported")),
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("false"))],   Ok(&["t"])),

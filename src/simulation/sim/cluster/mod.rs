@@ -16,6 +16,7 @@
 //!   `election_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
+//! - `shares.rs`: a share group among those faults.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -46,6 +47,7 @@ mod repair_scenarios;
 mod replication_scenarios;
 mod scenarios;
 mod seeds;
+mod shares;
 mod topics;
 mod topology;
 mod txns;

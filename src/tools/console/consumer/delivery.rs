@@ -31,6 +31,8 @@ pub struct ConsumerRecord {
     pub partition: i32,
     leader_epoch: i32,
     pub timestamp_type: TimestampType,
+    /// Only a share group counts deliveries.
+    pub delivery_count: Option<i16>,
 }
 
 impl ConsumerRecord {
@@ -93,6 +95,7 @@ impl Delivery {
                     partition: self.partition.partition,
                     leader_epoch: header.leader_epoch.0,
                     timestamp_type: header.timestamp_type(),
+                    delivery_count: None,
                 })
             })
         });

@@ -8,7 +8,7 @@ use crate::client::properties::ClientProperties;
 use crate::console::unknown_class;
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
 use crate::{Output, ToolError, ToolResult};
-use ottla_protocol::records::{group, txn};
+use ottla_protocol::records::{group, share_group, share_state, txn};
 use ottla_protocol::wire::DecodeError;
 
 pub enum Formatter {
@@ -33,6 +33,8 @@ impl Formatter {
                 group::schemas_for_type(kind).filter(|_| kind == GROUP_METADATA)
             }),
             Some("TransactionLog") => Self::Coordinator(txn::schemas_for_type),
+            Some("ShareGroup") => Self::Coordinator(share_group::schemas_for_type),
+            Some("group.share.ShareGroupState") => Self::Coordinator(share_state::schemas_for_type),
             Some("NoOp") => Self::NoOp,
             _ => return Err(unknown_class(class, CLASSES)),
         };
@@ -58,8 +60,8 @@ impl Formatter {
 
 /// The formatters' Java packages in Kafka 4 and Kafka 3.
 const PACKAGES: &[&str] = &["org.apache.kafka.tools.consumer.", "kafka.tools."];
-const CLASSES: &str = "org.apache.kafka.tools.consumer.\
-                       {Default,Logging,NoOp,Offsets,GroupMetadata,TransactionLog}MessageFormatter";
+const CLASSES: &str = "org.apache.kafka.tools.consumer.{Default,Logging,NoOp,Offsets,GroupMetadata,\
+                       TransactionLog,ShareGroup,group.share.ShareGroupState}MessageFormatter";
 /// The type of a classic group's record. The types below it are committed offsets.
 const GROUP_METADATA: i16 = 2;
 
@@ -81,7 +83,8 @@ enum Column {
     Timestamp,
     Partition,
     Offset,
-    Text(&'static str),
+    Delivery,
+    Epoch,
     Headers(Option<Deserializer>),
     Key(Option<Deserializer>),
     Value(Option<Deserializer>),
@@ -109,9 +112,8 @@ impl DefaultFormatter {
             ("print.timestamp", Column::Timestamp),
             ("print.partition", Column::Partition),
             ("print.offset", Column::Offset),
-            // Kafka's console consumer passes neither of these to its formatter.
-            ("print.delivery", Column::Text("Delivery:NOT_PRESENT")),
-            ("print.epoch", Column::Text("Epoch:NOT_PRESENT")),
+            ("print.delivery", Column::Delivery),
+            ("print.epoch", Column::Epoch),
             ("print.headers", Column::Headers(class("headers.deserializer")?)),
             ("print.key", Column::Key(class("key.deserializer")?)),
             ("print.value", Column::Value(class("value.deserializer")?)),
@@ -138,7 +140,12 @@ impl DefaultFormatter {
                 },
                 Column::Partition => write!(out, "Partition:{}", record.partition),
                 Column::Offset => write!(out, "Offset:{offset}"),
-                Column::Text(text) => write!(out, "{text}"),
+                Column::Delivery => match record.delivery_count {
+                    Some(count) => write!(out, "Delivery:{count}"),
+                    None => write!(out, "Delivery:NOT_PRESENT"),
+                },
+                // Kafka's console consumers do not pass it to their formatter.
+                Column::Epoch => write!(out, "Epoch:NOT_PRESENT"),
                 Column::Headers(class) => self.write_headers(headers, class, out),
                 Column::Key(class) => self.write_field(key.as_deref(), class, out),
                 Column::Value(class) => self.write_field(value.as_deref(), class, out),

@@ -3,6 +3,7 @@
 //! The main thread only prints, so it notices a signal or `--timeout-ms` whatever the brokers do.
 //! The other threads share the `assignment`: `member` decides which partitions it has, with
 //! `protocols` and `assignor`, and `fetcher` reads them and passes on each `delivery`.
+//! `share/` is the tool for share groups, which prints in the same way.
 
 mod assignment;
 mod assignor;
@@ -14,6 +15,7 @@ mod member;
 mod options;
 mod protocols;
 mod settings;
+pub mod share;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
@@ -76,8 +78,8 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         let _ = closed.send(());
     })?;
 
-    let mut printer = Printer { consumer: &consumer, options: printing, shutdown, count: 0 };
-    let result = printer.run(inbox, out);
+    let mut printer = Printer { options: printing, shutdown, count: 0 };
+    let result = printer.run(inbox, |printer, it| printer.print_delivery(&consumer, &it, out));
     let needs_closing = consumer.assignment.update(|state| {
         state.is_closing = true;
         state.needs_closing
@@ -87,15 +89,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
             "The group's coordinator does not answer; the last offsets may not be committed.";
         log("WARN", text);
     }
-    out.warn(format!("Processed a total of {} messages", printer.count));
-    if printer.options.prints_events {
-        writeln!(out, "shutdown_complete")?;
-    }
-    result
+    printer.finish(out).and(result)
 }
 
-struct Printer<'a> {
-    consumer: &'a Consumer,
+struct Printer {
     options: PrintOptions,
     shutdown: ShutdownSignal,
     count: i64,
@@ -114,13 +111,13 @@ impl From<ToolError> for PrintError {
     }
 }
 
-impl Printer<'_> {
-    fn run(
+impl Printer {
+    fn run<T>(
         &mut self,
-        inbox: Receiver<Result<Delivery, Exception>>,
-        out: &mut Output,
+        inbox: Receiver<Result<T, Exception>>,
+        print: impl FnMut(&mut Self, T) -> Result<(), PrintError>,
     ) -> ToolResult {
-        match self.print_deliveries(&inbox, out) {
+        match self.print_deliveries(&inbox, print) {
             Err(PrintError::Tool(error)) => return Err(error),
             Err(PrintError::Consumer(cause)) => {
                 let text = "Error processing message, terminating consumer process";
@@ -131,19 +128,19 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn print_deliveries(
+    fn print_deliveries<T>(
         &mut self,
-        inbox: &Receiver<Result<Delivery, Exception>>,
-        out: &mut Output,
+        inbox: &Receiver<Result<T, Exception>>,
+        mut print: impl FnMut(&mut Self, T) -> Result<(), PrintError>,
     ) -> Result<(), PrintError> {
         let timeout = self.options.timeout;
         let mut last_record = Instant::now();
-        while self.count < self.options.max_messages {
+        while !self.is_done() {
             self.shutdown.check()?;
             let old_count = self.count;
             let wait = timeout.saturating_sub(last_record.elapsed()).min(IDLE_TICK);
             if let Ok(delivery) = inbox.recv_timeout(wait) {
-                self.print_delivery(&delivery.map_err(PrintError::Consumer)?, out)?;
+                print(self, delivery.map_err(PrintError::Consumer)?)?;
             }
             if self.count > old_count {
                 last_record = Instant::now();
@@ -155,12 +152,52 @@ impl Printer<'_> {
         Ok(())
     }
 
+    fn is_done(&self) -> bool {
+        self.count >= self.options.max_messages
+    }
+
+    /// Returns the formatter's objection to the record, if it has one.
+    fn write(
+        &mut self,
+        record: &ConsumerRecord,
+        out: &mut Output,
+    ) -> ToolResult<Option<Exception>> {
+        self.count += 1;
+        match self.options.formatter.write(record, out) {
+            Err(ToolError::Exception(error)) => Ok(Some(error)),
+            other => other.map(|()| None),
+        }
+    }
+
+    /// Fails with the formatter's `error`, unless the command line says to go on.
+    fn pass_over(&self, error: Exception, action: &str, out: &mut Output) -> ToolResult {
+        if !self.options.skips_errors {
+            return Err(error.into());
+        }
+        out.flush()?;
+        log("ERROR", format!("Error processing message, {action} this message: \n{error}"));
+        Ok(())
+    }
+
+    fn finish(&self, out: &mut Output) -> ToolResult {
+        out.warn(format!("Processed a total of {} messages", self.count));
+        if self.options.prints_events {
+            writeln!(out, "shutdown_complete")?;
+        }
+        Ok(())
+    }
+
     /// Prints a few records at a time, for as long as the partition is owned.
-    fn print_delivery(&mut self, delivery: &Delivery, out: &mut Output) -> Result<(), PrintError> {
+    fn print_delivery(
+        &mut self,
+        consumer: &Consumer,
+        delivery: &Delivery,
+        out: &mut Output,
+    ) -> Result<(), PrintError> {
         let Delivery { partition, claim_id, .. } = delivery;
         let mut records = delivery.records().peekable();
         loop {
-            let mut state = self.consumer.assignment.lock();
+            let mut state = consumer.assignment.lock();
             if state.claim(partition, *claim_id).is_none_or(|claim| claim.is_revoked) {
                 return Ok(());
             }
@@ -168,7 +205,8 @@ impl Printer<'_> {
             drop(state);
 
             let mut position = None;
-            let result = self.print_records(&mut records, &mut position, out);
+            let poll = records.by_ref().take(consumer.settings.poll_records_max);
+            let result = self.print_records(poll, &mut position, out);
             // The position passes the markers before the next record, which would count as lag.
             match records.peek() {
                 Some(Ok(next)) if result.is_ok() => position = Some(next.position()),
@@ -176,13 +214,13 @@ impl Printer<'_> {
                 _ => {}
             }
             let flush = out.flush();
-            let mut state = self.consumer.assignment.lock();
+            let mut state = consumer.assignment.lock();
             state.printing = None;
             if let Some(claim) = state.claim(partition, *claim_id).filter(|_| flush.is_ok()) {
                 claim.printed = position.or(claim.printed);
             }
             result.and(flush.map_err(PrintError::Tool))?;
-            if records.peek().is_none() || self.count >= self.options.max_messages {
+            if records.peek().is_none() || self.is_done() {
                 return Ok(());
             }
         }
@@ -198,24 +236,14 @@ impl Printer<'_> {
     ) -> Result<(), PrintError> {
         let rest = usize::try_from(self.options.max_messages - self.count).unwrap_or(usize::MAX);
         let room_bytes = room_bytes(&std::io::stdout());
-        for record in records.take(rest.min(self.consumer.settings.poll_records_max)) {
+        for record in records.take(rest) {
             self.shutdown.check()?;
             let record = record.map_err(PrintError::Consumer)?;
-            self.count += 1;
-            let error = match self.options.formatter.write(&record, out) {
-                Err(ToolError::Exception(error)) => Some(error),
-                other => other.map(|()| None)?,
-            };
+            let error = self.write(&record, out)?;
             // As in Kafka's tool, a record that the formatter rejects still counts as consumed.
             *position = Some(Position { offset: record.record.offset + 1, ..record.position() });
-            match error {
-                Some(error) if self.options.skips_errors => {
-                    out.flush()?;
-                    let text = "Error processing message, skipping this message";
-                    log("ERROR", format!("{text}: \n{error}"));
-                }
-                Some(error) => return Err(PrintError::Tool(error.into())),
-                None => {}
+            if let Some(error) = error {
+                self.pass_over(error, "skipping", out)?;
             }
             if out.unflushed_bytes() >= room_bytes {
                 break;

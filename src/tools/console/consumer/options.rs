@@ -1,4 +1,4 @@
-//! The command line of `kafka-console-consumer`.
+//! The command line of `kafka-console-consumer`, and the part that the share consumer has too.
 
 use std::time::Duration;
 
@@ -18,29 +18,33 @@ use crate::{Output, ToolError, ToolResult, java};
 const ABOUT: &str = "Prints the records of topics to standard output.";
 
 #[rustfmt::skip]
-const OPTIONS: &[OptionSpec] = &[
+pub const COMMON_OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP_SERVER,
     value("topic", "TOPIC", "The topic to read."),
+    value("max-messages", "COUNT", "End after this many records."),
+    value("timeout-ms", "MS", "End when no record has come for this long."),
+    COMMAND_CONFIG,
+    value("command-property", "KEY=VALUE", "A property of the consumer; it wins over the file."),
+    value("formatter", "CLASS", "One of Kafka's own message formatters."),
+    value("formatter-property", "KEY=VALUE", "What is printed: print.timestamp, print.partition, print.offset, print.epoch, print.headers,\n        print.delivery, print.key, print.value, key.separator, line.separator, headers.separator, null.literal,\n        key.deserializer, value.deserializer, headers.deserializer."),
+    value("formatter-config", "FILE", "A file of such properties."),
+    value("key-deserializer", "CLASS", "One of Kafka's own deserializers, for keys."),
+    value("value-deserializer", "CLASS", "One of Kafka's own deserializers, for values."),
+    flag("enable-systest-events", "Print shutdown_complete at the end."),
+    value("consumer-property", "KEY=VALUE", "The old name of --command-property."),
+    value("property", "KEY=VALUE", "The old name of --formatter-property."),
+];
+
+#[rustfmt::skip]
+const OPTIONS: &[OptionSpec] = &[
     value("include", "REGEX", "Read all topics whose whole name matches."),
     value("partition", "NUMBER", "Read only this partition, without joining a group."),
     value("offset", "OFFSET", "Where to start in that partition: a number, earliest or latest (the default)."),
     value("group", "GROUP", "The group to join and to commit for. Without one, nothing is committed."),
     flag("from-beginning", "Start at the oldest record where the group has no offset."),
-    value("max-messages", "COUNT", "End after this many records."),
-    value("timeout-ms", "MS", "End when no record has come for this long."),
     value("isolation-level", "LEVEL", "read_uncommitted (the default) or read_committed."),
-    COMMAND_CONFIG,
-    value("command-property", "KEY=VALUE", "A property of the consumer; it wins over the file."),
-    value("formatter", "CLASS", "One of Kafka's own message formatters."),
-    value("formatter-property", "KEY=VALUE", "What is printed: print.timestamp, print.partition, print.offset, print.epoch, print.headers,\n        print.key, print.value, key.separator, line.separator, headers.separator, null.literal,\n        key.deserializer, value.deserializer, headers.deserializer."),
-    value("formatter-config", "FILE", "A file of such properties."),
-    value("key-deserializer", "CLASS", "One of Kafka's own deserializers, for keys."),
-    value("value-deserializer", "CLASS", "One of Kafka's own deserializers, for values."),
     flag("skip-message-on-error", "Go on after a record that cannot be formatted."),
-    flag("enable-systest-events", "Print shutdown_complete at the end."),
-    value("consumer-property", "KEY=VALUE", "The old name of --command-property."),
     value("consumer.config", "FILE", "The old name of --command-config."),
-    value("property", "KEY=VALUE", "The old name of --formatter-property."),
     value("whitelist", "REGEX", "The old name of --include."),
 ];
 
@@ -66,29 +70,35 @@ pub struct PrintOptions {
     pub prints_events: bool,
 }
 
-impl ConsumerOptions {
-    pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
-        let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
-        let source = parse_source(&options)?;
-        let bootstrap = options.required("bootstrap-server")?;
-        let properties = client_properties(&options, out)?;
-        let formatter = create_formatter(&options, out)?;
+impl PrintOptions {
+    pub fn parse(options: &Options, out: &mut Output) -> ToolResult<Self> {
+        let formatter = create_formatter(options, out)?;
         out.flush()?;
-        let mut settings = ConsumerSettings::new(&properties)?;
-        // As in Java, a topic that only matched a pattern stays deleted.
-        settings.creates_topics &= !matches!(source, ConsumerSource::Pattern(_));
-        let client = Client::new(bootstrap, &properties, settings.request_timeout)?;
         let timeout = options.number::<i64>("timeout-ms")?.and_then(|it| u64::try_from(it).ok());
-        let printing = PrintOptions {
+        Ok(Self {
             formatter,
             max_messages: options
                 .number("max-messages")?
                 .filter(|it| *it != -1)
                 .unwrap_or(i64::MAX),
             timeout: timeout.map_or(Duration::MAX, Duration::from_millis),
-            skips_errors: options.has("skip-message-on-error"),
+            skips_errors: options.count(&["skip-message-on-error", "reject-message-on-error"]) > 0,
             prints_events: options.has("enable-systest-events"),
-        };
+        })
+    }
+}
+
+impl ConsumerOptions {
+    pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
+        let options = Options::parse(ABOUT, &[COMMON_OPTIONS, OPTIONS].concat(), arguments, out)?;
+        let source = parse_source(&options)?;
+        let bootstrap = options.required("bootstrap-server")?;
+        let properties = client_properties(&options, out)?;
+        let printing = PrintOptions::parse(&options, out)?;
+        let mut settings = ConsumerSettings::new(&properties)?;
+        // As in Java, a topic that only matched a pattern stays deleted.
+        settings.creates_topics &= !matches!(source, ConsumerSource::Pattern(_));
+        let client = Client::new(bootstrap, &properties, settings.request_timeout)?;
         Ok(Self { source, settings, client, printing })
     }
 }
@@ -155,20 +165,29 @@ fn given_name<'a>(
     Ok(name)
 }
 
-fn client_properties(options: &Options, out: &mut Output) -> ToolResult<ClientProperties> {
+/// The properties from the file and the command line, including `--group`.
+pub fn given_properties(
+    options: &Options,
+    old_file_option: &str,
+    out: &mut Output,
+) -> ToolResult<ClientProperties> {
     let pairs = given_name(options, "consumer-property", "command-property", out)?;
-    let file = given_name(options, "consumer.config", "command-config", out)?;
+    let file = given_name(options, old_file_option, "command-config", out)?;
     let file = properties_file(options, file)?;
     let mut properties = file.clone();
     add_pairs(&mut properties, &options.values(pairs));
     let groups = [options.value("group")?, file.get("group.id"), properties.get("group.id")];
-    match resolve_group_id(options, groups.into_iter().flatten().collect())? {
-        Some(group) => properties.set("group.id", group),
-        None => {
-            properties
-                .set("group.id", format!("console-consumer-{}", rand::random::<u32>() % 100_000));
-            properties.set_default("enable.auto.commit", "false");
-        }
+    if let Some(group) = resolve_group_id(options, groups.into_iter().flatten().collect())? {
+        properties.set("group.id", group);
+    }
+    Ok(properties)
+}
+
+fn client_properties(options: &Options, out: &mut Output) -> ToolResult<ClientProperties> {
+    let mut properties = given_properties(options, "consumer.config", out)?;
+    if properties.get("group.id").is_none() {
+        properties.set("group.id", format!("console-consumer-{}", rand::random::<u32>() % 100_000));
+        properties.set_default("enable.auto.commit", "false");
     }
     if options.has("from-beginning") {
         if let Some(other) = properties.get("auto.offset.reset").filter(|it| *it != "earliest") {

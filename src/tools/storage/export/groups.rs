@@ -58,9 +58,13 @@ fn find_rejected_group(files: &Files, partition: &Path) -> Option<Arc<str>> {
                 let record = record.ok()?;
                 let Some(key) = record.key.filter(|_| !header.is_control()) else { continue };
                 if !replay.accepts(&key, record.value.is_some())
-                    && let Ok(GroupRecord::Unsupported(rejected)) = GroupRecord::decode(&key, None)
+                    && let Ok(GroupRecord::Share(_) | GroupRecord::Streams(_)) =
+                        GroupRecord::decode(&key, None)
                 {
-                    return Some(rejected.group_id);
+                    // After its type, every key begins with the group id.
+                    let (length, rest) = key.get(2..)?.split_first_chunk()?;
+                    let group_id = rest.get(..u16::from_be_bytes(*length).into())?;
+                    return Some(String::from_utf8_lossy(group_id).into());
                 }
             }
         }

@@ -10,7 +10,7 @@ mod uniform;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::state::Assignment;
+use crate::group::membership::Assignment;
 use crate::group::types::{InstanceId, MemberId};
 use ottla_base::common::TopicId;
 

@@ -43,7 +43,7 @@ impl SimMember {
                     GroupError::Client(
                         GroupClientError::FencedInstance | GroupClientError::UnknownMember,
                     )
-                    | GroupError::Consumer(ConsumerGroupError::UnknownInstance(_)) => {
+                    | GroupError::Membership(MembershipError::UnknownInstance(_)) => {
                         member_id = "".into();
                     }
                     error => panic!("join of {} in {}: {error:?}", self.id, self.group_id),

@@ -110,8 +110,8 @@ impl SimMember {
 
     /// Checks that `error` is legitimate and prepares to rejoin. Returns `false` if it cannot.
     fn reset_after_error(&self, state: &mut SimConsumerState, error: &GroupError) -> bool {
-        use ConsumerGroupError::*;
-        let GroupError::Consumer(consumer_error) = error else {
+        use MembershipError::*;
+        let GroupError::Membership(consumer_error) = error else {
             panic!("{} of {}: {error:?}", self.id, self.group_id);
         };
         match consumer_error {
@@ -120,7 +120,7 @@ impl SimMember {
             GroupNotFound(_)
             | Fenced { .. }
             | UnknownMember { .. }
-            | UnknownState
+            | UnknownState { .. }
             | UnknownInstance(_) => {
                 assert!(
                     state.may_be_fenced,
