@@ -26,6 +26,7 @@ const fn subject(suite: &'static str, label: &'static str) -> Subject {
 
 const CLIENTS: &[Subject] = &[
     subject("java-4.4.0", "Java client {JAVA_CLIENT_NEW}"),
+    subject("share", "Java client {JAVA_CLIENT_NEW}: share consumer"),
     subject("java-4.0.2", "Java client {JAVA_CLIENT_4_0}"),
     subject("java-3.9.2", "Java client {JAVA_CLIENT_3_9}"),
     subject("java-3.4.1", "Java client {JAVA_CLIENT_3_4}"),
@@ -215,10 +216,6 @@ fn feature_area(key: ApiKey) -> &'static str {
     match key as i16 {
         4..=7 => "ZooKeeper mode (removed in Kafka 4.0)",
         52..=54 => "KRaft's elections (Ottla's controllers use a protocol of their own)",
-        56 => "Replication",
-        71 | 72 => "Client telemetry",
-        76..=79 | 83..=87 | 90..=92 => "Share groups",
-        88 | 89 | 93 => "Streams groups",
         _ => "Other",
     }
 }

@@ -96,6 +96,15 @@ def of_groups(ids: dict[str, bytes]) -> list[Probe]:
             "groups": [{"group_id": name, "topics": topics} for name in (GROUP, HIDDEN)],
         }
 
+    def streams(topic: str) -> dict:
+        return MEMBER | {"member_epoch": 1, "topology": {"subtopologies": [{"source_topics": [topic]}]}}
+
+    # Offsets of a topic that exists would have `__share_group_state` created.
+    def ghosts(partition: int | dict) -> dict:
+        return {"group_id": GHOST, "topics": each_topic({}, partitions=[partition])}
+
+    state_apis = [f"{verb}ShareGroupState" for verb in ("Initialize", "Read", "Write", "Delete")]
+
     def coordinator(kind: int, key: str) -> dict:
         return {"key_type": kind, "key": key, "coordinator_keys": [key, HIDDEN]}
 
@@ -118,6 +127,20 @@ def of_groups(ids: dict[str, bytes]) -> list[Probe]:
         Probe("DeleteGroups", {"groups_names": [MEMBERS, GHOST, HIDDEN_GHOST]}),
         Probe("ConsumerGroupHeartbeat", heartbeat | {"subscribed_topic_names": [TOPIC]}),
         Probe("ConsumerGroupHeartbeat", heartbeat | {"subscribed_topic_names": [TOPIC, HIDDEN]}, "with a hidden topic"),
+        Probe("ShareGroupHeartbeat", heartbeat | {"subscribed_topic_names": [TOPIC]}),
+        Probe("ShareGroupHeartbeat", heartbeat | {"subscribed_topic_names": [TOPIC, HIDDEN]}, "with a hidden topic"),
+        Probe("ShareGroupDescribe", {"group_ids": groups, "include_authorized_operations": True}),
+        Probe("DescribeShareGroupOffsets", {"groups": [ghosts(0), {"group_id": HIDDEN, "topics": None}]}),
+        Probe("AlterShareGroupOffsets", ghosts({})),
+        Probe("DeleteShareGroupOffsets", ghosts({})),
+        *(Probe(api, ghosts({}), is_for_nodes=True) for api in [*state_apis, "ReadShareGroupStateSummary"]),
+        # With an authorizer, Kafka answers an unknown topic id with UNKNOWN_SERVER_ERROR.
+        Probe("ShareFetch", MEMBER | {"topics": each_topic(ids, partitions=[{"partition_index": 99}])[: len(ids)]}),
+        Probe("ShareAcknowledge", MEMBER),
+        Probe("StreamsGroupHeartbeat", streams(TOPIC)),
+        Probe("StreamsGroupHeartbeat", streams(HIDDEN), "with a hidden topic"),
+        Probe("StreamsGroupDescribe", {"group_ids": groups, "include_authorized_operations": True}),
+        Probe("StreamsGroupTopologyDescriptionUpdate", MEMBER | {"topology_description": {}}),
         # CVE-2026-41115: this asks for DESCRIBE, not for READ.
         Probe("ConsumerGroupDescribe", {"group_ids": groups, "include_authorized_operations": True}),
     ]

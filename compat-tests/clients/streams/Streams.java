@@ -19,13 +19,19 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.LongStream;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.Config;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.TransactionListing;
 import org.apache.kafka.clients.admin.TransactionState;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.GroupState;
+import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.streams.CloseOptions;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StoreQueryParameters;
 import org.apache.kafka.streams.StreamsBuilder;
@@ -45,6 +51,8 @@ public final class Streams {
     private static String in;
     private static String out;
     private static String app;
+    private static String protocol = "classic";
+    private static int instanceCount;
     private static KafkaStreams running;
     /** Lines sent so far. */
     private static int sent;
@@ -62,6 +70,20 @@ public final class Streams {
             });
         }
         check("offsets-are-committed-in-transactions", Streams::offsets);
+        check("classic-group-becomes-streams-group", () -> changeProtocol("streams", GroupType.STREAMS));
+        check("streams-group-becomes-classic-group", () -> changeProtocol("classic", GroupType.CLASSIC));
+        check("streams-group-spreads-tasks-over-two-instances", Streams::twoInstances);
+        check("streams-group-creates-internal-topics", Streams::internalTopics);
+        check("streams-group-outlives-kill", () -> {
+            Kit.broker("kill");
+            send(200);
+            countedOnce();
+        });
+        check("streams-group-promotes-standbys", () -> {
+            send(200);
+            leave(running);
+            countedOnce();
+        });
         System.exit(Kit.failed == 0 ? 0 : 1);
     }
 
@@ -80,6 +102,49 @@ public final class Streams {
         countedOnce();
         equal((long) sent, running.store(StoreQueryParameters.fromNameAndType("counts",
             QueryableStoreTypes.<String, Long>keyValueStore())).get("all"));
+    }
+
+    /** The application goes on from the offsets and the state that it had under the other protocol. */
+    private static void changeProtocol(String name, GroupType type) throws Exception {
+        await("an empty group", () -> listing().groupState().orElseThrow() == GroupState.EMPTY);
+        protocol = name;
+        send(200);
+        start(1);
+        countedOnce();
+        equal(type, listing().type().orElseThrow());
+        leave(running);
+    }
+
+    /** A new application, in which a thread fails once and a second instance joins while it counts. */
+    private static void twoInstances() throws Exception {
+        protocol = "streams";
+        app = Kit.fresh("count");
+        out = Kit.topic(2);
+        FAILED.set(false);
+        try (Admin admin = Kit.admin()) {
+            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, app), List.of(
+                new AlterConfigOp(new ConfigEntry("streams.num.standby.replicas", "1"), AlterConfigOp.OpType.SET)))).all().get();
+            start(1);
+            await("some counts", () -> updates().size() > 100);
+            send(1000);
+            start(1);
+            await("an endpoint with active and standby tasks for each instance", () -> running.metadataForAllStreamsClients().stream()
+                .filter(one -> one.topicPartitions().size() == 2 && one.standbyTopicPartitions().size() == 1).count() == 2);
+            equal(2, admin.describeStreamsGroups(List.of(app)).all().get().get(app).members().size());
+        }
+        send(200);
+        countedOnce();
+    }
+
+    private static void leave(KafkaStreams instance) {
+        isTrue(instance.close(CloseOptions.groupMembershipOperation(CloseOptions.GroupMembershipOperation.LEAVE_GROUP)
+            .withTimeout(Duration.ofMillis(Kit.PATIENCE_MS))), "it does not end");
+    }
+
+    private static GroupListing listing() throws Exception {
+        try (Admin admin = Kit.admin()) {
+            return admin.listGroups().all().get().stream().filter(group -> group.groupId().equals(app)).findAny().orElseThrow();
+        }
     }
 
     private static void internalTopics() throws Exception {
@@ -135,10 +200,11 @@ public final class Streams {
             .toStream().mapValues(String::valueOf).to(out, Produced.with(Serdes.String(), Serdes.String()));
         // a member that ends does not leave its group: the next one gets its partitions when the session is over
         Properties config = new Properties();
-        config.putAll(Kit.config("application.id", app, "processing.guarantee", "exactly_once_v2", "group.protocol", "classic",
-            "session.timeout.ms", 6000, "heartbeat.interval.ms", 1500, "commit.interval.ms", 100, "num.stream.threads", threads,
+        config.putAll(Kit.config("application.id", app, "processing.guarantee", "exactly_once_v2", "group.protocol", protocol,
+            "application.server", "localhost:" + ++instanceCount, "commit.interval.ms", 100, "num.stream.threads", threads,
             "statestore.cache.max.bytes", 0, "replication.factor", 1,
             "state.dir", Files.createTempDirectory(Path.of(System.getenv("WORK")), "state").toString()));
+        if (protocol.equals("classic")) config.putAll(Map.of("session.timeout.ms", 6000, "heartbeat.interval.ms", 1500));
         running = new KafkaStreams(builder.build(), config);
         running.setUncaughtExceptionHandler(error -> StreamThreadExceptionResponse.REPLACE_THREAD);
         running.start();

@@ -50,9 +50,6 @@ pub fn prepare(jars: &Path, work_dir: &Path, settings: &Settings) -> Result<(), 
         "-c",
     ]);
     format.arg(work_dir.join("server.properties"));
-    for feature in &settings.features {
-        format.args(["--feature", feature]);
-    }
     let output = format.output().map_err(|e| format!("java: {e}"))?;
     if !output.status.success() {
         let printed =

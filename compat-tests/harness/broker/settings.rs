@@ -24,15 +24,12 @@ const BASE: &[(&str, &str)] = &[
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub properties: BTreeMap<String, String>,
-    /// Feature levels to format Kafka's directory with, such as `group.version=0`. They are not
-    /// applied to Ottla.
-    pub features: Vec<String>,
 }
 
 impl Settings {
     pub fn base() -> Settings {
         let pairs = BASE.iter().map(|(k, v)| (k.to_string(), v.to_string()));
-        Settings { properties: pairs.collect(), features: Vec::new() }
+        Settings { properties: pairs.collect() }
     }
 
     /// Returns the base settings plus the directory's `broker.properties`, if it has one.
@@ -81,11 +78,6 @@ impl Settings {
             .next()
             .and_then(|listener| listener.rsplit(':').next()?.parse().ok());
         first.ok_or_else(|| format!("`{listeners}`: no port"))
-    }
-
-    pub fn with_feature(mut self, name: &str, level: u32) -> Settings {
-        self.features.push(format!("{name}={level}"));
-        self
     }
 
     pub fn get(&self, key: &str) -> &str {

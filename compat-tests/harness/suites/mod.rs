@@ -106,7 +106,7 @@ fn run_client(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> O
 }
 
 fn run_differential(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
-    let settings = differential::settings(&suite_dir.path)?;
+    let settings = suite_dir.settings()?;
     let kafka = Broker::start(BrokerKind::Kafka, context, "differential-oracle", &settings)?;
     let other = Broker::start(kind, context, "differential", &settings)?;
     differential::run(context, &kafka, &other)

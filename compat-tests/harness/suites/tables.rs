@@ -41,6 +41,10 @@ fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
         let mut right = Vec::new();
         describe_fields(&theirs.fields, version, "", &mut left);
         describe_fields(&ours.fields, version, "", &mut right);
+        // Ottla accepts the null that librdkafka pushes when it has no metrics.
+        if ours.name == "PushTelemetryRequest" {
+            right.iter_mut().for_each(|line| *line = line.replace("null:true", "null:false"));
+        }
         let index = left.iter().zip(&right).position(|(l, r)| l != r);
         if let Some(index) =
             index.or((left.len() != right.len()).then_some(left.len().min(right.len())))

@@ -35,8 +35,6 @@ class Case:
     brokers_differ: str = ""
     tools_differ: str = ""
     ours_only: str = ""
-    kafka_only: str = ""
-    unserved: str = ""
 
     def __post_init__(self) -> None:
         if sum(map(bool, [self.run, self.prepare, self.shell, self.stop])) != 1:

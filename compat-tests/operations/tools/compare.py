@@ -30,7 +30,7 @@ class Play:
 def must_agree(case: Case, one: Lane, other: Lane) -> bool:
     if one.broker == other.broker:
         return not (case.prepare or case.tools_differ)
-    return one.binary == other.binary and not (case.prepare or case.brokers_differ or case.unserved)
+    return one.binary == other.binary and not (case.prepare or case.brokers_differ)
 
 
 def problems(case: Case, plays: list[Play]) -> Iterator[str]:

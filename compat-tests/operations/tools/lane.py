@@ -73,11 +73,8 @@ class Lane:
 
     def version_of(self, case: Case) -> Case | None:
         """The case as it holds in this lane, if the lane takes part."""
-        on_ottla = self.broker.name == "Ottla"
-        if (case.ours_only and not self.binary) or (case.kafka_only and on_ottla):
+        if case.ours_only and not self.binary:
             return None
-        if case.unserved and on_ottla:
-            return replace(case, code=1, stdout=None, stderr=case.unserved, until=False) if self.binary else None
         return replace(case, stderr=case.warning) if case.warning and self.binary else case
 
     def play(self, case: Case) -> Outcome:

@@ -41,7 +41,7 @@ public class LogSamples {
     static final byte[] TEXT = "naïve \"text\"".getBytes(StandardCharsets.UTF_8);
     static final Map<Type, Object> VALUES = Map.ofEntries(
         Map.entry(boolean.class, true), Map.entry(byte.class, (byte) 3), Map.entry(short.class, (short) 4),
-        Map.entry(int.class, 50_000), Map.entry(Integer.class, -6), Map.entry(long.class, TIME),
+        Map.entry(Short.class, (short) 5), Map.entry(int.class, 50_000), Map.entry(Integer.class, -6), Map.entry(long.class, TIME),
         Map.entry(double.class, 104857600.0), Map.entry(String.class, "é\t\"\\/"), Map.entry(Uuid.class, new Uuid(-7, 8)),
         Map.entry(byte[].class, TEXT), Map.entry(ByteBuffer.class, ByteBuffer.wrap(TEXT)));
 
@@ -51,6 +51,9 @@ public class LogSamples {
         append(home.resolve("metadata"), batch(metadataRecords()));
         append(home.resolve("offsets"), batch(groupRecords()));
         append(home.resolve("transactions"), batch(coordinatorRecords(new TransactionLogKey(), TransactionLogValue::new)));
+        for (var type : org.apache.kafka.coordinator.share.generated.CoordinatorRecordType.values()) {
+            append(home.resolve("share"), batch(coordinatorRecords(type.newRecordKey(), type::newRecordValue)));
+        }
     }
 
     static void writeBatches(Path folder) throws IOException {
@@ -85,9 +88,7 @@ public class LogSamples {
     static List<SimpleRecord> groupRecords() throws Exception {
         List<SimpleRecord> records = new ArrayList<>();
         for (CoordinatorRecordType type : CoordinatorRecordType.values()) {
-            if (!type.name().matches("(SHARE|STREAMS).*")) {
-                records.addAll(coordinatorRecords(type.newRecordKey(), type::newRecordValue));
-            }
+            records.addAll(coordinatorRecords(type.newRecordKey(), type::newRecordValue));
         }
         short version = 3;
         var member = new GroupMetadataValue.MemberMetadata()

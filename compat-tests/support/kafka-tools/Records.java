@@ -10,10 +10,10 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.compress.Compression;
 import org.apache.kafka.common.message.ProduceRequestData;
-import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.SimpleRecord;
+import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.AbstractResponse;
 import org.apache.kafka.common.requests.ProduceRequest;
 import org.apache.kafka.common.requests.RequestHeader;
@@ -64,8 +64,13 @@ public final class Records {
         var partition = new ProduceRequestData.PartitionProduceData().setRecords(batch);
         var data = new ProduceRequestData().setAcks((short) -1).setTimeoutMs(30_000).setTransactionalId("unknown");
         data.topicData().add(new ProduceRequestData.TopicProduceData().setName(topic).setPartitionData(List.of(partition)));
-        var header = new RequestHeader(ApiKeys.PRODUCE, version, "records", 1);
-        byte[] request = Utils.toArray(new ProduceRequest(data, version).serializeWithHeader(header));
+        call(broker, new ProduceRequest(data, version));
+    }
+
+    /** Sends one request, and throws the error of its response. */
+    static AbstractResponse call(String broker, AbstractRequest body) throws IOException {
+        var header = new RequestHeader(body.apiKey(), body.version(), "records", 1);
+        byte[] request = Utils.toArray(body.serializeWithHeader(header));
         try (var socket = new Socket(Utils.getHost(broker), Utils.getPort(broker))) {
             var output = new DataOutputStream(socket.getOutputStream());
             output.writeInt(request.length);
@@ -73,6 +78,7 @@ public final class Records {
             var input = new DataInputStream(socket.getInputStream());
             var response = AbstractResponse.parseResponse(ByteBuffer.wrap(input.readNBytes(input.readInt())), header);
             response.errorCounts().keySet().forEach(Errors::maybeThrow);
+            return response;
         }
     }
 }

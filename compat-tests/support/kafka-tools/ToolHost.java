@@ -114,8 +114,8 @@ public final class ToolHost {
         }
 
         void runMain() {
-            // The console consumer counts its messages in static fields, so it cannot be used twice.
-            boolean hasState = order.mainClass().endsWith(".ConsoleConsumer");
+            // A console consumer counts its messages in static fields, so it cannot be used twice.
+            boolean hasState = order.mainClass().contains(".consumer.Console");
             ClassLoader loader = hasState ? new FreshLoader() : ToolHost.class.getClassLoader();
             Thread.currentThread().setContextClassLoader(loader);
             try {

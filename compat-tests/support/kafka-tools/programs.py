@@ -15,10 +15,12 @@ PACKAGE = "org.apache.kafka.tools."
 MAIN_CLASSES = {
     "acls": PACKAGE + "AclCommand",
     "broker-api-versions": PACKAGE + "BrokerApiVersionsCommand",
+    "client-metrics": PACKAGE + "ClientMetricsCommand",
     "cluster": PACKAGE + "ClusterTool",
     "configs": PACKAGE + "ConfigCommand",
     "console-consumer": PACKAGE + "consumer.ConsoleConsumer",
     "console-producer": PACKAGE + "ConsoleProducer",
+    "console-share-consumer": PACKAGE + "consumer.ConsoleShareConsumer",
     "consumer-groups": PACKAGE + "consumer.group.ConsumerGroupCommand",
     "delegation-tokens": PACKAGE + "DelegationTokenCommand",
     "delete-records": PACKAGE + "DeleteRecordsCommand",
@@ -30,7 +32,9 @@ MAIN_CLASSES = {
     "log-dirs": PACKAGE + "LogDirsCommand",
     "metadata-quorum": PACKAGE + "MetadataQuorumCommand",
     "reassign-partitions": PACKAGE + "reassign.ReassignPartitionsCommand",
+    "share-groups": PACKAGE + "consumer.group.ShareGroupCommand",
     "storage": "kafka.tools.StorageTool",
+    "streams-groups": PACKAGE + "streams.StreamsGroupCommand",
     "topics": PACKAGE + "TopicCommand",
     "transactions": PACKAGE + "TransactionsCommand",
 }

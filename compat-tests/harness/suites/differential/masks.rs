@@ -3,7 +3,6 @@
 //! ```text
 //! mask    Metadata.clusterId               each broker generates its own
 //! sort    Metadata.topics by name          returned in hash order
-//! subset  ApiVersions.apiKeys by apiKey    only keys that Ottla serves are compared
 //! own     ListGroups.groups by groupId     groups of earlier cases expire at any time
 //! ```
 //!
@@ -11,8 +10,6 @@
 //!
 //! - `mask` ignores the value. Type, nullness and array length must still match.
 //! - `sort` orders both arrays by the given fields.
-//! - `subset` drops the elements of Kafka's array whose key the other array lacks. The order of
-//!   the rest must match.
 //! - `own` retains only the elements that belong to the current case, and sorts them.
 
 use serde_json::Value;
@@ -22,7 +19,6 @@ use std::path::Path;
 enum MaskRule {
     Mask,
     SortBy(String),
-    SubsetBy(String),
     OwnBy(String),
 }
 
@@ -140,9 +136,8 @@ fn parse_row(line: &str) -> Result<(MaskRule, String), String> {
     let (rule, reason_index) = match args.first() {
         Some(&"mask") => (MaskRule::Mask, 2),
         Some(&"sort") => (MaskRule::SortBy(key()?), 4),
-        Some(&"subset") => (MaskRule::SubsetBy(key()?), 4),
         Some(&"own") => (MaskRule::OwnBy(key()?), 4),
-        _ => return Err(format!("`{line}`: expected mask, sort, subset or own")),
+        _ => return Err(format!("`{line}`: expected mask, sort or own")),
     };
     match (args.get(1), args.get(reason_index)) {
         (Some(path), Some(_)) => Ok((rule, path.to_string())),
@@ -157,20 +152,12 @@ fn align_arrays(
 ) -> (Vec<Value>, Vec<Value>) {
     let mut left = left.to_vec();
     let mut right = right.to_vec();
-    let (MaskRule::SortBy(key) | MaskRule::SubsetBy(key) | MaskRule::OwnBy(key)) = (match rule {
-        Some(rule) => rule,
-        None => return (left, right),
-    }) else {
+    let Some(MaskRule::SortBy(key) | MaskRule::OwnBy(key)) = rule else {
         return (left, right);
     };
     // An array of plain values is ordered by the values themselves.
     let keys = |v: &Value| key.split(',').map(|key| v[key].to_string()).collect::<Vec<_>>();
     let sort_key = |v: &Value| if v.is_object() { keys(v) } else { vec![v.to_string()] };
-    if matches!(rule, Some(MaskRule::SubsetBy(_))) {
-        let known: Vec<Vec<String>> = right.iter().map(sort_key).collect();
-        left.retain(|v| known.contains(&sort_key(v)));
-        return (left, right);
-    }
     left.sort_by_key(sort_key);
     right.sort_by_key(sort_key);
     (left, right)

@@ -13,7 +13,6 @@ pub mod play;
 pub mod sample;
 mod scenario;
 
-use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
 use crate::support::mutations::mutations;
@@ -25,13 +24,6 @@ use play::{ApiVersions, Player, RecordedResponse};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-
-/// Returns the suite's settings, with the features that Ottla lacks disabled on Kafka.
-pub fn settings(dir: &std::path::Path) -> Result<Settings, String> {
-    let disabled = ["share.version", "streams.version"];
-    let settings = Settings::from_dir(dir)?;
-    Ok(disabled.iter().fold(settings, |settings, name| settings.with_feature(name, 0)))
-}
 
 /// Runs the suite against two running brokers. Each version of each case counts as a test.
 pub fn run(
@@ -51,7 +43,10 @@ pub fn run(
         other_versions.retain(|api, _| cases.iter().any(|case| case.api_under_test() == Some(api)));
     }
     let (api_versions, mut tests) = compare_api_versions(&kafka_versions, &other_versions);
-    let items = plan::build(&schemas, &cases, &api_versions)?;
+    let mut items = plan::build(&schemas, &cases, &api_versions)?;
+    if let Ok(word) = std::env::var("OTTLA_DIFFERENTIAL_ONLY") {
+        items.retain(|item| item.name().contains(&word));
+    }
     let play = |broker: &Broker| {
         warm_up(&schemas, &broker.bootstrap());
         let player =
@@ -104,6 +99,8 @@ pub fn fetch_api_versions(schemas: &Schemas, address: &str) -> Result<ApiVersion
 /// Waits until every partition of the internal topics has a coordinator, so that responses do not
 /// depend on loading speed. A timeout is not reported here because the cases will expose it.
 fn warm_up(schemas: &Schemas, address: &str) {
+    const UNKNOWN_TOPIC_ID: &str = "00000000000000000000000000000002";
+    const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
     let deadline = Instant::now() + Duration::from_secs(60);
     let call = |api: &str, version: i16, body: Value| -> Option<Value> {
         let mut connection = Connection::open(address, Duration::from_secs(15)).ok()?;
@@ -126,10 +123,16 @@ fn warm_up(schemas: &Schemas, address: &str) {
             call("FindCoordinator", 3, json!({ "key": name }));
             let response = call("OffsetFetch", 7, json!({ "groupId": name, "topics": [] }));
             call("FindCoordinator", 3, json!({ "key": name, "keyType": 1 }));
+            let key = format!("{name}:AAAAAAAAAAAAAAAAAAAAAg:0");
+            call("FindCoordinator", 6, json!({ "coordinatorKeys": [key], "keyType": 2 }));
+            let topic = json!({ "topicId": UNKNOWN_TOPIC_ID, "partitions": [{}] });
+            let request = json!({ "groupId": name, "topics": [topic] });
+            let summary = call("ReadShareGroupStateSummary", 0, request).unwrap_or_default();
             let description =
                 call("DescribeTransactions", 0, json!({ "transactionalIds": [name] }));
             let state = &description.unwrap_or_default()["transactionStates"][0];
             if response.is_some_and(|response| response["errorCode"] == json!(0))
+                && summary["results"][0]["partitions"][0]["errorCode"] == UNKNOWN_TOPIC_OR_PARTITION
                 && state["errorCode"] == json!(TRANSACTIONAL_ID_NOT_FOUND)
             {
                 break;

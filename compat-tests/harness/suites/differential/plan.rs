@@ -47,6 +47,11 @@ pub fn build<'a>(
     for (api, range) in api_versions {
         add_generated_requests(schemas, api, *range, &mut items)?;
     }
+    // Both brokers serve these without advertising them.
+    let mut api_versions = api_versions.clone();
+    for api in ["GetTelemetrySubscriptions", "PushTelemetry"] {
+        api_versions.insert(api.into(), schemas.request(api)?.valid);
+    }
     for (index, case) in cases.iter().enumerate() {
         // Skip APIs that only Kafka serves. Advertised versions are checked separately.
         if !case.apis().all(|api| api_versions.contains_key(api)) {

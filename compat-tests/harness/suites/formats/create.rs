@@ -54,6 +54,7 @@ pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Re
         let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
+        super::groups::populate(&mut client)?;
         security::populate(&mut client)?;
         if is_cluster {
             broker = grow_into_cluster(context, broker, &broker_name)?;

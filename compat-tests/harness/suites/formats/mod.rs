@@ -6,6 +6,7 @@
 //! directory of a single node, or of a local cluster whose first node has all partitions.
 
 mod create;
+mod groups;
 mod security;
 mod snapshot;
 

@@ -42,6 +42,7 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
     let committed =
         client.call_until("OffsetFetch", 7, request, |response| response["errorCode"] == 0)?;
     snapshot.insert("commits".into(), committed["topics"].clone());
+    super::groups::capture(client, &mut snapshot)?;
     security::capture(client, &mut snapshot)?;
     Ok(snapshot)
 }

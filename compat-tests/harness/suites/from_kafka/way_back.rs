@@ -64,7 +64,8 @@ pub fn run(
         capture_stdout(java).map(drop)
     };
     run_java("write", broker)?;
-    foreign_groups::delete_and_convert(&mut open(broker)?, kind)?;
+    foreign_groups::delete_and_convert(&mut open(broker)?)?;
+    foreign_groups::continue_kept(&mut open(broker)?, 1)?;
     let producer = init_producer_id(&mut open(broker)?)?;
     let before = capture_snapshot(&mut open(broker)?)?;
     kafka.take_over(context, broker)?;
@@ -83,7 +84,7 @@ pub fn run(
         ),
         TestResult::new(
             "after an export clients find their settings, offsets and transactions",
-            run_java("check", broker),
+            foreign_groups::continue_kept(&mut open(broker)?, 2).and(run_java("check", broker)),
         ),
     ];
     tests.push(TestResult::new(
