@@ -23,6 +23,8 @@ const VERSION: i16 = 1;
 const GROUP: StrBytes = StrBytes::from_static_str("consumers");
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 const STABILIZATION_TIMEOUT: Duration = Duration::from_secs(120);
+/// By then Ottla asks for the default interval again.
+const CALMING_TIME: Duration = Duration::from_secs(25);
 const LEAVE_GROUP_EPOCH: i32 = -1;
 
 /// The group's state as its members see it.
@@ -161,6 +163,7 @@ pub async fn run(
     }
     window.end(group.response_count.load(Ordering::Relaxed))?;
     check_epoch(port, &group).await?;
+    run_for(&mut tasks, CALMING_TIME).await?;
     let window = MeasurementWindow::begin()?;
     let before = group.response_count.load(Ordering::Relaxed);
     run_for(&mut tasks, duration).await?;

@@ -8,6 +8,8 @@
 //!   connection.
 //! - `consumers MEMBERS PARTITIONS SECONDS`: one consumer group (KIP-848) until it is stable, then
 //!   its heartbeats.
+//! - `shares CONSUMERS FETCH PARTITIONS RECORDS`: a share group that accepts `RECORDS` of each
+//!   partition, `FETCH` at a time.
 //! - `empty GROUPS`: groups with one offset that never had a member.
 //! - `left GROUPS`: groups with one offset whose only member has left.
 //! - `transactions PRODUCERS RECORDS RATE SECONDS`: transactions of `RECORDS` records, at a total
@@ -25,6 +27,7 @@ mod client;
 mod commits;
 mod consumer;
 mod readers;
+mod shares;
 mod transactions;
 
 use std::io::Write;
@@ -77,6 +80,9 @@ async fn run(args: &[String]) -> BenchResult<()> {
         }
         ("consumers", [members, partitions, duration]) => {
             consumer::run(port, *members, *partitions, seconds(*duration)).await
+        }
+        ("shares", [consumers, fetch_records, partitions, records]) => {
+            shares::run(port, *consumers, *fetch_records, *partitions, *records).await
         }
         ("empty", [groups]) => commits::create_empty_groups(port, *groups).await,
         ("left", [groups]) => classic::create_abandoned_groups(port, *groups).await,

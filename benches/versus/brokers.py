@@ -233,6 +233,7 @@ class Kafka(Broker):
             "\n".join(place) + "\n"
             f"log.dirs={self.work_dir / 'data'}\noffsets.topic.replication.factor=1\n"
             "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
+            "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n"
             # Delete files promptly, so that deleted topics do not share the disk with later runs.
             "log.segment.delete.delay.ms=1000\ngroup.initial.rebalance.delay.ms=0\n"
         )

@@ -25,6 +25,7 @@ import lifecycle
 import loads
 import replication
 import security
+import shares
 import sizes
 import spring
 import transactions
@@ -59,13 +60,15 @@ LOAD_ROWS = {
     ),
     "grown": ("produce and consume at 100 MB and at 10 GB", sizes.measure_log_growth),
     **groups.LOAD_ROWS,
+    **shares.LOAD_ROWS,
     **transactions.LOAD_ROWS,
 }
-# Rows that write little, and so need neither the produce warm-up nor a prefaulted page cache.
-LIGHT_ROWS = {*groups.LOAD_ROWS, *transactions.LOAD_ROWS}
+# Rows that write little while they measure, and so need neither the produce warm-up nor a prefaulted page cache.
+LIGHT_ROWS = {*groups.LOAD_ROWS, *shares.LOAD_ROWS, *transactions.LOAD_ROWS}
 # Aliases that --rows accepts.
 ROW_SETS = {
     "groups": groups.ROWS,
+    "shares": list(shares.LOAD_ROWS),
     "transactions": transactions.ROWS,
     "cluster": cluster.ROWS,
     "replication": replication.ROWS,
@@ -164,8 +167,9 @@ def measure(rows, kinds, options, work):
                 broker.start()
                 if heavy_rows:
                     list(loads.run(WARM_UP, broker, 1.0, "warm-up"))
-                if set(under_load) & set(transactions.LOAD_ROWS):
-                    transactions.warm_up(broker)
+                for family in (shares, transactions):
+                    if set(under_load) & set(family.LOAD_ROWS):
+                        family.warm_up(broker)
             for row in under_load:
                 if row in heavy_rows:
                     loads.prefault_page_cache(work, 4 << 30)
