@@ -55,6 +55,8 @@ final class OttlaLauncher implements Launcher {
         if (Mode.isOneNode()) {
             settings = alone(directory, settings);
         }
+        // Some tests expect this default of Kafka in every response. Unless it is set, Ottla shortens it while a group changes.
+        settings.putIfAbsent("group.consumer.heartbeat.interval.ms", "5000");
         try (var writer = Files.newBufferedWriter(config)) {
             settings.store(writer, null);
         }
