@@ -50,6 +50,7 @@ pub fn run_program() -> ExitCode {
     if let Some(code) = ottla_tools::dispatch(&std::env::args_os().collect::<Vec<_>>()) {
         return code;
     }
+    descriptors::grow_table();
     let streams = match StandardStreams::open() {
         Ok(streams) => streams,
         Err(error) => {

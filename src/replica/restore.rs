@@ -53,6 +53,11 @@ impl LogRestore {
         restore
     }
 
+    /// Takes in the replicas that have been created since the beginning.
+    pub fn include_new_replicas(&self) {
+        self.set_restoring(true);
+    }
+
     fn set_restoring(&self, is_restoring: bool) {
         let partitions = self.replicas.topics.local_partitions();
         let of_users = partitions.iter().filter(|partition| !is_internal_topic(&partition.topic));
@@ -65,17 +70,17 @@ impl LogRestore {
         dir.map(|dir| dir.storage()).ok_or_else(|| RestoreError::Offline(partition.name()))
     }
 
-    /// Builds the new logs beside the live ones, which stay as they are. Blocks on the disk.
-    pub fn stage(
-        &mut self,
+    /// Runs `work` for each of `logs`, on a few threads.
+    fn for_each_log<T: Send>(
+        &self,
         logs: &[RestoredLog],
         source: &SnapshotDir,
-    ) -> Result<(), RestoreError> {
-        // Topics may have been created since the beginning.
-        self.set_restoring(true);
-        let stage_log = |log: &RestoredLog| {
+        work: impl Fn(&Arc<Partition>, &StageLogParams<'_>) -> Result<T, RestoreError> + Sync,
+    ) -> Result<Vec<T>, RestoreError> {
+        let threads = if self.env.tasks.has_threads() { STAGING_THREADS } else { 1 };
+        try_map_parallel(threads, logs.iter().collect(), |log: &RestoredLog| {
             let RestoredLog { partition, snapshot, leader_epoch } = log;
-            let staged = self.storage(partition)?.stage_log(&StageLogParams {
+            let params = StageLogParams {
                 partition: partition.name(),
                 topic_id: partition.topic_id,
                 config: partition.log_config(),
@@ -83,11 +88,31 @@ impl LogRestore {
                 source,
                 leader_epoch: *leader_epoch,
                 now_ms: self.env.clock.wall_ms(),
-            })?;
-            Ok::<_, RestoreError>((partition.clone(), staged))
-        };
-        let threads = if self.env.tasks.has_threads() { STAGING_THREADS } else { 1 };
-        self.staged = try_map_parallel(threads, logs.iter().collect(), stage_log)?;
+            };
+            work(partition, &params)
+        })
+    }
+
+    /// Stands for [`Self::stage`] and [`Self::replace_logs`] where all logs are new, and nobody
+    /// needs them after a failure. Blocks on the disk.
+    pub fn fill(&mut self, logs: &[RestoredLog], source: &SnapshotDir) -> Result<(), RestoreError> {
+        let filled = self.for_each_log(logs, source, |partition, params| {
+            let (dir, now) = (self.storage(partition)?, self.env.clock.now());
+            let filled = partition.replace_log(now, |log| dir.fill_log(log, params));
+            Ok(filled.ok_or_else(|| RestoreError::Offline(partition.name()))??)
+        });
+        filled.map(drop)
+    }
+
+    /// Builds the new logs beside the live ones, which stay as they are. Blocks on the disk.
+    pub fn stage(
+        &mut self,
+        logs: &[RestoredLog],
+        source: &SnapshotDir,
+    ) -> Result<(), RestoreError> {
+        self.staged = self.for_each_log(logs, source, |partition, params| {
+            Ok((partition.clone(), self.storage(partition)?.stage_log(params)?))
+        })?;
         let staged = self.staged.iter_mut().map(|(_, staged)| staged);
         flush_staged_logs(&self.env.files, staged).map_err(StorageError::from)?;
         self.forget_compaction()?;
@@ -114,8 +139,9 @@ impl LogRestore {
         let log_dirs = &self.replicas.log_dirs;
         let mut old_logs = Vec::new();
         let result = staged.into_iter().try_for_each(|(partition, staged)| {
-            let replaced = partition.replace_log(self.storage(&partition)?, staged, now);
-            let old = replaced.ok_or_else(|| RestoreError::Offline(partition.name()))?;
+            let (dir, name) = (self.storage(&partition)?, partition.name());
+            let replaced = partition.replace_log(now, |log| dir.replace_log(&name, log, staged));
+            let old = replaced.ok_or(RestoreError::Offline(name))?;
             let old = old.inspect_err(|it| log_dirs.handle_dir_error(partition.dir_index(), it));
             old_logs.push((partition.dir_index(), old.map_err(StorageError::from)?));
             Ok(())

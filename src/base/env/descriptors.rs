@@ -20,3 +20,10 @@ pub fn raise_limit() -> u64 {
 pub fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
+
+/// Grows the kernel's table of descriptors ahead of need. Call this before any thread starts:
+/// afterwards Linux stalls each doubling, from 64 on, for several milliseconds.
+pub fn grow_table() {
+    const HIGHEST_DESCRIPTOR: i32 = 1023;
+    drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), HIGHEST_DESCRIPTOR));
+}

@@ -49,7 +49,7 @@ impl TestControl {
             let reason = format!("there is no snapshot `{}`; there are: {names}", params.name);
             Err(TestError::Invalid(reason))
         });
-        self.restore_snapshot(&running, &opening.await?, true).await
+        self.restore_snapshot(&running, &opening.await?, false).await
     }
 
     /// Restores the snapshot of another process. Its files are linked here first, in the least
@@ -62,7 +62,7 @@ impl TestControl {
         let explain = |reason| TestError::Invalid(format!("`--from`: {reason}"));
         let import = move |env: &Env| Snapshot::import(env, &from, &to, &defaults).map_err(explain);
         let mut snapshot = self.run_blocking(import).await?;
-        self.restore_snapshot(&running, &snapshot, false).await?;
+        self.restore_snapshot(&running, &snapshot, true).await?;
         if is_start {
             self.run_blocking(move |_| snapshot.commit().map_err(TestError::Failure)).await?;
         }
@@ -73,7 +73,7 @@ impl TestControl {
         &self,
         running: &RunningBrokers<'_>,
         snapshot: &Snapshot,
-        disconnects_clients: bool,
+        is_fork: bool,
     ) -> Result<(), TestError> {
         let new_topics = Vec::from_iter(snapshot.manifest.topics.iter().map(|topic| NewTopic {
             partitions: topic.partitions.len() as i32,
@@ -86,7 +86,7 @@ impl TestControl {
         let restoring = async {
             running.unload_shares();
             running.settle(true).await?;
-            if disconnects_clients {
+            if !is_fork {
                 self.hooks.gate.disconnect_clients();
             }
             let begin = |broker: &Arc<Broker>| LogRestore::begin(&broker.env, &broker.replicas);
@@ -98,7 +98,10 @@ impl TestControl {
                 (_, false) => &[GROUP_TOPIC, SHARE_TOPIC],
             };
             let logs = self.restore_topics(running, snapshot, internal_topics).await?;
-            replace_logs(running, restores, &logs, snapshot).await?;
+            restores.iter().for_each(LogRestore::include_new_replicas);
+            // The directory of such a fork is new, and is removed if the start fails.
+            let is_in_place = is_fork && self.skips_syncs();
+            replace_logs(running, restores, &logs, snapshot, is_in_place).await?;
             running.replace_groups(offsets, shares).await
         };
         let explain = |reason| format!("the restore is incomplete, so repeat it: {reason}");
@@ -222,7 +225,9 @@ async fn replace_logs(
     restores: Vec<LogRestore>,
     logs: &RestoredLogs,
     snapshot: &Snapshot,
+    is_in_place: bool,
 ) -> Result<(), String> {
+    let build = if is_in_place { LogRestore::fill } else { LogRestore::stage };
     let mut restores = restores.into_iter();
     let staging = running.on_each_disk(|broker| {
         let local = logs.iter().filter_map(|(name, (log, leader_epoch))| {
@@ -230,7 +235,7 @@ async fn replace_logs(
             Some(RestoredLog { partition, snapshot: log.clone(), leader_epoch: *leader_epoch })
         });
         let (local, source) = (Vec::from_iter(local), snapshot.logs.clone());
-        step(restores.next(), move |restore| restore.stage(&local, &source))
+        step(restores.next(), move |restore| build(restore, &local, &source))
     });
     let mut restores = staging.await?.into_iter().flatten();
     let replacing = running.on_each_disk(|_| step(restores.next(), LogRestore::replace_logs));

@@ -3,9 +3,7 @@
 use super::Partition;
 use ottla_base::common::Offset;
 use ottla_base::env::Instant;
-use ottla_storage::{
-    DeletedLog, DeletedSegments, DiskError, LogDir, LogSnapshot, SnapshotDir, StagedLog,
-};
+use ottla_storage::{DeletedSegments, DiskError, Log, LogSnapshot, SnapshotDir};
 
 /// A new segment for each small log would make a reset several times slower.
 const DISCARDED_BYTES_MAX: u64 = 1 << 20;
@@ -87,15 +85,14 @@ impl Partition {
         self.with_state(|state, _| state.is_restoring = is_restoring);
     }
 
-    /// Puts `staged` in the place of the log, which is returned. `None` if there is no log.
-    pub(crate) fn replace_log(
+    /// Has `replace` put another log in the place of this one. Returns `None` if there is no log.
+    pub(crate) fn replace_log<T, E>(
         &self,
-        dir: &LogDir,
-        staged: StagedLog,
         now: Instant,
-    ) -> Option<Result<DeletedLog, DiskError>> {
+        replace: impl FnOnce(&mut Log) -> Result<T, E>,
+    ) -> Option<Result<T, E>> {
         self.with_state(|state, wakeups| {
-            let replaced = dir.replace_log(&self.name(), state.cleanable_log()?, staged);
+            let replaced = replace(state.cleanable_log()?);
             if replaced.is_ok() {
                 self.repair_flags.mark_replaced();
                 state.begin_anew(self.broker_id, now, wakeups);

@@ -263,19 +263,47 @@ impl LogDir {
     /// A file operation has failed, here or in the snapshot. Nothing is left behind.
     pub fn stage_log(&self, params: &StageLogParams<'_>) -> Result<StagedLog, StorageError> {
         let dir = self.path.join(deleted_dir_name(&params.partition, self.context.random.uuid()));
+        let files = &self.context.files;
+        let create = |path: &Path| files.open(path, OpenMode::CreateNew).map(drop);
+        Ok(StagedLog(Some(self.build_log(&dir, params, create)?)))
+    }
+
+    /// Turns `log`, which never had a record, into that of a snapshot. This creates one file where
+    /// staging creates four, but neither an error nor a crash leaves a usable log.
+    ///
+    /// # Errors
+    /// A file operation has failed, here or in the snapshot.
+    pub fn fill_log(&self, log: &mut Log, params: &StageLogParams<'_>) -> Result<(), StorageError> {
+        let empty_segment = log.active.file.path(FileKind::Log);
+        let reuse = |path: &Path| self.context.files.rename(&empty_segment, path);
+        let filled = self.build_log(&log.location.dir(), params, reuse)?;
+        filled.location.succeed(&log.location);
+        *log = filled;
+        Ok(())
+    }
+
+    /// Removes `dir` after an error, so that nothing can write to the snapshot's files through it.
+    fn build_log(
+        &self,
+        dir: &Path,
+        params: &StageLogParams<'_>,
+        create_active_segment: impl FnOnce(&Path) -> std::io::Result<()>,
+    ) -> Result<Log, StorageError> {
         let StageLogParams { topic_id, config, snapshot, now_ms, .. } = params;
         let build = || -> Result<Log, StorageError> {
-            self.create_partition_dir(&dir, *topic_id, !snapshot.may_have_gaps)?;
-            let mut loader = self.new_loader(dir.clone(), config.clone(), 0, *now_ms);
+            // A new log has the metadata already, and says that it was never compacted.
+            if snapshot.may_have_gaps || !self.context.files.exists(dir) {
+                self.create_partition_dir(dir, *topic_id, !snapshot.may_have_gaps)?;
+            }
+            let mut loader = self.new_loader(dir.to_owned(), config.clone(), 0, *now_ms);
             loader.is_never_compacted = !snapshot.may_have_gaps;
             let mut log = loader.empty_log(snapshot.end_offset);
             let path = log.active.file.path(FileKind::Log);
-            self.context.files.open(&path, OpenMode::CreateNew).context("create", &path)?;
+            create_active_segment(&path).context("create", &path)?;
             log.fill_from(params)?;
             Ok(log)
         };
-        let log = build().inspect_err(|_| drop(self.context.files.remove_dir_all(&dir)))?;
-        Ok(StagedLog(Some(log)))
+        build().inspect_err(|_| drop(self.context.files.remove_dir_all(dir)))
     }
 
     /// Puts `staged` in the place of `log`. This is durable after [`LogDir::sync_entries`]. The
