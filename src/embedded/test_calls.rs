@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Builder, Error, block_on};
-use ottla_base::env::{Random, Tasks};
+use ottla_base::env::Tasks;
 use ottla_node::{
     AdvanceParams, AdvanceResult, ClearFaultsParams, Fault, JournalEntry, JournalQuery, Record,
     ResetParams, SnapshotParams, TestControl, TestError,
@@ -116,7 +116,8 @@ impl TestCalls {
     pub(super) fn fork_builder(&self, name: Option<&str>) -> Result<Builder, Error> {
         let path = match name {
             Some(name) => self.control()?.snapshot_path(name).map_err(Error::new)?,
-            None => self.snapshot(&format!("fork-{:016x}", Random::Os.next_u64()))?,
+            // One name keeps them from piling up. A fork that is starting survives a replacement.
+            None => self.snapshot("ottla-fork")?,
         };
         let mut builder =
             Builder { topics: Vec::new(), has_free_port: true, ..self.builder.clone() };

@@ -12,7 +12,6 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
-import java.util.UUID;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import ottla.test.replace.Replacement;
@@ -23,6 +22,9 @@ import ottla.test.replace.Replacements;
  * effect, and throws an {@link OttlaException} if the broker refuses it. Several threads may call at once.
  */
 public final class Ottla implements AutoCloseable {
+    /** One name keeps these snapshots from piling up. A fork that is starting survives a replacement. */
+    private static final String FORK_SNAPSHOT = "ottla-fork";
+
     private final Builder options;
     private final Child child;
     private final Map<String, Object> ready;
@@ -82,22 +84,18 @@ public final class Ottla implements AutoCloseable {
 
     /** Starts another broker with the settings and the present data of this one. The caller stops it. */
     public Ottla fork() {
-        return options.forFork(snapshot(unusedName())).start();
+        return options.forFork(snapshot(FORK_SNAPSHOT)).start();
     }
 
     /** Starts another broker from a snapshot. The caller stops it. */
     public Ottla fork(String name) {
         if (snapshots == null) {
-            snapshot(unusedName());
+            snapshot(FORK_SNAPSHOT);
         }
         if (!name.matches("[\\w-]+") || !Files.isDirectory(snapshots.resolve(name))) {
             throw new OttlaException("there is no snapshot `" + name + "`");
         }
         return options.forFork(snapshots.resolve(name)).start();
-    }
-
-    private static String unusedName() {
-        return "fork-" + UUID.randomUUID().toString().replace("-", "");
     }
 
     /** Writes records, creates their topics if need be, and returns their number. */
