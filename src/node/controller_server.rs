@@ -238,8 +238,8 @@ fn start_background_tasks(
         LocalController { id: apis.id, handle: apis.handle.clone(), quorum: apis.quorum.clone() };
     let listener = config.listeners.inter_broker.clone();
     let connector = context.security.to_brokers.clone();
-    let watching =
-        cluster::watch_brokers(connector, local, apis.committed_metadata.clone(), listener);
+    let (metadata, draining) = (apis.committed_metadata.clone(), context.draining.clone());
+    let watching = cluster::watch_brokers(connector, local, metadata, listener, draining);
     tasks.push(env.tasks.spawn_control(watching));
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,11 +23,13 @@ use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_quorum::ProcessWatch;
 
 /// Watches the unfenced brokers of `publisher` on their `listener`, until the future is dropped.
+/// A node that is `draining` fences nobody, because the others may be stopping with it.
 pub async fn watch_brokers(
     connector: PeerConnector,
     controller: LocalController,
     publisher: Arc<Publisher>,
     listener: String,
+    draining: Arc<AtomicBool>,
 ) {
     let mut applied = publisher.applied_offset();
     let mut watches: BTreeMap<_, AbortOnDropHandle<()>> = BTreeMap::new();
@@ -40,7 +43,8 @@ pub async fn watch_brokers(
             let Some(route) = route_to(broker, &listener, &connector) else { continue };
             let target = FenceBrokerParams { id: broker.id, broker_epoch: broker.epoch };
             let tasks = &connector.env().tasks;
-            let start = || tasks.spawn_control(watch(controller.clone(), target, route));
+            let start =
+                || tasks.spawn_control(watch(controller.clone(), target, route, draining.clone()));
             let key = (broker.id, broker.epoch);
             let task = previous.remove(&key).unwrap_or_else(|| AbortOnDropHandle::new(start()));
             watches.insert(key, task);
@@ -71,7 +75,12 @@ fn route_to(broker: &BrokerRegistration, listener: &str, own: &PeerConnector) ->
     })
 }
 
-async fn watch(controller: LocalController, target: FenceBrokerParams, route: Route) {
+async fn watch(
+    controller: LocalController,
+    target: FenceBrokerParams,
+    route: Route,
+    draining: Arc<AtomicBool>,
+) {
     let Route { address, connector, can_log_in } = route;
     let clock = &connector.env().clock;
     let mut leadership = controller.quorum.leadership();
@@ -84,7 +93,8 @@ async fn watch(controller: LocalController, target: FenceBrokerParams, route: Ro
     let mut process = ProcessWatch::default();
     loop {
         process.wait_for_refusal(clock, hold).await;
-        let is_active = leadership.borrow_and_update().is_leader;
+        let is_active =
+            leadership.borrow_and_update().is_leader && !draining.load(Ordering::Relaxed);
         if is_active && controller.handle.submit(target).await.is_ok() {
             process = ProcessWatch::default();
         }
