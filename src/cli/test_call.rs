@@ -111,7 +111,16 @@ impl TestCall {
         let (path, body) = self.action.request(env)?;
         let address = self.http.as_deref().unwrap_or_default().trim_start_matches("http://");
         let address = address.trim_end_matches('/');
-        let (status, bytes) = self.post(env, address, &path, body).await.map_err(|error| {
+        let mut answer = self.post(env, address, &path, body).await;
+        // A broker that refuses a call closes the connection while a large body is still being sent.
+        if answer.is_err()
+            && matches!(self.action, Action::Seed { .. })
+            && let Ok(refusal) = self.post(env, address, &path, Vec::new()).await
+            && matches!(refusal.0.as_u16(), 401..=404)
+        {
+            answer = Ok(refusal);
+        }
+        let (status, bytes) = answer.map_err(|error| {
             Failure::runtime(format!("no answer from {address}: {error}"))
                 .hint("`--http` is the address `http` of the ready line, and speaks no TLS")
         })?;
