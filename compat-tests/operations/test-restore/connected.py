@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import os
 import signal
 import sys
 from collections.abc import Iterator
@@ -89,6 +90,8 @@ class Applications:
     def asleep(self) -> Iterator[None]:
         """They wake to logs that have grown past their old positions."""
         self.each(lambda it: it.process.send_signal(signal.SIGSTOP))
+        # The signal takes effect later, and a client that saw its topic gone would not look again for minutes.
+        self.each(lambda it: os.waitpid(it.process.pid, os.WUNTRACED))
         try:
             yield
             records = {it.name: new_values(20) for it in self.members}

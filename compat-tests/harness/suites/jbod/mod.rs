@@ -7,14 +7,14 @@ mod failure;
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
-use crate::support::commands::{capture_stdout, script_command};
+use crate::support::commands::{RunningCommand, capture_stdout, script_command};
 use crate::support::disk::LoopDisk;
 use crate::support::load::{Load, READER_SCRIPT};
 use crate::support::{client, history, kafka_tools};
 use crate::verdict::TestResult;
 use serde_json::Value;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 const TOPIC: &str = "moved";
 /// The size of the disk that holds the second directory.
@@ -118,29 +118,24 @@ impl JbodScenario<'_> {
             "org.apache.kafka.tools.consumer.ConsoleConsumer",
         )?;
         reader.args(["--bootstrap-server", &broker.bootstrap(), "--topic", TOPIC]);
-        reader.args(["--from-beginning", "--timeout-ms", "15000"]);
+        reader.arg("--from-beginning");
         for property in ["print.partition=true", "print.offset=true"] {
             reader.args(["--formatter-property", property]);
         }
         let output_path = self.context.scratch_dir("jbod-load")?.join("read");
-        let file = std::fs::File::create(&output_path).map_err(|e| e.to_string())?;
-        reader.stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
-        let mut reader = reader.spawn().map_err(|e| e.to_string())?;
+        let reader = RunningCommand::start(reader, output_path)?;
         let load = Load {
             name: TOPIC,
             outages: MOVES,
             records_between_outages: 400,
             records_per_second: 2000,
         };
-        let load_result = load.run(self.context, broker, |broker, round| {
+        load.run(self.context, broker, |broker, round| {
             let partition = round % 2;
             let name = format!("{TOPIC}-{}", round % 2);
             let to = &self.dirs[(self.find_dir_index(&name)? + 1) % self.dirs.len()];
             self.move_to(broker, partition, to)
-        });
-        let _ = reader.wait();
-        load_result?;
-        let text = std::fs::read_to_string(&output_path).map_err(|e| e.to_string())?;
+        })?;
         let to_history_line = |line: &str| {
             let mut fields = line.split('\t');
             let mut number = |prefix: &str| fields.next()?.strip_prefix(prefix);
@@ -148,9 +143,12 @@ impl JbodScenario<'_> {
             let offset = number("Offset:")?;
             Some(format!("{partition} {offset} {}\n", fields.next()?))
         };
-        let lines: String = text.lines().filter_map(to_history_line).collect();
-        history::check(&self.read_acked()?, &history::parse(&lines)?)
-            .map_err(|reason| format!("the consumer: {reason}"))
+        let acked = self.read_acked()?;
+        reader.wait_for(|text| {
+            let lines: String = text.lines().filter_map(to_history_line).collect();
+            history::check(&acked, &history::parse(&lines)?)
+                .map_err(|reason| format!("the consumer: {reason}"))
+        })
     }
 
     fn read_acked(&self) -> Result<Vec<history::HistoryEntry>, String> {

@@ -9,7 +9,7 @@ mod sync_calls;
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
-use crate::support::commands::{capture_stdout, script_command};
+use crate::support::commands::{RunningCommand, capture_stdout, script_command};
 use crate::support::kafka_tools::{check_dump_log, tool_command};
 use crate::support::load::Load;
 use crate::support::{client, history};
@@ -102,12 +102,13 @@ fn check_console_consumer(context: &RunContext, broker: &Broker) -> Vec<TestResu
     let read = |formatter: &str, expected: &[&str]| {
         let mut tool = tool_command(context, "org.apache.kafka.tools.consumer.ConsoleConsumer")?;
         tool.args(["--bootstrap-server", &broker.bootstrap(), "--topic", "__consumer_offsets"]);
-        tool.args(["--from-beginning", "--timeout-ms", "8000"]);
+        tool.arg("--from-beginning");
         tool.args(["--formatter", &format!("org.apache.kafka.tools.consumer.{formatter}")]);
-        let printed = capture_stdout(tool)?;
-        let missing =
-            expected.iter().find(|part| !printed.lines().any(|line| line.contains(**part)));
-        missing.map_or(Ok(()), |part| Err(format!("no line with {part} in {printed}")))
+        let output = context.scratch_dir("restart-console")?.join(formatter);
+        RunningCommand::start(tool, output)?.wait_for(|printed| {
+            let missing = expected.iter().find(|part| !printed.contains(**part));
+            missing.map_or(Ok(()), |part| Err(format!("no line with {part} in {printed}")))
+        })
     };
     let offsets =
         read("OffsetsMessageFormatter", &["\"group\":\"g-group-SIGTERM\"", "\"offset\":2"]);

@@ -71,7 +71,7 @@ public final class Client {
             "group.id", topic + "-" + name,
             "group.protocol", name.equals("kip848") ? "consumer" : "classic",
             "auto.offset.reset", name.equals("latest") ? "latest" : "earliest",
-            "auto.commit.interval.ms", 100,
+            "auto.commit.interval.ms", 500,
             "isolation.level", "read_committed");
         try (var consumer = new KafkaConsumer<>(settings(own), new StringDeserializer(), new StringDeserializer())) {
             if (name.equals("assigned")) {

@@ -67,7 +67,7 @@ func carryOut(producer *kgo.Client, verb string, values []string) error {
 }
 
 func consume(name string) {
-	member := []kgo.Opt{kgo.ConsumerGroup(topic + "-" + name), kgo.AutoCommitInterval(100 * time.Millisecond)}
+	member := []kgo.Opt{kgo.ConsumerGroup(topic + "-" + name), kgo.AutoCommitInterval(500 * time.Millisecond)}
 	options := map[string][]kgo.Opt{
 		"classic": member,
 		"latest":  append(member, kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())),

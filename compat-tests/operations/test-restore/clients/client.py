@@ -27,7 +27,7 @@ def say(line: str) -> None:
 
 
 def consume(name: str) -> None:
-    own = {"group.id": f"{TOPIC}-{name}", "auto.offset.reset": "earliest", "auto.commit.interval.ms": 100, "fetch.error.backoff.ms": 10}
+    own = {"group.id": f"{TOPIC}-{name}", "auto.offset.reset": "earliest", "auto.commit.interval.ms": 500, "fetch.error.backoff.ms": 10}
     consumer = Consumer(COMMON | own | CONSUMERS[name])
     if name == "assigned":
         consumer.assign([TopicPartition(TOPIC, 0)])
