@@ -38,6 +38,10 @@ impl ShareHost for Broker {
         &self.headroom
     }
 
+    fn has_peers(&self) -> bool {
+        self.applied_metadata.borrow_image().brokers().nth(1).is_some()
+    }
+
     fn share_settings(&self, group_id: &Arc<str>) -> ShareSettings {
         let image = self.applied_metadata.borrow_image();
         let overrides = image.configs(&ConfigResource::group(group_id.clone()));

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::ReplicaReader;
-use super::planner::WARM_BYTES;
-use super::records::{VERIFY_CHUNK_BYTES, copy_if_small, copy_on_disk_reader};
+use super::records::VERIFY_CHUNK_BYTES;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::partition::{
     FetchReader, IsolationLevel, Partition, PartitionReadParams, retry_if_segment_deleted,
@@ -23,7 +22,7 @@ const COLD_BYTES_MAX: usize = 1 << 20;
 /// Asks for the batches that overlap `offsets`. The first one may exceed `max_bytes`.
 pub(crate) struct BatchReadParams {
     pub offsets: Range<Offset>,
-    pub is_read_committed: bool,
+    pub isolation: IsolationLevel,
     pub max_bytes: usize,
 }
 
@@ -58,10 +57,7 @@ impl BatchReadParams {
     fn plan(&self, partition: &Arc<Partition>) -> Result<(Option<ReadPlan>, Offset), ReplicaError> {
         let params = PartitionReadParams {
             reader: &FetchReader::LeaderOnly,
-            isolation: match self.is_read_committed {
-                true => IsolationLevel::ReadCommitted,
-                false => IsolationLevel::ReadUncommitted,
-            },
+            isolation: self.isolation,
             fetch_offset: self.offsets.start,
             max_bytes: self.max_bytes,
             current_leader_epoch: None,
@@ -69,7 +65,9 @@ impl BatchReadParams {
             high_watermark: Offset::MAX,
         };
         match partition.plan_read(&params, None) {
-            Ok((read, plan)) if self.is_read_committed => Ok((plan, read.last_stable_offset)),
+            Ok((read, plan)) if self.isolation == IsolationLevel::ReadCommitted => {
+                Ok((plan, read.last_stable_offset))
+            }
             Ok((read, plan)) => Ok((plan, read.high_watermark)),
             Err(ReplicaError::Client(ReplicaClientError::OffsetOutOfRange { start, .. })) => {
                 Ok((None, start))
@@ -88,12 +86,14 @@ impl BatchReadParams {
 
     fn locate(&self, plan: Option<&ReadPlan>, end: Offset) -> Result<LocatedBatches, DiskError> {
         let slices = plan.map_or(Ok(LogSlices::EMPTY), |it| it.locate(self.max_bytes, true))?;
-        let is_cold = slices.bytes_to_end() > WARM_BYTES;
         let (mut batches, mut ends, mut transactional) = (Vec::new(), Vec::new(), Vec::new());
         let mut gap_end = None;
         slices.visit_headers(|header, end_position| {
             let offsets = header.base_offset..header.next_offset();
-            if self.is_read_committed && header.is_transactional() && !header.is_control() {
+            if self.isolation == IsolationLevel::ReadCommitted
+                && header.is_transactional()
+                && !header.is_control()
+            {
                 transactional.push((header.producer_id, offsets.clone()));
             }
             // Offsets that have vanished do not count against what is wanted.
@@ -101,7 +101,7 @@ impl BatchReadParams {
             let wants_more = offsets.end - skipped < self.offsets.end;
             batches.push(offsets);
             ends.push(end_position);
-            wants_more && !(is_cold && end_position >= COLD_BYTES_MAX)
+            wants_more && !(slices.is_cold() && end_position >= COLD_BYTES_MAX)
         })?;
         if let Some(plan) = plan.filter(|_| !transactional.is_empty()) {
             let txns = plan.aborted_txns(&slices.prefix(ends.last().copied().unwrap_or(0)))?;
@@ -150,13 +150,11 @@ impl ReplicaReader {
         located: &LocatedBatches,
         copy_budget: &mut usize,
     ) -> Result<ResponseRecords, ReplicaError> {
-        let (readers, slices) = (&self.disk_readers, located.slices.prefix(located.size_bytes()));
-        let is_cold = slices.bytes_to_end() > WARM_BYTES;
-        let prepared = match slices.file_slice() {
-            _ if slices.is_empty() => return Ok(ResponseRecords::default()),
-            Some(slice) => copy_if_small(readers, &slices, slice, is_cold, copy_budget).map(Some),
-            None => Box::pin(copy_on_disk_reader(readers, slices, copy_budget)).await,
-        };
+        let slices = located.slices.prefix(located.size_bytes());
+        if slices.is_empty() {
+            return Ok(ResponseRecords::default());
+        }
+        let prepared = self.prepare_slices(&slices, copy_budget).await;
         let prepared = prepared.map_err(|error| self.handle_read_error(partition, error))?;
         Ok(prepared.ok_or(RetriableReplicaError::ResourceExhausted)?)
     }

@@ -98,9 +98,6 @@ pub struct FetchedPartition {
     pub result: Result<LogReadInfo, ReplicaError>,
 }
 
-/// Records within this distance of the log end are assumed to be in the page cache.
-pub(super) const WARM_BYTES: u64 = 8 << 20;
-
 /// The result of one pass over all partitions of a request.
 struct FetchPlan {
     result: FetchResult,
@@ -326,7 +323,6 @@ impl ReplicaReader {
             is_behind: plan.starts_in_older_segment(),
         };
         if !slices.is_empty() {
-            read.is_cold = slices.bytes_to_end() > WARM_BYTES;
             read.slices = Some(slices);
         }
         Ok((read, backlog))

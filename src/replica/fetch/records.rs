@@ -28,24 +28,15 @@ impl ReplicaReader {
             // The rare paths are boxed to keep the future of every Fetch small.
             Box::pin(self.verify_checksums(result)).await;
         }
-        let readers = &self.disk_readers;
         let mut copy_budget = COPIED_BYTES_MAX;
         let mut records = Vec::with_capacity(result.partitions.len());
         let mut has_records = false;
         for fetched in &mut result.partitions {
-            let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &fetched.result else {
+            let Ok(LogReadInfo { slices: Some(slices), .. }) = &fetched.result else {
                 records.push(ResponseRecords::default());
                 continue;
             };
-            let prepared = match slices.file_slice() {
-                Some(slice) => {
-                    copy_if_small(readers, slices, slice, *is_cold, &mut copy_budget).map(Some)
-                }
-                None => {
-                    Box::pin(copy_on_disk_reader(readers, slices.clone(), &mut copy_budget)).await
-                }
-            };
-            match prepared {
+            match self.prepare_slices(slices, &mut copy_budget).await {
                 Ok(Some(prepared)) => {
                     has_records = true;
                     records.push(prepared);
@@ -61,6 +52,19 @@ impl ReplicaReader {
             records.push(ResponseRecords::default());
         }
         records
+    }
+
+    /// Returns `None` if the records can neither stay in their file nor be copied right now.
+    pub(super) async fn prepare_slices(
+        &self,
+        slices: &LogSlices,
+        copy_budget: &mut usize,
+    ) -> Result<Option<ResponseRecords>, DiskError> {
+        let readers = &self.disk_readers;
+        if let Some(slice) = slices.file_slice() {
+            return copy_if_small(readers, slices, slice, copy_budget).map(Some);
+        }
+        Box::pin(copy_on_disk_reader(readers, slices.clone(), copy_budget)).await
     }
 
     /// Verifies the batches that have not been read since startup. Each slice is truncated before
@@ -107,14 +111,13 @@ fn log_slices(fetched: &FetchedPartition) -> Option<&LogSlices> {
 /// Copies a small, cached slice into memory if `copy_budget` allows it. Any other slice is left in
 /// its file.
 #[inline]
-pub(super) fn copy_if_small(
+fn copy_if_small(
     readers: &Arc<DiskReaders>,
     slices: &LogSlices,
     slice: FileSlice,
-    is_cold: bool,
     copy_budget: &mut usize,
 ) -> Result<ResponseRecords, DiskError> {
-    let size_bytes = slice.size_bytes;
+    let (size_bytes, is_cold) = (slice.size_bytes, slices.is_cold());
     if size_bytes < SENDFILE_BYTES_MIN
         && size_bytes <= *copy_budget
         && (!is_cold || slice.is_cached() == Some(true))
@@ -129,7 +132,7 @@ pub(super) fn copy_if_small(
 /// Copies records from a segment that cannot be held open until a slow client has received them.
 /// Returns `None` if that is not possible right now. The first copy of a response may exceed
 /// `copy_budget`.
-pub(super) async fn copy_on_disk_reader(
+async fn copy_on_disk_reader(
     readers: &Arc<DiskReaders>,
     slices: LogSlices,
     copy_budget: &mut usize,

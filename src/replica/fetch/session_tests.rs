@@ -53,7 +53,6 @@ fn empty_read(
         aborted_transactions: None,
         diverging_epoch: None,
         slices: None,
-        is_cold: false,
         fetch_offset: 0,
         preferred_replica: None,
         is_throttled: false,

@@ -95,8 +95,6 @@ pub struct LogReadInfo {
     /// The batches, starting with the one that contains `fetch_offset`. The last one may be
     /// truncated. `None` if there are no records.
     pub slices: Option<LogSlices>,
-    /// The records are far from the log end, so they may not be in the page cache.
-    pub is_cold: bool,
     /// The replica that the consumer should read from instead (KIP-392). There are no records then.
     pub preferred_replica: Option<BrokerId>,
     /// The records count against `leader.replication.throttled.rate`.
@@ -258,7 +256,6 @@ impl Partition {
             aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
             diverging_epoch: check_position(log, params)?,
             slices: None,
-            is_cold: false,
             preferred_replica,
             is_throttled,
             purged_below: if is_purged { log.purged_below() } else { 0 },
@@ -308,7 +305,6 @@ impl Partition {
                 .then(Vec::new),
             diverging_epoch: None,
             slices: None,
-            is_cold: false,
             preferred_replica: Some(leader),
             is_throttled: false,
             purged_below: 0,

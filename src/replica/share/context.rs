@@ -28,6 +28,9 @@ pub trait ShareHost: Send + Sync + 'static {
 
     fn headroom(&self) -> &Headroom;
 
+    /// Whether the cluster has other brokers, which could lead a partition before or after this one.
+    fn has_peers(&self) -> bool;
+
     fn share_settings(&self, group_id: &Arc<str>) -> ShareSettings;
 
     /// Checks or creates the topic, and returns the size of the largest batch that it takes.

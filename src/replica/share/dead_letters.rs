@@ -10,6 +10,7 @@ use super::context::ShareHost;
 use super::partition::{RoundPurpose, SharePartition};
 use super::states::{DeadLetter, DeadLetterCause};
 use crate::fetch::BatchReadParams;
+use crate::partition::IsolationLevel;
 use ottla_base::common::Offset;
 use ottla_config::ShareSettings;
 use ottla_protocol::batch::{
@@ -86,8 +87,8 @@ impl SharePartition {
         let mut source = Bytes::new();
         if settings.copies_dead_letters {
             let offsets = first.offset..last.offset + 1;
-            let params =
-                BatchReadParams { offsets, is_read_committed: false, max_bytes: BATCH_BYTES };
+            let isolation = IsolationLevel::ReadUncommitted;
+            let params = BatchReadParams { offsets, isolation, max_bytes: BATCH_BYTES };
             let read = host.reader().read_batches(&self.replica, &params).await;
             let end: Offset;
             (source, end) = read.map_err(|error| format!("cannot read the records: {error}"))?;

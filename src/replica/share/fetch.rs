@@ -16,6 +16,7 @@ use crate::fetch::{BatchReadParams, COPIED_BYTES_MAX, LocatedBatches};
 use crate::gauges::GaugeGuard;
 use crate::topics::Topic;
 use ottla_base::common::{Offset, lock};
+use ottla_base::env::Instant;
 use ottla_protocol::wire::ResponseRecords;
 
 /// How often a fetch whose time is up reads on after finding only offsets without records.
@@ -212,10 +213,18 @@ impl ShareManager {
             copied_bytes: COPIED_BYTES_MAX,
             has_records: false,
         };
-        let mut has_error = false;
-        for source in sources {
-            if source.has_backlog() && budget.limit.max_records > 0 && budget.bytes > 0 {
-                source.result = self.acquire(call, source, &mut budget).await;
+        let (mut has_error, now) = (false, self.context.env.clock.now());
+        let mut unconfirmed = if call.host.has_peers() { 0 } else { sources.len() };
+        for index in 0..sources.len() {
+            if sources[index].has_backlog() && budget.limit.max_records > 0 && budget.bytes > 0 {
+                if index >= unconfirmed {
+                    let (rest, wanted) = (&mut sources[index..], budget.limit.max_records);
+                    unconfirmed = index + confirm_leaderships(call, rest, wanted, now).await;
+                }
+                let source = &mut sources[index];
+                if source.result.is_ok() {
+                    source.result = self.acquire(call, source, &mut budget).await;
+                }
                 has_error |= source.result.is_err();
             }
         }
@@ -235,11 +244,8 @@ impl ShareManager {
         let Some(offsets) = share.deliver(|states| states.wanted(budget.limit, settings))? else {
             return Ok(ShareDelivery::default());
         };
-        let params = BatchReadParams {
-            offsets,
-            is_read_committed: settings.is_read_committed,
-            max_bytes: budget.bytes,
-        };
+        let params =
+            BatchReadParams { offsets, isolation: call.isolation(), max_bytes: budget.bytes };
         let located = reader.locate_batches(&share.replica, &params).await?;
         if budget.has_records && located.size_bytes() > budget.bytes {
             return Ok(ShareDelivery::default());
@@ -267,6 +273,33 @@ impl ShareManager {
     }
 }
 
+/// Confirms at once as many of the first `sources` as `wanted` records are likely to take, and
+/// returns their number. One that fails gets the error.
+async fn confirm_leaderships(
+    call: &ShareCall,
+    sources: &mut [FetchSource],
+    mut wanted: i64,
+    time: Instant,
+) -> usize {
+    let (mut count, mut rounds) = (0, Vec::new());
+    for source in sources {
+        count += 1;
+        let Some(backlog) = source.backlog.as_ref().filter(|it| !it.is_empty()) else { continue };
+        wanted -= backlog.end - backlog.start;
+        match source.share.confirm_leadership(time, &call.settings) {
+            Ok(round) => rounds.extend(round.map(|round| (source, round))),
+            Err(error) => source.result = Err(error),
+        }
+        if wanted <= 0 {
+            break;
+        }
+    }
+    for (source, round) in rounds {
+        source.result = round.wait().await.map(|()| ShareDelivery::default());
+    }
+    count
+}
+
 /// As in Kafka, an unknown or forbidden topic does not keep a fetch from waiting for the others.
 /// Nor does a partition without a leader.
 fn ends_wait(error: &ShareError) -> bool {
@@ -282,8 +315,7 @@ fn ends_wait(error: &ShareError) -> bool {
 fn has_min_bytes(call: &ShareCall, sources: &[FetchSource], min_bytes: usize) -> bool {
     let available = sources.iter().filter_map(|source| {
         let offsets = source.backlog.clone().filter(|backlog| !backlog.is_empty())?;
-        let is_read_committed = call.settings.is_read_committed;
-        let params = BatchReadParams { offsets, is_read_committed, max_bytes: min_bytes };
+        let params = BatchReadParams { offsets, isolation: call.isolation(), max_bytes: min_bytes };
         Some(params.available_bytes(&source.share.replica))
     });
     min_bytes <= 1 || available.sum::<usize>() >= min_bytes

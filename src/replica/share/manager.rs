@@ -15,6 +15,7 @@ use super::partition::PartitionLease;
 use super::states::LockParams;
 use super::table::SharePartitionTable;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use crate::partition::IsolationLevel;
 use crate::topics::{Topic, TopicTable};
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Env;
@@ -112,6 +113,13 @@ impl ShareCall {
     pub(super) fn key_of(&self, id: TopicIdPartition) -> SharePartitionKey {
         let group_id = self.session.key.group_id.clone();
         SharePartitionKey { group_id, topic_id: id.topic_id, partition: id.index }
+    }
+
+    pub(super) fn isolation(&self) -> IsolationLevel {
+        match self.settings.is_read_committed {
+            true => IsolationLevel::ReadCommitted,
+            false => IsolationLevel::ReadUncommitted,
+        }
     }
 
     pub(super) fn check_access(&self, topic: &Topic, index: i32) -> Result<(), ReplicaError> {

@@ -3,6 +3,9 @@
 //! A change takes effect in memory at once, and is never undone. Rounds take it to the share
 //! coordinator, one at a time, each with all that has changed since the last. After a failed round
 //! nothing is delivered until one succeeds.
+//!
+//! A leader may have been replaced without knowing it. The coordinator fences its writes, so it
+//! delivers only within [`WRITE_VALIDITY`] of one that succeeded, and its successor waits that out.
 
 use std::mem::{replace, take};
 use std::ops::RangeInclusive;
@@ -29,6 +32,10 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// A change reads the stored state first if the last read is this old. The state epoch of a group
 /// that was deleted and has come back may be too low to fence the write.
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// For how long after it was sent a write shows that no later leader delivers.
+const WRITE_VALIDITY: Duration = Duration::from_millis(450);
+/// A little longer, because the clocks of two brokers may run at different rates.
+const SUCCESSOR_DELAY: Duration = Duration::from_millis(500);
 
 type InnerGuard<'a> = std::sync::MutexGuard<'a, PartitionInner>;
 type RoundWaiter = oneshot::Sender<Result<(), ShareError>>;
@@ -56,6 +63,8 @@ struct PartitionInner {
     /// The next round reads the stored state first.
     needs_check: bool,
     last_check: Instant,
+    /// Until when the last write shows that no later leader delivers.
+    confirmed_until: Instant,
     /// The high watermark before the reads that have not succeeded yet. A group that begins at
     /// `latest` gets all later records, however long the coordinator takes.
     latest_offset: Option<Offset>,
@@ -213,6 +222,22 @@ impl SharePartition {
         Ok(self.join_round(inner, RoundPurpose::Write))
     }
 
+    /// Starts a write, unless a recent one shows that no later leader delivered before `time`.
+    pub fn confirm_leadership(
+        self: &Arc<Self>,
+        time: Instant,
+        settings: &ShareSettings,
+    ) -> Result<Option<PendingRound>, ShareError> {
+        if time < lock(&self.inner).confirmed_until {
+            return Ok(None);
+        }
+        let write = self.change(settings, |states| {
+            states.mark_dirty();
+            Ok(())
+        });
+        write.map(Some)
+    }
+
     /// Releases the records that `release` counts. Their member may have left the group long ago,
     /// so the state may have been reset meanwhile.
     pub fn release(self: &Arc<Self>, release: impl FnOnce(&mut RecordStates) -> i64) -> i64 {
@@ -326,13 +351,14 @@ impl SharePartition {
         let latest = *lock(&self.inner).latest_offset.get_or_insert(log.high_watermark);
         let log = LeaderOffsets { high_watermark: latest, ..log };
         let stored = host.persister().read(&self.key, self.leader_epoch).await?;
+        let was_loaded;
         {
             let mut inner = lock(&self.inner);
             inner.last_check = self.context.env.clock.now();
             if inner.records.as_ref().is_some_and(|(_, marks)| marks.matches(&stored)) {
                 return Ok(());
             }
-            let was_loaded = inner.records.take().is_some();
+            was_loaded = inner.records.take().is_some();
             for waiter in inner.write_waiters.drain(..) {
                 _ = waiter.send(Err(PersisterError::FencedStateEpoch.into()));
             }
@@ -340,6 +366,10 @@ impl SharePartition {
             if was_loaded && stored.start_offset < 0 && !is_for_fetch {
                 return Err(PersisterError::FencedStateEpoch.into());
             }
+        }
+        // No earlier leader has delivered unless it has stored where the group begins.
+        if !was_loaded && stored.start_offset >= 0 && self.leader_epoch.0 > 0 && host.has_peers() {
+            self.context.env.clock.sleep(SUCCESSOR_DELAY).await;
         }
         let settings = host.share_settings(&self.key.group_id);
         let start = match stored.start_offset {
@@ -402,8 +432,11 @@ impl SharePartition {
         };
         let start = change.start_offset;
         let last_offset = change.batches.last().map(|batch| batch.last_offset);
+        let confirmed_until = self.context.env.clock.deadline_in(WRITE_VALIDITY);
         host.persister().write(&self.key, self.leader_epoch, change).await?;
-        if let Some((_, marks)) = &mut lock(&self.inner).records {
+        let mut inner = lock(&self.inner);
+        inner.confirmed_until = confirmed_until;
+        if let Some((_, marks)) = &mut inner.records {
             (marks.start, marks.last_offset) = (start..=start, marks.last_offset.max(last_offset));
         }
         Ok(())

@@ -424,6 +424,11 @@ impl RecordStates {
         self.is_dirty
     }
 
+    /// Has the next call of [`Self::take_change`] return a change, even an empty one.
+    pub fn mark_dirty(&mut self) {
+        self.is_dirty = true;
+    }
+
     /// Has the next change contain everything, because an earlier one may have been lost.
     pub fn mark_all_dirty(&mut self) {
         self.is_dirty = true;

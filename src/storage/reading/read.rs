@@ -25,6 +25,8 @@ use ottla_protocol::batch::BatchHeader;
 
 /// The size limit of a read that must be copied into memory, unless its first batch is larger.
 const COPIED_BYTES_MAX: usize = 64 << 10;
+/// Records within this distance of the log end are assumed to be in the page cache.
+const WARM_BYTES: u64 = 8 << 20;
 
 /// A read of `from..until` whose bytes have not been located yet.
 pub struct ReadPlan {
@@ -294,9 +296,9 @@ impl LogSlices {
         Ok(())
     }
 
-    /// The distance from the first byte to the log end. Distant data may not be in the page cache.
-    pub fn bytes_to_end(&self) -> u64 {
-        self.bytes_to_end
+    /// Whether the first byte is so far from the log end that it may not be in the page cache.
+    pub fn is_cold(&self) -> bool {
+        self.bytes_to_end > WARM_BYTES
     }
 
     /// Returns the bytes as a file range for zero-copy sending. `None` means that there are none,

@@ -36,6 +36,7 @@ struct World {
     /// The count and the state of each offset. The greater pair wins.
     records: BTreeMap<Offset, (i16, i8)>,
     is_deleted: bool,
+    has_peers: bool,
     write_count: usize,
     /// Half of the failed writes are stored all the same.
     failure_percent: u64,
@@ -126,6 +127,10 @@ impl ShareHost for FakeHost {
 
     fn headroom(&self) -> &Headroom {
         &self.headroom
+    }
+
+    fn has_peers(&self) -> bool {
+        self.world.lock().unwrap().has_peers
     }
 
     fn share_settings(&self, _: &Arc<str>) -> ShareSettings {

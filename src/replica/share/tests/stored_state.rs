@@ -119,3 +119,28 @@ async fn the_late_acknowledgement_of_a_former_member_does_not_undo_a_reset() {
     assert!(queue.acknowledge(&old, 2..3, &[Accept]).await.is_err());
     assert_eq!(queue.fetch(&queue.join("new"), about(9)).await, [(0..3, 1)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_has_not_heard_of_its_successor_delivers_nothing() {
+    let queue = Queue::new(&[1, 1, 1], &[]).await;
+    queue.world().has_peers = true;
+    let member = queue.join("a");
+    assert_eq!(queue.fetch(&member, about(1)).await, [(0..1, 1)]);
+    assert_eq!(queue.fetch(&member, about(1)).await, [(1..2, 1)]);
+    assert_eq!(queue.world().write_count, 1, "one write confirms both");
+    queue.world().leader_epoch += 1;
+    queue.node.env.clock.sleep(Duration::from_millis(450)).await;
+    let error = queue.try_fetch(&member, about(1)).await.err();
+    assert!(matches!(error, Some(ShareError::Persister(PersisterError::FencedLeaderEpoch))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_outwaits_the_last_write_of_the_leader_before_it() {
+    let mut queue = Queue::new(&[1], &[]).await;
+    queue.world().has_peers = true;
+    queue.elect(-1);
+    queue.elect(1);
+    let start = queue.node.env.clock.now();
+    assert_eq!(queue.fetch(&queue.join("a"), about(1)).await, [(0..1, 1)]);
+    assert!(queue.node.env.clock.now() - start > Duration::from_millis(450));
+}

@@ -107,8 +107,7 @@ impl Worker {
         let mut finishing = std::mem::take(&mut self.verdicts);
         finishing.retain(|_, verdict| *verdict != RELEASE);
         lock(&self.model).processed.extend(finishing.keys());
-        let (start, deposed) =
-            (clock.now(), self.client.observer.lock().partitions.deposed_leaders(TOPIC));
+        let start = clock.now();
         let leader = Destination::Leader { topic_id: self.topic_id, index: 0 };
         let code =
             |it: &ShareFetchResponse| partition_of(it).map_or(it.error_code, |it| it.error_code);
@@ -120,11 +119,9 @@ impl Worker {
         if partition.acknowledge_error_code == 0 {
             model.finished.extend(finishing.into_keys().map(|offset| (offset, clock.now())));
         }
-        // Locks are not stored, so a leader hands out records until it learns of its successor.
-        let is_current = !deposed.contains(&self.client.last_broker);
         for range in &partition.acquired_records {
             for offset in range.first_offset..=range.last_offset {
-                if is_current && model.finished.get(&offset).is_some_and(|time| *time < start) {
+                if model.finished.get(&offset).is_some_and(|time| *time < start) {
                     model.returned.insert(offset);
                 }
                 // A record without a verdict waits for its lock to expire.
