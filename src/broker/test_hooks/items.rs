@@ -30,6 +30,7 @@ pub struct Item {
     pub offset: Option<i64>,
     pub records_bytes: Option<usize>,
     pub batch: Option<ProducedBatch>,
+    pub has_acknowledgements: bool,
     /// Whether its batch will fail because an earlier one was made to.
     pub is_held: bool,
     /// Its own error code, or else that of a struct around it.
@@ -61,6 +62,7 @@ pub enum Meaning {
     KeyType,
     Offset,
     Records,
+    Acknowledgement,
     ErrorCode,
     /// It has names, but not of what the request is about.
     Aside,
@@ -80,6 +82,7 @@ fn meaning_of(parent: &Schema, field: &Field) -> Option<Meaning> {
         "resource_name" if is_config() => Meaning::Key,
         "key_type" | "resource_type" => Meaning::KeyType,
         "base_offset" | "committed_offset" | "fetch_offset" | "offset" => Meaning::Offset,
+        "acknowledgement_batches" => Meaning::Acknowledgement,
         "records" => Meaning::Records,
         "error_code" | "partition_error_code" => Meaning::ErrorCode,
         "topic_partitions" if parent.name.starts_with("ConsumerGroup") => Meaning::Aside,
@@ -243,6 +246,7 @@ impl Walker<'_> {
             FieldType::Struct(schema) => self.read_struct(schema, draft.clone())?,
             FieldType::Array(element) => {
                 for _ in 0..self.read_length(4)?.unwrap_or(0) {
+                    draft.item.has_acknowledgements |= meaning == Some(Meaning::Acknowledgement);
                     let mut inner = Draft { is_item: false, ..draft.clone() };
                     self.read_value(element, meaning, &mut inner)?;
                     self.finish(inner);

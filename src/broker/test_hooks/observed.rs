@@ -170,6 +170,7 @@ impl Drop for ObservedCall {
         ) {
             request.items.retain(|item| {
                 item.error_code != 0
+                    || item.has_acknowledgements
                     || item.records_bytes.is_some_and(|size_bytes| size_bytes > 0)
                     || self.rule.as_ref().is_some_and(|rule| rule.selection.covers(item))
             });

@@ -154,3 +154,18 @@ fn the_refusal_of_a_session_is_delayed_only_briefly() {
         assert_eq!((bench.clock.now() - start).as_secs(), 10);
     });
 }
+
+#[test]
+fn the_journal_has_a_share_fetch_that_only_acknowledges_but_no_idle_one() {
+    with_session(async |bench| {
+        bench.produce().await;
+        assert_eq!(fetch(&bench.client, 1).await, (0, Some((0, 1))));
+        let batches = vec![AcknowledgementBatch::default().with_acknowledge_types(vec![1])];
+        let partitions = vec![FetchPartition::default().with_acknowledgement_batches(batches)];
+        let topics = vec![FetchTopic { topic_id: topic_id(bench.node, "t"), partitions }];
+        bench.client.call_as_node(&fetch_request(2).with_topics(topics)).await;
+        assert_eq!(fetch(&bench.client, 3).await, (0, None));
+        let entries = bench.entries(JournalQuery::default()).await;
+        assert_eq!(entries.iter().filter(|entry| entry.api == "ShareFetch").count(), 2);
+    });
+}
