@@ -123,7 +123,9 @@ fn add_points(
         let point = NumberDataPoint::decode(bytes)?;
         let value = point.as_double.or(point.as_int.map(|value| value as f64));
         // Java sends NaN for an average of no samples.
-        let Some(value) = value.filter(|value| value.is_finite()) else { continue };
+        // Prometheus would take a counter that falls for one that has started again.
+        let is_valid = |value: &f64| value.is_finite() && (*value >= 0.0 || !sum.is_monotonic);
+        let Some(value) = value.filter(is_valid) else { continue };
         // Dropped points count too, because their labels cost as much time.
         let mut key = None;
         if pushed.points.len() + pushed.dropped_count < points_max {

@@ -154,7 +154,7 @@ fn deltas_add_up_and_gauges_last_until_the_next_push() {
     bench.push(vec![delta("org.apache.kafka.sent", 3.0), gauge("lag", 6.0, &[["topic", "a"]])]);
     assert_eq!(bench.series(), [r#"lag{,topic="a"} 6.0"#, "sent_total{} 5.0"]);
     assert_eq!(bench.scrape("# TYPE kafka_client_"), ["lag gauge", "sent_total counter"]);
-    bench.push(vec![delta("org.apache.kafka.sent", f64::NAN)]);
+    bench.push(vec![delta("org.apache.kafka.sent", f64::NAN), delta("sent", -1.0)]);
     assert_eq!(bench.series(), ["sent_total{} 5.0"]);
 }
 
