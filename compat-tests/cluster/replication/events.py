@@ -23,6 +23,7 @@ from nemesis import SHORT_TIMEOUTS, flip_bit, log
 from network import run
 from nodes import start, stop
 from operators import check_safe_to_restart, fill
+from queues import QUEUE_SETTINGS
 from remedies import METADATA, Operator, recover_quorum
 from replicas import MIN_ISR, Broker, ReplicatedCluster, batches
 from runner import eventually, expect, failure_of, note
@@ -273,14 +274,14 @@ def happen(name: str, scene: Scene) -> None:
         scene.load.work()
 
 
-def play(names: list[str], seed: int) -> None:
+def play(names: list[str], seed: int, load_type: type[Load]) -> None:
     """At most the last event may lose records."""
     courses = [EVENTS[name].course for name in names]
-    with ReplicatedCluster(MIN_ISR | SHORT_TIMEOUTS | EAGER_CLEANER) as cluster, ExitStack() as clients:
+    with ReplicatedCluster(MIN_ISR | SHORT_TIMEOUTS | EAGER_CLEANER | QUEUE_SETTINGS) as cluster, ExitStack() as clients:
         for node in cluster.nodes if crash in courses else []:
             power.give_ext4_disk(node)
         cluster.start()
-        load = clients.enter_context(Load(cluster)) if all(EVENTS[name].allows_load for name in names) else None
+        load = clients.enter_context(load_type(cluster)) if all(EVENTS[name].allows_load for name in names) else None
         ledger = clients.enter_context(Ledger(cluster))
         keys = Keys(cluster, DELETE_RETENTION_MS) if stay_away in courses else None
         if load:

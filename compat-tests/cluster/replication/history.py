@@ -13,7 +13,7 @@ writer, its transaction. Whatever was attempted but not acknowledged may or may 
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 
 # By partition and in ascending order of offsets: the values that a read_committed consumer finds in the end.
@@ -103,11 +103,13 @@ class History:
         final = {(partition, *record) for partition, log in enumerate(logs) for record in log.items()}
         return final | {(partition, *record) for (_, partition), reads in self.reads.items() for record in reads}
 
+    def checks(self) -> list[Callable[[Logs], Iterator[str]]]:
+        return [self.find_lost, self.find_misplaced, self.find_disorder, self.find_uncommitted, self.find_skipped]
+
     def anomalies(self, logs: Logs) -> dict[str, list[str]]:
         """Returns the instances of each kind of anomaly."""
-        checks = (self.find_lost, self.find_misplaced, self.find_disorder, self.find_uncommitted, self.find_skipped)
         found = defaultdict(list)
-        for anomaly in [*(one for check in checks for one in check(logs)), *self.offset_anomalies]:
+        for anomaly in [*(one for check in self.checks() for one in check(logs)), *self.offset_anomalies]:
             kind, _, instance = anomaly.partition(": ")
             found[kind].append(instance)
         return dict(found)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Message, TopicPartition
 
 import ask
 from history import History, Logs, is_transactional, writer_of
@@ -41,20 +41,21 @@ BATCH_HEADER = struct.Struct(">q15xi24xh")
 
 
 class Load:
+    history_type = History
+    topics = [TOPIC, *INTERNAL_TOPICS]
+
     def __init__(self, cluster: ReplicatedCluster, replicas: list[list[int]] = SPREAD) -> None:
-        self.cluster, self.history, self.lock = cluster, History(), threading.Lock()
+        self.cluster, self.history, self.lock = cluster, self.history_type(), threading.Lock()
         cluster.create(TOPIC, replicas, {"segment.ms": 30_000})
-        directory = cluster.nodes[0].host.directory
-        self.file = open(directory / "history", "w", buffering=1)
+        self.directory = cluster.nodes[0].host.directory
+        self.file = open(self.directory / "history", "w", buffering=1)
         self.resting: set[str] = set()
         self.successes: Counter[str] = Counter()
         self.pause_ms, self.is_closed = RESTING, False
         self.renumbered_count = 0
         self.processes = []
         for name, command in COMMANDS.items():
-            with open(directory / f"{name}.log", "wb") as log:
-                streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
-                self.processes.append(subprocess.Popen([*command, cluster.bootstrap(), TOPIC], **streams))
+            self.processes.append(self.launch(name, [*command, cluster.bootstrap(), TOPIC]))
             threading.Thread(target=self.listen, args=[self.processes[-1]], daemon=True).start()
         threading.Thread(target=self.commit_marks, daemon=True).start()
 
@@ -66,6 +67,10 @@ class Load:
         for process in self.processes:
             process.kill()
             process.wait()
+
+    def launch(self, name: str, command: list) -> subprocess.Popen:
+        with open(self.directory / f"{name}.log", "ab") as log:
+            return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
 
     def listen(self, process: subprocess.Popen) -> None:
         for line in process.stdout:
@@ -154,24 +159,31 @@ class Load:
                     return
             time.sleep(0.01)
 
-    def mark_end(self, partition: int) -> int:
-        response = ask.produce_response(self.cluster.leader_of(TOPIC, partition).external, TOPIC, partition)
+    def mark_end(self, partition: int, topic: str = TOPIC) -> int:
+        response = ask.produce_response(self.cluster.leader_of(topic, partition).external, topic, partition)
         (result,) = response.responses[0].partition_responses
-        expect(result.error_code, 0, f"Produce to {TOPIC}-{partition}")
+        expect(result.error_code, 0, f"Produce to {topic}-{partition}")
         return result.base_offset
 
-    def read_logs(self, ends: list[int]) -> Logs:
+    def read_messages(self, topic: str, ends: list[int]) -> list[Message]:
         """A transaction that hangs keeps this consumer from the ends."""
         settings = {"group.id": "audit", "enable.auto.commit": False, "check.crcs": True, "log_level": 3}
         consumer = Consumer(settings | {"bootstrap.servers": self.cluster.bootstrap()})
-        consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in range(len(ends))])
-        logs: Logs = [{} for _ in ends]
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(len(ends))])
+        logs: list[dict[int, Message]] = [{} for _ in ends]
         deadline = time.monotonic() + PATIENCE_SECONDS
         while any(end not in log for end, log in zip(ends, logs)) and time.monotonic() < deadline:
             for message in consumer.consume(10_000, 0.1):
                 if not message.error():
-                    logs[message.partition()][message.offset()] = message.value().decode()
+                    logs[message.partition()][message.offset()] = message
         consumer.close()
+        expect([end in log for end, log in zip(ends, logs)], [True] * len(ends), f"the offsets {ends} of {topic} can be read")
+        return [message for log in logs for message in log.values()]
+
+    def read_logs(self, ends: list[int]) -> Logs:
+        logs: Logs = [{} for _ in ends]
+        for message in self.read_messages(TOPIC, ends):
+            logs[message.partition()][message.offset()] = message.value().decode()
         expect([max(log, default=-1) for log in logs], ends, "the last offsets that can be read")
         return logs
 
@@ -188,42 +200,56 @@ class Load:
                 reads = self.history.reads[group, partition]
                 expect(reads[-1][0] if reads else -1, end, f"the position of {group} in partition {partition}")
 
+    def wait_for_readers(self, ends: list[int]) -> None:
+        eventually(lambda: self.check_readers_reached(ends))
+
     def check_history(self, logs: Logs) -> None:
         with self.lock:
             found = self.history.anomalies(logs)
             self.renumbered_count = len(self.history.renumbered(logs))
         assert not found, "; ".join(f"{len(cases)} × {kind}, such as {cases[:3]}" for kind, cases in found.items())
 
-    def audit(self) -> None:
-        """Lets the writers rest. Then the history must have no anomaly, and all replicas the same bytes."""
-        self.cluster.wait_until_whole()
-        self.work()
+    def rest(self) -> None:
         self.set_pause(RESTING)
         eventually(lambda: expect(WRITERS - self.resting, set(), "writers that do not finish"))
+
+    def end_writing(self) -> tuple[list[int], Logs]:
+        """Returns the offset of each partition's end mark, and what the partitions hold."""
+        self.rest()
         ends = [eventually(lambda: self.mark_end(partition)) for partition in range(3)]
         logs = self.read_logs(ends)
         for partition, end in enumerate(ends):
             self.record_epochs(partition, end)
+        return ends, logs
+
+    def audit(self) -> None:
+        """Lets the writers rest. Then the history must have no anomaly, and all replicas the same bytes."""
+        self.cluster.wait_until_whole()
+        self.work()
+        ends, logs = self.end_writing()
         self.fetch_offsets(are_marks_included=True)
         # An anomaly explains more than a reader that is stuck because of it, so it is looked for first.
         self.check_history(logs)
-        eventually(lambda: self.check_readers_reached(ends))
+        self.wait_for_readers(ends)
         self.check_history(logs)
-        self.cluster.wait_until_replicas_equal([TOPIC, *INTERNAL_TOPICS])
+        self.cluster.wait_until_replicas_equal(self.topics)
         self.cluster.check_no_panic()
 
     def check_no_errors(self) -> None:
         expect(self.history.errors[:5], [], "errors that the clients did not retry")
 
+    def counts(self) -> dict[str, int]:
+        return {
+            "records acknowledged": len(self.history.acked),
+            "read": sum(map(len, self.history.reads.values())),
+            "transactions committed": len(self.history.units["committed"]),
+            "aborted": len(self.history.units["aborted"]),
+            "offsets committed": sum(map(len, self.history.stored.values())),
+        }
+
     def report_counts(self) -> None:
         with self.lock:
-            counts = {
-                "records acknowledged": len(self.history.acked),
-                "read": sum(map(len, self.history.reads.values())),
-                "transactions committed": len(self.history.units["committed"]),
-                "aborted": len(self.history.units["aborted"]),
-                "offsets committed": sum(map(len, self.history.stored.values())),
-            }
+            counts = self.counts()
         summary = ", ".join(f"{count} {what}" for what, count in counts.items())
         note(f"           {summary}, {len(self.history.errors)} errors reported by clients")
         note(f"           {self.renumbered_count} records that librdkafka wrote again in a new epoch")

@@ -16,8 +16,9 @@ import ask
 from load import READERS, TOPIC, Load
 from network import run
 from nodes import CONTROLLER_PORT, INTERNAL_PORT, cut, start, stop
-from replicas import INTERNAL_TOPICS, MIN_ISR, Broker, ReplicatedCluster, batches
-from runner import eventually, expect, note
+from queues import QUEUE_SETTINGS, QueueLoad, share_coordinator
+from replicas import INTERNAL_TOPICS, MIN_ISR, SHARE_STATE_TOPIC, Broker, ReplicatedCluster, batches
+from runner import eventually, note
 
 # Faults of a few seconds must outlast the timeouts, or no leader and no ISR would change.
 SHORT_TIMEOUTS = {
@@ -27,8 +28,10 @@ SHORT_TIMEOUTS = {
     "replica.socket.timeout.ms": 3000,
     "leader.imbalance.check.interval.seconds": 5,
 }
+# A repair closes the segment. Only that replica would then compact it, and differ from the others.
+NO_COMPACTION = {"log.cleaner.min.compaction.lag.ms": 86_400_000}
 HOLD_SECONDS = (0.2, 1.5, 4.5, 4.5, 6)
-ROLES = ("leader", "follower", "active controller", "group coordinator", "transaction coordinator")
+ROLES = ("leader", "follower", "active controller", "group coordinator", "transaction coordinator", "share coordinator")
 CLOCKS_TOPIC = "clocks"
 # A broker refuses records from more than an hour ahead of its clock.
 CLOCK_STEPS_SECONDS = (-3000, -60, 60, 3000)
@@ -159,7 +162,7 @@ def truncate(content: bytes, random: Random) -> bytes:
 def damage(change, strike: Strike) -> Iterator[None]:
     """Changes a segment of a node that is down. The end of the round reads every replica, which must mend it."""
     random, victim = strike.random, strike.victim
-    topic, is_orderly = random.choice([TOPIC, TOPIC, *INTERNAL_TOPICS]), random.random() < 0.5
+    topic, is_orderly = random.choice([TOPIC, TOPIC, *INTERNAL_TOPICS, SHARE_STATE_TOPIC]), random.random() < 0.5
     stop(victim) if is_orderly else victim.kill()
     pattern = f"{topic}-{strike.partition if topic == TOPIC else '*'}/*.log"
     segments = [path for path in sorted(victim.data.glob(pattern)) if any(batches(path.read_bytes()))]
@@ -212,11 +215,6 @@ def schedule(random: Random) -> Iterator[list[str]]:
 
 
 def holder_of(role: str, cluster: ReplicatedCluster, partition: int) -> Broker:
-    def coordinator(kind: int, key: str) -> Broker:
-        (found,) = ask.coordinators(cluster.nodes[0].external, kind, [key])
-        expect(found.error_code, 0, f"FindCoordinator of {key}")
-        return cluster.node(found.node_id)
-
     match role:
         case "leader":
             return cluster.leader_of(TOPIC, partition)
@@ -225,8 +223,10 @@ def holder_of(role: str, cluster: ReplicatedCluster, partition: int) -> Broker:
         case "active controller":
             return cluster.leader()
         case "group coordinator":
-            return eventually(lambda: coordinator(ask.GROUP, READERS[partition]))
-    return eventually(lambda: coordinator(ask.TRANSACTION, READERS[partition].removesuffix("-reader")))
+            return cluster.coordinator(ask.GROUP, READERS[partition])
+        case "share coordinator":
+            return share_coordinator(cluster, partition)
+    return cluster.coordinator(ask.TRANSACTION, READERS[partition].removesuffix("-reader"))
 
 
 def recover(cluster: ReplicatedCluster) -> None:
@@ -260,7 +260,7 @@ def play_round(load: Load, names: list[str], random: Random) -> float:
     seconds = time.monotonic() - healed
     log(f"  whole after {seconds:.1f} s")
     if names[0] in DAMAGES:
-        cluster.wait_until_replicas_equal([TOPIC, *INTERNAL_TOPICS])
+        cluster.wait_until_replicas_equal(load.topics)
         recover(cluster)
     load.fetch_offsets()
     load.work()
@@ -271,13 +271,13 @@ def torment(seed: int, seconds: float, rounds_min: int) -> None:
     """A slow machine takes longer for `rounds_min`, but leaves out none."""
     # libfaketime leaves files there when its process is killed.
     run("mount", "--types=tmpfs", "tmpfs", "/dev/shm")
-    with ReplicatedCluster(MIN_ISR | SHORT_TIMEOUTS) as cluster:
+    with ReplicatedCluster(MIN_ISR | SHORT_TIMEOUTS | NO_COMPACTION | QUEUE_SETTINGS) as cluster:
         for node in cluster.nodes:
             give_own_clock(node)
         cluster.start()
         stamping = {"message.timestamp.type": "LogAppendTime", "min.insync.replicas": 1}
         cluster.create(CLOCKS_TOPIC, [[1], [2], [3]], stamping)
-        with Load(cluster) as load:
+        with QueueLoad(cluster) as load:
             load.work()
             random, deadline = Random(seed), time.monotonic() + seconds
             faults, recoveries = Counter(), []

@@ -1,6 +1,7 @@
 """Shows the checker a sound history, and then the same with one anomaly after the other."""
 
-from history import RENUMBERING_WRITER, History, Logs
+from deliveries import QueueHistory
+from history import RENUMBERING_WRITER, Logs
 from runner import expect
 
 PLAIN, FIRST, SECOND = "a-plain/1/0", "a-idempotent/1/0", "a-idempotent/2/0"
@@ -13,7 +14,9 @@ EVENTS = f"""sent {PLAIN} 0; acked {PLAIN} 1; sent a-plain/2/0 0
     sent {ABORTED}/0 1; acked {ABORTED}/0 2; aborted {ABORTED}
     sent {UNSURE}/0 1; sent {UNSURE}/1 1; committing {UNSURE}
     read g 0 0 {PLAIN}; storing g 0 1; stored g 0 1; read g 0 1 {PLAIN}; storing g 0 2; stored g 0 2
-    read g 0 1 {PLAIN}; storing g 0 3; asking; fetched g 0 2; fetched g 0 3"""
+    read g 0 1 {PLAIN}; storing g 0 3; asking; fetched g 0 2; fetched g 0 3
+    fetching slow; fetching w; delivered w 0 1 {PLAIN}; finishing 0 1 accept; finished 0 1; delivered slow 0 1 {PLAIN}
+    finishing 0 0 reject; fetching w; delivered w 0 0 {PLAIN}; passed 0 2; letter 0 0 {PLAIN}"""
 LOGS = [{0: PLAIN, 1: PLAIN, 2: FIRST, 4: SECOND}, {0: f"{COMMITTED}/0"}]
 
 # The anomaly that must be the only one, further events, and changes to the logs by partition and offset.
@@ -35,11 +38,18 @@ PLANTS = [
     ("committed offset went back", "fetched g 0 1", {}),
     ("committed offset went back", "fetched g 0 -1", {}),
     ("offset that nobody committed", "fetched g 0 4", {}),
+    ("finished record returned", f"delivered w 0 1 {PLAIN}", {}),
+    ("unfinished record lost", "passed 0 3", {}),
+    ("unfinished record lost", f"delivered w 0 2 {FIRST}; passed 0 3", {}),
+    ("dead letter lost", "finishing 0 2 reject; passed 0 3", {}),
+    ("dead letter of an accepted record", f"letter 0 1 {PLAIN}", {}),
+    ("inconsistent offsets", "delivered w 0 0 a-plain/2/0", {}),
+    ("inconsistent offsets", "letter 0 0 a-plain/2/0", {}),
 ]
 
 
 def kinds_found(events: str, changes: dict[tuple[int, int], str | None]) -> list[str]:
-    history = History()
+    history = QueueHistory()
     for event in filter(None, f"{EVENTS};{events}".replace("\n", ";").split(";")):
         history.add(event)
     logs: Logs = [dict(log) for log in LOGS]

@@ -8,6 +8,7 @@ from load import TOPIC, Load
 from nemesis import SHORT_TIMEOUTS
 from network import run
 from nodes import start
+from queues import QUEUE_SETTINGS
 from replicas import MIN_ISR, Broker, ReplicatedCluster
 
 POWER_OFF = Path(os.environ["SUPPORT"]) / "disk/power_off.py"
@@ -36,12 +37,12 @@ def cut_power(nodes: list[Broker]) -> None:
         mount(node)
 
 
-def lose_power() -> None:
+def lose_power(load_type: type[Load]) -> None:
     """In every other round one node goes first, so that the logs differ when the others follow."""
-    with ReplicatedCluster(MIN_ISR | SHORT_TIMEOUTS | {"log.flush.interval.messages": 1}) as cluster:
+    with ReplicatedCluster(MIN_ISR | SHORT_TIMEOUTS | QUEUE_SETTINGS | {"log.flush.interval.messages": 1}) as cluster:
         for node in cluster.nodes:
             give_ext4_disk(node)
-        with Load(cluster.start()) as load:
+        with load_type(cluster.start()) as load:
             forgotten = 0
             for number in range(4):
                 load.work()

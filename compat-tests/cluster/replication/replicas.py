@@ -15,6 +15,7 @@ from runner import eventually, expect
 from wire import call
 
 INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state"]
+SHARE_STATE_TOPIC = "__share_group_state"
 # The suite `cluster` sets these. Here they are left to their defaults.
 DEFAULTS = [
     "broker.session.timeout.ms",
@@ -29,6 +30,7 @@ MIN_ISR = {"min.insync.replicas": 2}
 HTTP_PORT = 9664
 # The replica id with which Kafka's tools read from followers.
 DEBUGGING_CONSUMER = -2
+EARLIEST = -2
 
 
 class Broker(Node):
@@ -63,9 +65,16 @@ def batches(records: bytes) -> Iterator[bytes]:
         start = end
 
 
-def read_replica(node: Node, topic: str, partition: int, end: int) -> list[bytes]:
+def log_start(node: Node, topic: str, partition: int) -> int:
+    topics = [{"name": topic, "partitions": [{"partition_index": partition, "timestamp": EARLIEST}]}]
+    (found,) = call(node.external, "ListOffsets", 7, replica_id=-1, topics=topics).topics[0].partitions
+    expect(found.error_code, 0, f"ListOffsets of {topic}-{partition}")
+    return found.offset
+
+
+def read_replica(node: Node, topic: str, partition: int, end: int, start: int = 0) -> list[bytes]:
     """The batches below the offset `end`, as this replica serves them."""
-    found, offset = [], 0
+    found, offset = [], start
     while offset < end:
         wanted = {"partition": partition, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
         topics = [{"topic": topic, "partitions": [wanted]}]
@@ -133,6 +142,14 @@ class ReplicatedCluster(Cluster):
 
         return eventually(find)
 
+    def coordinator(self, kind: int, key: str) -> Broker:
+        def find() -> Broker:
+            (found,) = call(self.nodes[0].external, "FindCoordinator", 6, key_type=kind, coordinator_keys=[key]).coordinators
+            expect(found.error_code, 0, f"FindCoordinator of {key}")
+            return self.node(found.node_id)
+
+        return eventually(find)
+
     def check_no_exit(self) -> None:
         """Waiting would not help, so this raises an error that `eventually` does not wait out."""
         for node in self.nodes:
@@ -162,7 +179,9 @@ class ReplicatedCluster(Cluster):
         end = ask.log_end(self.leader_of(topic, index), topic, index)
         expect(end.error_code, 0, f"ListOffsets of {topic}-{index}")
         ids = self.partition(topic, index).replica_nodes
-        first, *others = (read_replica(self.node(id), topic, index, end.offset) for id in ids)
+        # No other log may lose its beginning.
+        start = log_start(self.leader_of(topic, index), topic, index) if topic == SHARE_STATE_TOPIC else 0
+        first, *others = (read_replica(self.node(id), topic, index, end.offset, start) for id in ids)
         for id, other in zip(ids[1:], others):
             differing = [int.from_bytes(one[:8], "big") for one, same in zip(first, other) if one != same]
             expect(differing[:5], [], f"offsets of {topic}-{index} that differ between nodes {ids[0]} and {id}")

@@ -12,6 +12,9 @@ import nemesis
 import operators
 import planted
 import power
+import queue_faults
+from load import Load
+from queues import QueueLoad
 from runner import main
 
 # A seed that has found a bug belongs here.
@@ -24,11 +27,14 @@ CI_EVENTS = [
 ]
 # Each round takes eight clusters, and the network has addresses for 84.
 LONG_EVENT_ROUNDS = 3
+TIER = os.environ.get("TIER", "ci")
+# The random faults last a fixed time, so they always have the share group. It would prolong the events on the disks.
+DISK_LOAD = Load if TIER == "ci" else QueueLoad
 
 
 def nemesis_tests() -> dict:
     seeds, seconds = SEEDS, CI_SECONDS
-    if os.environ.get("TIER") == "long":
+    if TIER == "long":
         seeds, seconds = random.sample(range(1 << 32), LONG_SEEDS), LONG_SECONDS
     if seed := os.environ.get("OTTLA_FAULTS_SEED"):
         seeds, seconds = [int(seed)], seconds / len(seeds)
@@ -40,23 +46,28 @@ def nemesis_tests() -> dict:
 
 
 def event_tests() -> dict:
-    tier, chosen = os.environ.get("TIER", "ci"), os.environ.get("OTTLA_FAULTS_SEED")
+    chosen = os.environ.get("OTTLA_FAULTS_SEED")
     seed = int(chosen or SEEDS[0])
-    runs = [(series, seed) for series in (CI_EVENTS if tier == "ci" else [[name] for name in events.EVENTS])]
-    if tier == "long":
+    runs = [(series, seed) for series in (CI_EVENTS if TIER == "ci" else [[name] for name in events.EVENTS])]
+    if TIER == "long":
         seeds = [seed] if chosen else random.sample(range(1 << 32), LONG_EVENT_ROUNDS)
         harmless = [name for name, event in events.EVENTS.items() if event.allows_load]
         for seed in seeds:
             runs.append((random.Random(seed).sample(harmless, len(harmless)), seed))
             runs.extend(([name], seed) for name in events.EVENTS if name not in harmless)
-    return {f"the promise holds after {', '.join(series)} (seed {seed})": partial(events.play, series, seed) for series, seed in runs}
+    play = partial(events.play, load_type=DISK_LOAD)
+    return {f"the promise holds after {', '.join(series)} (seed {seed})": partial(play, series, seed) for series, seed in runs}
 
 
 tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
 tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
 tests |= damaged.TESTS
 tests["nodes find each other again after their names have led to the wrong ones"] = names.mislead
-tests["with flush.messages=1, a power loss on all nodes loses nothing"] = power.lose_power
+tests["with flush.messages=1, a power loss on all nodes loses nothing"] = partial(power.lose_power, DISK_LOAD)
 tests["the ledger notices each planted loss"] = events.check_plants
+tests["the checker notices a planted loss and a planted redelivery in a queue"] = queue_faults.check_plants
+if TIER != "ci":
+    for fault, is_paused in {"cut off": False, "paused": True}.items():
+        tests[f"a queue's deposed leader that was {fault} hands out no finished record"] = partial(queue_faults.depose_leader, is_paused)
 
 main(tests | event_tests() | nemesis_tests(), {}, operators.discard)

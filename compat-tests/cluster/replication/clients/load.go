@@ -34,6 +34,10 @@ type writer struct {
 }
 
 func main() {
+	if len(os.Args) > 3 {
+		runWorkers(os.Args[3])
+		return
+	}
 	pauseChanged.Store(make(chan struct{}))
 	go write("plain", kgo.DisableIdempotentWrite())
 	go write("idempotent")
