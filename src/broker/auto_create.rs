@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::convert::arc_str;
+use super::convert::{arc_str, wire_str};
 use super::forwarding::forward_until;
 use super::handlers::{Call, create_topics};
 use super::internal_topics::{MIN_ISR_KEY, automatic_factor, automatic_min_isr};
@@ -18,6 +18,7 @@ use ottla_base::env::Instant;
 use ottla_base::telemetry::RateLimit;
 use ottla_config::ConfigSource;
 use ottla_controller::{NewTopic, check_topic_name};
+use ottla_metadata::is_internal_topic;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest};
@@ -156,20 +157,10 @@ pub async fn create_missing_topics(
     drop(image);
     let mut rejected = HashMap::new();
     if !topics.is_empty() {
-        match broker.reserve_topics(&topics) {
-            Ok(_reservation) => {
-                let rejections = create_once(broker, Some(call), topics).await.into_iter();
-                rejected.extend(rejections.map(|topic| {
-                    let code = ErrorCode::try_from(topic.error_code);
-                    (arc_str(&topic.name), code.unwrap_or(ErrorCode::UnknownServerError))
-                }));
-            }
-            Err(_) => {
-                let over_quota =
-                    topics.into_iter().filter(|topic| broker.new_partition_count(topic).is_some());
-                rejected.extend(over_quota.map(|topic| (topic.name, PartitionMemoryError::CODE)));
-            }
-        }
+        rejected.extend(create_once(broker, Some(call), topics).await.into_iter().map(|topic| {
+            let code = ErrorCode::try_from(topic.error_code);
+            (arc_str(&topic.name), code.unwrap_or(ErrorCode::UnknownServerError))
+        }));
     }
     let code = |name: &Arc<str>| match check_topic_name(name) {
         Ok(()) => rejected.get(name).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition),
@@ -206,7 +197,7 @@ pub fn new_topic(broker: &Broker, name: &str) -> NewTopic {
 }
 
 /// Requests the topics that are still missing once no other request is creating them. Returns those
-/// that the controller rejected for good.
+/// that find no memory, or that the controller rejected for good.
 pub async fn create_once(
     broker: &Broker,
     client: Option<&Call<dyn Sync>>,
@@ -223,7 +214,19 @@ pub async fn create_once(
         if topics.is_empty() {
             return Vec::new();
         }
-        broker.create_topics_for(client, &topics, deadline).await
+        // A coordinator's topic is needed however short memory is.
+        let is_exempt = client.is_none() && topics.iter().all(|it| is_internal_topic(&it.name));
+        match (!is_exempt).then(|| broker.reserve_topics(&topics)).transpose() {
+            Ok(_reservation) => broker.create_topics_for(client, &topics, deadline).await,
+            Err(error) => {
+                let rejection = CreatableTopicResult::default()
+                    .with_error_code(PartitionMemoryError::CODE as i16)
+                    .with_error_message(Some(error.to_string().into()));
+                topics.retain(|topic| broker.new_partition_count(topic).is_some());
+                let reject = |it: &NewTopic| rejection.clone().with_name(wire_str(&it.name).into());
+                topics.iter().map(reject).collect()
+            }
+        }
     };
     let mut results = clock.timeout_at(deadline, creation).await.unwrap_or_default();
     use ErrorCode::{NotController, RequestTimedOut, ThrottlingQuotaExceeded, TopicAlreadyExists};

@@ -73,7 +73,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Headroom};
-use ottla_base::telemetry::Metrics;
+use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_config::BrokerConfig;
 use ottla_controller::GROUP_FEATURE;
 use ottla_coordinator::group::GroupCoordinator;
@@ -128,6 +128,7 @@ pub struct Broker {
     pub quotas: Arc<ClientQuotas>,
     pub client_metrics: ClientMetrics,
     pub auto_creations: AutoCreations,
+    pub feature_warnings: RateLimit,
     pub headroom: Headroom,
     pub partition_memory: PartitionMemoryLimit,
     /// `None` without a memory ceiling.
@@ -160,6 +161,13 @@ impl Broker {
         let config = self.config.load();
         let is_configured = config.group.rebalance_protocols.iter().any(|name| name == "consumer");
         is_configured && self.image().feature_level(GROUP_FEATURE) > 0
+    }
+
+    /// The client's own error does not say that an older cluster lacks the feature.
+    fn warn_of_feature(&self, effect: &str, level: &str) {
+        if self.feature_warnings.try_acquire(self.env.clock.now().0).is_some() {
+            tracing::warn!("{effect}; run `kafka-features upgrade --feature {level}`");
+        }
     }
 
     /// Picks the broker that responses name as the controller, or -1 if none is alive. Any broker

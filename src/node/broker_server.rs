@@ -18,7 +18,7 @@ use crate::ports::socket_server::SocketServer;
 use crate::security::authorizer;
 use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
-use ottla_base::telemetry::ScrapedMetric;
+use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::Broker;
 use ottla_broker::cluster::{self, BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
@@ -245,6 +245,7 @@ fn assemble_broker(
         groups: coordinators.groups,
         txns: coordinators.txns,
         share_persister: coordinators.share_persister,
+        feature_warnings: RateLimit::once_per(std::time::Duration::from_secs(10)),
         markers: coordinators.markers,
         txn_peers: coordinators.txn_peers,
         producer_ids: coordinators.producer_ids,

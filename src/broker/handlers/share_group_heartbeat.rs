@@ -22,6 +22,7 @@ impl Handler for ShareGroupHeartbeatRequest {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let (request, response) = (&call.request, ShareGroupHeartbeatResponse::default());
         if !broker.has_share_groups() {
+            broker.warn_of_feature("a share consumer is refused", "share.version=2");
             return response.with_error_code(ErrorCode::UnsupportedVersion as i16);
         }
         if !is_valid_member_id(&request.member_id) {
@@ -36,6 +37,10 @@ impl Handler for ShareGroupHeartbeatRequest {
             client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
             client_host: format!("/{}", call.peer.ip()).into(),
         };
+        // This comes first, because a slow creation must not use up the first member's session.
+        if params.validate().is_ok() {
+            broker.ensure_internal_topic(SHARE_TOPIC).await;
+        }
         let result = match broker.groups.share_heartbeat(params).await {
             Ok(result) => result,
             Err(error) => {
@@ -43,8 +48,6 @@ impl Handler for ShareGroupHeartbeatRequest {
                 return response.with_error_code(code).with_error_message(error_message(&error));
             }
         };
-        // The initialization of the first group's partitions is waiting for this.
-        broker.ensure_internal_topic(SHARE_TOPIC).await;
         let assignment = result.assignment.map(|assignment| Assignment {
             topic_partitions: Vec::from_iter(assignment.into_iter().map(|(id, partitions)| {
                 TopicPartitions { topic_id: id.0, partitions: partitions.into_iter().collect() }

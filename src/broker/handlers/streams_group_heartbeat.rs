@@ -56,6 +56,9 @@ impl Handler for StreamsHeartbeat {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let failure = |code: ErrorCode| Self::Response::default().with_error_code(code as i16);
         if !broker.has_streams_groups() {
+            if broker.image().feature_level(STREAMS_FEATURE) == 0 {
+                broker.warn_of_feature("a Streams application is refused", "streams.version=1");
+            }
             return failure(ErrorCode::UnsupportedVersion);
         }
         match heartbeat(broker, call).await {
@@ -134,8 +137,6 @@ async fn create_topics(
         return Err(format!("Unauthorized to CREATE on topics {}", denied.join(", ")));
     }
     let topics = Vec::from_iter(topics.iter().map(to_new_topic));
-    let _reservation =
-        broker.reserve_topics(&topics).map_err(|error| format!("Creation failed: {error}"))?;
     let rejections = create_once(broker, Some(call), topics).await;
     let named = rejections.iter().take(NAMED_FAILURES_MAX).map(|topic| {
         format!("{} ({})", &**topic.name, topic.error_message.as_deref().unwrap_or_default())

@@ -47,9 +47,10 @@ impl ShareHost for Broker {
         let overrides = image.configs(&ConfigResource::group(group_id.clone()));
         let mut settings =
             ShareSettings::resolve(overrides.map(|it| &**it), &self.config.load().group);
-        settings
-            .dead_letter_topic
-            .take_if(|_| image.feature_level(SHARE_FEATURE) < DEAD_LETTER_LEVEL);
+        let is_unsupported = |_: &mut _| image.feature_level(SHARE_FEATURE) < DEAD_LETTER_LEVEL;
+        if settings.dead_letter_topic.take_if(is_unsupported).is_some() {
+            self.warn_of_feature("a group's dead-letter topic is ignored", "share.version=2");
+        }
         settings
     }
 
@@ -100,7 +101,6 @@ async fn create_topic(broker: &Broker, name: &str) -> Result<(), String> {
     let mut topic = new_topic(broker, name);
     topic.configs.push((ENABLE_KEY.to_owned(), Some("true".to_owned())));
     let topics = vec![topic];
-    let _reservation = broker.reserve_topics(&topics).map_err(|error| error.to_string())?;
     let Some(rejection) = create_once(broker, None, topics).await.pop() else { return Ok(()) };
     Err(format!("cannot create the topic: {}", rejection.error_message.as_deref().unwrap_or("")))
 }

@@ -50,7 +50,7 @@ impl ShareHeartbeatParams {
         Sender { member_id: &self.member_id, instance_id: None, epoch: self.member_epoch }
     }
 
-    fn validate(&self) -> Result<(), MembershipError> {
+    pub fn validate(&self) -> Result<(), MembershipError> {
         let is_blank = |text: &str| text.trim().is_empty();
         let names = [&self.group_id, &self.member_id, &self.client_id].into_iter();
         let mut names = names.chain(&self.rack_id).chain(self.topics.iter().flatten());
@@ -108,8 +108,12 @@ impl GroupDecider<'_> {
         if subscription != *previous.metadata {
             draft.push(ShareChange::Member(member_id.clone(), Some(Arc::new(subscription))));
         }
+        let group_epoch = draft.group.epoch.epoch;
         self.update_share_targets(&mut draft, cause);
-        if topics_changed || previous.current.epoch != draft.group.target_epoch.epoch {
+        // A topic that is deleted or no longer subscribed goes at once, without a new target.
+        if group_epoch != draft.group.epoch.epoch
+            || previous.current.epoch != draft.group.target_epoch.epoch
+        {
             self.take_target(&mut draft, &member_id);
         }
         self.write_draft(groups, &mut draft)?;
