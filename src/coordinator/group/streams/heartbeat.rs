@@ -140,9 +140,16 @@ impl GroupDecider<'_> {
             has_new_endpoints || is_uninformed || params.endpoint_epoch != watch.endpoint_epoch;
         // Tasks also change within an epoch. After a lost response, a member reports what it has.
         let assigned = || without_epochs(&member.current.assigned);
-        let has_missed_tasks = params.member_epoch < previous.current.epoch
-            || params.owned_tasks().is_some_and(|owned| owned != assigned());
-        let sends_tasks = is_joining || has_new_tasks || has_missed_tasks;
+        let is_owed_tasks = watch.members_owed_tasks.remove(&params.member_id);
+        let is_owed_tasks = params.owned_tasks().map_or(is_owed_tasks, |owned| owned != assigned());
+        // While a new target is due, a member would take its old tasks for the new ones.
+        let sends_tasks = is_joining
+            || has_new_tasks
+            || params.member_epoch < previous.current.epoch
+            || is_owed_tasks && draft.group.target_epoch.epoch >= draft.group.epoch.epoch;
+        if is_owed_tasks && !sends_tasks {
+            watch.members_owed_tasks.insert(params.member_id.clone());
+        }
         StreamsHeartbeatResult {
             is_description_required: can_describe && watch.request_description(now),
             endpoint_epoch: watch.endpoint_epoch,

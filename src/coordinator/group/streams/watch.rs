@@ -22,6 +22,8 @@ use ottla_protocol::messages::streams_group_heartbeat::{
 /// The first and the longest wait before another member is asked for the topology's description.
 const DESCRIPTION_BACKOFF_MIN: Duration = Duration::from_secs(30);
 const DESCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(3_600);
+/// How many tasks of a report are kept before the group knows its tasks. Members do not repeat one.
+const UNCHECKED_TASKS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub struct StreamsWatch {
@@ -33,6 +35,8 @@ pub struct StreamsWatch {
     /// The members whose endpoint epoch can be trusted. It starts again after a failover, and, as
     /// in Kafka, does not rise when a member leaves.
     pub informed_members: BTreeSet<MemberId>,
+    /// The members that have reported other tasks than they are assigned, and have not been told.
+    pub members_owed_tasks: BTreeSet<MemberId>,
     pub description: Option<Arc<TopologyDescription>>,
     description_deadline: Option<Instant>,
     description_backoff: Duration,
@@ -87,6 +91,7 @@ impl StreamsWatch {
     pub fn forget_member(&mut self, id: &MemberId) {
         self.reports.remove(id);
         self.informed_members.remove(id);
+        self.members_owed_tasks.remove(id);
     }
 
     /// A group that was empty starts a new run of its application, perhaps with other processors.
@@ -109,13 +114,15 @@ impl StreamsWatch {
 impl OffsetReport {
     /// A state directory may hold tasks that the group does not have, which are left out.
     pub fn merge(self, params: &StreamsHeartbeatParams, resolved: &ResolvedTopology) -> Self {
+        let count_max = if resolved.is_ready() { usize::MAX } else { UNCHECKED_TASKS_MAX };
         let convert = |offsets: &[TaskOffset]| {
             let known = offsets.iter().filter_map(|task| {
-                let (id, count) = resolved.task_counts.get_key_value(&task.subtopology_id)?;
-                let exists = (0..*count).contains(&task.partition);
+                let id = &resolved.topology.subtopology(&task.subtopology_id)?.subtopology_id;
+                let count = resolved.task_counts.get(id).copied().unwrap_or(i32::MAX);
+                let exists = (0..count).contains(&task.partition);
                 exists.then(|| ((id.clone(), task.partition), task.offset))
             });
-            Arc::new(TaskOffsets::from_iter(known))
+            Arc::new(TaskOffsets::from_iter(known.take(count_max)))
         };
         Self {
             offsets: params.task_offsets.as_deref().map_or(self.offsets, convert),

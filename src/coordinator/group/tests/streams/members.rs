@@ -153,3 +153,13 @@ fn offsets_are_kept_only_for_tasks_that_exist() {
     send(&mut fixture, StreamsHeartbeatParams { task_offsets, ..join("a") });
     assert_eq!(describe(&mut fixture).members[0].task_offsets.len(), 2);
 }
+
+#[test]
+fn offsets_are_kept_while_the_changelog_of_a_new_store_is_missing() {
+    let mut fixture = fixture(2, 0);
+    let task_offsets =
+        Some(vec![TaskOffset { subtopology_id: "0".into(), partition: 1, offset: 1 }]);
+    let topology = Some(topology("t +log +new"));
+    send(&mut fixture, StreamsHeartbeatParams { task_offsets, topology, ..join("a") });
+    assert_eq!(describe(&mut fixture).members[0].task_offsets.len(), 1);
+}
