@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::brokers::RunningBrokers;
 use super::{TestControl, TestError};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{TopicPartition, millis};
 use ottla_base::machine::SubmitError;
 use ottla_broker::Broker;
 
@@ -137,5 +137,6 @@ async fn sweep_logs(broker: Arc<Broker>, ahead_ms: i64) -> Result<usize, String>
     let deleted = deleted.await.map_err(|error| error.to_string())?;
     let compacted = broker.cleaner.compact_ahead(ahead_ms).await;
     compacted.map_err(|log| format!("{log} was not compacted; the broker's log says why"))?;
+    broker.replicas.shares.expire_ahead(millis(ahead_ms)).await;
     Ok(deleted)
 }

@@ -3,7 +3,7 @@
 //! Records and offsets may go back, but identities never do: topic ids, leader epochs, producer ids
 //! and members (D32). That is what lets clients stay connected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl TestControl {
             }
             let begin = |broker: &Arc<Broker>| LogRestore::begin(&broker.env, &broker.replicas);
             let restores = Vec::from_iter(running.brokers.iter().map(begin));
-            let (offsets, shares) = group_states(snapshot);
+            let (offsets, mut shares) = group_states(snapshot);
             let internal_topics: &[_] = match (offsets.is_empty(), shares.is_empty()) {
                 (true, true) => &[],
                 (false, true) => &[GROUP_TOPIC],
@@ -102,6 +102,7 @@ impl TestControl {
             // The directory of such a fork is new, and is removed if the start fails.
             let is_in_place = is_fork && self.skips_syncs();
             replace_logs(running, restores, &logs, snapshot, is_in_place).await?;
+            shares.extend(shares_at_end(running.list_shares().await?, &shares, &logs));
             running.replace_groups(offsets, shares).await
         };
         let explain = |reason| format!("the restore is incomplete, so repeat it: {reason}");
@@ -252,6 +253,23 @@ fn step<E: ToString>(
         restore.as_mut().map(work).transpose().map_err(|error| error.to_string())?;
         Ok(restore)
     }
+}
+
+/// A running share group that has no start in the snapshot goes on from the restored end. At `latest`
+/// it would otherwise miss what is written before its next fetch.
+fn shares_at_end(
+    live: Vec<(GroupShare, bool)>,
+    restored: &[GroupShare],
+    logs: &RestoredLogs,
+) -> Vec<GroupShare> {
+    let started = restored.iter().filter(|share| share.state.start_offset >= 0);
+    let started = BTreeSet::from_iter(started.map(|share| (&share.group_id, &share.partition)));
+    Vec::from_iter(live.into_iter().filter_map(|(mut share, has_members)| {
+        let is_reading = has_members && share.state.start_offset >= 0;
+        let end_offset = logs.get(&share.partition)?.0.restored_end_offset();
+        (share.state.start_offset, share.state.batches) = (end_offset, Vec::new());
+        (is_reading && !started.contains(&(&share.group_id, &share.partition))).then_some(share)
+    }))
 }
 
 fn group_states(snapshot: &Snapshot) -> (Vec<GroupOffset>, Vec<GroupShare>) {

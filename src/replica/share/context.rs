@@ -1,7 +1,8 @@
 //! What all share partitions of a broker have in common, and what they need of the layers above.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -10,12 +11,15 @@ use tokio::sync::{Semaphore, watch};
 
 use super::persister::SharePersister;
 use crate::fetch::ReplicaReader;
-use ottla_base::env::{Env, Headroom};
-use ottla_base::telemetry::{Metrics, RateLimit};
+use ottla_base::common::lock;
+use ottla_base::env::{Env, Headroom, Instant};
+use ottla_base::telemetry::Metrics;
 use ottla_config::ShareSettings;
 
 /// How many batches of dead letters are in memory at once.
 const DEAD_LETTER_BATCHES_MAX: usize = 2;
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const WARNED_GROUPS_MAX: usize = 50;
 
 /// Its error tells the operator what to do.
 pub type DeadLetterFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
@@ -50,7 +54,7 @@ pub(super) struct ShareContext {
     pub metrics: Arc<Metrics>,
     pub dead_letter_permits: Semaphore,
     pub is_stopped: watch::Sender<bool>,
-    warnings: RateLimit,
+    last_warnings: Mutex<BTreeMap<Arc<str>, Instant>>,
 }
 
 impl ShareContext {
@@ -60,12 +64,17 @@ impl ShareContext {
             metrics: metrics.clone(),
             dead_letter_permits: Semaphore::new(DEAD_LETTER_BATCHES_MAX),
             is_stopped: watch::Sender::new(false),
-            warnings: RateLimit::once_per(Duration::from_secs(10)),
+            last_warnings: Mutex::default(),
         }
     }
 
-    pub fn may_warn(&self) -> bool {
-        self.warnings.try_acquire(self.env.clock.now().0).is_some()
+    /// Each group has a turn of its own, or one group's trouble would hide that of all others.
+    pub fn may_warn(&self, group_id: &Arc<str>) -> bool {
+        let (now, mut warnings) = (self.env.clock.now(), lock(&self.last_warnings));
+        warnings.retain(|_, time| now - *time < WARNING_INTERVAL);
+        let has_turn = warnings.len() < WARNED_GROUPS_MAX && !warnings.contains_key(group_id);
+        warnings.extend(has_turn.then(|| (group_id.clone(), now)));
+        has_turn
     }
 
     /// Runs `work` in a task, until the broker stops.

@@ -66,7 +66,7 @@ impl SharePartition {
             }
             Err(reason) => {
                 metrics.failed_dead_letter_writes.with_label_values(&[group]).inc();
-                if self.context.may_warn() {
+                if self.may_warn() {
                     tracing::warn!(group, topic, reason, "cannot write dead letters, so they wait");
                 }
                 0
@@ -118,17 +118,18 @@ impl SharePartition {
         let records = data.flat_map(|(_, batch)| records_with_limit(&batch, RECORD_BYTES_MAX));
         let mut records = records.flatten().peekable();
         let (mut batch, now_ms) = (BatchBuilder::new(0), self.context.env.clock.wall_ms());
+        let fits = |record: &Record| HEADER_BYTES + size_bytes_max(record) <= bytes_max;
         for letter in letters {
             while records.next_if(|record| record.offset < letter.offset).is_some() {}
             let headers = self.headers_of(letter);
             let mut record = Record { offset: 0, timestamp: 0, key: None, value: None, headers };
             if let Some(mut copy) = records.next_if(|record| record.offset == letter.offset) {
                 copy.headers.extend_from_slice(&record.headers);
-                if HEADER_BYTES + size_bytes_max(&copy) <= bytes_max {
+                if fits(&copy) {
                     record = copy;
-                } else if self.context.may_warn() {
+                } else if fits(&record) && self.may_warn() {
                     tracing::warn!(
-                        partition = %self.replica.name(), letter.offset,
+                        group = &*self.key.group_id, partition = %self.replica.name(), letter.offset,
                         "a dead letter lacks its record: raise `max.message.bytes` of its topic"
                     );
                 }

@@ -59,7 +59,7 @@ impl FetchSource {
             let is_committed = call.settings.is_read_committed;
             let end = if is_committed { log.last_stable } else { log.high_watermark };
             self.share.deliver(|states| {
-                states.follow_log_start(log.log_start);
+                states.follow_log_start(log.log_start, &call.settings);
                 states.next_offset(&call.settings).map(|next| next..end)
             })
         });
@@ -192,6 +192,9 @@ impl ShareManager {
             } else if is_due {
                 return;
             } else {
+                for source in sources.iter().filter(|source| source.has_backlog()) {
+                    source.backlog.iter().for_each(|backlog| source.share.decline(backlog));
+                }
                 let _gauge_guard = GaugeGuard::new(&self.delayed_requests);
                 clock.timeout_at(deadline, wait_for_wakeup(call, sources)).await;
             }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::context::{ShareContext, ShareHost};
 use super::error::{ShareError, ShareSessionError};
-use super::partition::PartitionLease;
+use super::partition::{PartitionLease, RoundPurpose};
 use super::states::LockParams;
 use super::table::SharePartitionTable;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
@@ -167,7 +167,14 @@ impl ShareManager {
         let mut sessions = lock(&self.sessions);
         match sessions.get(&key) {
             Some(previous) => previous.interrupt(),
-            None if sessions.len() >= sessions_max => return Err(ShareSessionError::LimitReached),
+            None if sessions.len() >= sessions_max => {
+                // No room at all means that memory is short, which has a warning of its own.
+                if sessions_max > 0 && self.context.may_warn(&key.group_id) {
+                    let group = &*key.group_id;
+                    tracing::warn!(group, "a consumer waits; raise group.share.max.share.sessions");
+                }
+                return Err(ShareSessionError::LimitReached);
+            }
             None => {}
         }
         let (state, is_interrupted, interruption) = Default::default();
@@ -272,6 +279,16 @@ impl ShareManager {
     pub fn partitions_of(&self, key: &ShareSessionKey) -> Vec<TopicIdPartition> {
         let session = lock(&self.sessions).get(key).cloned();
         session.map_or_else(Vec::new, |it| lock(&it.state).partitions.keys().copied().collect())
+    }
+
+    /// Ends the locks that would expire within `ahead`, and waits until that is stored.
+    pub async fn expire_ahead(&self, ahead: Duration) {
+        let (shares, time) = (self.table.all(), self.context.env.clock.deadline_in(ahead));
+        shares.iter().for_each(|share| share.expire(time));
+        for round in Vec::from_iter(shares.iter().map(|it| it.check(RoundPurpose::Write))) {
+            // A round that fails is repeated by itself.
+            _ = round.wait().await;
+        }
     }
 
     /// Has all waiting fetches respond now.

@@ -8,7 +8,7 @@
 //! delivers only within [`WRITE_VALIDITY`] of one that succeeded, and its successor waits that out.
 
 use std::mem::{replace, take};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use ottla_protocol::records::share_state::{SharePartitionKey, ShareState};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often a share partition without locks looks whether it has been reset or deleted.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// A change reads the stored state first if the last read is this old. The state epoch of a group
 /// that was deleted and has come back may be too low to fence the write.
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,6 +74,8 @@ struct PartitionInner {
     /// Connects `wakeup` to the log while there are sessions.
     log_watch: Option<FetchWaiter>,
     expired_count: i64,
+    /// The last backlog that was too small for a fetch.
+    declined_backlog: Range<Offset>,
 }
 
 /// What this leader knows of the stored state. A reset shows in these, even if the group has been
@@ -158,6 +160,10 @@ impl SharePartition {
         Err(error)
     }
 
+    pub fn may_warn(&self) -> bool {
+        self.context.may_warn(&self.key.group_id)
+    }
+
     pub fn is_closed(&self) -> bool {
         lock(&self.inner).is_closed
     }
@@ -185,6 +191,14 @@ impl SharePartition {
 
     pub fn expired_count(&self) -> i64 {
         lock(&self.inner).expired_count
+    }
+
+    /// Wakes all waiting fetches, once for each `backlog`: it is too small for the one that was
+    /// woken, but others may ask for fewer bytes.
+    pub fn decline(&self, backlog: &Range<Offset>) {
+        if replace(&mut lock(&self.inner).declined_backlog, backlog.clone()) != *backlog {
+            self.wakeup.notify_waiters();
+        }
     }
 
     /// Changes the states for a fetch, and has that stored in the background.
@@ -215,6 +229,7 @@ impl SharePartition {
         let before = states.next_offset(settings);
         change(states)?;
         if states.next_offset(settings) != before {
+            inner.declined_backlog = 0..0;
             self.wakeup.notify_one();
         }
         let age = self.context.env.clock.now() - inner.last_check;
@@ -238,17 +253,17 @@ impl SharePartition {
         write.map(Some)
     }
 
-    /// Releases the records that `release` counts. Their member may have left the group long ago,
-    /// so the state may have been reset meanwhile.
-    pub fn release(self: &Arc<Self>, release: impl FnOnce(&mut RecordStates) -> i64) -> i64 {
+    /// Lets `release` free or finish records. Their member may have left the group long ago, so the
+    /// state may have been reset meanwhile.
+    pub fn release(self: &Arc<Self>, release: impl FnOnce(&mut RecordStates)) {
         let mut inner = lock(&self.inner);
-        let count = inner.records.as_mut().map_or(0, |(states, _)| release(states));
-        if count > 0 {
-            inner.needs_check = true;
+        let Some((states, _)) = &mut inner.records else { return };
+        release(states);
+        if states.is_dirty() {
+            (inner.needs_check, inner.declined_backlog) = (true, 0..0);
             self.start_rounds(inner);
             self.wakeup.notify_one();
         }
-        count
     }
 
     /// Has the stored state read, and all changes written.
@@ -376,7 +391,7 @@ impl SharePartition {
             ..0 => self.initial_offset(host, settings.offset_reset, log).await?,
             start => start,
         };
-        if start > log.log_end && self.context.may_warn() {
+        if start > log.log_end && self.may_warn() {
             tracing::warn!(
                 group = &*self.key.group_id, partition = %self.replica.name(), start, log.log_end,
                 "a share group starts beyond the end of the log, and skips all records until there"
@@ -442,16 +457,28 @@ impl SharePartition {
         Ok(())
     }
 
+    /// Ends the locks that are due at `time`, and finishes the records that the log no longer has.
+    pub fn expire(self: &Arc<Self>, time: Instant) {
+        let (Some(host), Ok(log)) = (self.host.upgrade(), self.log_offsets()) else { return };
+        let is_due = |states: &RecordStates| {
+            states.start() < log.log_start || states.next_deadline().is_some_and(|it| it <= time)
+        };
+        if self.inspect(is_due) == Some(true) {
+            let (settings, mut count) = (host.share_settings(&self.key.group_id), 0);
+            self.release(|states| {
+                count = states.expire_locks(time, &settings);
+                states.follow_log_start(log.log_start, &settings);
+            });
+            lock(&self.inner).expired_count += count;
+        }
+    }
+
     /// Does what is due at `now`, and returns when the next lock expires. A share partition without
     /// sessions stays for the sake of its metrics, unless memory is short.
     pub fn sweep(self: &Arc<Self>, now: Instant) -> Option<Instant> {
-        let host = self.host.upgrade().filter(|_| self.is_current())?;
+        self.expire(now);
+        let host = self.host.upgrade().filter(|_| !self.is_closed())?;
         let deadline = self.inspect(RecordStates::next_deadline).flatten();
-        if deadline.is_some_and(|deadline| deadline <= now) {
-            let settings = host.share_settings(&self.key.group_id);
-            let count = self.release(|states| states.expire_locks(now, &settings));
-            lock(&self.inner).expired_count += count;
-        }
         let mut inner = lock(&self.inner);
         if deadline.is_some() || inner.has_dead_letter_task {
             return deadline;

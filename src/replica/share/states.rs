@@ -156,8 +156,6 @@ pub(super) struct DeadLetter {
 #[derive(Debug)]
 pub(super) struct RecordStates {
     start: Offset,
-    /// Nothing below this is locked. It is above the start only while dead letters wait there.
-    log_start: Offset,
     /// They cover the offsets from the start to the end without a gap.
     ranges: Vec<RecordRange>,
     is_dirty: bool,
@@ -165,7 +163,7 @@ pub(super) struct RecordStates {
 
 impl RecordStates {
     pub fn load(start: Offset, batches: &[StateBatch], settings: &ShareSettings) -> Self {
-        let mut states = Self { start, log_start: 0, ranges: Vec::new(), is_dirty: false };
+        let mut states = Self { start, ranges: Vec::new(), is_dirty: false };
         for batch in batches {
             let offsets = batch.first_offset.max(states.end())..batch.last_offset.saturating_add(1);
             if offsets.is_empty() {
@@ -303,7 +301,7 @@ impl RecordStates {
         acknowledgements: &[Acknowledgement<'_>],
         lock: LockParams<'_>,
     ) -> Result<(), AcknowledgementError> {
-        let (mut previous, floor) = (-1, self.start.max(self.log_start));
+        let (mut previous, floor) = (-1, self.start);
         for it in acknowledgements.iter().filter(|it| it.last_offset >= floor) {
             if self.ranges.is_empty() || it.first_offset == previous {
                 return Err(AcknowledgementError::NotAcquired);
@@ -338,9 +336,8 @@ impl RecordStates {
         Ok(())
     }
 
-    /// Returns how many records the member held.
-    pub fn release_member(&mut self, member_id: &str, settings: &ShareSettings) -> i64 {
-        self.release_where(|range| range.is_held_by(member_id), settings)
+    pub fn release_member(&mut self, member_id: &str, settings: &ShareSettings) {
+        self.release_where(|range| range.is_held_by(member_id), settings);
     }
 
     /// Returns how many locks have expired.
@@ -378,11 +375,13 @@ impl RecordStates {
         self.archive(offsets, RecordRange::is_available);
     }
 
-    /// Finishes the records that the log no longer has. Their dead letters are still written.
-    pub fn follow_log_start(&mut self, log_start: Offset) {
+    /// Finishes the records that the log no longer has, except those that may yet get a dead letter.
+    pub fn follow_log_start(&mut self, log_start: Offset, settings: &ShareSettings) {
         if log_start > self.start {
-            self.log_start = log_start;
-            self.archive(0..log_start, |it| it.is_available() || it.deadline().is_some());
+            let ends_locks = settings.dead_letter_topic.is_none();
+            self.archive(0..log_start, |it| {
+                it.is_available() || ends_locks && it.deadline().is_some()
+            });
         }
     }
 
@@ -412,7 +411,7 @@ impl RecordStates {
         self.settle();
     }
 
-    fn archive(&mut self, offsets: Range<Offset>, is_due: fn(&RecordRange) -> bool) {
+    fn archive(&mut self, offsets: Range<Offset>, is_due: impl Fn(&RecordRange) -> bool) {
         self.extend_to(offsets.end);
         for range in self.isolate(offsets).iter_mut().filter(|range| is_due(range)) {
             range.change_to(RecordState::Archived);

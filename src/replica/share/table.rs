@@ -18,6 +18,21 @@ use ottla_protocol::records::share_state::SharePartitionKey;
 const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
+const METRICS: [ScrapedMetric; 5] = [
+    ScrapedMetric::ShareLag,
+    ScrapedMetric::ShareInFlightRecords,
+    ScrapedMetric::ShareInFlightRanges,
+    ScrapedMetric::ShareWaitingDeadLetters,
+    ScrapedMetric::ShareExpiredLocks,
+];
+/// The lines of a share partition take more memory than its state, and no ceiling counts them.
+const METRIC_BYTES_MAX: usize = 2 << 20;
+/// About what a line takes beside the names of its group and topic.
+const METRIC_LINE_BYTES: usize = 90;
+
+/// The values of [`METRICS`] by group, topic and partition.
+type MetricSums<'a> = BTreeMap<(&'a str, &'a str, Option<i32>), [i64; METRICS.len()]>;
+
 pub(super) struct SharePartitionTable {
     context: Arc<ShareContext>,
     inner: Mutex<TableInner>,
@@ -46,7 +61,7 @@ impl SharePartitionTable {
         own.map(|(_, share)| share.clone()).collect()
     }
 
-    fn all(&self) -> Vec<Arc<SharePartition>> {
+    pub fn all(&self) -> Vec<Arc<SharePartition>> {
         lock(&self.inner).partitions.values().cloned().collect()
     }
 
@@ -115,26 +130,49 @@ impl SharePartitionTable {
         }
     }
 
+    /// Sums over partitions, then over topics and then over groups, until the lines fit.
     pub fn report(&self, page: &mut MetricsPage) {
-        for share in self.all() {
-            let Ok(log) = share.log_offsets() else { continue };
-            let expired_count = share.expired_count();
-            let values = share.inspect(|states| {
-                let unfinished = log.high_watermark - states.start() - states.finished_count();
-                let lag = unfinished.min(log.high_watermark - log.log_start).max(0);
-                [
-                    (ScrapedMetric::ShareLag, lag),
-                    (ScrapedMetric::ShareInFlightRecords, states.end() - states.start()),
-                    (ScrapedMetric::ShareInFlightRanges, states.range_count() as i64),
-                    (ScrapedMetric::ShareWaitingDeadLetters, states.dead_letter_count()),
-                    (ScrapedMetric::ShareExpiredLocks, expired_count),
-                ]
-            });
-            let index = share.key.partition.to_string();
-            let labels = [&*share.key.group_id, &*index, &*share.replica.topic];
-            for (metric, value) in values.into_iter().flatten() {
-                page.put_labelled(metric, &labels, value);
+        let shares = self.all();
+        if shares.is_empty() {
+            // An alert's query has a value on every broker.
+            page.put(ScrapedMetric::ShareWaitingDeadLetters, 0);
+        }
+        let sums = (0..=3).rev().find_map(|label_count| sum_metrics(&shares, label_count));
+        for ((group, topic, index), values) in sums.unwrap_or_default() {
+            let index = index.map(|index| index.to_string()).unwrap_or_default();
+            for (metric, value) in METRICS.into_iter().zip(values) {
+                page.put_labelled(metric, &[group, &index, topic], value);
             }
         }
     }
+}
+
+/// Keeps the first `label_count` labels. Returns `None` if the lines would be too many.
+fn sum_metrics(shares: &[Arc<SharePartition>], label_count: usize) -> Option<MetricSums<'_>> {
+    let (mut sums, mut size_bytes) = (MetricSums::new(), 0);
+    for share in shares {
+        let Some(values) = metric_values(share) else { continue };
+        let group = if label_count > 0 { &*share.key.group_id } else { "" };
+        let topic = if label_count > 1 { &*share.replica.topic } else { "" };
+        let index = (label_count > 2).then_some(share.key.partition);
+        let sum = sums.entry((group, topic, index)).or_insert_with(|| {
+            size_bytes += METRICS.len() * (METRIC_LINE_BYTES + group.len() + topic.len());
+            Default::default()
+        });
+        sum.iter_mut().zip(values).for_each(|(sum, value)| *sum = value.saturating_add(*sum));
+        if size_bytes > METRIC_BYTES_MAX {
+            return None;
+        }
+    }
+    Some(sums)
+}
+
+fn metric_values(share: &SharePartition) -> Option<[i64; METRICS.len()]> {
+    let (log, expired_count) = (share.log_offsets().ok()?, share.expired_count());
+    share.inspect(|states| {
+        let unfinished = log.high_watermark - states.start() - states.finished_count();
+        let lag = unfinished.min(log.high_watermark - log.log_start).max(0);
+        let in_flight = states.end() - states.start();
+        [lag, in_flight, states.range_count() as i64, states.dead_letter_count(), expired_count]
+    })
 }

@@ -163,7 +163,7 @@ fn the_journal_has_a_share_fetch_that_only_acknowledges_but_no_idle_one() {
         let batches = vec![AcknowledgementBatch::default().with_acknowledge_types(vec![1])];
         let partitions = vec![FetchPartition::default().with_acknowledgement_batches(batches)];
         let topics = vec![FetchTopic { topic_id: topic_id(bench.node, "t"), partitions }];
-        bench.client.call_as_node(&fetch_request(2).with_topics(topics)).await;
+        bench.client.call_as_node(&fetch_request(2).with_max_wait_ms(0).with_topics(topics)).await;
         assert_eq!(fetch(&bench.client, 3).await, (0, None));
         let entries = bench.entries(JournalQuery::default()).await;
         assert_eq!(entries.iter().filter(|entry| entry.api == "ShareFetch").count(), 2);

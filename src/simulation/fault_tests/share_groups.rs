@@ -47,7 +47,11 @@ fn a_reset_empties_share_groups_and_a_restore_brings_their_states_back() {
         // A group of another type takes the free id.
         assert_eq!(bench.commit("left").await, [0, 0]);
 
+        heartbeat(&bench, "later", 0).await;
+        persister.write(&key("later"), epoch, state.clone()).await.unwrap();
+
         bench.control.restore(snapshot).await.unwrap();
+        assert_eq!(read("later").await, Ok((2, vec![])), "it goes on from the snapshot's end");
         for id in ["live", "left"] {
             assert_eq!(read(id).await, Ok((0, state.batches.clone())));
         }

@@ -40,6 +40,7 @@ async fn a_copy_keeps_its_headers_and_one_that_cannot_be_made_blocks_nothing() {
     let member = queue.join("a");
     queue.fetch(&member, about(9)).await;
     queue.node.partition(0).delete_records(1).unwrap();
+    assert_eq!(queue.fetch(&member, about(9)).await, []);
     queue.acknowledge(&member, 0..4, &[Reject]).await.unwrap();
     queue.sleep(1).await;
     let letters = &queue.world().letters;

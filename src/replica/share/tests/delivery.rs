@@ -195,3 +195,54 @@ async fn sessions_and_their_unknown_partitions_are_limited() {
     assert!(queue.shares().update_session(&member, unknown, std::iter::empty()).is_err());
     assert_eq!((open(), open()), (Ok(()), Ok(())));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_that_waits_for_more_bytes_keeps_no_record_from_another() {
+    let queue = Queue::new(&[], &[]).await;
+    let (greedy, modest) = (queue.join("a"), queue.join("b"));
+    let start = queue.node.env.clock.now();
+    tokio::join!(
+        biased;
+        queue.fetch(&greedy, ShareFetchParams { min_bytes: 50_000, ..waiting(about(9)) }),
+        async {
+            queue.sleep(1).await;
+            assert_eq!(queue.fetch(&modest, waiting(about(9))).await, [(0..1, 1)]);
+            assert!(queue.node.env.clock.now() - start < Duration::from_secs(3));
+        },
+        async {
+            queue.sleep(2).await;
+            queue.append(1).await;
+        },
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn locks_expire_ahead_of_time_for_a_test() {
+    let queue = Queue::new(&[1], &[]).await;
+    let member = queue.join("a");
+    queue.fetch(&member, about(9)).await;
+    for (seconds, expected) in [(29, vec![]), (31, vec![(0..1, 2)]), (1 << 50, vec![(0..1, 3)])] {
+        queue.shares().expire_ahead(Duration::from_secs(seconds)).await;
+        assert_eq!(queue.fetch(&member, about(9)).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stored_start_follows_retention_while_no_consumer_runs() {
+    let queue = Queue::new(&[1, 1, 1], &[]).await;
+    queue.fetch(&queue.join("a"), about(1)).await;
+    queue.disconnect("a");
+    queue.node.partition(0).delete_records(2).unwrap();
+    queue.sleep(2).await;
+    assert_eq!(queue.world().start_offset, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn metrics_that_would_fill_megabytes_are_summed() {
+    let queue = Queue::new(&[3], &[]).await;
+    for number in 0..20 {
+        queue.fetch(&queue.join_group(&format!("{number:030000}"), "a"), about(1)).await;
+    }
+    let page = queue.node.metrics.render();
+    assert!(page.contains("ottla_share_partition_lag{group=\"\",partition=\"\",topic=\"\"} 60\n"));
+}

@@ -198,7 +198,11 @@ impl Queue {
     }
 
     fn join(&self, member: &str) -> ShareCall {
-        let key = ShareSessionKey { group_id: "g".into(), member_id: member.into() };
+        self.join_group("g", member)
+    }
+
+    fn join_group(&self, group: &str, member: &str) -> ShareCall {
+        let key = ShareSessionKey { group_id: group.into(), member_id: member.into() };
         let settings = self.host.share_settings(&key.group_id);
         let session = self.shares().open_session(key, connection_of(member), 100).unwrap();
         let call = ShareCall { host: self.host.clone(), session, settings, access: None };
