@@ -163,6 +163,17 @@ impl InstanceTable {
     }
 
     pub fn store(&mut self, client: &TelemetryClient<'_>, pushed: PushedPoints) {
+        let has_dropped = self.dropped_points > 0;
+        self.update_series(client, pushed);
+        if !has_dropped && self.dropped_points > 0 {
+            tracing::warn!(
+                "metrics that clients push are dropped; subscribe to fewer, or raise \
+                 ottla.client.metrics.max.series"
+            );
+        }
+    }
+
+    fn update_series(&mut self, client: &TelemetryClient<'_>, pushed: PushedPoints) {
         self.dropped_points += pushed.dropped_count;
         let Some(Instance { series, expiry, .. }) = self.instances.get_mut(&key_of(client)) else {
             self.dropped_points += pushed.points.len();
