@@ -117,6 +117,34 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: kafka_server_share_coordinator_metrics_state_failed_num_partitions{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_server_share_coordinator_metrics_state_failed_num_partitions{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaShareCoordinatorFailed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: A partition of __share_group_state cannot be loaded, so its queues stand still.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_share_partition_waiting_dead_letters{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_share_partition_waiting_dead_letters{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaDeadLettersWait
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Dead letters cannot be written, which will stop their queue. The broker's log says why.
+
+  - interval: 1m
+    input_series:
       - series: ottla_log_corrupt_segments{job="ottla", instance="ill"}
         values: "1x30"
       - series: ottla_log_corrupt_segments{job="ottla", instance="well"}

@@ -87,6 +87,20 @@ groups:
         annotations:
           summary: A partition of __consumer_offsets cannot be loaded, so its groups stand still.
 
+      - alert: OttlaShareCoordinatorFailed
+        expr: kafka_server_share_coordinator_metrics_state_failed_num_partitions{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A partition of __share_group_state cannot be loaded, so its queues stand still.
+
+      - alert: OttlaDeadLettersWait
+        expr: ottla_share_partition_waiting_dead_letters{job="ottla"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Dead letters cannot be written, which will stop their queue. The broker's log says why.
+
       - alert: OttlaSegmentCorrupt
         expr: ottla_log_corrupt_segments{job="ottla"} > 0
         for: 5m
