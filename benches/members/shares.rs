@@ -26,6 +26,8 @@ const RECORD: [u8; 100] = [b'v'; 100];
 /// A fetch gets whole batches, so they are no larger than it asks for.
 const BATCH_RECORDS_MAX: usize = 100;
 const ACCEPT: i8 = 1;
+/// UNKNOWN_TOPIC_OR_PARTITION and NOT_LEADER_OR_FOLLOWER.
+const NOT_CREATED_CODES: [i16; 2] = [3, 6];
 /// Ends the fetches that find nothing once all records are accepted.
 const WAIT_MS: i32 = 100;
 
@@ -82,11 +84,26 @@ async fn fill(
     let topic = TopicProduceData::default().with_name(NAME).with_partition_data(data.collect());
     let request = ProduceRequest::default().with_acks(1).with_topic_data(vec![topic]);
     for _ in 0..batches {
-        let response = client.call(12, &request).await?;
-        let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        check("Produce", results.map(|result| result.error_code))?;
+        produce(client, request.clone()).await?;
     }
     Ok(())
+}
+
+/// Repeats the request for the partitions that the broker has not created yet.
+async fn produce(client: &mut Client, mut request: ProduceRequest) -> BenchResult<()> {
+    loop {
+        let response = client.call(12, &request).await?;
+        let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let (missing, others): (Vec<_>, Vec<_>) =
+            results.partition(|result| NOT_CREATED_CODES.contains(&result.error_code));
+        check("Produce", others.iter().map(|result| result.error_code))?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let data = &mut request.topic_data[0].partition_data;
+        data.retain(|data| missing.iter().any(|result| result.index == data.index));
+        back_off().await;
+    }
 }
 
 /// Creates the group, and returns the topic as a fetch names it.
