@@ -5,7 +5,6 @@ import java.security.KeyPair;
 import java.security.KeyPairGenerator;
 import java.util.List;
 
-import kafka.api.AuthorizerIntegrationTest;
 import kafka.api.EndToEndAuthorizationTest;
 import kafka.api.QuotaTestClients;
 
@@ -16,8 +15,8 @@ import net.bytebuddy.dynamic.DynamicType;
 import net.bytebuddy.dynamic.loading.ClassReloadingStrategy;
 import net.bytebuddy.matcher.ElementMatchers;
 
+import org.apache.kafka.clients.consumer.ShareConsumerTest;
 import org.apache.kafka.common.metrics.KafkaMetric;
-import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.server.quota.QuotaType;
 import org.apache.kafka.test.TestSslUtils;
 
@@ -34,10 +33,13 @@ public final class Adaptations {
 
     static void install() {
         ByteBuddyAgent.install();
+        apply(ShareConsumerTest.class, new Change(BrokerMetrics.class, "verifyYammerMetricCount"));
+        if (!Mode.isSecured()) {
+            return;
+        }
         // Their limits of 15 to 120 s are too short for a busy machine. `KitMain` still ends a test that hangs.
         System.setProperty("junit.jupiter.execution.timeout.mode", "disabled");
         apply(TestSslUtils.class, new Change(ReusedKey.class, "generateKeyPair"));
-        apply(AuthorizerIntegrationTest.class, new Change(ServedApis.class, "sendRequests"));
         apply(EndToEndAuthorizationTest.class, new Change(BrokerMetrics.class, "confirmReauthenticationMetrics"));
         apply(QuotaTestClients.class,
             new Change(BrokerMetrics.class, "verifyThrottleTimeMetric", "verifyThrottleTimeRequestChannelMetric"),
@@ -57,18 +59,6 @@ public final class Adaptations {
         @Advice.OnMethodEnter(skipOn = Advice.OnNonDefaultValue.class)
         public static boolean enter() {
             return true;
-        }
-    }
-
-    /** The tests that go through all APIs leave out those of share and streams groups, which Ottla does not serve. */
-    public static final class ServedApis {
-        @Advice.OnMethodEnter
-        public static void enter(@Advice.Argument(0) scala.collection.mutable.Map<ApiKeys, ?> requests) {
-            for (ApiKeys api : ApiKeys.values()) {
-                if (api.name().contains("SHARE_") || api.name().startsWith("STREAMS_")) {
-                    requests.remove(api);
-                }
-            }
         }
     }
 

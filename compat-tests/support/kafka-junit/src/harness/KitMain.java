@@ -34,7 +34,7 @@ public final class KitMain {
         if (Mode.isOneNode()) {
             OneReplica.install();
             OneNode.install();
-        } else if (Mode.isSecured()) {
+        } else {
             Adaptations.install();
         }
         // A tool that fails must not take the other tests with it.

@@ -1,0 +1,6 @@
+#!/bin/bash
+# run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : Kafka's own tests of Streams with group.protocol=streams
+here=$(dirname "$(readlink -f "$0")")
+. "${here%/compat-tests/*}/compat-tests/support/env"
+ensure_work
+exec "$SUPPORT/kafka-junit/run.sh" "$here" KitMain ONE_NODE "$@"
