@@ -15,10 +15,12 @@ one() { # one BOOTSTRAP NUMBER[/PART]
   WORK=$WORK/$2 "$SUPPORT/librdkafka/run.sh" "$1" "$number" | sed -E "s,^([A-Z]+ [^ ]+),\1${part:+/$part},"
 }
 export -f one
-# Mostly they wait.
-together() { printf "$bootstrap %s\n" "$@" | xargs -P 8 -L 1 bash -c 'one "$@"' one; }
+at_once() { printf "$bootstrap %s\n" "${@:2}" | xargs -P "$1" -L 1 bash -c 'one "$@"' one; }
 
-[ $# = 0 ] || { together "$@"; exit; }
-together {0170..0173} 0177 0184 0175 {0178..0181} 0185 "${concurrency[@]/#/0174/}"
+[ $# = 0 ] || { at_once 2 "$@"; exit; }
+# These mostly wait. The parts of 0174 work, and have deadlines.
+at_once 7 {0170..0173} 0177 0184 0175 {0178..0181} 0185 &
+at_once 2 "${concurrency[@]/#/0174/}"
+wait
 # It wants a commit within a second.
 one "$bootstrap" 0176
