@@ -89,13 +89,13 @@ group_keys! {
     /// Whether a streams group's assignments are computed on a background thread.
     "streams.assignor.offload.enable": bool = "true", Any,
         broker "group.streams.assignor.offload.enable", flag internal;
-    /// Interval at which members report the progress of their warm-up tasks.
+    /// Interval at which members report the offsets of their tasks.
     "streams.task.offset.interval.ms": i32 = "60000", AtLeast(1),
         broker "group.streams.task.offset.interval.ms", flag internal;
     /// Maximum number of warm-up replicas.
     "streams.num.warmup.replicas": i32 = "2", AtLeast(0),
         broker "group.streams.num.warmup.replicas", flag internal;
-    /// Client tags that standby replicas are spread over.
+    /// Client tags that members are asked to have. Standby tasks are not placed by them.
     "streams.rack.aware.assignment.tags": Vec<String> = "", Any,
         broker "group.streams.rack.aware.assignment.tags";
     /// Offsets that a client may be behind and still count as caught up.
