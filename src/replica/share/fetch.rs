@@ -193,7 +193,7 @@ impl ShareManager {
                 return;
             } else {
                 for source in sources.iter().filter(|source| source.has_backlog()) {
-                    source.backlog.iter().for_each(|backlog| source.share.decline(backlog));
+                    source.backlog.iter().for_each(|backlog| source.share.decline(backlog.end));
                 }
                 let _gauge_guard = GaugeGuard::new(&self.delayed_requests);
                 clock.timeout_at(deadline, wait_for_wakeup(call, sources)).await;
@@ -225,7 +225,8 @@ impl ShareManager {
                     unconfirmed = index + confirm_leaderships(call, rest, wanted, now).await;
                 }
                 let source = &mut sources[index];
-                if source.result.is_ok() {
+                // A session that has ended meanwhile would not release what it got now.
+                if source.result.is_ok() && !call.session.is_interrupted.load(Ordering::Acquire) {
                     source.result = self.acquire(call, source, &mut budget).await;
                 }
                 has_error |= source.result.is_err();

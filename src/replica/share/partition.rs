@@ -8,7 +8,7 @@
 //! delivers only within [`WRITE_VALIDITY`] of one that succeeded, and its successor waits that out.
 
 use std::mem::{replace, take};
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -74,8 +74,8 @@ struct PartitionInner {
     /// Connects `wakeup` to the log while there are sessions.
     log_watch: Option<FetchWaiter>,
     expired_count: i64,
-    /// The last backlog that was too small for a fetch.
-    declined_backlog: Range<Offset>,
+    /// The highest end of a backlog that was too small for a fetch, since the last release.
+    declined_end: Offset,
 }
 
 /// What this leader knows of the stored state. A reset shows in these, even if the group has been
@@ -193,10 +193,12 @@ impl SharePartition {
         lock(&self.inner).expired_count
     }
 
-    /// Wakes all waiting fetches, once for each `backlog`: it is too small for the one that was
-    /// woken, but others may ask for fewer bytes.
-    pub fn decline(&self, backlog: &Range<Offset>) {
-        if replace(&mut lock(&self.inner).declined_backlog, backlog.clone()) != *backlog {
+    /// Wakes all waiting fetches, once for each `end` of the backlog: it is too small for the one
+    /// that was woken, but others may ask for fewer bytes.
+    pub fn decline(&self, end: Offset) {
+        let mut inner = lock(&self.inner);
+        if end > inner.declined_end {
+            inner.declined_end = end;
             self.wakeup.notify_waiters();
         }
     }
@@ -229,7 +231,7 @@ impl SharePartition {
         let before = states.next_offset(settings);
         change(states)?;
         if states.next_offset(settings) != before {
-            inner.declined_backlog = 0..0;
+            inner.declined_end = 0;
             self.wakeup.notify_one();
         }
         let age = self.context.env.clock.now() - inner.last_check;
@@ -260,7 +262,7 @@ impl SharePartition {
         let Some((states, _)) = &mut inner.records else { return };
         release(states);
         if states.is_dirty() {
-            (inner.needs_check, inner.declined_backlog) = (true, 0..0);
+            (inner.needs_check, inner.declined_end) = (true, 0);
             self.start_rounds(inner);
             self.wakeup.notify_one();
         }
