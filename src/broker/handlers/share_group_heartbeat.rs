@@ -38,7 +38,7 @@ impl Handler for ShareGroupHeartbeatRequest {
             client_host: format!("/{}", call.peer.ip()).into(),
         };
         // This comes first, because a slow creation must not use up the first member's session.
-        if params.validate().is_ok() {
+        if broker.image().topic(SHARE_TOPIC).is_none() && params.validate().is_ok() {
             broker.ensure_internal_topic(SHARE_TOPIC).await;
         }
         let result = match broker.groups.share_heartbeat(params).await {

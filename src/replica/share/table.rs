@@ -137,7 +137,9 @@ impl SharePartitionTable {
             // An alert's query has a value on every broker.
             page.put(ScrapedMetric::ShareWaitingDeadLetters, 0);
         }
-        let sums = (0..=3).rev().find_map(|label_count| sum_metrics(&shares, label_count));
+        let readings =
+            Vec::from_iter(shares.iter().filter_map(|it| Some((&**it, metric_values(it)?))));
+        let sums = (0..=3).rev().find_map(|label_count| sum_metrics(&readings, label_count));
         for ((group, topic, index), values) in sums.unwrap_or_default() {
             let index = index.map(|index| index.to_string()).unwrap_or_default();
             for (metric, value) in METRICS.into_iter().zip(values) {
@@ -147,11 +149,12 @@ impl SharePartitionTable {
     }
 }
 
+type MetricReading<'a> = (&'a SharePartition, [i64; METRICS.len()]);
+
 /// Keeps the first `label_count` labels. Returns `None` if the lines would be too many.
-fn sum_metrics(shares: &[Arc<SharePartition>], label_count: usize) -> Option<MetricSums<'_>> {
+fn sum_metrics<'a>(readings: &[MetricReading<'a>], label_count: usize) -> Option<MetricSums<'a>> {
     let (mut sums, mut size_bytes) = (MetricSums::new(), 0);
-    for share in shares {
-        let Some(values) = metric_values(share) else { continue };
+    for &(share, values) in readings {
         let group = if label_count > 0 { &*share.key.group_id } else { "" };
         let topic = if label_count > 1 { &*share.replica.topic } else { "" };
         let index = (label_count > 2).then_some(share.key.partition);

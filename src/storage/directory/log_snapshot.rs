@@ -264,7 +264,10 @@ impl LogDir {
     pub fn stage_log(&self, params: &StageLogParams<'_>) -> Result<StagedLog, StorageError> {
         let dir = self.path.join(deleted_dir_name(&params.partition, self.context.random.uuid()));
         let files = &self.context.files;
-        let create = |path: &Path| files.open(path, OpenMode::CreateNew).map(drop);
+        let create = |path: &Path| {
+            self.create_partition_dir(&dir, params.topic_id, !params.snapshot.may_have_gaps)?;
+            Ok(files.open(path, OpenMode::CreateNew).map(drop).context("create", path)?)
+        };
         Ok(StagedLog(Some(self.build_log(&dir, params, create)?)))
     }
 
@@ -274,9 +277,15 @@ impl LogDir {
     /// # Errors
     /// A file operation has failed, here or in the snapshot.
     pub fn fill_log(&self, log: &mut Log, params: &StageLogParams<'_>) -> Result<(), StorageError> {
-        let empty_segment = log.active.file.path(FileKind::Log);
-        let reuse = |path: &Path| self.context.files.rename(&empty_segment, path);
-        let filled = self.build_log(&log.location.dir(), params, reuse)?;
+        let (dir, empty_segment) = (log.location.dir(), log.active.file.path(FileKind::Log));
+        let reuse = |path: &Path| {
+            // The metadata of a new log says that it was never compacted.
+            if params.snapshot.may_have_gaps {
+                self.create_partition_dir(&dir, params.topic_id, false)?;
+            }
+            Ok(self.context.files.rename(&empty_segment, path).context("create", path)?)
+        };
+        let filled = self.build_log(&dir, params, reuse)?;
         filled.location.succeed(&log.location);
         *log = filled;
         Ok(())
@@ -287,19 +296,14 @@ impl LogDir {
         &self,
         dir: &Path,
         params: &StageLogParams<'_>,
-        create_active_segment: impl FnOnce(&Path) -> std::io::Result<()>,
+        create_active_segment: impl FnOnce(&Path) -> Result<(), StorageError>,
     ) -> Result<Log, StorageError> {
-        let StageLogParams { topic_id, config, snapshot, now_ms, .. } = params;
+        let StageLogParams { config, snapshot, now_ms, .. } = params;
         let build = || -> Result<Log, StorageError> {
-            // A new log has the metadata already, and says that it was never compacted.
-            if snapshot.may_have_gaps || !self.context.files.exists(dir) {
-                self.create_partition_dir(dir, *topic_id, !snapshot.may_have_gaps)?;
-            }
             let mut loader = self.new_loader(dir.to_owned(), config.clone(), 0, *now_ms);
             loader.is_never_compacted = !snapshot.may_have_gaps;
             let mut log = loader.empty_log(snapshot.end_offset);
-            let path = log.active.file.path(FileKind::Log);
-            create_active_segment(&path).context("create", &path)?;
+            create_active_segment(&log.active.file.path(FileKind::Log))?;
             log.fill_from(params)?;
             Ok(log)
         };

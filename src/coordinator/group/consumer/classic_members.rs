@@ -87,7 +87,7 @@ impl GroupDecider<'_> {
         let update = self.update_subscription(&mut draft, member_id, before, subscription, None)?;
         self.update_consumer_epoch(&mut draft, update.topics_changed.then(|| cause.clone()));
         if downgrades {
-            let is_stale = draft.group.target_epoch.epoch < draft.group.epoch.epoch;
+            let is_stale = draft.group.has_stale_target();
             if !is_stale {
                 self.reconcile_member(&mut draft, member_id, update.topics_changed, Some(&owned))?;
             }

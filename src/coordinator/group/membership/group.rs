@@ -123,6 +123,11 @@ impl<K: GroupKind> Default for Group<K> {
 }
 
 impl<K: GroupKind> Group<K> {
+    /// Whether the group has changed since its target assignment was computed.
+    pub fn has_stale_target(&self) -> bool {
+        self.target_epoch.epoch < self.epoch.epoch
+    }
+
     /// Applies one record. The caller handles `Epoch(None)`, which deletes the whole group.
     pub fn apply(&mut self, change: &GroupChange<K>) {
         match change {

@@ -16,7 +16,7 @@ impl GroupDecider<'_> {
         let (group, settings) = (&draft.group, self.group_settings(K::TYPE, &draft.id));
         let quiet_ms = match self.watches.get(&draft.id).and_then(|watch| watch.last_change) {
             _ if settings.is_heartbeat_fixed => u128::MAX,
-            _ if group.target_epoch.epoch < group.epoch.epoch => 0,
+            _ if group.has_stale_target() => 0,
             Some(last_change) => (self.cx.now - last_change).as_millis(),
             None => u128::MAX,
         };

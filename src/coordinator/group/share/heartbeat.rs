@@ -163,7 +163,7 @@ impl GroupDecider<'_> {
             let (topic, assigned) = (group.state_topics().get(&id), assigned.remove(&id));
             topic.is_some_and(|topic| topic.initialized != assigned.unwrap_or_default())
         };
-        group.target_epoch.epoch >= group.epoch.epoch
+        !group.has_stale_target()
             && names.iter().filter_map(|name| self.image.topics().id(name)).any(is_unassigned)
     }
 

@@ -146,7 +146,7 @@ impl GroupDecider<'_> {
         let sends_tasks = is_joining
             || has_new_tasks
             || params.member_epoch < previous.current.epoch
-            || is_owed_tasks && draft.group.target_epoch.epoch >= draft.group.epoch.epoch;
+            || is_owed_tasks && !draft.group.has_stale_target();
         if is_owed_tasks && !sends_tasks {
             watch.members_owed_tasks.insert(params.member_id.clone());
         }
@@ -177,7 +177,7 @@ impl GroupDecider<'_> {
                 "The member's topology epoch {sent} is behind the group's topology epoch {current}."
             )));
         }
-        if draft.group.target_epoch.epoch < draft.group.epoch.epoch {
+        if draft.group.has_stale_target() {
             let is_first = self.timers.is_armed(&GroupTimer::InitialDelay(draft.id.clone()));
             let wait = if is_first { "initial rebalance delay" } else { "assignment interval" };
             let detail = format!("Assignment delayed due to the configured {wait}.");
