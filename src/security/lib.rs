@@ -2,6 +2,7 @@
 //!
 //! - `tls/`: key stores, rustls configurations, and the principal of a certificate.
 //! - `sasl/`: JAAS, and both sides of each mechanism, as exchanges of bytes.
+//! - `http.rs`: the HTTP client that fetches tokens and keys, which the tools share.
 //! - `session.rs`: who a connection's requests come from.
 //! - `authorizer.rs`: the [`Authorizer`] trait with its resources and operations.
 //! - `acl/`: ACLs, their filters, and the authorizer that decides by them.
@@ -15,6 +16,7 @@
 pub mod acl;
 mod authorizer;
 pub mod client_metrics;
+pub mod http;
 pub mod quota;
 pub mod sasl;
 mod session;

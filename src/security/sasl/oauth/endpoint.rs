@@ -5,18 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{
-    ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, LOCATION, USER_AGENT,
-};
-use hyper::{Request, Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
+use hyper::StatusCode;
+use hyper::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use rustls::ClientConfig;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
 
+use crate::http::{CallError, HttpRequest, HttpUrl};
 use crate::sasl::SaslConfigError;
 use crate::sasl::jaas::LoginModule;
 use crate::sasl::login_modules::file_url_path;
@@ -30,12 +25,8 @@ pub(super) const ALLOWED_URLS_PROPERTY: &str = "org.apache.kafka.sasl.oauthbeare
 pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 5;
-/// Some firewalls refuse a request without a product's name.
-const PRODUCT: &str = concat!("Ottla/", env!("CARGO_PKG_VERSION"));
 /// Kubernetes serves only the first type. As in Kafka, the answer's own type is not looked at.
 const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json, */*;q=0.2";
-
-type HttpRequest = Request<Full<Bytes>>;
 
 pub enum Endpoint {
     File(PathBuf),
@@ -46,15 +37,6 @@ pub struct HttpEndpoint {
     url: HttpUrl,
     allowed_urls: Vec<HttpUrl>,
     tls: Option<Arc<ClientConfig>>,
-}
-
-#[derive(Clone, PartialEq, Eq)]
-struct HttpUrl {
-    is_https: bool,
-    /// In lower case. An IPv6 address has its brackets.
-    host: String,
-    port: u16,
-    path_and_query: String,
 }
 
 /// The body of a POST, with its `Authorization` header.
@@ -116,68 +98,20 @@ impl Endpoint {
     }
 }
 
-impl HttpUrl {
-    fn parse(text: &str) -> Option<Self> {
-        let uri: Uri = text.parse().ok()?;
-        let authority = uri.authority().filter(|it| !it.as_str().contains('@'))?;
-        let is_https = match uri.scheme_str()? {
-            "http" => false,
-            "https" => true,
-            _ => return None,
-        };
-        // `Uri` takes a malformed port for none.
-        let port = match authority.as_str().strip_prefix(authority.host())? {
-            "" | ":" => default_port(is_https),
-            _ => uri.port_u16()?,
-        };
-        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        Some(Self {
-            is_https,
-            host: authority.host().to_ascii_lowercase(),
-            port,
-            path_and_query: format!("{}{query}", uri.path()),
-        })
-    }
-
-    /// Resolves the `Location` of a redirect from this URL.
-    fn join(&self, location: &str) -> Option<Self> {
-        let scheme = if self.is_https { "https" } else { "http" };
-        let server = format!("{scheme}://{}", self.address());
-        let path = self.path_and_query.split('?').next()?;
-        Self::parse(&match location.find([':', '/', '?']).map(|at| location.split_at(at)) {
-            Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
-            Some(("", rest)) if rest.starts_with("//") => format!("{scheme}:{location}"),
-            Some(("", rest)) if rest.starts_with('/') => format!("{server}{location}"),
-            Some(("", _)) => format!("{server}{path}{location}"),
-            _ => format!("{server}{}/{location}", path.rsplit_once('/')?.0),
-        })
-    }
-
-    fn address(&self) -> String {
-        format!("{}:{}", self.host, self.port)
-    }
-
-    fn request(&self, form: Option<Form<'_>>) -> Result<HttpRequest, CallError> {
-        let has_default_port = self.port == default_port(self.is_https);
-        let request = Request::get(&self.path_and_query)
-            .header(HOST, if has_default_port { self.host.clone() } else { self.address() })
-            .header(USER_AGENT, PRODUCT)
-            // A cache on the way would go on serving a key set without the newest key.
-            .header(CACHE_CONTROL, "no-cache");
-        Ok(match form {
-            None => request.header(ACCEPT, KEY_SET_TYPES).body(Full::default())?,
-            Some(Form { authorization, text }) => request
-                .method("POST")
-                .header(ACCEPT, "application/json")
-                .header(AUTHORIZATION, authorization.expose())
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(Full::from(text.to_owned()))?,
-        })
-    }
-}
-
-fn default_port(is_https: bool) -> u16 {
-    if is_https { 443 } else { 80 }
+fn request(url: &HttpUrl, form: Option<Form<'_>>) -> Result<HttpRequest, CallError> {
+    let request = url
+        .request()
+        // A cache on the way would go on serving a key set without the newest key.
+        .header(CACHE_CONTROL, "no-cache");
+    Ok(match form {
+        None => request.header(ACCEPT, KEY_SET_TYPES).body(Full::default())?,
+        Some(Form { authorization, text }) => request
+            .method("POST")
+            .header(ACCEPT, "application/json")
+            .header(AUTHORIZATION, authorization.expose())
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(Full::from(text.to_owned()))?,
+    })
 }
 
 impl HttpEndpoint {
@@ -206,7 +140,8 @@ impl HttpEndpoint {
     ) -> Result<Secret, CallError> {
         let mut url = self.url.clone();
         for _ in 0..=REDIRECTS_MAX {
-            let response = self.connect_and_send(&url, url.request(form)?, env).await?;
+            let response =
+                url.send(request(&url, form)?, self.tls.as_ref(), BODY_BYTES_MAX, env).await?;
             match response.status().as_u16() {
                 200..=299 => return to_text(response.body()),
                 301..=303 => form = None,
@@ -237,21 +172,7 @@ impl HttpEndpoint {
         };
         Err(format!("it redirects to {address}{remedy}"))
     }
-
-    async fn connect_and_send(
-        &self,
-        url: &HttpUrl,
-        request: HttpRequest,
-        env: &Env,
-    ) -> Result<Response<Vec<u8>>, CallError> {
-        let stream = env.net.connect_with(&env.tasks, &url.address()).await?;
-        let Some(config) = &self.tls else { return send(stream, request).await };
-        let name = tls::server_name(url.host.trim_matches(['[', ']']))?;
-        send(TlsConnector::from(config.clone()).connect(name, stream).await?, request).await
-    }
 }
-
-type CallError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Editors and servers also write byte order marks, UTF-16 and Latin-1.
 fn to_text(bytes: &[u8]) -> Result<Secret, CallError> {
@@ -272,40 +193,6 @@ fn describe_refusal(status: StatusCode, body: &[u8]) -> String {
     match CODES.iter().find(|code| body["error"] == **code) {
         Some(code) => format!("the answer is {status} ({code})"),
         None => format!("the answer is {status}"),
-    }
-}
-
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: HttpRequest,
-) -> Result<Response<Vec<u8>>, CallError> {
-    // Some gateways know the headers only as Java spells them.
-    let mut builder = hyper::client::conn::http1::Builder::new();
-    let (mut sender, connection) =
-        builder.title_case_headers(true).handshake(TokioIo::new(stream)).await?;
-    let response = async {
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let (mut body, mut bytes) = (Limited::new(body, BODY_BYTES_MAX), Vec::new());
-        while let Some(frame) = body.frame().await {
-            match frame {
-                Ok(frame) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
-                // Many servers end an answer without closing TLS. JSON shows that it is whole.
-                Err(_) if serde_json::from_slice::<Value>(&bytes).is_ok() => break,
-                Err(error) if head.status.is_success() => return Err(error),
-                Err(_) => break,
-            }
-        }
-        Ok(Response::from_parts(head, bytes))
-    };
-    // The connection moves the bytes only while it is polled. Its errors reach the response.
-    let connection = async {
-        drop(connection.await);
-        std::future::pending().await
-    };
-    tokio::select! {
-        biased;
-        response = response => response,
-        never = connection => never,
     }
 }
 

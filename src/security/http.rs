@@ -1,0 +1,135 @@
+//! One HTTP request on a connection of its own, to an identity provider or a schema registry.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{HOST, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper::{Request, Response, Uri};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+
+use crate::tls::server_name;
+use ottla_base::env::Env;
+
+/// Some firewalls refuse a request without a product's name.
+const PRODUCT: &str = concat!("Ottla/", env!("CARGO_PKG_VERSION"));
+
+pub(crate) type HttpRequest = Request<Full<Bytes>>;
+pub type CallError = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct HttpUrl {
+    pub is_https: bool,
+    /// In lower case. An IPv6 address has its brackets.
+    host: String,
+    port: u16,
+    pub path_and_query: String,
+}
+
+impl HttpUrl {
+    pub fn parse(text: &str) -> Option<Self> {
+        let uri: Uri = text.parse().ok()?;
+        let authority = uri.authority().filter(|it| !it.as_str().contains('@'))?;
+        let is_https = match uri.scheme_str()? {
+            "http" => false,
+            "https" => true,
+            _ => return None,
+        };
+        // `Uri` takes a malformed port for none.
+        let port = match authority.as_str().strip_prefix(authority.host())? {
+            "" | ":" => default_port(is_https),
+            _ => uri.port_u16()?,
+        };
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Some(Self {
+            is_https,
+            host: authority.host().to_ascii_lowercase(),
+            port,
+            path_and_query: format!("{}{query}", uri.path()),
+        })
+    }
+
+    /// Resolves the `Location` of a redirect from this URL.
+    pub(crate) fn join(&self, location: &str) -> Option<Self> {
+        let scheme = if self.is_https { "https" } else { "http" };
+        let server = format!("{scheme}://{}", self.address());
+        let path = self.path_and_query.split('?').next()?;
+        Self::parse(&match location.find([':', '/', '?']).map(|at| location.split_at(at)) {
+            Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
+            Some(("", rest)) if rest.starts_with("//") => format!("{scheme}:{location}"),
+            Some(("", rest)) if rest.starts_with('/') => format!("{server}{location}"),
+            Some(("", _)) => format!("{server}{path}{location}"),
+            _ => format!("{server}{}/{location}", path.rsplit_once('/')?.0),
+        })
+    }
+
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    pub fn request(&self) -> Builder {
+        let has_default_port = self.port == default_port(self.is_https);
+        Request::get(&self.path_and_query)
+            .header(HOST, if has_default_port { self.host.clone() } else { self.address() })
+            .header(USER_AGENT, PRODUCT)
+    }
+
+    /// `bytes_max` bounds the answer's body. The caller bounds the time.
+    pub async fn send(
+        &self,
+        request: HttpRequest,
+        tls: Option<&Arc<ClientConfig>>,
+        bytes_max: usize,
+        env: &Env,
+    ) -> Result<Response<Vec<u8>>, CallError> {
+        let stream = env.net.connect_with(&env.tasks, &self.address()).await?;
+        let Some(config) = tls else { return send(stream, request, bytes_max).await };
+        let name = server_name(self.host.trim_matches(['[', ']']))?;
+        let stream = TlsConnector::from(config.clone()).connect(name, stream).await?;
+        send(stream, request, bytes_max).await
+    }
+}
+
+fn default_port(is_https: bool) -> u16 {
+    if is_https { 443 } else { 80 }
+}
+
+async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: HttpRequest,
+    bytes_max: usize,
+) -> Result<Response<Vec<u8>>, CallError> {
+    // Some gateways know the headers only as Java spells them.
+    let mut builder = hyper::client::conn::http1::Builder::new();
+    let (mut sender, connection) =
+        builder.title_case_headers(true).handshake(TokioIo::new(stream)).await?;
+    let response = async {
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
+        while let Some(frame) = body.frame().await {
+            match frame {
+                Ok(frame) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                // Many servers end an answer without closing TLS. JSON shows that it is whole.
+                Err(_) if serde_json::from_slice::<Value>(&bytes).is_ok() => break,
+                Err(error) if head.status.is_success() => return Err(error),
+                Err(_) => break,
+            }
+        }
+        Ok(Response::from_parts(head, bytes))
+    };
+    // The connection moves the bytes only while it is polled. Its errors reach the response.
+    let connection = async {
+        drop(connection.await);
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        response = response => response,
+        never = connection => never,
+    }
+}
