@@ -1,0 +1,222 @@
+//! Rewrites a file so that a source and its descriptor print alike.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::Arc;
+
+use indexmap::IndexSet;
+
+use super::Result;
+use super::names::{Definition, Names, Space, package_scope};
+use super::scanner::integer;
+use super::tree::{
+    Block, Body, Field, File, Kind, Label, Message, Range, Ranges, Setting, Value, scalar,
+};
+
+/// Fails if a type is not defined.
+pub fn normalized(file: &File, names: &Names) -> Result<File> {
+    let scope = Scope { names, name: package_scope(file) };
+    let mut file = file.clone();
+    file.syntax.take_if(|syntax| syntax == "proto2");
+    for paths in [&mut file.imports, &mut file.public_imports] {
+        paths.sort();
+        paths.dedup();
+    }
+    scope.body(&mut file.body)?;
+    for service in &mut file.services {
+        scope.options(&mut service.options)?;
+        for method in &mut service.methods {
+            scope.options(&mut method.options)?;
+            method.payloads.iter_mut().try_for_each(|it| scope.qualify(&mut it.message))?;
+        }
+    }
+    Ok(file)
+}
+
+struct Scope<'a> {
+    names: &'a Names<'a>,
+    name: String,
+}
+
+impl Scope<'_> {
+    fn qualify(&self, name: &mut String) -> Result<()> {
+        *name = self.names.require_type(&self.name, name)?.name.to_string();
+        Ok(())
+    }
+
+    fn body(&self, body: &mut Body) -> Result<()> {
+        self.options(&mut body.options)?;
+        body.messages.retain(|message| message.map_entry().is_none());
+        for message in &mut body.messages {
+            let name = self.names.join(&self.name, &message.name)?;
+            Scope { names: self.names, name }.message(message)?;
+        }
+        for it in &mut body.enums {
+            self.ranges(&mut it.reserved)?;
+            self.options(&mut it.options)?;
+            it.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+            it.constants.iter_mut().try_for_each(|it| self.options(&mut it.options))?;
+        }
+        body.extends.retain(|extend| !extend.fields.is_empty());
+        body.extends.iter_mut().try_for_each(|extend| self.qualify(&mut extend.name))?;
+        body.extends = Block::merged(take(&mut body.extends));
+        body.extends.iter_mut().try_for_each(|extend| self.fields(&mut extend.fields))
+    }
+
+    fn message(&self, message: &mut Message) -> Result<()> {
+        self.ranges(&mut message.reserved)?;
+        self.ranges(&mut message.extensions)?;
+        self.fields(&mut message.fields)?;
+        for oneof in &mut message.oneofs {
+            self.options(&mut oneof.options)?;
+            self.fields(&mut oneof.fields)?;
+        }
+        message.oneofs.retain(|oneof| oneof.fields.first().is_some_and(|it| !it.is_group()));
+        message.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
+        self.body(&mut message.body)
+    }
+
+    fn fields(&self, fields: &mut [Field]) -> Result<()> {
+        fields.sort_by_key(|field| (field.is_group(), field.number));
+        for field in fields {
+            self.options(&mut field.options)?;
+            if let Kind::Named(name) = &field.kind
+                && scalar(name).is_none()
+            {
+                let symbol = self.names.require_type(&self.name, name)?;
+                field.kind = match symbol.map_entry {
+                    Some(types) => Kind::Map(types.map(str::to_owned)),
+                    None => Kind::Named(symbol.name.to_string()),
+                };
+            }
+            match &mut field.kind {
+                Kind::Named(_) => {}
+                Kind::Group(fields) => self.fields(fields)?,
+                Kind::Map([_, value]) => {
+                    field.label = None;
+                    // Here alone Confluent's registry lets an undefined type pass.
+                    if let Some(symbol) = self.names.find(Space::Types, &self.name, value)? {
+                        *value = symbol.name.to_string();
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives each range its own statement, and puts numbers before names.
+    fn ranges(&self, statements: &mut Vec<Ranges>) -> Result<()> {
+        for Ranges { ranges, mut options } in take(statements) {
+            self.options(Arc::make_mut(&mut options))?;
+            for range in ranges {
+                let range = match range {
+                    Range::Span(first, last) if first == last => Range::Number(first),
+                    other => other,
+                };
+                statements.push(Ranges { ranges: vec![range], options: options.clone() });
+            }
+        }
+        statements.sort_by_cached_key(|statement| match &statement.ranges[0] {
+            Range::Number(number) => (*number, String::new()),
+            Range::Span(first, last) => (*first, last.to_string()),
+            Range::Name(name) => (i32::MAX, name.clone()),
+        });
+        Ok(())
+    }
+
+    /// Sorts by name. A declared custom option gets its full name, and one value unless it repeats.
+    fn options(&self, options: &mut Vec<Setting>) -> Result<()> {
+        let mut singular = BTreeMap::<&str, Vec<Value>>::new();
+        for option in take(options) {
+            if option.is_custom
+                && let Some(symbol) =
+                    self.names.find(Space::Extensions, &self.name, &option.name)?
+                && let Definition::Extension(field) = symbol.definition
+            {
+                let (name, option) = (&symbol.name[1..], option.without_path());
+                if field.label == Some(Label::Repeated) {
+                    options.push(Setting { name: name.to_owned(), ..option });
+                } else {
+                    singular.entry(name).or_default().push(option.value);
+                }
+            } else {
+                options.push(option);
+            }
+        }
+        for (name, values) in singular {
+            options.push(Setting { is_custom: true, ..Setting::standard(name, merged(values)) });
+        }
+        options.sort_by(|a, b| a.name.cmp(&b.name));
+        options.iter_mut().try_for_each(|option| match &mut option.value {
+            Value::List(items) => items.iter_mut().try_for_each(|item| self.value(item)),
+            value => self.value(value),
+        })
+    }
+
+    fn value(&self, value: &mut Value) -> Result<()> {
+        match value {
+            Value::Text(_) => {}
+            Value::Word(word) => *word = plain_number(word).unwrap_or_else(|| take(word)),
+            Value::List(items) => {
+                items.iter_mut().try_for_each(|item| self.value(item))?;
+                if items.len() == 1 {
+                    *value = items.remove(0);
+                }
+            }
+            Value::Map(members) => {
+                for (key, value) in members.iter_mut() {
+                    self.value(value)?;
+                    if let Some(name) = key.strip_prefix('[').and_then(|it| it.strip_suffix(']'))
+                        && let Some(symbol) =
+                            self.names.find(Space::Extensions, &self.name, name)?
+                    {
+                        *key = format!("[{}]", &symbol.name[1..]);
+                    }
+                }
+                members.retain(|member| member.1 != Value::List(Vec::new()));
+                members.sort_by(|a, b| a.0.cmp(&b.0));
+                members.dedup_by(|a, b| a.0 == b.0);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Maps add up, and a key that several have lists its distinct values. Otherwise the last one wins.
+fn merged(mut values: Vec<Value>) -> Value {
+    if let Some(last) = values.pop_if(|last| !matches!(last, Value::Map(_))) {
+        return last;
+    }
+    let mut by_key = BTreeMap::<_, Vec<_>>::new();
+    while let Some(Value::Map(members)) = values.pop() {
+        members.into_iter().for_each(|(key, value)| by_key.entry(key).or_default().push(value));
+    }
+    let union = |mut values: Vec<Value>| {
+        if values.len() == 1 {
+            return values.remove(0);
+        }
+        let distinct: IndexSet<_> = values.into_iter().rev().flat_map(Value::into_items).collect();
+        Value::List(distinct.into_iter().collect())
+    };
+    Value::Map(by_key.into_iter().map(|(key, values)| (key, union(values))).collect())
+}
+
+/// Prints as Java's default `DecimalFormat` does: without an exponent, and rounded to three places.
+fn plain_number(word: &str) -> Option<String> {
+    if word == "-0" || !word.starts_with(|first| matches!(first, '0'..='9' | '-')) {
+        return None;
+    }
+    if word.contains(['x', 'X']) || !word.contains(['.', 'e', 'E', 'f', 'F']) {
+        return integer(word).map(|number| number.to_string());
+    }
+    let mut number: f64 = word.trim_end_matches(['f', 'F']).parse().ok()?;
+    // A number that a float spells alike is read as one, which shows in the added places.
+    if (number as f32).to_string() == number.to_string() {
+        number = f64::from(number as f32);
+    }
+    let mut text = number.is_finite().then(|| number.to_string())?;
+    if text.split_once('.').is_some_and(|parts| parts.1.len() > 3) {
+        text = format!("{number:.3}").trim_end_matches('0').trim_end_matches('.').to_owned();
+    }
+    Some(text)
+}

@@ -1,0 +1,83 @@
+//! Records from and to JSON.
+
+use super::{assert_refused, parse, proto3, schema};
+
+#[test]
+fn a_payload_begins_with_the_path_to_its_message() {
+    let schema = proto3("package p; message A {} message B { message C { int32 a_b = 1; } }");
+    assert_eq!(schema.name().unwrap(), "p.A");
+    assert_eq!(schema.encode("{}", None).unwrap(), [0]);
+    let payload = schema.encode(r#"{"a_b":7}"#, Some("p.B.C")).unwrap();
+    assert_eq!(payload, [4, 2, 0, 8, 7]);
+    assert_eq!(schema.decode(&payload, false).unwrap(), r#"{"aB":7}"#);
+    assert_eq!(schema.decode(&payload, true).unwrap(), r#"{"a_b":7}"#);
+    for payload in [&[][..], &[1], &[2, 4], &[4, 2]] {
+        assert_refused(schema.decode(payload, false), "the path to a message");
+    }
+    assert_refused(schema.encode("{}", Some("p.D")), "no message 'p.D'");
+    assert_refused(schema.encode(r#"{"z":1}"#, None), "'z'");
+}
+
+#[test]
+fn values_are_spelled_as_in_java() {
+    for [kind, json] in [
+        ["uint64", r#""18446744073709551615""#],
+        ["repeated double", r#"[1.0,1.0E10,"NaN"]"#],
+        ["string", r#""\u003cä\n""#],
+        ["bytes", r#""AP8=""#],
+        ["repeated google.type.Month", r#"["MAY",99]"#],
+        ["map<int64, bool>", r#"{"2":false,"10":true}"#],
+        ["google.protobuf.Timestamp", r#""2020-01-02T03:04:05.600Z""#],
+        ["google.protobuf.Int32Value", "0"],
+        ["google.protobuf.Struct", r#"{"a":[null,1.0,{}]}"#],
+        [
+            "google.protobuf.Any",
+            r#"{"@type":"type.googleapis.com/M","x":{"@type":"type.googleapis.com/M"}}"#,
+        ],
+    ] {
+        let schema = proto3(&format!("message M {{ {kind} x = 1; optional bool unset = 2; }}"));
+        let json = format!("{{\"x\":{json}}}");
+        assert_eq!(schema.decode(&schema.encode(&json, None).unwrap(), false).unwrap(), json);
+    }
+}
+
+#[test]
+fn proto2_has_defaults_groups_and_required_fields() {
+    let schema = schema(
+        "message M { optional int32 a = 1 [default = 0x10];
+        optional group G = 2 { required bool b = 3; } }",
+    );
+    let payload = schema.encode(r#"{"g":{"b":false}}"#, None).unwrap();
+    assert_eq!(payload, [0, 19, 24, 0, 20]);
+    assert_eq!(schema.decode(&payload, false).unwrap(), r#"{"a":16,"g":{"b":false}}"#);
+    assert_refused(schema.encode(r#"{"g":{}}"#, None), "the required field 'M.G.b' is missing");
+}
+
+#[test]
+fn a_map_is_written_in_the_order_of_its_keys() {
+    let schema = proto3("message M { map<int32, int32> m = 1; }");
+    let payload = schema.encode(r#"{"m":{"4":9,"2":9,"5":9,"1":9,"3":9}}"#, None).unwrap();
+    assert_eq!(payload[1..], [1, 2, 3, 4, 5].map(|key| [10, 4, 8, key, 16, 9]).concat());
+}
+
+#[test]
+fn public_imports_pass_messages_on() {
+    let imports = [
+        ["a", "message A {}"],
+        ["b", "import public 'a';"],
+        ["c", "import public 'b';"],
+        ["d", "import 'c'; message D { optional A a = 1; }"],
+    ];
+    let schema = parse("import public 'd';", &imports).unwrap();
+    assert_eq!(schema.decode(&[0, 10, 0], false).unwrap(), r#"{"a":{}}"#);
+}
+
+#[test]
+fn an_unsound_entry_of_a_map_is_refused() {
+    for fields in ["", "float key = 1; M value = 2;", "repeated bool key = 1; M value = 2;"] {
+        let text = format!(
+            "message M {{ repeated E e = 1; }} message E {{ option map_entry = true; {fields} }}"
+        );
+        assert_refused(proto3(&text).decode(&[0, 10, 0], false), "no valid entry");
+    }
+}
