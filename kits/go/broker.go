@@ -23,8 +23,8 @@ import (
 
 var (
 	// What two brokers cannot share, or a snapshot has already.
-	parentKey = regexp.MustCompile(
-		`^(ottla\.(brokers\.ports|cluster\.id|http\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$`)
+	parentKey = regexp.MustCompile(`^(ottla\.(brokers\.ports|cluster\.id|(http|registry)\.port|test\.seed)` +
+		`|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$`)
 	listenerPort = regexp.MustCompile(`:\d+\s*(,|$)`)
 )
 
@@ -51,7 +51,7 @@ func Start(t testing.TB, options Options) *Broker {
 
 // Launch is [Start] for TestMain. The broker ends with [Broker.Stop], or with this process.
 func Launch(options Options) (*Broker, error) {
-	settings := map[string]string{"ottla.http.port": "0"}
+	settings := map[string]string{"ottla.http.port": "0", "ottla.registry.port": "0"}
 	maps.Copy(settings, options.Settings)
 	options.Settings = settings
 	args := []string{"--test", "--ephemeral"}
@@ -79,6 +79,9 @@ func Launch(options Options) (*Broker, error) {
 // BootstrapServers returns the addresses for a client, separated by commas.
 func (b *Broker) BootstrapServers() string { return b.Ready("bootstrap") }
 
+// RegistryURL returns the URL of the schema registry, or "" if the setting ottla.registry is false.
+func (b *Broker) RegistryURL() string { return b.Ready("registry") }
+
 // Ready returns a text field of the ready line, such as "http", "data_dir" or "ca_certificate", or else "".
 func (b *Broker) Ready(field string) string {
 	text, _ := b.process.ready[field].(string)
@@ -88,13 +91,13 @@ func (b *Broker) Ready(field string) string {
 // Log returns the end of the broker's log.
 func (b *Broker) Log() string { return b.process.log() }
 
-// Reset empties all topics but those in keep, and clears faults and the journal. Clients stay connected.
+// Reset empties all topics but those in keep, and clears faults and the journal. Schemas stay, and clients stay connected.
 func (b *Broker) Reset(t testing.TB, keep ...string) {
 	t.Helper()
 	must(t, b.post("/test/reset", nil, 0, object{"keep": append([]string{}, keep...)}))
 }
 
-// Snapshot saves the records, topics and committed offsets, and returns the snapshot's path.
+// Snapshot saves the records, topics, schemas and committed offsets, and returns the snapshot's path.
 func (b *Broker) Snapshot(t testing.TB, name string) string {
 	t.Helper()
 	var answer struct{ Path string }

@@ -15,7 +15,7 @@ import type { Fault, Match, Options, Query, Ready, Request, SeedRecord, Sweep } 
 
 /** What two brokers cannot share, or a snapshot has already. */
 const PARENT_KEYS =
-  /^(ottla\.(brokers\.ports|cluster\.id|http\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$/;
+  /^(ottla\.(brokers\.ports|cluster\.id|(http|registry)\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$/;
 
 /** Starts a broker, and resolves when it serves clients. It ends with `stop()`, its `await using` block, or this process. */
 export async function start(options: Options = {}): Promise<Broker> {
@@ -25,7 +25,8 @@ export async function start(options: Options = {}): Promise<Broker> {
   const settings = withoutNulls(fieldsOf("settings", given));
   const values = Object.entries(withoutNulls({ brokers, seed, from, "as-kafka": asKafka, port: "listeners" in settings ? null : 0 }));
   const args = [...values.map(([name, value]) => `--${name}=${value}`), ...[topics].flat().map((topic) => `--topic=${topic}`)];
-  const [running, ready] = await Process.start(["--test", "--ephemeral", ...args], { "ottla.http.port": 0, ...settings });
+  const ports = { "ottla.http.port": 0, "ottla.registry.port": 0 };
+  const [running, ready] = await Process.start(["--test", "--ephemeral", ...args], { ...ports, ...settings });
   return new Broker(running, ready, { brokers, settings, asKafka, login });
 }
 
@@ -51,17 +52,23 @@ export class Broker {
     this.#profile = profile;
   }
 
+  /** The value for a serializer's `schema.registry.url`. */
+  get registryUrl(): string {
+    if (!this.ready.registry) throw new OttlaError("the broker has no schema registry: the setting `ottla.registry` is false");
+    return this.ready.registry;
+  }
+
   /** The end of the broker's log. */
   log(): string {
     return this.#process.log();
   }
 
-  /** Empties all topics but those in `keep`, and clears faults and the journal. Clients stay connected. */
+  /** Empties all topics but those in `keep`, and clears faults and the journal. Schemas stay, and clients stay connected. */
   async reset(keep: readonly string[] = []): Promise<void> {
     await this.#post("/test/reset", stringify({ keep }));
   }
 
-  /** Saves the records, topics and committed offsets, and gives the snapshot's path. */
+  /** Saves the records, topics, schemas and committed offsets, and gives the snapshot's path. */
   async snapshot(name: string): Promise<string> {
     return (await this.#post<{ path: string }>("/test/snapshot", stringify({ name }))).path;
   }

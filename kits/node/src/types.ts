@@ -24,6 +24,7 @@ export interface Options {
 export interface Ready {
   bootstrap: string;
   http: string;
+  registry?: string;
   dataDir: string;
   [field: string]: unknown;
 }

@@ -18,7 +18,8 @@ from ._types import Match, Record, Request, Sweep
 
 # What two brokers cannot share, or a snapshot has already.
 PARENT_KEYS = re.compile(
-    r"ottla\.(brokers\.ports|cluster\.id|http\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers)"
+    r"ottla\.(brokers\.ports|cluster\.id|(http|registry)\.port|test\.seed)"
+    r"|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers)"
 )
 
 
@@ -69,7 +70,8 @@ class Broker:
         if "listeners" not in profile.settings:
             arguments.append("--port=0")
         self._profile = profile
-        self._process = Process(["--test", "--ephemeral", *arguments], {"ottla.http.port": "0", **profile.settings})
+        settings = {"ottla.http.port": "0", "ottla.registry.port": "0", **profile.settings}
+        self._process = Process(["--test", "--ephemeral", *arguments], settings)
 
     def __enter__(self) -> Broker:
         return self
@@ -86,6 +88,13 @@ class Broker:
         return self._process.ready["bootstrap"]
 
     @property
+    def registry_url(self) -> str:
+        """The value for a serializer's `schema.registry.url`."""
+        if not self.ready.get("registry"):
+            raise OttlaError("the broker has no schema registry: the setting `ottla.registry` is false")
+        return self.ready["registry"]
+
+    @property
     def ready(self) -> Mapping[str, Any]:
         """The fields of the ready line, such as `http`, `data_dir` and `ca_certificate`."""
         return self._process.ready
@@ -95,11 +104,11 @@ class Broker:
         return self._process.log()
 
     def reset(self, keep: Iterable[str] = ()) -> None:
-        """Empties all topics but those in `keep`, and clears faults and the journal. Clients stay connected."""
+        """Empties all topics but those in `keep`, and clears faults and the journal. Schemas stay, and clients stay connected."""
         self._call("reset", keep=_names("keep", keep))
 
     def snapshot(self, name: str) -> str:
-        """Saves the records, topics and committed offsets, and returns the snapshot's path."""
+        """Saves the records, topics, schemas and committed offsets, and returns the snapshot's path."""
         return self._call("snapshot", name=name)["path"]
 
     def restore(self, name: str) -> None:

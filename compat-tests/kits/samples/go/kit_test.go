@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -90,6 +91,19 @@ func TestOptionsArriveIntact(t *testing.T) {
 	equal(t, err, nil)
 	equal(t, *metadata.Brokers[0].Rack, oddText)
 	equal(t, len(metadata.Topics[0].Partitions), 3)
+}
+
+func TestAForkHasItsOwnRegistryWithTheParentsSchemas(t *testing.T) {
+	post := func(url string) int {
+		response, err := http.Post(url, "application/json", strings.NewReader(`{"schema": "\"int\""}`))
+		equal(t, err, nil)
+		defer response.Body.Close()
+		return response.StatusCode
+	}
+	broker := ottla.Start(t, ottla.Options{Settings: map[string]string{"listeners": "PLAINTEXT://localhost:0"}})
+	equal(t, post(broker.RegistryURL()+"/subjects/orders-value/versions"), 200)
+	equal(t, post(broker.Fork(t).RegistryURL()+"/subjects/orders-value"), 200)
+	equal(t, post(broker.ForkFrom(t, "start").RegistryURL()+"/subjects/orders-value"), 404)
 }
 
 func TestTheBrokerEndsWithItsTest(t *testing.T) {

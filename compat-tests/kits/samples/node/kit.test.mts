@@ -61,10 +61,21 @@ test("forks share no port or id, and leave one snapshot", async () => {
   };
   await using broker = await start({ settings });
   for (const fork of await Promise.all([broker.fork(), broker.fork()])) {
-    for (const field of ["bootstrap", "clusterId"]) assert.notEqual(fork.ready[field], broker.ready[field]);
+    for (const field of ["bootstrap", "registry", "clusterId"]) assert.notEqual(fork.ready[field], broker.ready[field]);
     await fork.stop();
   }
   assert.deepEqual(readdirSync(`${broker.ready.dataDir}/.ottla-test`), ["ottla-fork", "start"]);
+});
+
+test("a fork has a registry of its own, with its parent's schemas", async () => {
+  await using broker = await start();
+  const registration = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ schema: '"int"' }) };
+  await fetch(`${broker.registryUrl}/subjects/orders-value/versions`, registration);
+  await using fork = await broker.fork();
+  await broker.stop();
+  assert.deepEqual(await (await fetch(`${fork.registryUrl}/subjects`)).json(), ["orders-value"]);
+  await using without = await start({ settings: { "ottla.registry": false } });
+  assert.throws(() => without.registryUrl, /`ottla.registry` is false/);
 });
 
 test("stop removes the data, and later calls fail", async () => {

@@ -1,5 +1,6 @@
 """The Python kit as a project uses it, with confluent-kafka."""
 
+import json
 import os
 import signal
 import subprocess
@@ -8,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from importlib.metadata import metadata
 from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
 
 import ottla
 import pytest
@@ -42,6 +44,17 @@ def produce(broker, topic):
     producer.produce(topic, b"sent", on_delivery=lambda error, _: errors.append(error and error.name()))
     assert producer.flush(30) == 0
     return errors[0]
+
+
+def registry(broker, path, **body):
+    request = Request(broker.registry_url + path, json.dumps(body).encode() if body else None, {"Content-Type": "application/json"})
+    with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
+        return json.load(response)
+
+
+def register(broker, avro_type):
+    """Returns the id of this schema, under a subject of its name."""
+    return registry(broker, f"/subjects/{avro_type}/versions", schema=f'"{avro_type}"')["id"]
 
 
 def test_the_wheel_has_types_and_the_tools(ottla_broker):
@@ -101,7 +114,7 @@ def test_forks_share_no_port_or_id_and_leave_one_snapshot():
         broker.seed([{"topic": "orders", "value": "a"}])
         for fork in pool.map(broker.fork, [None] * 3):
             with fork:
-                assert all(fork.ready[field] != broker.ready[field] for field in ("bootstrap", "cluster_id"))
+                assert all(fork.ready[field] != broker.ready[field] for field in ("bootstrap", "registry", "cluster_id"))
                 assert values(fork, "orders") == [b"a"]
         assert sorted(path.parent.name for path in Path(broker.ready["data_dir"]).glob("*/*/snapshot.json")) == ["ottla-fork", "start"]
 
@@ -159,6 +172,27 @@ def test_snapshots_are_restored_and_forked(tmp_path):
         broker.restore("start")
         with ottla.start(from_=path) as other:
             assert (values(broker, "orders"), values(other, "orders")) == ([b"a"], [b"a", b"b"])
+
+
+@pytest.mark.parametrize("brokers", [None, 3])
+def test_schemas_outlast_a_reset_and_a_restore_frees_no_id(brokers):
+    with ottla.start(brokers=brokers) as broker:
+        assert register(broker, "int") == 1
+        broker.reset()
+        broker.snapshot("one")
+        assert register(broker, "long") == 2
+        with broker.fork("one") as fork:
+            assert (registry(fork, "/subjects"), registry(broker, "/subjects")) == (["int"], ["int", "long"])
+        broker.restore("one")
+        assert (registry(broker, "/subjects"), register(broker, "float")) == (["int"], 3)
+        broker.restore("start")
+        assert (registry(broker, "/subjects"), register(broker, "double")) == ([], 4)
+
+
+@pytest.mark.ottla(settings={"ottla.registry": False})
+def test_a_registry_that_is_off_is_named(ottla_broker):
+    with pytest.raises(ottla.OttlaError, match="`ottla.registry` is false"):
+        register(ottla_broker, "int")
 
 
 @pytest.mark.ottla(topics=["orders"])

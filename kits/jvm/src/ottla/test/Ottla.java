@@ -65,12 +65,20 @@ public final class Ottla implements AutoCloseable {
         return (String) ready.get("bootstrap");
     }
 
-    /** Removes all records, idle groups, faults and the journal. Topics and clients stay, and so do the records of {@code keep}. */
+    /** The value for a serializer's {@code schema.registry.url}. */
+    public String registryUrl() {
+        if (ready.get("registry") == null) {
+            throw new OttlaException("the broker has no schema registry: the setting `ottla.registry` is false");
+        }
+        return (String) ready.get("registry");
+    }
+
+    /** Removes all records, idle groups, faults and the journal. Topics, schemas and clients stay, as do the records of {@code keep}. */
     public void reset(String... keep) {
         routes.post("/test/reset", Map.of("keep", List.of(keep)));
     }
 
-    /** Saves records, topics and committed offsets under a name. The folder that it returns lasts as long as this broker. */
+    /** Saves records, topics, schemas and committed offsets under a name. The folder that it returns lasts as long as this broker. */
     public Path snapshot(String name) {
         Path path = Path.of((String) routes.post("/test/snapshot", Map.of("name", name)).get("path"));
         snapshots = path.getParent();
@@ -298,6 +306,7 @@ public final class Ottla implements AutoCloseable {
             }
             Properties written = new Properties();
             written.setProperty("ottla.http.port", "0");
+            written.setProperty("ottla.registry.port", "0");
             written.putAll(settings);
             try {
                 // In a file an unknown key is only a warning, and passwords stay out of the list of processes.
@@ -331,7 +340,8 @@ public final class Ottla implements AutoCloseable {
         private Builder forFork(Path snapshot) {
             Builder fork = copy().from(snapshot);
             fork.arguments.remove("--seed");
-            fork.settings.keySet().removeAll(List.of("advertised.listeners", "ottla.brokers.ports", "ottla.http.port", "ottla.cluster.id"));
+            fork.settings.keySet().removeAll(
+                List.of("advertised.listeners", "ottla.brokers.ports", "ottla.http.port", "ottla.registry.port", "ottla.cluster.id"));
             fork.settings.computeIfPresent("listeners", (key, listeners) -> listeners.toString().replaceAll(":\\d+\\s*(?=,|$)", ":0"));
             return fork;
         }

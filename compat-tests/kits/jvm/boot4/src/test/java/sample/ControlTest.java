@@ -13,6 +13,10 @@ import static sample.Clients.values;
 import java.io.BufferedInputStream;
 import java.io.DataInputStream;
 import java.net.Socket;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -139,6 +143,20 @@ class ControlTest {
     }
 
     @Test
+    void aForkHasItsOwnRegistryWithTheParentsSchemas() throws Exception {
+        try (Ottla kafka = Ottla.builder().setting("listeners", "PLAINTEXT://localhost:0").start()) {
+            assertEquals(200, postSchema(kafka.registryUrl() + "/subjects/orders-value/versions"));
+            try (Ottla present = kafka.fork(); Ottla empty = kafka.fork("start")) {
+                assertEquals(200, postSchema(present.registryUrl() + "/subjects/orders-value"));
+                assertEquals(404, postSchema(empty.registryUrl() + "/subjects/orders-value"));
+            }
+        }
+        try (Ottla without = Ottla.builder().setting("ottla.registry", false).start()) {
+            assertRefused("`ottla.registry` is false", without::registryUrl);
+        }
+    }
+
+    @Test
     void aRecordExpires(Ottla kafka) {
         kafka.seed(SeedRecord.of("orders", null, "tea"));
         assertEquals(1, kafka.advance(Duration.ofDays(8)).deletedSegments());
@@ -176,6 +194,11 @@ class ControlTest {
         assertRefused("num.partitions", () -> Ottla.builder().setting("num.partitions", "many").start());
         kafka.stop();
         assertRefused("has stopped", kafka::reset);
+    }
+
+    private static int postSchema(String url) throws Exception {
+        var request = HttpRequest.newBuilder(URI.create(url)).POST(HttpRequest.BodyPublishers.ofString("{\"schema\": \"\\\"int\\\"\"}"));
+        return HttpClient.newHttpClient().send(request.build(), HttpResponse.BodyHandlers.discarding()).statusCode();
     }
 
     private static void assertRefused(String cause, Executable call) {

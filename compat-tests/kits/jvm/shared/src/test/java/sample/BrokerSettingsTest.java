@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -114,6 +115,14 @@ class BrokerSettingsTest {
         broker.brokerProperties(Map.of("authorizer.class.name", "sample.ShopAuthorizer"));
         String message = assertThrows(OttlaException.class, broker::afterPropertiesSet).getMessage();
         assertTrue(message.contains("Ottla loads no Java classes"), message);
+    }
+
+    @Test
+    void anEmbeddedBrokerHasARegistry() throws Exception {
+        broker.afterPropertiesSet();
+        try (var subjects = URI.create(Ottla.of(broker).registryUrl() + "/subjects").toURL().openStream()) {
+            assertEquals("[]", new String(subjects.readAllBytes()));
+        }
     }
 
     @Test
