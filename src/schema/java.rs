@@ -1,0 +1,85 @@
+//! Numbers and strings as Java and its JSON library Jackson print and sort them.
+
+use std::cmp::Ordering;
+use std::fmt::{LowerExp, Write};
+use std::str::FromStr;
+
+/// `Double.toString` and `Float.toString`, as they are since Java 19.
+pub fn float_text<F: LowerExp + FromStr + PartialEq>(value: F) -> String {
+    let shortest = format!("{value:e}");
+    let Some((mantissa, _)) = shortest.split_once('e') else {
+        return shortest.replace("inf", "Infinity");
+    };
+    // Java takes at least two digits, and the even one in a tie.
+    let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count().max(2) - 1;
+    let nearest = format!("{value:.decimals$e}");
+    let text = if nearest.parse().ok() == Some(value) { nearest } else { shortest };
+    match text.parse::<f64>() {
+        Ok(plain) if plain == 0.0 || (1e-3..1e7).contains(&plain.abs()) => format!("{plain:?}"),
+        _ => text.replace('e', "E"),
+    }
+}
+
+/// `BigDecimal.toString` of a valid JSON number, unless its exponent is out of range.
+pub fn decimal_text(number: &str) -> Option<String> {
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
+    let digits = format!("{whole}{fraction}");
+    let (sign, digits) = match digits.trim_start_matches(['-', '0']) {
+        "" => ("", "0"),
+        digits => (if whole.starts_with('-') { "-" } else { "" }, digits),
+    };
+    let exponent = i32::try_from(digits.len() as i64 - 1 - scale).ok()?;
+    let with_point = |at: usize| match digits.split_at(at) {
+        (whole, "") => format!("{sign}{whole}"),
+        (whole, fraction) => format!("{sign}{whole}.{fraction}"),
+    };
+    Some(if scale < 0 || exponent < -6 {
+        format!("{}E{exponent:+}", with_point(1))
+    } else if exponent < 0 {
+        format!("{sign}0.{digits:0>width$}", width = scale as usize)
+    } else {
+        with_point(exponent as usize + 1)
+    })
+}
+
+/// Writes a number. JSON has no `NaN` and no `Infinity`, so these become strings.
+pub fn write_number(out: &mut String, number: &str) {
+    if number.ends_with(['N', 'y']) { write_string(out, number) } else { out.push_str(number) }
+}
+
+/// Writes a string. Unlike serde_json, Jackson has capitals in its escapes.
+pub fn write_string(out: &mut String, text: &str) {
+    out.push('"');
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => out.extend(['\\', character]),
+            '\u{8}' => out.push_str("\\b"),
+            '\t' => out.push_str("\\t"),
+            '\n' => out.push_str("\\n"),
+            '\u{c}' => out.push_str("\\f"),
+            '\r' => out.push_str("\\r"),
+            ..' ' => _ = write!(out, "\\u{:04X}", u32::from(character)),
+            _ => out.push(character),
+        }
+    }
+    out.push('"');
+}
+
+/// `String.compareTo`.
+pub fn string_order(left: &str, right: &str) -> Ordering {
+    left.encode_utf16().cmp(right.encode_utf16())
+}
+
+/// The place of a key in a `HashMap` of `count` keys, which decides the order of iteration.
+pub fn hash_bucket(key: &str, count: usize) -> usize {
+    let hash =
+        key.encode_utf16().fold(0_u32, |hash, it| hash.wrapping_mul(31).wrapping_add(it.into()));
+    (hash ^ (hash >> 16)) as usize % (count * 4).div_ceil(3).next_power_of_two().max(16)
+}
+
+/// `String.getBytes(ISO_8859_1)`.
+pub fn latin1(text: &str) -> impl Iterator<Item = u8> {
+    text.chars().map(|character| u8::try_from(character).unwrap_or(b'?'))
+}

@@ -1,0 +1,189 @@
+//! JSON Schema's texts, verdicts, references, records and limits.
+
+use crate::tests::{assert_refused, listed, nested, parse, quoted, summary};
+use crate::{Origin, Policy, Schema, SchemaType::Json};
+
+fn schema(text: &str) -> Schema {
+    importer(text, &[])
+}
+
+fn importer(text: &str, imports: &[(&str, &str)]) -> Schema {
+    let text = text.replace("V4", "'$schema':'http://json-schema.org/draft-04/schema#'");
+    let text = text.replace("V2020", "'$schema':'https://json-schema.org/draft/2020-12/schema'");
+    parse(Json, &text, imports).expect(&text)
+}
+
+fn faults(reader: &str, writer: &str) -> String {
+    summary(schema(reader).incompatibilities(&schema(writer), Policy::Strict))
+}
+
+/// Definitions, each of which is `link` with the next for `NEXT`.
+fn chain(length: usize, link: &str, last: &str) -> String {
+    let links = listed(length, |n| link.replace("NEXT", &format!("{{'$ref':'#/d/{}'}}", n + 1)));
+    format!("{{'$ref':'#/d/0','d':[{links},{last}]}}")
+}
+
+#[test]
+fn all_recorded_texts_and_verdicts_are_ours() {
+    let recording = include_str!("../../../compat-tests/registry/recorded/json-verdicts.json");
+    let recording: serde_json::Value = recording.parse().unwrap();
+    let rows = recording["schemas"].as_array().unwrap();
+    let schemas: Vec<_> = rows.iter().map(|row| schema(row["sent"].as_str().unwrap())).collect();
+    assert_eq!(schemas.len(), 52);
+    for (row, writer) in rows.iter().zip(&schemas) {
+        assert_eq!(writer.text(false).unwrap(), row["stored"]);
+        assert_eq!(writer.text(true).unwrap(), row["normalized"]);
+        let messages =
+            schemas.iter().map(|it| it.incompatibilities(writer, Policy::Strict).unwrap());
+        let verdicts: String = messages.map(|it| if it.is_empty() { '1' } else { '0' }).collect();
+        assert_eq!(verdicts, row["may_be_followed_by"], "after {}", row["sent"]);
+    }
+}
+
+#[test]
+fn a_refusal_names_the_keyword_and_both_values() {
+    let [reader, writer] =
+        [5, 9].map(|n| schema(&format!("{{'properties':{{'a':{{'maxLength':{n}}}}}}}")));
+    let message = "{errorType:'MAX_LENGTH_DECREASED', description:'At #/properties/a/maxLength, \
+        the reader's schema has 5 where the writer's schema has 9'}";
+    assert_eq!(reader.incompatibilities(&writer, Policy::Strict).unwrap(), [message]);
+}
+
+#[test]
+fn a_reader_may_loosen_and_not_tighten() {
+    for (tight, loose, expected) in [
+        ("{'multipleOf':0.07}", "{'multipleOf':0.01}", "MULTIPLE_OF_EXPANDED #/multipleOf"),
+        ("{V2020,'contains':{}}", "{V2020,'type':'array'}", "MIN_CONTAINS_ADDED #/minContains"),
+        (
+            "{V2020,'dependentRequired':{'a':['b','c']}}",
+            "{'dependencies':{'a':['b']}}",
+            "DEPENDENCY_ARRAY_EXTENDED #/dependencies/a",
+        ),
+        (
+            "{V2020,'items':{'unevaluatedProperties':false}}",
+            "{V2020,'items':{'type':'object'}}",
+            "UNEVALUATED_PROPERTIES_REMOVED #/items/unevaluatedProperties",
+        ),
+        (
+            "{V2020,'type':['null','string'],'maxLength':1}",
+            "{'type':['string','null']}",
+            "COMBINED_TYPE_SUBSCHEMAS_CHANGED #/, MAX_LENGTH_ADDED #/maxLength",
+        ),
+    ] {
+        assert_eq!([faults(loose, tight), faults(tight, loose)], ["", expected]);
+    }
+}
+
+#[test]
+fn the_lenient_policy_lets_only_optional_properties_come() {
+    let writer = schema("{'type':'object'}");
+    let reader =
+        schema("{'properties':{'a':{'type':'null'},'b':{'type':'null'}},'required':['b']}");
+    let faults = summary(reader.incompatibilities(&writer, Policy::Lenient));
+    assert_eq!(faults, "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/b");
+}
+
+#[test]
+fn a_branch_gives_up_its_partner_to_one_that_has_no_other() {
+    let choice = |a, b| format!("{{'oneOf':[{{'maximum':{a}}},{{'maximum':{b}}}]}}");
+    assert_eq!(faults(&choice(9, 2), &choice(1, 8)), "");
+    assert_ne!(faults(&choice(9, 2), &choice(3, 8)), "");
+}
+
+#[test]
+fn references_lead_into_imports_for_verdicts_and_for_records() {
+    for (text, name, import) in [
+        ("{'items':{'$ref':'./a.json'}}", "a.json", "{IT}"),
+        ("{'$id':'urn:x','items':{'$ref':'a#/x%20~1'}}", "a", "{'x /':{IT}}"),
+        ("{'$id':'x://h/p/q','items':{'$ref':'../a'}}", "x://h/a", "{IT}"),
+        ("{V4,'id':'x://h/q','items':{'$ref':'x://h/a#n'}}", "a", "{'d':{'id':'#n',IT}}"),
+        ("{V2020,'items':{'$ref':'x://h#n'}}", "a", "{'$id':'x://h','d':{'$anchor':'n',IT}}"),
+        ("{'$ref':'a'}", "a", "{'items':{'$ref':'#/$defs/d'},'definitions':{'d':{IT}}}"),
+    ] {
+        let [reader, writer] = ["'type':'integer'", "'type':'number'"]
+            .map(|it| importer(text, &[(name, &import.replace("IT", it))]));
+        assert_eq!(
+            summary(reader.incompatibilities(&writer, Policy::Strict)),
+            "TYPE_NARROWED #/items"
+        );
+        assert_refused(reader.encode("[1.5]", None), "at #/0");
+        assert_eq!(writer.encode("[ 1.50 ]", None).unwrap(), b"[1.50]");
+    }
+}
+
+#[test]
+fn only_a_new_schema_must_be_valid() {
+    for (text, reason) in [
+        ("[]", "no object"),
+        ("{'properties':{'a':{'type':'int'}}}", "schema a: type must be"),
+        ("{'exclusiveMaximum':true}", "must be a number"),
+        ("{'pattern':'(a'}", "the pattern (a"),
+        ("{'$ref':'#/nothing'}", "#/nothing is neither"),
+        ("{'$ref':'other.json'}", "nothing is fetched"),
+    ] {
+        assert_refused(parse(Json, text, &[]), reason);
+        assert!(Schema::parse(Json, &quoted(text), &[], Origin::Stored).is_ok());
+    }
+}
+
+#[test]
+fn records_are_checked_by_the_rules_of_their_draft() {
+    for (text, valid, invalid) in [
+        ("{'items':[{}],'additionalItems':false}", "[1]", "[1,2]"),
+        ("{V4,'maximum':1,'exclusiveMaximum':true}", "0", "1"),
+        ("{V2020,'prefixItems':[{'type':'null'}],'items':false}", "[null]", "[null,1]"),
+        (
+            "{V2020,'allOf':[{'properties':{'a':{}}}],'unevaluatedProperties':false}",
+            "{'a':1}",
+            "{'b':1}",
+        ),
+        ("{'$schema':'urn:x','format':'date','examples':1}", "'2020-01-31'", "'today'"),
+        ("{'dependencies':{'a':['b'],'c':false}}", "{'a':1,'b':2}", "{'a':1}"),
+        ("{'pattern':'^\\\\w{1,200}$'}", "'a'", "'é'"),
+        ("{'pattern':'(?=a)','maxLength':1}", "'a'", "'ab'"),
+    ] {
+        let schema = schema(text);
+        assert_eq!(schema.encode(&quoted(valid), None), Ok(quoted(valid).into_bytes()));
+        assert_refused(schema.encode(&quoted(invalid), None), "does not fit");
+    }
+}
+
+#[test]
+fn a_fault_is_found_at_the_end_of_a_long_chain_with_countless_paths() {
+    let link = "{'properties':{'a':NEXT,'b':NEXT,'c':{'$ref':'#/d/0'}}}";
+    let [tight, loose] = ["{'type':'null'}", "{}"].map(|last| chain(1000, link, last));
+    assert_eq!(faults(&loose, &tight), "");
+    assert!(faults(&tight, &loose).contains("TYPE_CHANGED"));
+}
+
+#[test]
+fn thousands_of_branches_are_paired() {
+    let choice = |first: usize| {
+        format!("{{'oneOf':[{}]}}", listed(3000 - first, |n| format!("{{'const':{}}}", first + n)))
+    };
+    assert_eq!(faults(&choice(0), &choice(1)), "");
+    assert_eq!(faults(&choice(1), &choice(0)), "SUM_TYPE_NARROWED #/");
+}
+
+#[test]
+fn the_deepest_schemas_and_records_fit_the_stack() {
+    for (before, after, depth) in [("{'items':", "}", 499), ("{'anyOf':[", "]}", 249)] {
+        let [tight, loose] = ["{'type':'null'}", "{}"].map(|it| nested(before, it, after, depth));
+        assert_eq!(schema(&tight).text(true), Ok(quoted(&tight)));
+        assert_ne!(faults(&tight, &loose), "");
+    }
+    let deep = schema(&nested("{'additionalProperties':", "{}", "}", 120));
+    let record = |depth| quoted(&nested("{'a':", "1", "}", depth));
+    assert!(deep.encode(&record(79), None).is_ok());
+    assert_refused(deep.encode(&record(80), None), "nested too deeply");
+}
+
+#[test]
+fn a_check_of_a_record_that_would_not_end_is_refused() {
+    assert_refused(schema("{'$ref':'#'}").encode("1", None), "nested too deeply");
+    let doubling = schema(&chain(30, "{'allOf':[NEXT,NEXT]}", "{}"));
+    assert_refused(
+        doubling.encode(&quoted(&nested("'", &"a".repeat(9000), "'", 1)), None),
+        "too complex",
+    );
+}
