@@ -11,8 +11,8 @@ use super::handlers::Call;
 use ottla_base::common::BrokerId;
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
-    ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, SHARE_TOPIC, TXN_TOPIC,
-    TopicImage,
+    ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, SCHEMAS_TOPIC, SHARE_TOPIC,
+    TXN_TOPIC, TopicImage,
 };
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -31,6 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) fn automatic_factor(name: &str, config: &BrokerConfig, image: &Image) -> Option<usize> {
     let key = match name {
         GROUP_TOPIC => "offsets.topic.replication.factor",
+        SCHEMAS_TOPIC if config.ottla.registry => "offsets.topic.replication.factor",
         TXN_TOPIC => "transaction.state.log.replication.factor",
         SHARE_TOPIC => "share.coordinator.state.topic.replication.factor",
         _ => return None,
@@ -75,7 +76,7 @@ impl Broker {
                 self.env.clock.sleep(RETRY_PAUSE).await;
                 continue;
             }
-            let topics = [GROUP_TOPIC, TXN_TOPIC, SHARE_TOPIC]
+            let topics = [GROUP_TOPIC, TXN_TOPIC, SHARE_TOPIC, SCHEMAS_TOPIC]
                 .into_iter()
                 .filter_map(|name| self.plan_growth(name));
             let topics: Vec<_> = topics.collect();
@@ -129,7 +130,7 @@ impl Broker {
     fn plan_growth(&self, name: &str) -> Option<ReassignableTopic> {
         let image = self.image();
         let topic = image.topic(name)?;
-        if image.brokers().nth(1).is_none() || has_grown(topic) {
+        if !image.has_several_brokers() || has_grown(topic) {
             return None;
         }
         let factor = automatic_factor(name, &self.config.load(), &image)?;

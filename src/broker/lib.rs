@@ -23,7 +23,7 @@
 //!   coordinators' topics.
 //! - `transactions/`: the check before a transactional write, and the delivery of markers.
 //! - `share_delivery/`: ShareFetch and ShareAcknowledge, and the topics for dead letters.
-//! - `share_state/`: the way to the share coordinators.
+//! - `share_state/`: the way to the share coordinators. `registry.rs`: that to the schema registry.
 //! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
@@ -54,6 +54,7 @@ mod internal_topics;
 mod leader_hints;
 mod loggers;
 mod partition_memory;
+mod registry;
 mod repeats;
 mod request_metrics;
 mod role;
@@ -91,6 +92,7 @@ pub use controller_dispatch::ControllerDispatcher;
 pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
 pub use partition_memory::PartitionMemoryLimit;
+pub use registry::Registry;
 pub use request_metrics::RequestCounters;
 pub use share_state::StatePersister;
 pub use test_hooks::{
@@ -117,6 +119,7 @@ pub struct Broker {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
     pub share_persister: Arc<StatePersister>,
+    pub registry: Registry,
     pub markers: LocalMarkerWriter,
     /// The connections to the transaction coordinators on other brokers.
     pub txn_peers: BrokerPeers,

@@ -41,6 +41,12 @@ pub(super) struct Arguments {
     /// Serve /health and /metrics on this port; 0 picks a free one, -1 is none (ottla.http.port)
     #[arg(long, value_name = "N", value_parser = parse_http_port, allow_negative_numbers = true)]
     http_port: Option<i32>,
+    /// Serve a schema registry, at port 8081 or with --port 0 at a free one (OTTLA_REGISTRY)
+    #[arg(long)]
+    registry: bool,
+    /// Serve a schema registry at this port; 0 picks a free one (ottla.registry.port)
+    #[arg(long, value_name = "N", value_parser = parse_port)]
+    registry_port: Option<u16>,
     /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
     #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
     pub topic: Vec<TopicList>,
@@ -176,6 +182,7 @@ impl Arguments {
                 (format!("{option} {key}={shown}"), key.clone(), value.clone())
             }));
         }
+        let has_registry = self.registry || self.registry_port.is_some();
         let shorthands = [
             ("--data-dir", "log.dirs", self.data_dir.clone()),
             ("--brokers", "ottla.brokers", self.brokers.clone()),
@@ -186,6 +193,8 @@ impl Arguments {
             ("--sasl", "ottla.sasl", self.sasl.clone()),
             ("--tls", "ottla.tls", self.tls.clone()),
             ("--http-port", "ottla.http.port", self.http_port.map(|port| port.to_string())),
+            ("--registry", "ottla.registry", has_registry.then(|| "true".to_owned())),
+            ("--registry-port", "ottla.registry.port", self.registry_port.map(|it| it.to_string())),
         ];
         for (option, key, value) in shorthands {
             let Some(value) = value else { continue };

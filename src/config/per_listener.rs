@@ -93,6 +93,30 @@ impl BrokerConfig {
         self.read_listener_ssl(listener).unwrap_or_else(|_| self.ssl.clone())
     }
 
+    pub fn registry_host(&self) -> &str {
+        self.ottla.registry_host.as_ref().unwrap_or(&self.ottla.http_host)
+    }
+
+    /// The listener whose security the schema registry has, or `None` if this node serves none. A
+    /// weaker one may be hidden from clients, and the registry must be no way around the others.
+    pub fn registry_listener(&self) -> Option<&str> {
+        let named = self.ottla.registry_listener.as_ref();
+        let clients = self.listeners.client.iter().filter(|_| self.ottla.registry);
+        let candidates =
+            clients.filter(|it| named.is_none_or(|name| name.eq_ignore_ascii_case(&it.name)));
+        let strongest = candidates.rev().max_by_key(|it| {
+            let has_tls = it.protocol.uses_tls();
+            let needs_certificate =
+                has_tls && self.listener_ssl(&it.name).client_auth == crate::ClientAuth::Required;
+            (
+                it.protocol.uses_sasl() || needs_certificate,
+                has_tls,
+                it.name != self.listeners.inter_broker,
+            )
+        });
+        strongest.map(|listener| listener.name.as_str())
+    }
+
     /// The SASL settings of `listener`. The login module and the handler classes are set only if
     /// `mechanism` is given, because Kafka reads them under no other prefix.
     pub fn listener_sasl(&self, listener: &str, mechanism: Option<&str>) -> SaslKeys {

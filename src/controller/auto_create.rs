@@ -3,7 +3,7 @@
 use super::request::NewTopic;
 use ottla_base::common::TopicName;
 use ottla_config::BrokerConfig;
-use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
+use ottla_metadata::{GROUP_TOPIC, SCHEMAS_TOPIC, SHARE_TOPIC, TXN_TOPIC};
 
 impl NewTopic {
     /// Describes the topic `name` for automatic creation. Internal topics get their dedicated
@@ -47,6 +47,17 @@ impl NewTopic {
                     ("retention.ms", "-1"),
                     // Unlike in Kafka, the broker's `log.retention.bytes` must not delete state.
                     ("retention.bytes", "-1"),
+                ]),
+                ..Self::with_defaults(name)
+            },
+            SCHEMAS_TOPIC if config.ottla.registry => Self {
+                partitions: 1,
+                replication_factor: config.group.offsets_topic_replication_factor,
+                configs: to_owned_configs(&[
+                    ("cleanup.policy", "compact"),
+                    ("unclean.leader.election.enable", "false"),
+                    // An id that a power loss took would be given to another schema.
+                    ("flush.messages", "1"),
                 ]),
                 ..Self::with_defaults(name)
             },

@@ -85,6 +85,12 @@ impl Builder {
         self
     }
 
+    /// Serves a schema registry, like `--registry`, but on a free port unless `ottla.registry.port`
+    /// is set. [`Builder::test`] implies it.
+    pub fn registry(self) -> Self {
+        self.set("ottla.registry", "true")
+    }
+
     /// Allows the [`TestCalls`], and shortens the waits that only slow tests, like `--test`.
     pub fn test(self) -> Self {
         self.set("ottla.test", "true")
@@ -124,16 +130,16 @@ impl Builder {
             return Err(Error::new("`ottla.brokers` describes a cluster; call `start_cluster`"));
         }
         let security_dir = options.config.switch_dir();
-        let (thread, (address, calls)) =
+        let (thread, (address, registry_url, calls)) =
             start_thread(options, async |options, env, ready, mut stop| {
                 let tasks = env.tasks.clone();
                 let node = Node::start(options, env).await?;
                 let calls =
                     TestCalls { control: node.test_control().cloned(), tasks, builder: self };
-                let _ = ready.send((node.address(), calls));
+                let _ = ready.send((node.address(), node.registry_url().map(str::to_owned), calls));
                 stop.wait().await.shut_down(node).await
             })?;
-        Ok(EmbeddedBroker { calls, address, security_dir, thread })
+        Ok(EmbeddedBroker { calls, address, registry_url, security_dir, thread })
     }
 
     /// Starts a cluster with the nodes 1 to `brokers`, and blocks until each of them knows all the
@@ -150,7 +156,8 @@ impl Builder {
             let cluster = LocalCluster::start(options, env).await?;
             let (nodes, addresses) = (cluster.nodes().clone(), cluster.addresses().to_vec());
             let calls = TestCalls { control: nodes.test_control().cloned(), tasks, builder: self };
-            let _ = ready.send(ClusterHandle { nodes, addresses, calls });
+            let registry_url = cluster.registry_url().map(str::to_owned);
+            let _ = ready.send(ClusterHandle { nodes, addresses, registry_url, calls });
             stop.wait().await;
             cluster.shut_down().await
         })?;
@@ -170,6 +177,7 @@ impl Builder {
             settings.insert("log.dirs".to_owned(), cli::ephemeral_dir(&Random::Os));
         }
         settings.entry("ottla.http.port".to_owned()).or_insert_with(|| "-1".to_owned());
+        settings.entry("ottla.registry.port".to_owned()).or_insert_with(|| "0".to_owned());
         let arguments =
             settings.into_iter().map(|(key, value)| (key.clone(), key, value)).collect();
         let sources = StartupSources {
@@ -200,6 +208,7 @@ pub struct EmbeddedBroker {
     // This is dropped first, because the thread's runtime waits until nobody can spawn tasks on it.
     calls: TestCalls,
     address: SocketAddr,
+    registry_url: Option<String>,
     security_dir: Option<PathBuf>,
     thread: ControlThread,
 }
@@ -218,6 +227,11 @@ impl EmbeddedBroker {
     /// That address as a client's `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         self.address.to_string()
+    }
+
+    /// A serializer's `schema.registry.url`, after [`Builder::registry`].
+    pub fn registry_url(&self) -> Option<&str> {
+        self.registry_url.as_deref()
     }
 
     /// Starts another broker with this one's settings, and its records, topics and offsets of now.
@@ -290,6 +304,7 @@ pub struct EmbeddedCluster {
 struct ClusterHandle {
     nodes: Arc<LocalNodes>,
     addresses: Vec<SocketAddr>,
+    registry_url: Option<String>,
     calls: TestCalls,
 }
 
@@ -303,6 +318,11 @@ impl EmbeddedCluster {
     pub fn address(&self, node_id: i32) -> Option<SocketAddr> {
         let index = self.handle.nodes.describe().iter().position(|node| node.node_id == node_id)?;
         self.handle.addresses.get(index).copied()
+    }
+
+    /// See [`EmbeddedBroker::registry_url`]. It answers through any node that runs.
+    pub fn registry_url(&self) -> Option<&str> {
+        self.handle.registry_url.as_deref()
     }
 
     /// See [`EmbeddedBroker::security_dir`]. The files are the same for all nodes.

@@ -13,13 +13,14 @@ use ottla_node::{
 };
 
 /// The settings that a fork must not share with its parent, besides the port.
-const PARENT_KEYS: [&str; 7] = [
+const PARENT_KEYS: [&str; 8] = [
     "log.dirs",
     "log.dir",
     "metadata.log.dir",
     "ottla.brokers.ports",
     "ottla.cluster.id",
     "ottla.http.port",
+    "ottla.registry.port",
     "ottla.test.seed",
 ];
 

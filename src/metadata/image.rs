@@ -194,6 +194,10 @@ impl Image {
         self.brokers.values()
     }
 
+    pub fn has_several_brokers(&self) -> bool {
+        self.brokers.len() > 1
+    }
+
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
@@ -377,6 +381,8 @@ pub const GROUP_TOPIC: &str = "__consumer_offsets";
 pub const TXN_TOPIC: &str = "__transaction_state";
 /// The share coordinator's topic.
 pub const SHARE_TOPIC: &str = "__share_group_state";
+/// The topic of the schema registry. It is not internal, so that clients can back it up and restore it.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Whether `name` is one of the topics in which Kafka stores coordinator state.
 pub fn is_internal_topic(name: &str) -> bool {

@@ -32,8 +32,9 @@ pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     BrokerRegistration, ConfigResource, ConfigResourceType, Configs, ControllerRegistration,
     Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID, METADATA_TOPIC,
-    METADATA_TOPIC_ID, PartitionRegistration, REPLICATION_FEATURE, SECURITY_FEATURE, SHARE_TOPIC,
-    STREAMS_FEATURE, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
+    METADATA_TOPIC_ID, PartitionRegistration, REPLICATION_FEATURE, SCHEMAS_TOPIC, SECURITY_FEATURE,
+    SHARE_TOPIC, STREAMS_FEATURE, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage,
+    is_internal_topic,
 };
 pub use log_report::LogReport;
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};

@@ -301,6 +301,7 @@ fn a_record_for_an_unknown_topic_breaks_an_invariant() {
 fn entries(base_offset: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
     let entry = |(index, record): (usize, &MetadataRecord)| JournalEntry {
         position: Position(base_offset + index as i64),
+        timestamp_ms: 0,
         kind: EntryKind::Plain,
         record: Some(Record::encode(record)),
     };

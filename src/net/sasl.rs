@@ -29,7 +29,7 @@ const DECODED_BYTES_MAX: usize = 1 << 20;
 
 /// The SASL side of one listener.
 pub struct SaslSettings {
-    pub(super) mechanisms: Arc<ListenerSasl>,
+    pub mechanisms: Arc<ListenerSasl>,
     /// `sasl.server.max.receive.size`
     pub(super) frame_bytes_max: i32,
     /// `connections.max.reauth.ms` of the mechanisms that have it.

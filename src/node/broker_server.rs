@@ -13,6 +13,7 @@ use super::metadata_publisher::BrokerMetadataPublisher;
 use super::{NodeContext, NodeError, client_quotas, dir_reports, gauges, settings};
 use crate::directories::dirs::{self, LogDirs};
 use crate::directories::{membership, metadata_dir};
+use crate::http::registry::{RegistryAccess, RegistryBackend};
 use crate::ports::listeners::BoundListener;
 use crate::ports::socket_server::SocketServer;
 use crate::security::authorizer;
@@ -24,6 +25,7 @@ use ottla_broker::cluster::{self, BrokerLifecycle, LogReporter, ReplicaFetchers,
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
 use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
+use ottla_security::Authorizer;
 use ottla_security::client_metrics::ClientMetrics;
 use ottla_security::quota::ClientQuotas;
 use ottla_storage::LogDir;
@@ -34,6 +36,9 @@ pub struct BrokerServer {
     pub lifecycle: Arc<BrokerLifecycle>,
     context: Arc<NodeContext>,
     pub link: ControllerLink,
+    /// Set by [`Self::serve`] if the schema registry is on.
+    pub registry: Option<Arc<RegistryBackend>>,
+    authorizer: Option<Arc<dyn Authorizer>>,
     socket_server: Arc<SocketServer>,
     fetchers: Arc<ReplicaFetchers>,
     /// Notified when the listener settings change.
@@ -80,11 +85,7 @@ impl BrokerServer {
         let quotas = client_quotas::for_broker(context, &link.committed_metadata);
         let rates = context.connection_rates.clone();
         link.committed_metadata.subscribe(client_quotas::track_addresses(rates, env.clone()));
-        let image = link.applied_metadata.image();
-        metadata_dir::warn_about_unenforced_acls(&image, config);
-        live_config.store(Arc::new(settings::with_dynamic(config, &image)));
-        settings::warn_about_overridden(&live_config.load());
-        security.certificates.configure(&live_config.load());
+        apply_stored_settings(context, &link.applied_metadata.image());
         let mut endpoints = registration.endpoints.iter();
         if let Some(own) = endpoints.find(|it| *it.name == *config.listeners.inter_broker) {
             link.applied_metadata
@@ -121,10 +122,13 @@ impl BrokerServer {
         subscribing.await.map_err(NodeError::Open)?;
 
         let broker = assemble_broker(context, &link, replicas, cleaner, coordinators, quotas);
-        let interval = config.node.broker_heartbeat_interval;
+        let (interval, authorizer) =
+            (config.node.broker_heartbeat_interval, authorizer.map(|it| it as _));
         Ok(Self {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
-            socket_server: SocketServer::new(context, &broker, authorizer.map(|it| it as _)),
+            socket_server: SocketServer::new(context, &broker, authorizer.clone()),
+            registry: None,
+            authorizer,
             context: context.clone(),
             broker,
             link,
@@ -139,7 +143,7 @@ impl BrokerServer {
     pub async fn serve(&mut self, listeners: Vec<BoundListener>) -> Result<(), NodeError> {
         let broker = &self.broker;
         let Broker { env, replicas, controller, .. } = &**broker;
-        let NodeContext { frame_pool, draining, .. } = &*self.context;
+        let NodeContext { frame_pool, draining, budget, .. } = &*self.context;
         gauges::register_broker(broker, frame_pool.clone(), draining.clone());
         replicas.log_dirs.flush_recovered_logs().await;
         let replication = self.manage_replication();
@@ -160,6 +164,20 @@ impl BrokerServer {
         let rate = keys.log_scan_bytes_per_second.unsigned_abs();
         let scan = replicas.repairer.clone().run_scan(rate, millis(keys.log_scan_interval_ms));
         keep(env.tasks.spawn_data(scan));
+        let name = self.context.config.registry_listener();
+        self.registry =
+            listeners.iter().find(|it| Some(&*it.endpoint.name) == name).map(|listener| {
+                let (authorizer, metadata) =
+                    (self.authorizer.clone(), self.link.committed_metadata.clone());
+                let access =
+                    RegistryAccess::new(env, listener.security.as_ref(), authorizer, metadata);
+                RegistryBackend::new(
+                    broker.clone(),
+                    access,
+                    budget.http_body_bytes(),
+                    budget.registry_body_bytes(),
+                )
+            });
         self.socket_server.open(listeners)?;
         keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.start_mode)));
         self.lifecycle.wait_until_unfenced().await;
@@ -209,6 +227,7 @@ impl BrokerServer {
         self.broker.txns.stop();
         self.broker.groups.stop();
         self.broker.share_persister.coordinator().stop();
+        self.broker.registry.unload();
         self.link.stop();
     }
 
@@ -222,6 +241,14 @@ impl BrokerServer {
         });
         closed.await.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))
     }
+}
+
+fn apply_stored_settings(context: &NodeContext, image: &Image) {
+    let NodeContext { config, live_config, security, .. } = context;
+    metadata_dir::warn_about_unenforced_acls(image, config);
+    live_config.store(Arc::new(settings::with_dynamic(config, image)));
+    settings::warn_about_overridden(&live_config.load());
+    security.certificates.configure(&live_config.load());
 }
 
 fn assemble_broker(
@@ -246,6 +273,7 @@ fn assemble_broker(
         txns: coordinators.txns,
         share_persister: coordinators.share_persister,
         feature_warnings: RateLimit::once_per(std::time::Duration::from_secs(10)),
+        registry: coordinators.registry,
         markers: coordinators.markers,
         txn_peers: coordinators.txn_peers,
         producer_ids: coordinators.producer_ids,

@@ -10,7 +10,7 @@ use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use ottla_base::common::millis;
 use ottla_base::machine::Journal;
 use ottla_broker::cluster::{BrokerPeers, ProducerIdAllocator};
-use ottla_broker::{LocalMarkerWriter, MarkerChannel, StatePersister};
+use ottla_broker::{LocalMarkerWriter, MarkerChannel, Registry, StatePersister};
 use ottla_config::{GroupKeys, TxnKeys};
 use ottla_coordinator::JournalProvider;
 use ottla_coordinator::group::GroupCoordinator;
@@ -19,6 +19,7 @@ use ottla_coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
 use ottla_net::PeerPool;
 use ottla_protocol::batch::Compression;
+use ottla_registry::Evaluator;
 use ottla_replica::{PartitionJournal, Replicas};
 
 /// How many writes at once can ask the transaction coordinator on one other broker.
@@ -26,10 +27,14 @@ const ENROLLMENT_CONNECTIONS_MAX: usize = 8;
 /// How many share groups at once can ask the share coordinator on one other broker.
 const SHARE_STATE_CONNECTIONS_MAX: usize = 8;
 
+/// How many lookups of schemas at once can go to their leader, and as many other requests.
+const REGISTRY_CONNECTIONS_MAX: usize = 8;
+
 pub struct Coordinators {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
     pub share_persister: Arc<StatePersister>,
+    pub registry: Registry,
     pub markers: LocalMarkerWriter,
     pub txn_peers: BrokerPeers,
     pub producer_ids: Arc<ProducerIdAllocator>,
@@ -84,7 +89,12 @@ impl Coordinators {
         let persister = share_persister(context, controller, replicas, share_peers);
         let share_persister = Arc::new(persister.clone());
         groups.connect_share_state(Box::new(move |it| Box::pin(persister.clone().call_all(it))));
+        let limits = context.budget.registry_limits(headroom);
+        let evaluator = Evaluator::new(env.tasks.clone(), limits);
         Self {
+            registry: Registry::new(evaluator, || {
+                peers("ottla-registry", REGISTRY_CONNECTIONS_MAX)
+            }),
             groups,
             txns,
             share_persister,

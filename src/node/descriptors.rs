@@ -20,6 +20,7 @@ const RESERVED_PER_DIR: usize = 40;
 const LISTENERS_RESERVED: usize = 4;
 /// A listener has a socket per address family, each with one connection awaiting admission.
 const DESCRIPTORS_PER_LISTENER: usize = 4;
+const REGISTRY_CONNECTIONS_MAX: usize = 2048;
 /// With fewer descriptors for connections and segments, the node would mostly wait for one.
 const SHARED_MIN: usize = 24;
 /// An embedded node assumes that this many share its process, as they do in parallel tests.
@@ -46,7 +47,13 @@ fn segments_within(shared: usize, dirs: usize, is_embedded: bool) -> usize {
 /// Connections that fit beside the configured log directories and listeners.
 pub fn connections_max(config: &BrokerConfig) -> usize {
     let listeners = config.listeners.client.len() + config.listeners.controller.len();
-    connections_within(node_shared_count(config), listeners)
+    connections_within(node_shared_count(config), listeners) - registry_connections_max(config)
+}
+
+/// The part of those that the schema registry gets. Serializers leave theirs idle, and those yield.
+pub fn registry_connections_max(config: &BrokerConfig) -> usize {
+    usize::from(config.ottla.registry)
+        * (node_shared_count(config) / 8).min(REGISTRY_CONNECTIONS_MAX)
 }
 
 /// The number of open listeners at which no further one is added.

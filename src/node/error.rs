@@ -20,6 +20,8 @@ pub enum NodeError {
     Bind { address: String, source: io::Error },
     #[error("HTTP: {0}")]
     Http(Box<NodeError>),
+    #[error("schema registry: {0}")]
+    Registry(Box<NodeError>),
     #[error("cannot resolve `{address}`: {source}")]
     Resolve { address: String, source: io::Error },
     #[error(
@@ -133,6 +135,10 @@ impl NodeError {
         let failure = Failure::runtime(&self);
         let hint = match &self {
             Self::Test(crate::TestError::Invalid(_)) => return Failure::usage(&self),
+            Self::Registry(_) => {
+                "give another `--registry-port` (`ottla.registry.port`), or 0 for a free one; the \
+                 address is `ottla.registry.host`"
+            }
             Self::Http(_) => {
                 "give another `--http-port` (`ottla.http.port`), 0 for a free one or -1 for none; \
                  the address is `ottla.http.host`"

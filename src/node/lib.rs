@@ -65,6 +65,7 @@ use ottla_metadata::{Endpoint, Publisher};
 use ottla_quorum::QuorumError;
 use ports::http_port::{ClusterView, HttpPort};
 use ports::listeners;
+use ports::registry_port::RegistryPort;
 use security::switches;
 use startup::{Servers, Startup};
 
@@ -89,6 +90,8 @@ pub use topic_spec::{TopicList, TopicSpec};
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How long the HTTP server may take to finish its responses at shutdown.
 const HTTP_GRACE: Duration = Duration::from_millis(10);
+/// The same for the schema registry, whose responses wait for a commit.
+const REGISTRY_GRACE: Duration = Duration::from_millis(200);
 
 /// A future that is not boxed is compiled again, with all that it awaits, in each crate that awaits it.
 type NodeFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, NodeError>> + Send>>;
@@ -102,6 +105,8 @@ pub struct Node {
     /// The first endpoint that is advertised to clients. A node that is no broker has none.
     advertised: Option<Endpoint>,
     http_address: Option<SocketAddr>,
+    registry: Option<http::HttpServer>,
+    registry_url: Option<String>,
     attachment: Option<test_control::Attachment>,
 }
 
@@ -140,6 +145,7 @@ impl Node {
         }
         let address = bound_listeners[0].address;
         let mut http_port = HttpPort::reserve(config, env)?;
+        let registry_port = RegistryPort::reserve(config, env)?;
         let (log_dirs, controller_dirs) = dirs::inspect(config, env)?;
 
         let endpoints = listeners::advertised_endpoints(config, &bound_listeners, env);
@@ -175,7 +181,21 @@ impl Node {
         if let Some(broker) = &mut servers.broker {
             broker.open_dynamic_listeners().await;
         }
-        Ok(Self { context, servers, http, address, advertised, http_address, attachment })
+        let backend = servers.registry().as_ref().map(Arc::downgrade);
+        let backends = Arc::new(move || backend.as_ref()?.upgrade());
+        let (registry, registry_url) =
+            registry_port.map(|it| it.open(config, env, backends)).transpose()?.unzip();
+        Ok(Self {
+            context,
+            servers,
+            http,
+            address,
+            advertised,
+            http_address,
+            registry,
+            registry_url,
+            attachment,
+        })
     }
 
     /// The `ottla ready {…}` line, which scripts read from stdout.
@@ -187,8 +207,12 @@ impl Node {
             "node_id": self.context.id.0,
             "data_dir": self.context.config.log.directories()[0],
         });
-        switches::add_ready_fields(&mut ready, &self.context.config);
+        switches::add_ready_fields(&mut ready, &self.context.config, self.registry_url());
         format!("ottla ready {ready}")
+    }
+
+    pub fn registry_url(&self) -> Option<&str> {
+        self.registry_url.as_deref()
     }
 
     /// Where the first client listener is bound, or without one the first controller listener.
@@ -269,6 +293,9 @@ impl Node {
         let deadline = env.clock.deadline_in(grace);
         draining.store(true, Ordering::Relaxed);
         self.attachment = None;
+        if let Some(registry) = self.registry {
+            registry.close(REGISTRY_GRACE.min(grace)).await;
+        }
         let Servers { broker, controller } = &mut self.servers;
         if let Some(broker) = broker {
             broker.stop_serving(deadline).await;

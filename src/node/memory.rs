@@ -13,6 +13,7 @@ const FRAMES_BYTES_MAX: u64 = 256 << 20;
 const CONTROLLER_FRAMES_BYTES_MAX: u64 = 64 << 20;
 const DECODED_BYTES_MAX: u64 = 128 << 20;
 const LOGINS_BYTES_MAX: u64 = 16 << 20;
+const HTTP_BODY_BYTES_MAX: u64 = 8 << 20;
 const RESPONSES_BYTES_MAX: u64 = 64 << 20;
 /// The memory of one partition in a fetch session and in the Fetch that waits on it.
 const SESSION_PARTITION_BYTES: u64 = 640;
@@ -109,6 +110,25 @@ impl MemoryBudget {
     /// The budget for the large buffers of connections that have not logged in.
     pub(super) fn login_bytes(self) -> usize {
         self.share(32, LOGINS_BYTES_MAX) as usize
+    }
+
+    /// The size of the largest body of an HTTP request.
+    pub(super) fn http_body_bytes(self) -> usize {
+        self.share(32, HTTP_BODY_BYTES_MAX) as usize
+    }
+
+    pub(super) fn registry_limits(self, headroom: &Headroom) -> ottla_registry::Limits {
+        ottla_registry::Limits {
+            list_bytes_max: self.share(32, RESPONSES_BYTES_MAX) as usize,
+            state_bytes_max: self.share(4, usize::MAX as u64) as usize,
+            headroom: headroom.clone(),
+            given_ids: Default::default(),
+        }
+    }
+
+    /// The budget for the registry's large requests and responses.
+    pub(super) fn registry_body_bytes(self) -> usize {
+        self.share(12, 2 * RESPONSES_BYTES_MAX) as usize
     }
 
     fn pool(self, divisor: u64, max: u64) -> MemoryPool {

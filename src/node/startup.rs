@@ -25,6 +25,10 @@ pub struct Servers {
 }
 
 impl Servers {
+    pub fn registry(&self) -> Option<Arc<crate::http::registry::RegistryBackend>> {
+        self.broker.as_ref()?.registry.clone()
+    }
+
     /// The metadata of the broker, or without one that of the controller.
     pub fn metadata(&self) -> Arc<Publisher> {
         let of_broker = self.broker.as_ref().map(|server| &server.broker.applied_metadata);

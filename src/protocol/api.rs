@@ -63,7 +63,7 @@ impl ApiSpec {
 macro_rules! api_keys {
     ($($key:literal $name:ident
         $($min:literal ..= $max:literal $flexible:tt $scope:ident $routing:ident)?;)*) => {
-        /// An API of Kafka 4.4, supported or not, or Ottla's private one. `as i16` gives its number on
+        /// An API of Kafka 4.4, supported or not, or a private one of Ottla. `as i16` gives its number on
         /// the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
@@ -72,8 +72,8 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
-            /// All keys of Kafka in ascending order, which leaves out the private last one.
-            pub const ALL: &[Self] = [$(Self::$name,)*].split_last().unwrap().1;
+            /// All keys of Kafka in ascending order, which leaves out the private last two.
+            pub const ALL: &[Self] = [$(Self::$name,)*].split_last_chunk::<2>().unwrap().0;
 
             /// Returns `None` if this API is not supported.
             pub const fn spec(self) -> Option<&'static ApiSpec> {
@@ -236,6 +236,7 @@ api_keys! {
     93  StreamsGroupTopologyDescriptionUpdate 0..=0 0 broker local;
     94  UnregisterController      0..=0    0      both    forwarded;
     20000 OttlaQuorum             0..=0    0      controller local;
+    20001 OttlaRegistry           0..=0    0      broker  local;
 }
 
 #[cfg(test)]

@@ -40,9 +40,14 @@ pub(super) fn encode_all(batches: &[JournalBatch], epoch: i32) -> Bytes {
 pub(super) fn decode(batch: &Bytes, entries: &mut Vec<JournalEntry>) -> Result<(), BatchError> {
     for record in batch::records(batch) {
         let record = record?;
-        let position = Position(record.offset);
+        let (position, timestamp_ms) = (Position(record.offset), record.timestamp);
         let record = JournalRecord { key: record.key, value: record.value };
-        entries.push(JournalEntry { position, kind: EntryKind::Plain, record: Some(record) });
+        entries.push(JournalEntry {
+            position,
+            timestamp_ms,
+            kind: EntryKind::Plain,
+            record: Some(record),
+        });
     }
     Ok(())
 }

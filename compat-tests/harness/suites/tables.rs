@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 /// The messages and fields that only Ottla's nodes send to each other.
-const PRIVATE_MESSAGES: &str = "OttlaQuorum";
+const PRIVATE_MESSAGES: &str = "Ottla";
 const FIRST_PRIVATE_TAG: u32 = 20_000;
 
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {

@@ -7,7 +7,9 @@ use std::ffi::OsStr;
 
 const HIDDEN: &str = "[hidden]";
 /// Parts of the names of the settings, login options and variables whose values are secret.
-const SECRET_NAMES: [&str; 10] = [
+const SECRET_NAMES: [&str; 12] = [
+    "user.info",
+    "auth.token",
     "password",
     "passphrase",
     "secret",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::inner::{ActiveMachine, Completions, MachinePhase, RuntimeInner};
-use super::runtime::{RuntimeCore, RuntimeState};
+use super::runtime::{RuntimeCore, RuntimeState, SubmitError};
 use super::{JournalEntry, JournalError, Leadership, Machine, NotReadyError, Record, ReplayEntry};
 use crate::common::Offset;
 use crate::env::Instant;
@@ -204,24 +204,50 @@ impl<M: Machine> RuntimeCore<M> {
     ) -> Result<(M, Offset), JournalLoadError> {
         let (mut machine, mut next_offset) = (self.snapshot_source)();
         let mut skipped = 0_u64;
-        loop {
-            let entries = self.journal.read(next_offset, LOAD_CHUNK_BYTES)?;
-            let Some(last) = entries.last() else { break };
-            next_offset = last.position.0 + 1;
-            // Consume the entries, so that concurrent loads do not hold them across the yield.
-            for entry in entries {
-                skipped += u64::from(!replay_entry(&mut machine, &entry)?);
-            }
+        while let Some(count) = self.replay_chunk(&mut machine, &mut next_offset)? {
+            skipped += count;
             tokio::task::yield_now().await;
             if leadership.has_changed().unwrap_or(true) || self.is_stopped() {
                 return Err(JournalLoadError::Superseded);
             }
         }
-        if skipped > 0 {
-            tracing::warn!(skipped, "records of types unknown to this version were skipped");
+        warn_of_skipped(skipped);
+        Ok((machine, next_offset))
+    }
+
+    /// Replays some entries, and returns how many were skipped, or `None` at the journal's end.
+    fn replay_chunk(
+        &self,
+        machine: &mut M,
+        next_offset: &mut Offset,
+    ) -> Result<Option<u64>, JournalLoadError> {
+        // Compaction may have removed the last records. Another writer may add some after the read.
+        let end_offset = self.journal.end_offset().max(*next_offset);
+        let entries = self.journal.read(*next_offset, LOAD_CHUNK_BYTES)?;
+        *next_offset = entries.last().map_or(end_offset, |last| last.position.0 + 1);
+        let mut skipped = 0;
+        for entry in &entries {
+            skipped += u64::from(!replay_entry(machine, entry)?);
         }
-        // Compaction may have removed the last records, so the journal can end after `next_offset`.
-        Ok((machine, next_offset.max(self.journal.end_offset())))
+        Ok((!entries.is_empty()).then_some(skipped))
+    }
+
+    /// Replays some of what others have written. Returns whether the machine has reached `target`.
+    pub fn replay_toward(&self, target: Offset) -> Result<bool, SubmitError> {
+        let mut inner = self.lock();
+        self.check_loaded(&inner)?;
+        let MachinePhase::Leading(leading) = &mut inner.phase else {
+            return Err(SubmitError::Loading);
+        };
+        if leading.end_offset >= target {
+            return Ok(true);
+        }
+        let Ok(skipped) = self.replay_chunk(&mut leading.machine, &mut leading.end_offset) else {
+            self.fail(&mut inner);
+            self.wake_driver.notify_one();
+            return Err(SubmitError::Loading);
+        };
+        Ok(skipped.map(warn_of_skipped).is_none())
     }
 
     fn is_stopped(&self) -> bool {
@@ -268,6 +294,12 @@ impl<M: Machine> RuntimeCore<M> {
     }
 }
 
+fn warn_of_skipped(skipped: u64) {
+    if skipped > 0 {
+        tracing::warn!(skipped, "records of types unknown to this version were skipped");
+    }
+}
+
 /// Replays one entry. Returns `false` if it was skipped because its record type is unknown.
 pub(super) fn replay_entry<M: Machine>(
     machine: &mut M,
@@ -280,7 +312,8 @@ pub(super) fn replay_entry<M: Machine>(
     };
     let decoded = M::Record::decode(record);
     match decoded.map_err(|reason| JournalLoadError::Undecodable { offset: position.0, reason })? {
-        Some(record) => {
+        Some(mut record) => {
+            record.set_timestamp(entry.timestamp_ms);
             machine.replay(ReplayEntry { kind: entry.kind, record: Some(&record) }, position);
             Ok(true)
         }

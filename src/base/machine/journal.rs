@@ -111,11 +111,13 @@ pub struct JournalBatch {
 impl JournalBatch {
     /// The size of a record batch's header.
     pub const HEADER_BYTES: usize = 61;
+    pub const RECORD_OVERHEAD_BYTES: usize = 30;
 
-    /// An upper bound for the size on disk: the header, plus each record with 30 bytes of overhead.
+    /// An upper bound for the size on disk: the header, plus each record with its overhead.
     pub fn size_bytes(&self) -> usize {
         let records = self.records.iter();
-        Self::HEADER_BYTES + records.map(|record| record.size_bytes() + 30).sum::<usize>()
+        Self::HEADER_BYTES
+            + records.map(|record| record.size_bytes() + Self::RECORD_OVERHEAD_BYTES).sum::<usize>()
     }
 }
 
@@ -123,6 +125,7 @@ impl JournalBatch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalEntry {
     pub position: Position,
+    pub timestamp_ms: i64,
     pub kind: EntryKind,
     pub record: Option<JournalRecord>,
 }
@@ -166,7 +169,8 @@ pub enum JournalError {
     ProducerRejected(#[from] JournalProducerError),
 }
 
-/// An ordered, replicated log of records with one writer, its `Runtime`.
+/// An ordered, replicated log of records with one writer, its `Runtime`, unless that uses
+/// `Runtime::catch_up`.
 pub trait Journal: Send + Sync + 'static {
     fn leadership(&self) -> watch::Receiver<Leadership>;
 

@@ -104,6 +104,9 @@ pub trait Record: Clone + Debug + Send + Sync + 'static {
     /// # Errors
     /// Describes the malformed bytes, or the unknown record type that must not be skipped.
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String>;
+
+    /// Tells a decoded record when it was written.
+    fn set_timestamp(&mut self, _timestamp_ms: i64) {}
 }
 
 /// Everything other than the machine's state that a decision may depend on.

@@ -179,6 +179,23 @@ impl<M: Machine> Runtime<M> {
         state
     }
 
+    /// Waits for a load, and replays what other writers have appended to the journal until now.
+    ///
+    /// # Errors
+    /// [`SubmitError`] if this node does not lead.
+    pub async fn catch_up(&self) -> Result<(), SubmitError> {
+        let (target, mut state) = (self.core.journal.end_offset(), self.state());
+        loop {
+            match self.core.replay_toward(target) {
+                Ok(false) => tokio::task::yield_now().await,
+                Err(SubmitError::Loading) => {
+                    state.changed().await.map_err(|_| SubmitError::Interrupted)?
+                }
+                result => return result.map(drop),
+            }
+        }
+    }
+
     /// Runs `query` on the current state and returns its result once that state is committed.
     ///
     /// # Errors

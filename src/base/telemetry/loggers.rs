@@ -39,6 +39,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("ottla_node::http",               "ottla::http"),
     ("ottla_protocol",                 "ottla::protocol"),
     ("ottla_quorum",                   "ottla::quorum"),
+    ("ottla_registry",                 "ottla::registry"),
     ("ottla_replica",                  "ottla::replica"),
     ("ottla_security",                 "ottla::security"),
     ("ottla_security::quota",          "ottla::quota"),

@@ -8,8 +8,8 @@ use ottla_protocol::messages::{
     AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionRequest,
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
     ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaQuorumRequest,
-    RemoveRaftVoterRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
-    UpdateRaftVoterRequest,
+    OttlaRegistryRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest, UpdateRaftVoterRequest,
 };
 use ottla_security::AclOperation::{Alter, ClusterAction};
 use ottla_security::Authorizer;
@@ -25,6 +25,7 @@ cluster_rules! {
     EnvelopeRequest: ClusterAction;
     FetchSnapshotRequest: ClusterAction;
     MetadataFetchRequest: ClusterAction;
+    OttlaRegistryRequest: ClusterAction;
     UpdateRaftVoterRequest: ClusterAction;
     AddRaftVoterRequest: Alter, with_error_message;
     RemoveRaftVoterRequest: Alter, with_error_message;

@@ -11,11 +11,13 @@ use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
 use ottla_controller::security::{AlterCredentialsParams, CredentialAlteration, NewCredential};
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use ottla_protocol::wire::SecretBytes;
+use ottla_security::sasl::{ScramCredential, ScramMechanism};
 
 impl Handler<ControllerApis> for AlterUserScramCredentialsRequest {
     async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
@@ -68,4 +70,29 @@ fn user_result(user: &str, outcome: Outcome) -> AlterUserScramCredentialsResult 
         .with_user(wire_str(user))
         .with_error_code(outcome.code)
         .with_error_message(outcome.message)
+}
+
+impl crate::Broker {
+    /// Stores a SCRAM password in this broker's own name. The error is the controller's message.
+    pub async fn set_scram_password(
+        &self,
+        user: &str,
+        mechanism: ScramMechanism,
+        password: &str,
+    ) -> Result<(), String> {
+        let (salt, iterations) =
+            (ScramCredential::random_salt(), ScramCredential::ITERATIONS_DEFAULT);
+        let salted_password = mechanism.salted_password(password, &salt, iterations);
+        let upsertion = ScramCredentialUpsertion::default()
+            .with_name(wire_str(user))
+            .with_mechanism(mechanism.code())
+            .with_iterations(iterations)
+            .with_salt(salt.into())
+            .with_salted_password(salted_password.to_vec().into());
+        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+        let response = crate::forwarding::forward(self, &Call::internal(request, 0)).await;
+        let failure = response.results.iter().find(|result| result.error_code != 0);
+        failure
+            .map_or(Ok(()), |it| Err(it.error_message.as_deref().unwrap_or("refused").to_owned()))
+    }
 }

@@ -68,6 +68,7 @@ mod offset_commit;
 mod offset_delete;
 pub mod offset_fetch;
 mod offset_for_leader_epoch;
+mod ottla_registry;
 pub mod produce;
 mod push_telemetry;
 mod remove_raft_voter;
@@ -270,6 +271,7 @@ handlers! {
         OffsetDeleteRequest
         OffsetFetchRequest
         OffsetForLeaderEpochRequest
+        OttlaRegistryRequest
         PushTelemetryRequest
         SaslAuthenticateRequest
         SaslHandshakeRequest

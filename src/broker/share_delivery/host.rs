@@ -39,7 +39,7 @@ impl ShareHost for Broker {
     }
 
     fn has_peers(&self) -> bool {
-        self.applied_metadata.borrow_image().brokers().nth(1).is_some()
+        self.applied_metadata.borrow_image().has_several_brokers()
     }
 
     fn share_settings(&self, group_id: &Arc<str>) -> ShareSettings {

@@ -202,7 +202,7 @@ impl StatePersister {
         match params.operation {
             _ if image.topic(SHARE_TOPIC).is_some() => Err(ShareStateError::NotAvailable),
             StateOperation::Delete | StateOperation::ReadSummary => Ok(Default::default()),
-            StateOperation::Read { .. } if image.brokers().nth(1).is_none() => {
+            StateOperation::Read { .. } if !image.has_several_brokers() => {
                 Err(ShareStateError::InvalidRequest("No share partition is initialized."))
             }
             _ => Err(ShareStateError::NotAvailable),

@@ -52,6 +52,9 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     }
     switches::expand(&mut statics)?;
     test_mode::apply_defaults(&mut statics);
+    if sources.port == Some(0) && statics.contains("ottla.registry") {
+        statics.set_if_absent("ottla.registry.port", "0", crate::ConfigOrigin::OttlaDefault);
+    }
     let config = validate(&statics).or_else(|error| {
         let single_node = legacy::without_bootstrap_servers(&statics, sources);
         let Some(Ok(config)) = single_node.map(BrokerConfig::from_statics) else {

@@ -148,6 +148,13 @@ impl BrokerConfig {
         ] {
             statics.set(name, value, ConfigOrigin::Argument("--brokers".to_owned()));
         }
+        if self.ottla.registry {
+            statics.set(
+                "ottla.registry.port",
+                "-1",
+                ConfigOrigin::Argument("--brokers".to_owned()),
+            );
+        }
         Self::from_statics(statics)
     }
 

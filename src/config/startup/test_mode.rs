@@ -2,6 +2,7 @@
 
 use crate::error::ConfigError;
 use crate::keys::broker::BrokerConfig;
+use crate::keys::table::RawConfig;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 
 const TEST_KEY: &str = "ottla.test";
@@ -9,6 +10,7 @@ const TEST_KEY: &str = "ottla.test";
 /// Each default with the key that it must agree with. It applies only if neither is given.
 #[rustfmt::skip]
 const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
+    ("ottla.registry",                           "true", None),
     ("group.initial.rebalance.delay.ms",         "0",    None),
     ("group.consumer.assignment.interval.ms",    "0",    Some("group.consumer.min.assignment.interval.ms")),
     ("group.consumer.heartbeat.interval.ms",     "100",  Some("group.consumer.min.heartbeat.interval.ms")),
@@ -26,15 +28,17 @@ const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
 ];
 
 pub(crate) fn apply_defaults(statics: &mut StaticConfig) {
-    let Some((text, origin)) = statics.remove(TEST_KEY) else { return };
     // `OTTLA_TEST=1` is how people write a switch in the environment.
-    let text = match text.trim() {
-        "1" => "true",
-        "0" => "false",
-        text => text,
-    };
-    statics.set(TEST_KEY, text, origin);
-    if !text.eq_ignore_ascii_case("true") {
+    for key in [TEST_KEY, "ottla.registry"] {
+        let Some((text, origin)) = statics.remove(key) else { continue };
+        let text = match text.trim() {
+            "1" => "true",
+            "0" => "false",
+            text => text,
+        };
+        statics.set(key, text, origin);
+    }
+    if !statics.raw_value(TEST_KEY).is_some_and(|text| text.eq_ignore_ascii_case("true")) {
         return;
     }
     for (name, value, related) in DEFAULTS {

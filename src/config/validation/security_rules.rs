@@ -107,6 +107,15 @@ fn check_http(config: &BrokerConfig) -> Result<(), ConfigError> {
     if config.ottla.http_tls {
         check_tls(config, HTTP_LISTENER)?;
     }
+    if let Some(name) = &config.ottla.registry_listener
+        && config.ottla.registry
+        && config.node.has_broker_role()
+        && config.registry_listener().is_none()
+    {
+        return Err(ConfigError::rule(format!(
+            "ottla.registry.listener must name a client listener, which {name} is not"
+        )));
+    }
     let has_sasl = |name: &str| config.listeners.protocol_of(name).is_some_and(|it| it.uses_sasl());
     match &config.ottla.http_login_listener {
         Some(name) if !has_sasl(name) => Err(ConfigError::rule(format!(

@@ -9,47 +9,62 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-use ottla_base::env::Stream;
+use ottla_base::env::{Instant, Stream};
 
 /// At this limit a new connection evicts the oldest one, so that new clients are always served.
 const CONNECTIONS_MAX: usize = 16;
-/// Parallel tests each have a call that waits for the journal.
-const TEST_CONNECTIONS_MAX: usize = 256;
 
 #[derive(Default)]
 pub struct HttpConnections {
     /// Oldest first.
     open: VecDeque<OpenConnection>,
-    /// With `--test` the limit is higher, and a connection that awaits a response yields last.
-    is_test: bool,
+    /// A port for programs has a limit of its own, and a connection that awaits a response yields last.
+    clients_max: Option<usize>,
+    grace: Duration,
 }
 
 struct OpenConnection {
+    start: Instant,
     /// Dropping it evicts the connection.
     eviction: oneshot::Sender<Infallible>,
     awaits_response: Arc<AtomicBool>,
 }
 
 impl HttpConnections {
-    pub fn new(is_test: bool) -> Self {
-        Self { is_test, ..Self::default() }
+    pub fn for_clients(count_max: usize) -> Self {
+        Self { clients_max: Some(count_max), ..Self::default() }
     }
 
-    pub fn register(&mut self, stream: Stream) -> HttpConnection {
+    /// No connection is evicted in its first `grace`. A burst above the limit waits instead.
+    pub fn with_grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
+    }
+
+    /// Evicts a connection if the limit asks for it. Returns `false` if none may go yet.
+    pub fn make_room(&mut self, now: Instant) -> bool {
         self.open.retain(|connection| !connection.eviction.is_closed());
-        if self.open.len() >= if self.is_test { TEST_CONNECTIONS_MAX } else { CONNECTIONS_MAX } {
-            let may_yield =
-                |it: &OpenConnection| !(self.is_test && it.awaits_response.load(Ordering::Relaxed));
-            self.open.remove(self.open.iter().position(may_yield).unwrap_or(0));
+        if self.open.len() < self.clients_max.unwrap_or(CONNECTIONS_MAX) {
+            return true;
         }
+        let is_spared = |it: &OpenConnection| {
+            self.clients_max.is_some() && it.awaits_response.load(Ordering::Relaxed)
+        };
+        let old_enough = self.open.iter().take_while(|it| now - it.start >= self.grace);
+        let victim = old_enough.enumerate().min_by_key(|(_, it)| is_spared(it)).map(|(at, _)| at);
+        victim.and_then(|at| self.open.remove(at)).is_some()
+    }
+
+    pub fn register(&mut self, stream: Stream, start: Instant) -> HttpConnection {
         let (sender, eviction) = oneshot::channel();
         let awaits_response = Arc::<AtomicBool>::default();
         self.open.push_back(OpenConnection {
             eviction: sender,
+            start,
             awaits_response: awaits_response.clone(),
         });
         HttpConnection { stream, eviction: Some(eviction), awaits_response }
@@ -121,12 +136,21 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_new_connection_is_not_evicted_within_its_grace() {
+        let (start, grace) = (Instant::default(), Duration::from_secs(2));
+        let mut connections = HttpConnections::for_clients(1).with_grace(grace);
+        let _open = connections.register(Stream::pair(100).0, start);
+        assert_eq!([grace / 2, grace].map(|age| connections.make_room(start + age)), [false, true]);
+    }
+
     #[tokio::test]
     async fn oldest_connection_is_evicted_at_the_limit() {
         let mut connections = HttpConnections::default();
         let mut connect = || {
             let (client, server) = Stream::pair(100);
-            (client, connections.register(server))
+            assert!(connections.make_room(Instant::default()));
+            (client, connections.register(server, Instant::default()))
         };
         let mut open: Vec<_> = (0..CONNECTIONS_MAX).map(|_| connect()).collect();
         // A closed connection frees its slot, so the next one evicts nothing.
@@ -148,11 +172,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn under_test_a_connection_that_awaits_its_response_outlasts_idle_ones() {
-        let mut connections = HttpConnections::new(true);
+    async fn a_clients_connection_that_awaits_its_response_outlasts_idle_ones() {
+        let mut connections = HttpConnections::for_clients(20);
         let mut connect = || {
             let (client, server) = Stream::pair(100);
-            (client, connections.register(server))
+            assert!(connections.make_room(Instant::default()));
+            (client, connections.register(server, Instant::default()))
         };
         let (mut waiting, mut answered) = (connect(), connect());
         for (client, server) in [&mut waiting, &mut answered] {
@@ -160,7 +185,7 @@ mod tests {
             server.read_u8().await.expect("open");
         }
         answered.1.write_all(b"!").await.expect("open");
-        let _idle: Vec<_> = (0..2 * TEST_CONNECTIONS_MAX).map(|_| connect()).collect();
+        let _idle: Vec<_> = (0..40).map(|_| connect()).collect();
         assert!(answered.1.write_all(b"!").await.is_err());
         waiting.1.write_all(b"!").await.expect("not evicted");
     }

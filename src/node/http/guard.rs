@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 
 use super::nodes::error_response;
-use super::{ALIVE_PATH, HEALTH_PATH, METRICS_PATH, PeerAddress, RESTART_PATH};
+use super::{ALIVE_PATH, HEALTH_PATH, METRICS_PATH, Peer, RESTART_PATH};
 use ottla_base::common::quoted;
 use ottla_base::env::Clock;
 use ottla_base::telemetry::RateLimit;
@@ -42,7 +42,7 @@ impl BrowserGuard {
         })
     }
 
-    fn refusal(&self, request: &Request) -> Option<String> {
+    pub fn refusal(&self, request: &Request) -> Option<String> {
         // A browser always names a host, so a request without one is no page's.
         let headers = request.headers().get_all(header::HOST).into_iter();
         let mut hosts = (headers.map(|host| String::from_utf8_lossy(host.as_bytes())))
@@ -105,13 +105,13 @@ pub(super) async fn refuse_web_pages(
 
 /// For the routes that control nodes, which need no login without SASL or an authorizer.
 pub(super) async fn refuse_remote_peers(
-    ConnectInfo(peer): ConnectInfo<PeerAddress>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
     request: Request,
     next: Next,
 ) -> Response {
     let reason =
         "nodes are controlled only over loopback, unless ottla.http.remote.control is true";
-    match is_loopback(peer.0) {
+    match is_loopback(peer.address) {
         true => next.run(request).await,
         false => error_response(StatusCode::FORBIDDEN, reason),
     }

@@ -15,13 +15,14 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::nodes::error_response;
-use super::{ALIVE_PATH, PeerAddress};
+use super::{ALIVE_PATH, Peer};
 use ottla_base::common::Secret;
 use ottla_base::env::Env;
 use ottla_base::telemetry::RateLimit;
 use ottla_security::{AclOperation, ClientIdentity, Principal};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
 const CREDENTIALS_BYTES_MAX: usize = 4096;
 
 /// The users of a node and their rights. It is called on the blocking pool.
@@ -96,7 +97,7 @@ impl LoginGuard {
 
 pub(super) async fn require_login(
     State(guard): State<Arc<LoginGuard>>,
-    ConnectInfo(peer): ConnectInfo<PeerAddress>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -104,7 +105,7 @@ pub(super) async fn require_login(
         return next.run(request).await;
     };
     let credentials = BasicCredentials::of(request.headers());
-    let reason = match guard.check(credentials, peer.0.to_canonical(), operation).await {
+    let reason = match guard.check(credentials, peer.address, operation).await {
         Ok(()) => return next.run(request).await,
         Err(Refusal::NoRight) => {
             let reason = format!("this needs the right {operation} on the cluster");
@@ -114,18 +115,17 @@ pub(super) async fn require_login(
         Err(Refusal::WrongLogin) => "invalid user name or password",
     };
     let mut response = error_response(StatusCode::UNAUTHORIZED, reason);
-    let challenge = HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
-    response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+    response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
     response
 }
 
-struct BasicCredentials {
-    name: String,
-    password: Secret,
+pub(super) struct BasicCredentials {
+    pub name: String,
+    pub password: Secret,
 }
 
 impl BasicCredentials {
-    fn of(headers: &HeaderMap) -> Option<Self> {
+    pub fn of(headers: &HeaderMap) -> Option<Self> {
         let (scheme, encoded) =
             headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("basic") || encoded.len() > CREDENTIALS_BYTES_MAX {

@@ -4,7 +4,7 @@
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
 //! `nodes` has the routes of a local cluster. `tls` encrypts a connection. Every request passes
-//! `guard`, which refuses web pages, and then `login`.
+//! `guard`, which refuses web pages, and then `login`. `registry/` is a second server.
 //!
 //! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
 //! themselves do not belong here.
@@ -13,6 +13,7 @@ mod connections;
 mod guard;
 mod login;
 mod nodes;
+pub mod registry;
 mod renderer;
 mod test_routes;
 mod tls;
@@ -40,10 +41,12 @@ use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
 pub use login::{HttpLogin, HttpUsers};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
-use ottla_base::env::{Env, Listener};
+use ottla_base::env::{Env, Listener, Tasks};
 use renderer::MetricsRenderer;
 use tls::HttpStream;
 
+/// Parallel tests each have a call that waits for the journal.
+const TEST_CONNECTIONS_MAX: usize = 256;
 /// This route tells nothing, so it never needs a login.
 const ALIVE_PATH: &str = "/health/alive";
 const HEALTH_PATH: &str = "/health";
@@ -127,6 +130,7 @@ pub struct HttpServer {
 
 /// The delay after a failed accept, which usually means that descriptors have run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+const ROOM_POLL: Duration = Duration::from_millis(5);
 
 /// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
 pub fn serve(
@@ -137,10 +141,12 @@ pub fn serve(
 ) -> HttpServer {
     let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control } = security;
     let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control } = routes;
-    let (stop, stopped) = oneshot::channel::<Infallible>();
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
     let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
-    let connections = HttpConnections::new(test_control.is_some());
+    let connections = match test_control {
+        Some(_) => HttpConnections::for_clients(TEST_CONNECTIONS_MAX),
+        None => HttpConnections::default(),
+    };
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
     for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
         router = router.merge(match allows_remote_control {
@@ -155,21 +161,33 @@ pub fn serve(
     // A layer covers only the routes that are there already, so this one comes last.
     let guard = BrowserGuard::new(address, &allowed_hosts, &env.clock);
     let router = router.layer(axum::middleware::from_fn_with_state(guard, refuse_web_pages));
-    let router = router.into_make_service_with_connect_info::<PeerAddress>();
-    let incoming = HttpListener { listener, tls, env: env.clone(), connections };
-    let task = env.tasks.spawn_control(async move {
-        let shutdown = async move {
-            let _ = stopped.await;
-        };
-        let result = axum::serve(incoming, router).with_graceful_shutdown(shutdown).await;
-        if let Err(error) = result {
-            tracing::error!(%error, "HTTP server failed");
-        }
-    });
-    HttpServer { stop, task, env: env.clone() }
+    let listener = HttpListener { listener, tls, env: env.clone(), connections };
+    HttpServer::start(listener, router, |tasks, serving| tasks.spawn_control(serving))
 }
 
+type Serving = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 impl HttpServer {
+    /// The connections run on the runtime that `spawn` chooses.
+    fn start(
+        listener: HttpListener,
+        router: Router,
+        spawn: fn(&Tasks, Serving) -> JoinHandle<()>,
+    ) -> Self {
+        let ((stop, stopped), env) = (oneshot::channel::<Infallible>(), listener.env.clone());
+        let router = router.into_make_service_with_connect_info::<Peer>();
+        let serving = async move {
+            let shutdown = async move {
+                let _ = stopped.await;
+            };
+            let result = axum::serve(listener, router).with_graceful_shutdown(shutdown).await;
+            if let Err(error) = result {
+                tracing::error!(%error, "HTTP server failed");
+            }
+        };
+        Self { stop, task: spawn(&env.tasks, Box::pin(serving)), env }
+    }
+
     /// Stops accepting connections and waits up to `grace` for responses in flight, then aborts the
     /// server task.
     pub async fn close(mut self, grace: Duration) {
@@ -256,7 +274,11 @@ impl axum::serve::Listener for HttpListener {
         loop {
             match self.listener.accept().await {
                 Ok((stream, peer)) => {
-                    let connection = self.connections.register(stream);
+                    let clock = &self.env.clock;
+                    while !self.connections.make_room(clock.now()) {
+                        clock.sleep(ROOM_POLL).await;
+                    }
+                    let connection = self.connections.register(stream, clock.now());
                     let tls = self.tls.as_ref().map(|source| source());
                     return (HttpStream::new(connection, tls), peer);
                 }
@@ -273,13 +295,19 @@ impl axum::serve::Listener for HttpListener {
     }
 }
 
-/// The address from which a connection came.
-#[derive(Clone, Copy)]
-struct PeerAddress(IpAddr);
+/// The other end of a connection.
+#[derive(Clone)]
+struct Peer {
+    address: IpAddr,
+    certificates: tls::PeerCertificates,
+}
 
-impl Connected<IncomingStream<'_, HttpListener>> for PeerAddress {
+impl Connected<IncomingStream<'_, HttpListener>> for Peer {
     fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Self {
-        Self(stream.remote_addr().ip())
+        Self {
+            address: stream.remote_addr().ip().to_canonical(),
+            certificates: stream.io().peer_certificates(),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use serde_json::{Value, json};
 
-use super::PeerAddress;
+use super::Peer;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeAction {
@@ -52,7 +52,7 @@ async fn handle_list(State(control): State<Arc<dyn NodeControl>>) -> Response {
 
 async fn handle_action(
     State(control): State<Arc<dyn NodeControl>>,
-    ConnectInfo(peer): ConnectInfo<PeerAddress>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
     path: Path<(i32, String)>,
 ) -> Response {
     let Path((id, action)) = path;
@@ -62,7 +62,7 @@ async fn handle_action(
         "kill" => NodeAction::Kill,
         _ => return error_response(StatusCode::NOT_FOUND, "the actions are start, stop and kill"),
     };
-    tracing::info!(id, ?action, peer = %peer.0, "a node is controlled over HTTP");
+    tracing::info!(id, ?action, peer = %peer.address, "a node is controlled over HTTP");
     match control.apply(id, action).await {
         ActionOutcome::Done(node) => json_response(StatusCode::OK, &node),
         ActionOutcome::Pending(node) => json_response(StatusCode::ACCEPTED, &node),

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{Accept, TlsAcceptor};
 
@@ -15,9 +16,12 @@ pub trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for S {}
 
+/// Set by the handshake, if the client shows a certificate.
+pub type PeerCertificates = Arc<OnceLock<Vec<CertificateDer<'static>>>>;
+
 /// A connection with or without TLS.
 pub enum HttpStream {
-    Handshake(Box<Accept<HttpConnection>>),
+    Handshake(Box<Accept<HttpConnection>>, PeerCertificates),
     Open(Box<dyn ByteStream>),
     Failed,
 }
@@ -25,13 +29,27 @@ pub enum HttpStream {
 impl HttpStream {
     pub fn new(connection: HttpConnection, tls: Option<Arc<rustls::ServerConfig>>) -> Self {
         let Some(tls) = tls else { return Self::Open(Box::new(connection)) };
-        Self::Handshake(Box::new(TlsAcceptor::from(tls).accept(connection)))
+        Self::Handshake(Box::new(TlsAcceptor::from(tls).accept(connection)), Arc::default())
+    }
+
+    /// Call this before the first read.
+    pub fn peer_certificates(&self) -> PeerCertificates {
+        if let Self::Handshake(_, certificates) = self {
+            certificates.clone()
+        } else {
+            Arc::default()
+        }
     }
 
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut dyn ByteStream>> {
-        if let Self::Handshake(handshake) = self {
+        if let Self::Handshake(handshake, certificates) = self {
             *self = match ready!(Pin::new(handshake).poll(cx)) {
-                Ok(stream) => Self::Open(Box::new(stream)),
+                Ok(stream) => {
+                    if let Some(chain) = stream.get_ref().1.peer_certificates() {
+                        certificates.get_or_init(|| chain.to_vec());
+                    }
+                    Self::Open(Box::new(stream))
+                }
                 Err(error) => {
                     tracing::debug!(%error, "TLS handshake on the HTTP port failed");
                     Self::Failed

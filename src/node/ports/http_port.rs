@@ -75,9 +75,11 @@ pub struct HttpPort {
     tls: Option<Arc<ListenerTls>>,
 }
 
-struct HttpSocket {
+pub(super) struct HttpSocket {
     socket: BoundSocket,
     address: SocketAddr,
+    /// The host on which a free port is taken if this one is in use.
+    fallback_host: Option<String>,
 }
 
 impl HttpPort {
@@ -87,8 +89,9 @@ impl HttpPort {
         let certificates = Certificates::empty(env);
         let tls = config.ottla.http_tls.then(|| certificates.listener(HTTP_LISTENER, config));
         let tls = tls.transpose()?;
-        let socket = HttpSocket::bind(port, config, env)
-            .or_else(|error| HttpSocket::fall_back_to_free_port(error, config, env))?;
+        let may_move = !config.is_explicit("ottla.http.port");
+        let socket =
+            HttpSocket::bind(&config.ottla.http_host, port, may_move, env).map_err(failure)?;
         Ok(Some(Self { socket, certificates, tls }))
     }
 
@@ -129,11 +132,7 @@ impl HttpPort {
         routes: http::HttpRoutes,
         images: ImageSource,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
-        // Two nodes that start together can both bind a port, but only one can listen on it.
-        let (listener, address) = self
-            .socket
-            .listen()
-            .or_else(|error| HttpSocket::fall_back_to_free_port(error, config, env)?.listen())?;
+        let (listener, address) = self.socket.listen(env).map_err(failure)?;
         let Self { certificates, tls, .. } = self;
         let tls = tls.map(|tls| -> http::TlsSource {
             Box::new(move || {
@@ -157,28 +156,38 @@ impl HttpPort {
     }
 }
 
+fn failure(error: NodeError) -> NodeError {
+    NodeError::Http(Box::new(error))
+}
+
 impl HttpSocket {
-    fn bind(port: u16, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
-        let (mut sockets, address) = listeners::bind(&config.ottla.http_host, port, env)?;
-        Ok(Self { socket: sockets.swap_remove(0), address })
+    pub fn bind(host: &str, port: u16, may_move: bool, env: &Env) -> Result<Self, NodeError> {
+        let fallback_host = may_move.then(|| host.to_owned());
+        match listeners::bind(host, port, env) {
+            Ok((mut sockets, address)) => {
+                Ok(Self { socket: sockets.swap_remove(0), address, fallback_host })
+            }
+            Err(error) => Self::fall_back_to_free_port(error, fallback_host, port, env),
+        }
     }
 
-    fn listen(self) -> Result<(Listener, SocketAddr), NodeError> {
-        let failure = |source| NodeError::Bind { address: self.address.to_string(), source };
-        Ok((self.socket.listen().map_err(failure)?, self.address))
+    /// Two nodes that start together can both bind a port, but only one can listen on it.
+    pub fn listen(self, env: &Env) -> Result<(Listener, SocketAddr), NodeError> {
+        let Self { socket, address, fallback_host } = self;
+        socket.listen().map(|listener| (listener, address)).or_else(|source| {
+            let error = NodeError::Bind { address: address.to_string(), source };
+            Self::fall_back_to_free_port(error, fallback_host, address.port(), env)?.listen(env)
+        })
     }
 
     fn fall_back_to_free_port(
         error: NodeError,
-        config: &BrokerConfig,
+        host: Option<String>,
+        default: u16,
         env: &Env,
     ) -> Result<Self, NodeError> {
         let is_in_use = matches!(&error, NodeError::Bind { source, .. } if source.kind() == ErrorKind::AddrInUse);
-        if !is_in_use || config.is_explicit("ottla.http.port") {
-            return Err(NodeError::Http(Box::new(error)));
-        }
-        let free = Self::bind(0, config, env)?;
-        let default = config.ottla.http_port;
+        let free = Self::bind(&host.filter(|_| is_in_use).ok_or(error)?, 0, false, env)?;
         let address = free.address;
         tracing::warn!(default, %address, "the default HTTP port is in use, using a free one");
         Ok(free)

@@ -38,7 +38,10 @@ pub fn write_files(config: &BrokerConfig, env: &Env) -> Result<(), NodeError> {
 }
 
 /// Adds what a client needs to the fields of the ready line, if a switch is on.
-pub fn add_ready_fields(ready: &mut Value, config: &BrokerConfig) {
+pub fn add_ready_fields(ready: &mut Value, config: &BrokerConfig, registry_url: Option<&str>) {
+    if let Some(url) = registry_url {
+        ready["registry"] = json!(url);
+    }
     let Some(dir) = config.switch_dir() else { return };
     let path = |name: &str| json!(dir.join(name).to_string_lossy());
     ready["security_protocol"] = json!(config.listeners.first_protocol().as_str());

@@ -78,6 +78,8 @@ pub struct TestControl {
     /// The topics of `--topic` that wait for [`Self::prepare`], because those of `--from` come first.
     late_topics: Vec<TopicSpec>,
     brokers: Mutex<BTreeMap<BrokerId, Arc<Broker>>>,
+    /// The ids that restores have taken out of the registry. One that fails halfway must not lose them.
+    highest_schema_ids: Mutex<ottla_registry::HighestIds>,
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -131,6 +133,7 @@ impl TestControl {
             deleted_topics: Arc::default(),
             late_topics: if is_fork { std::mem::take(topics) } else { Vec::new() },
             brokers: Mutex::default(),
+            highest_schema_ids: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })))
     }

@@ -23,11 +23,15 @@ impl TestControl {
     ///
     /// # Errors
     /// A topic to keep does not exist, or a partition needs a node that is stopped.
-    pub async fn reset(&self, params: ResetParams) -> Result<(), TestError> {
+    pub async fn reset(&self, mut params: ResetParams) -> Result<(), TestError> {
         let running = self.running_brokers().await?;
         if let Some(name) = params.keep.iter().find(|name| running.image().topic(name).is_none()) {
             return Err(TestError::Invalid(format!("`keep`: there is no topic `{name}`")));
         }
+        // Serializers remember their ids, and would not register the schemas again.
+        params
+            .keep
+            .extend(self.config.ottla.registry.then(|| ottla_metadata::SCHEMAS_TOPIC.to_owned()));
         let _hold = running.pause(ReplicaScope::Electable).await?;
         let result = discard_records_and_offsets(&running, &params.keep).await;
         self.hooks.clear_faults_and_journal();

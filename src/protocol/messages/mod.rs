@@ -41,6 +41,7 @@ pub mod initialize_share_group_state;
 pub mod list_offsets;
 pub mod offsets;
 pub mod ottla_quorum;
+pub mod ottla_registry;
 pub mod produce;
 pub mod push_telemetry;
 pub mod raft_voters;
@@ -71,22 +72,22 @@ pub use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, Tra
 pub use kafka_protocol::messages::{
     add_partitions_to_txn_request, add_partitions_to_txn_response, alter_client_quotas_request,
     alter_client_quotas_response, alter_configs_request, alter_configs_response,
-    alter_replica_log_dirs_response, alter_user_scram_credentials_response,
-    consumer_group_describe_response, consumer_group_heartbeat_response, create_acls_request,
-    create_acls_response, create_partitions_request, create_partitions_response,
-    create_topics_request, create_topics_response, delete_acls_request, delete_acls_response,
-    delete_records_response, delete_topics_response, describe_acls_response,
-    describe_client_quotas_request, describe_client_quotas_response, describe_cluster_response,
-    describe_configs_request, describe_configs_response, describe_delegation_token_response,
-    describe_groups_response, describe_producers_response, describe_quorum_request,
-    describe_quorum_response, describe_topic_partitions_request,
-    describe_topic_partitions_response, describe_transactions_response,
-    describe_user_scram_credentials_response, find_coordinator_response,
-    incremental_alter_configs_request, incremental_alter_configs_response, join_group_response,
-    leave_group_response, list_config_resources_response, list_groups_response,
-    list_transactions_response, metadata_request, metadata_response, offset_delete_response,
-    offset_for_leader_epoch_request, offset_for_leader_epoch_response, update_features_request,
-    update_features_response,
+    alter_replica_log_dirs_response, alter_user_scram_credentials_request,
+    alter_user_scram_credentials_response, consumer_group_describe_response,
+    consumer_group_heartbeat_response, create_acls_request, create_acls_response,
+    create_partitions_request, create_partitions_response, create_topics_request,
+    create_topics_response, delete_acls_request, delete_acls_response, delete_records_response,
+    delete_topics_response, describe_acls_response, describe_client_quotas_request,
+    describe_client_quotas_response, describe_cluster_response, describe_configs_request,
+    describe_configs_response, describe_delegation_token_response, describe_groups_response,
+    describe_producers_response, describe_quorum_request, describe_quorum_response,
+    describe_topic_partitions_request, describe_topic_partitions_response,
+    describe_transactions_response, describe_user_scram_credentials_response,
+    find_coordinator_response, incremental_alter_configs_request,
+    incremental_alter_configs_response, join_group_response, leave_group_response,
+    list_config_resources_response, list_groups_response, list_transactions_response,
+    metadata_request, metadata_response, offset_delete_response, offset_for_leader_epoch_request,
+    offset_for_leader_epoch_response, update_features_request, update_features_response,
 };
 
 /// Re-exports each request and response, and implements the wire traits with the selected codec.
@@ -315,4 +316,5 @@ api_messages! {
     StreamsGroupTopologyDescriptionUpdate: own StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse in streams_group_topology_description_update;
     UnregisterController: own UnregisterControllerRequest, UnregisterControllerResponse in registration;
     OttlaQuorum: own OttlaQuorumRequest, OttlaQuorumResponse in ottla_quorum;
+    OttlaRegistry: own OttlaRegistryRequest, OttlaRegistryResponse in ottla_registry;
 }

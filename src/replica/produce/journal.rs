@@ -19,7 +19,7 @@ use ottla_protocol::batch::{
 };
 use ottla_storage::{DiskError, LogClientError, StorageError};
 
-/// The journal of one coordinator shard. The shard's runtime is the partition's only writer.
+/// The journal of one coordinator shard, or of the schema registry.
 pub struct PartitionJournal {
     writer: Arc<ReplicaWriter>,
     partition: Arc<Partition>,
@@ -230,12 +230,12 @@ fn decode_entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Off
         let (header, batch) = batch?;
         next = header.next_offset();
         for record in records(&batch) {
-            let Record { offset, key, value, .. } = record?;
+            let Record { offset, timestamp: timestamp_ms, key, value, .. } = record?;
             let Some(kind) = entry_kind(&header, &key, &value).filter(|_| offset >= from) else {
                 continue;
             };
             let record = (!header.is_control()).then_some(JournalRecord { key, value });
-            entries.push(JournalEntry { position: Position(offset), kind, record });
+            entries.push(JournalEntry { position: Position(offset), timestamp_ms, kind, record });
         }
     }
     Ok((entries, next))

@@ -40,7 +40,12 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let end = JournalBatch { mode: marker, records: Vec::new(), timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 3, end), Ok(4));
     assert_eq!(*journal.committed().borrow(), 4);
-    let entry = |offset, kind, record| JournalEntry { position: Position(offset), kind, record };
+    let entry = |offset, kind, record| JournalEntry {
+        position: Position(offset),
+        timestamp_ms: NOW_MS,
+        kind,
+        record,
+    };
     let all = [
         entry(0, EntryKind::Plain, Some(record("a"))),
         entry(1, EntryKind::Plain, Some(record(""))),

@@ -61,6 +61,15 @@ impl ListenerSasl {
         self.verifiers.iter().map(Verifier::mechanism)
     }
 
+    /// Checks the Bearer token of an HTTP request as OAUTHBEARER would.
+    pub fn check_token(&self, token: &str, now_ms: i64) -> Option<LoginSuccess> {
+        let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
+        self.verifiers.iter().find_map(|verifier| match verifier {
+            Verifier::OAuth(validator) => validator.log_in(message.as_bytes(), now_ms).ok()?.ok(),
+            _ => None,
+        })
+    }
+
     /// Returns `None` if the mechanism is not enabled.
     pub fn start(&self, mechanism: Mechanism) -> Option<ServerExchange> {
         let verifier = self.verifiers.iter().find(|verifier| verifier.mechanism() == mechanism)?;

@@ -72,6 +72,7 @@ fn delete_immediately(broker: &Broker, id: TopicId) {
     let record = MetadataRecord::from(RemoveTopicRecord { topic_id: topic.id.0 });
     let entry = JournalEntry {
         position: Position(image.end_offset),
+        timestamp_ms: 0,
         kind: AppendMode::default().entry_kind(),
         record: Some(Record::encode(&record)),
     };

@@ -137,7 +137,7 @@ impl MemoryJournal {
     pub fn preload(&self, kind: EntryKind, record: Option<JournalRecord>) {
         let mut inner = self.lock();
         let position = Position(inner.end_offset);
-        inner.entries.push(JournalEntry { position, kind, record });
+        inner.entries.push(JournalEntry { position, timestamp_ms: 0, kind, record });
         inner.end_offset += 1;
         self.committed.send_replace(inner.end_offset);
     }
@@ -186,7 +186,12 @@ impl Journal for MemoryJournal {
         let marker = matches!(batch.mode, AppendMode::Marker(_)).then_some(None);
         for record in batch.records.into_iter().map(Some).chain(marker) {
             let position = Position(inner.end_offset);
-            inner.entries.push(JournalEntry { position, kind, record });
+            inner.entries.push(JournalEntry {
+                position,
+                timestamp_ms: batch.timestamp_ms,
+                kind,
+                record,
+            });
             inner.end_offset += 1;
         }
         if inner.auto_commit {

@@ -53,6 +53,19 @@ config_keys! {
     /// The SASL listener whose users may log in over HTTP. Defaults to the first one.
     http_login_listener: Option<String> = null, NotEmpty;
         key "ottla.http.login.listener", dynamic ReadOnly;
+    /// Whether this broker serves the schema registry. `ottla.test` turns it on unless it is set.
+    registry: bool = "false", Any;
+        key "ottla.registry", dynamic ReadOnly;
+    /// Host of the schema registry's port. Defaults to `ottla.http.host`.
+    registry_host: Option<String> = null, NotEmpty;
+        key "ottla.registry.host", dynamic ReadOnly;
+    /// Port of the schema registry. 0 picks a free port, and -1 opens none.
+    registry_port: i32 = "8081", Between(-1, 65_535);
+        key "ottla.registry.port", dynamic ReadOnly;
+    /// The client listener whose TLS and logins the schema registry has. Defaults to the one that
+    /// asks the most of clients.
+    registry_listener: Option<String> = null, NotEmpty;
+        key "ottla.registry.listener", dynamic ReadOnly;
     /// `user:password` pairs, separated by commas. Turns on PLAIN and SCRAM with these users on
     /// every listener. The first user is the node's own, and a super user.
     sasl: Option<Secret> = null, NotEmpty;

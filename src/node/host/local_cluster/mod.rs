@@ -17,6 +17,7 @@ use std::sync::Arc;
 use crate::NodeOptions;
 use crate::http::HttpServer;
 use crate::ports::http_port::HttpPort;
+use crate::ports::registry_port::RegistryPort;
 use crate::security::switches;
 use crate::{HTTP_GRACE, MemoryBudget, NodeError, TestControl};
 use ottla_base::env::Env;
@@ -31,6 +32,8 @@ pub struct LocalCluster {
     ports: ReservedPorts,
     http: Option<HttpServer>,
     http_address: Option<SocketAddr>,
+    registry: Option<HttpServer>,
+    registry_url: Option<String>,
     config: BrokerConfig,
 }
 
@@ -45,12 +48,21 @@ impl LocalCluster {
         let ports = ReservedPorts::reserve(&config, &env)?;
         switches::write_files(&config, &env)?;
         let http_port = HttpPort::reserve(&config, &env)?;
+        let registry_port = RegistryPort::reserve(&config, &env)?;
         let test_control = TestControl::open(&config, &mut topics, &env)?;
         let configs = config.local_nodes(&ports.numbers)?;
         let nodes = LocalNodes::new(configs, is_embedded, test_control, ports.handed_over());
-        let mut cluster = Self { nodes, ports, http: None, http_address: None, config };
+        let mut cluster = Self {
+            nodes,
+            ports,
+            http: None,
+            http_address: None,
+            registry: None,
+            registry_url: None,
+            config,
+        };
         cluster.nodes.start_all(topics).await?;
-        let Self { nodes, config, .. } = &cluster;
+        let (nodes, config) = (&cluster.nodes, &cluster.config);
         if let Some(control) = nodes.test_control() {
             control.prepare().await?;
         }
@@ -58,7 +70,15 @@ impl LocalCluster {
         let images = Arc::new(move || running.image());
         let open = |port: HttpPort| port.serve(config, &env, routes::new(nodes), images);
         (cluster.http, cluster.http_address) = http_port.map(open).transpose()?.unzip();
+        let running = nodes.clone();
+        let open =
+            |port: RegistryPort| port.open(config, &env, Arc::new(move || running.registry()));
+        (cluster.registry, cluster.registry_url) = registry_port.map(open).transpose()?.unzip();
         Ok(cluster)
+    }
+
+    pub fn registry_url(&self) -> Option<&str> {
+        self.registry_url.as_deref()
     }
 
     pub fn nodes(&self) -> &Arc<LocalNodes> {
@@ -80,7 +100,7 @@ impl LocalCluster {
             "data_dir": self.config.log.directories()[0],
             "nodes": self.nodes.describe(),
         });
-        switches::add_ready_fields(&mut ready, &self.config);
+        switches::add_ready_fields(&mut ready, &self.config, self.registry_url());
         format!("ottla ready {ready}")
     }
 
@@ -93,7 +113,7 @@ impl LocalCluster {
         self.nodes.close();
         drop(turn);
         self.nodes.wait_until_stopped().await;
-        if let Some(http) = self.http.take() {
+        for http in self.http.take().into_iter().chain(self.registry.take()) {
             http.close(HTTP_GRACE).await;
         }
         self.nodes.join()

@@ -243,6 +243,11 @@ impl LocalNodes {
         nodes.find_map(|node| Some(node.running().as_ref()?.servers.committed_metadata().image()))
     }
 
+    /// The schema registry of the first node that runs.
+    pub(super) fn registry(&self) -> Option<Arc<crate::http::registry::RegistryBackend>> {
+        self.nodes.iter().find_map(|node| node.running().as_ref()?.servers.registry())
+    }
+
     /// The client of the first node that runs.
     pub(super) fn controller_client(&self) -> Option<ControllerClient> {
         self.nodes.iter().find_map(|node| node.running().as_ref()?.servers.controller_client())

@@ -16,7 +16,7 @@
 //!   `election_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
-//! - `shares.rs`: a share group among those faults.
+//! - `shares.rs`, `registry.rs`: a share group and the schema registry among those faults.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -43,6 +43,7 @@ mod log;
 mod offsets;
 mod operator;
 mod partitions;
+mod registry;
 mod repair_scenarios;
 mod replication_scenarios;
 mod scenarios;

@@ -1,0 +1,247 @@
+//! Takes requests for the schema registry to the leader of `_schemas`, and serves them there (D38).
+//! Reads go there too, so that every broker knows a new id at once.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::Broker;
+use crate::auto_create::{create_once, new_topic};
+use crate::cluster::BrokerPeers;
+use ottla_base::common::{BrokerId, LeaderEpoch, RetryBackoff, lock};
+use ottla_coordinator::group::GroupError;
+use ottla_metadata::{GROUP_TOPIC, SCHEMAS_TOPIC};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::messages::OttlaRegistryRequest;
+use ottla_registry::{
+    ApiError, Code, Evaluator, HighestIds, RegistryRequest, RegistryResponse, RouteKind, Store,
+};
+use ottla_replica::{Partition, PartitionJournal};
+
+/// The group in which the instances of Confluent's registry elect their writer.
+const CONFLUENT_GROUP: &str = "schema-registry";
+/// A request outlasts the replacement of a leader that has vanished.
+const TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
+const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// A broker's part of the registry. Any broker may come to lead the topic, so each has one, which
+/// loads nothing before the first request.
+pub struct Registry {
+    evaluator: Evaluator,
+    /// Slow registrations must not take the connections of lookups, nor those that they wait for.
+    lookup_peers: BrokerPeers,
+    other_peers: BrokerPeers,
+    store: Mutex<Option<(Arc<Partition>, Arc<Store>)>>,
+}
+
+impl Registry {
+    pub fn new(evaluator: Evaluator, peers: impl Fn() -> BrokerPeers) -> Self {
+        Self { evaluator, lookup_peers: peers(), other_peers: peers(), store: Mutex::default() }
+    }
+
+    /// The next request loads the log anew.
+    pub fn unload(&self) {
+        lock(&self.store).take();
+    }
+}
+
+async fn call_peer(
+    peers: &BrokerPeers,
+    id: BrokerId,
+    request: &OttlaRegistryRequest,
+) -> Result<RegistryResponse, ApiError> {
+    let response = peers.call(id, request, 0).await.ok_or_else(|| {
+        Code::Forwarding.with(format!("Broker {id} gave no answer, so the request may have taken effect. Is it down, or of a release without the registry?"))
+    })?;
+    if response.error_code != 0 {
+        return Err(
+            Code::Store.with(format!("Broker {id} denies this broker the right CLUSTER_ACTION"))
+        );
+    }
+    let response = RegistryResponse { code: response.registry_code, body: response.body };
+    if response.has(Code::NoLeader) {
+        peers.disconnect(id);
+    }
+    Ok(response)
+}
+
+fn no_leader(topic: &str) -> ApiError {
+    Code::NoLeader.with(format!("{topic} has no leader"))
+}
+
+fn foreign_writer() -> ApiError {
+    Code::NotPermitted.with(format!(
+        "Another registry writes to {SCHEMAS_TOPIC}: the group {CONFLUENT_GROUP} has members. Send changes to that one, or stop it."
+    ))
+}
+
+impl Broker {
+    /// Answers a request of a user who has the right to it.
+    pub async fn serve_registry(&self, request: Arc<RegistryRequest>) -> RegistryResponse {
+        let _pass = match &self.test_hooks {
+            Some(hooks) => hooks.gate.admit(ApiKey::OttlaRegistry).await,
+            None => None,
+        };
+        let clock = &self.env.clock;
+        let (deadline, mut backoff) = (clock.deadline_in(TIMEOUT), RetryBackoff::default());
+        loop {
+            let attempt =
+                clock.timeout_at(deadline + CONTROLLER_WAIT_MAX, self.try_registry(&request)).await;
+            let timeout =
+                || Err(Code::Timeout.with("The request timed out, and may have taken effect"));
+            let response = attempt.unwrap_or_else(timeout).unwrap_or_else(RegistryResponse::from);
+            if !request.may_repeat_after(&response)
+                || clock.now() >= deadline
+                || self.stopping.is_cancelled()
+            {
+                return response;
+            }
+            clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
+        }
+    }
+
+    /// Returns `None` if there is no topic.
+    fn schemas_leadership(&self) -> Option<(Option<BrokerId>, LeaderEpoch)> {
+        let image = self.applied_metadata.borrow_image();
+        let partition = image.topic(SCHEMAS_TOPIC)?.partition(0)?;
+        Some((partition.leader, partition.leader_epoch))
+    }
+
+    async fn try_registry(
+        &self,
+        request: &Arc<RegistryRequest>,
+    ) -> Result<RegistryResponse, ApiError> {
+        let (leadership, needs_state) =
+            (self.schemas_leadership(), request.kind() != RouteKind::Constant);
+        let response: RegistryResponse = match leadership.filter(|_| needs_state) {
+            None => match self.registry.evaluator.answer_without_topic(request).await {
+                Some(answer) => answer.into(),
+                None => return Err(Box::pin(self.create_schemas_topic()).await),
+            },
+            Some((None, _)) => return Err(no_leader(SCHEMAS_TOPIC)),
+            Some((Some(id), _)) if id == self.id => {
+                self.serve_registry_as_leader(request).await.into()
+            }
+            Some((Some(id), _)) => Box::pin(self.forward_to_registry(id, request)).await?,
+        };
+        // A consumer gives up on an unknown id, so a deposed leader or old metadata must not say so.
+        let claims_absence = needs_state && (leadership.is_none() || response.status() == 404);
+        if claims_absence && self.image().has_several_brokers() {
+            let caught_up =
+                self.controller.catch_up(self.env.clock.deadline_in(CONTROLLER_WAIT_MAX));
+            if Box::pin(caught_up).await.is_err() || self.schemas_leadership() != leadership {
+                return Err(
+                    Code::NoLeader.with("No controller confirms which broker has the schemas")
+                );
+            }
+        }
+        Ok(response)
+    }
+
+    async fn forward_to_registry(
+        &self,
+        leader: BrokerId,
+        request: &RegistryRequest,
+    ) -> Result<RegistryResponse, ApiError> {
+        let Registry { lookup_peers, other_peers, .. } = &self.registry;
+        let peers = if request.kind() == RouteKind::Lookup { lookup_peers } else { other_peers };
+        let (method, target) = (request.method().into(), request.target.clone().into());
+        let body = request.body.clone();
+        call_peer(
+            peers,
+            leader,
+            &OttlaRegistryRequest { is_group_check: false, method, target, body },
+        )
+        .await
+    }
+
+    /// Returns why the request has to be repeated, or cannot be served.
+    async fn create_schemas_topic(&self) -> ApiError {
+        let rejections = create_once(self, None, vec![new_topic(self, SCHEMAS_TOPIC)]).await;
+        let Some(rejection) = rejections.first() else { return no_leader(SCHEMAS_TOPIC) };
+        let reason = rejection.error_message.as_deref().unwrap_or_default();
+        Code::Store.with(format!("{SCHEMAS_TOPIC}, which follows offsets.topic.replication.factor, cannot be created: {reason}"))
+    }
+
+    fn schema_store(&self) -> Result<Arc<Store>, ApiError> {
+        let partition = self.replica(SCHEMAS_TOPIC, 0).map_err(|_| no_leader(SCHEMAS_TOPIC))?;
+        let mut current = lock(&self.registry.store);
+        if let Some((old, _)) = current.take_if(|(known, _)| !Arc::ptr_eq(known, &partition))
+            && old.topic_id != partition.topic_id
+        {
+            tracing::warn!("{SCHEMAS_TOPIC} was deleted, so older records have lost their schemas");
+        }
+        let (_, store) = current.get_or_insert_with(|| {
+            self.schemas_topic_defect().inspect(|defect| tracing::warn!("{defect}"));
+            let journal =
+                Arc::new(PartitionJournal::new(self.replicas.writer.clone(), partition.clone()));
+            (partition, Arc::new(Store::start(&self.env, journal, self.registry.evaluator.clone())))
+        });
+        Ok(store.clone())
+    }
+
+    pub(crate) async fn serve_registry_as_leader(
+        &self,
+        request: &Arc<RegistryRequest>,
+    ) -> Result<Bytes, ApiError> {
+        // The box keeps the future of a lookup small.
+        self.schema_store()?
+            .serve(request, async { Box::pin(self.check_registry_may_write()).await })
+            .await
+    }
+
+    /// How the topic could lose or hide schemas.
+    fn schemas_topic_defect(&self) -> Option<&'static str> {
+        if self.image().topic(SCHEMAS_TOPIC)?.partition_count() > 1 {
+            return Some("_schemas must have one partition; only the first is read");
+        }
+        let deletes = self.replica(SCHEMAS_TOPIC, 0).ok()?.config().cleanup_policy.delete;
+        deletes.then_some("Retention would delete schemas; give _schemas cleanup.policy=compact")
+    }
+
+    async fn check_registry_may_write(&self) -> Result<(), ApiError> {
+        self.schemas_topic_defect()
+            .map_or(Ok(()), |defect| Err(Code::NotPermitted.with(defect)))?;
+        let image = self.image();
+        let Some(groups) = image.topic(GROUP_TOPIC) else { return Ok(()) };
+        let shard = groups.partition(self.groups.coordinator_partition(CONFLUENT_GROUP));
+        let coordinator = shard.and_then(|it| it.leader).ok_or_else(|| no_leader(GROUP_TOPIC))?;
+        if coordinator == self.id {
+            return self.check_local_registry_group().await;
+        }
+        let check = OttlaRegistryRequest::default().with_is_group_check(true);
+        match call_peer(&self.registry.lookup_peers, coordinator, &check).await {
+            Ok(response) if response.status() == 200 => Ok(()),
+            Ok(response) if response.has(Code::NotPermitted) => Err(foreign_writer()),
+            _ => Err(Code::NoLeader.with(format!(
+                "Broker {coordinator} does not tell whether the group {CONFLUENT_GROUP} has members"
+            ))),
+        }
+    }
+
+    pub(crate) async fn check_local_registry_group(&self) -> Result<(), ApiError> {
+        match self.groups.describe_groups(vec![CONFLUENT_GROUP.into()]).await.pop() {
+            Some((_, Ok(group))) if !group.members.is_empty() => Err(foreign_writer()),
+            Some((_, Err(GroupError::Retriable(error)))) => Err(Code::NoLeader.with(format!(
+                "The group {CONFLUENT_GROUP} cannot be checked for another registry: {error}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// For a test's restore, on the leader.
+    pub async fn highest_schema_ids(&self) -> Result<HighestIds, ApiError> {
+        self.schema_store()?.highest_ids().await
+    }
+
+    /// For a test's restore, on the leader. Where this registry may not write, it gives out no ids.
+    pub async fn raise_highest_schema_ids(&self, ids: HighestIds) -> Result<(), ApiError> {
+        match self.check_registry_may_write().await {
+            Ok(()) => self.schema_store()?.raise_highest_ids(ids).await,
+            Err(error) if error.code == Code::NoLeader => Err(error),
+            Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The records: those that Confluent's registry wrote, those of other writers, and their commits.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::*;
+use crate::record::RegistryRecord;
+use ottla_base::env::Files;
+use ottla_base::machine::{NotReadyError, Record};
+
+fn recording(name: &str) -> String {
+    let path = ottla_base::repository_root().join("compat-tests/registry/recorded").join(name);
+    String::from_utf8(Files::Real.read(&path).expect(name)).expect(name)
+}
+
+fn fixed(size: usize) -> String {
+    body_of(&json!({ "schema": { "type": "fixed", "name": "F", "size": size } }).to_string())
+}
+
+#[test]
+fn every_recorded_schema_gets_confluents_text_and_guid() {
+    on_virtual_time(async {
+        for name in ["json-verdicts.json", "protobuf-verdicts.json"] {
+            let (file, registry) =
+                (recording(name).parse::<Value>().expect(name), TestRegistry::new());
+            for (index, schema) in file["schemas"].as_array().expect(name).iter().enumerate() {
+                let body = json!({ "schema": schema["sent"], "schemaType": file["schemaType"] });
+                registry
+                    .send("POST", &format!("/subjects/{index}/versions"), body.to_string())
+                    .await;
+                let target = format!("/schemas/guids/{}", schema["guid"].as_str().expect(name));
+                assert_eq!(
+                    registry.send("GET", &target, String::new()).await.1["schema"],
+                    schema["stored"]
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn confluents_topic_is_served_and_each_of_its_records_is_written_alike() {
+    on_virtual_time(async {
+        let registry = TestRegistry::new();
+        registry.run(&recording("schemas-topic.txt")).await;
+        for bytes in registry.records() {
+            let record = RegistryRecord::decode(&bytes).expect("no error").expect("known");
+            let ours = RegistryRecord::new(record.key, record.value).bytes;
+            let json = |it: Option<Bytes>| serde_json::from_slice::<Value>(&it?).ok();
+            assert_eq!((ours.key, json(ours.value)), (bytes.key, json(bytes.value)));
+        }
+        let (_, versions) = registry.send("GET", "/schemas?subjectPrefix=:*:", String::new()).await;
+        assert!(versions[80].is_object());
+        for version in versions.as_array().expect("a list") {
+            let subject = version["subject"].as_str().expect("a text").replace('/', "%2F");
+            let (_, found) =
+                registry.send("POST", &format!("/subjects/{subject}"), version.to_string()).await;
+            assert_eq!(found, *version);
+        }
+        let script = r#"
+            GET /subjects/d/versions?deleted=true -> 200 [1]
+            GET /subjects/al/versions/1           -> 200 {"subject":"a"}
+            POST /subjects/new/versions string    -> 200 {"id":102}
+            POST /subjects/newer/versions long    -> 200 {"id":161}"#;
+        registry.run(script).await;
+    });
+}
+
+#[test]
+fn records_of_other_writers_count_at_once_unless_they_make_no_sense() {
+    check(
+        r#"
+        POST /subjects/a/versions int -> 200 {"id":1}
+        {"keytype":"SCHEMA","subject":"b","version":1,"magic":1} => {"id":9,"schema":"{ \"type\": \"long\" }"}
+        {"keytype":"SCHEMA","subject":"c","version":1,"magic":1} => {"id":1,"schema":"\"bytes\""}
+        {"keytype":"SCHEMA","subject":"d","version":1,"magic":1} => not json
+        NULL => {}
+        GET /subjects                   -> 200 ["a","b"]
+        POST /subjects/b long           -> 200 {"id":9}
+        POST /subjects/e/versions float -> 200 {"id":10}
+    "#,
+    );
+}
+
+#[test]
+fn a_version_whose_key_is_spelled_otherwise_stays_deleted() {
+    check(
+        r#"
+        {"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"} => {"id":1,"schema":"\"int\""}
+        DELETE /subjects/a/versions/1                -> 200
+        DELETE /subjects/a/versions/1?permanent=true -> 200
+        GET /subjects?deleted=true                   -> 200 []
+    "#,
+    );
+}
+
+#[test]
+fn concurrent_registrations_get_different_ids_and_see_each_other() {
+    on_virtual_time(async {
+        let registry = &TestRegistry::new();
+        let register = async |size| {
+            registry.send("POST", &format!("/subjects/{}/versions", size % 10), fixed(size)).await
+        };
+        let answers = join_all((0..30).map(register)).await;
+        let ids =
+            BTreeSet::from_iter(answers.iter().filter_map(|(_, answer)| answer["id"].as_i64()));
+        assert_eq!(ids, BTreeSet::from_iter(1..=10));
+        assert_eq!(answers.iter().filter(|(code, _)| *code == 409).count(), 20);
+    });
+}
+
+#[test]
+fn an_id_is_not_told_before_its_commit_and_older_ones_are_served_without_replicas() {
+    on_virtual_time(async {
+        let (registry, clock) = (TestRegistry::new(), simulated_env(0).clock);
+        registry.run("POST /subjects/a/versions int -> 200").await;
+        registry.journal.hold_commits();
+        let mut pending = pin!(registry.send("POST", "/subjects/b/versions", fixed(1)));
+        assert!(
+            clock
+                .timeout_at(clock.deadline_in(Duration::from_secs(9)), &mut pending)
+                .await
+                .is_none()
+        );
+        registry.run("GET /schemas/ids/1 -> 200 \n GET /schemas/ids/2 -> 40403").await;
+        registry.journal.set_not_ready(Some(NotReadyError::NotEnoughReplicas));
+        registry.journal.commit_to(1);
+        assert_eq!(pending.await.0, 50002);
+        registry.run("POST /subjects/b/versions long -> 50001").await;
+    });
+}
+
+#[test]
+fn a_subject_of_more_versions_than_fit_a_batch_can_be_deleted() {
+    on_virtual_time(async {
+        let registry = TestRegistry::new();
+        for version in 1..=10_001 {
+            let key = json!({ "keytype": "SCHEMA", "subject": "a", "version": version });
+            registry
+                .run(&format!(r#"{key} => {{"id":1,"schema":"\"int\"","deleted":true}}"#))
+                .await;
+        }
+        registry
+            .run("DELETE /subjects/a?permanent=true -> 200 \n GET /schemas/ids/1 -> 40403")
+            .await;
+    });
+}
+
+#[test]
+fn compaction_gives_no_id_to_a_record_that_was_skipped_and_frees_none() {
+    on_virtual_time(async {
+        let registry = TestRegistry::new();
+        let before = r#"
+            POST /subjects/a/versions int  -> 200
+            POST /subjects/b/versions long -> 200
+            {"keytype":"SCHEMA","subject":"c","version":1,"magic":1} => {"id":1,"schema":"\"bytes\""}
+            {"keytype":"SCHEMA","subject":"b","version":1,"magic":1} => {"id":1,"schema":"\"bytes\""}
+            {"keytype":"SCHEMA","subject":"d","version":1,"magic":1} => {"id":7,"schema":"\"bytes\""}
+            {"keytype":"SCHEMA","subject":"d","version":1,"magic":1} => NULL
+            DELETE /subjects/a/versions/1  -> 200"#;
+        registry.run(before).await;
+        let after = r#"
+            GET /schemas/ids/1/schema       -> 200 "int"
+            GET /schemas/ids/2/schema       -> 200 "long"
+            POST /subjects/e/versions float -> 200 {"id":8}
+            {"keytype":"SCHEMA","subject":"x","version":1,"magic":1} => {"id":20,"schemaType":"XML","schema":""}
+            POST /subjects/f/versions null  -> 200 {"id":21}"#;
+        registry.compacted().run(after).await;
+    });
+}
+
+#[test]
+fn schemas_beyond_the_memory_are_neither_taken_nor_loaded() {
+    on_virtual_time(async {
+        let (registry, text) = (TestRegistry::new(), "x".repeat(13 << 20));
+        for (id, code) in [(1, 200), (2, 50001)] {
+            let key = json!({ "keytype": "SCHEMA", "subject": "a", "version": id });
+            registry.run(&format!(r#"{key} => {{"id":{id},"schema":"{text}"}}"#)).await;
+            registry
+                .run(&format!("GET /subjects -> {code} \n POST /subjects/b/versions int -> 50001"))
+                .await;
+        }
+    });
+}
