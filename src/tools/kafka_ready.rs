@@ -1,5 +1,5 @@
 //! `cub kafka-ready` and `ub kafka-ready`, with which compose files for Confluent's images wait for
-//! the brokers, and `cub zk-ready`, with which they wait for ZooKeeper.
+//! the brokers, `sr-ready` for the schema registry, and `zk-ready` for ZooKeeper.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 
-use super::admin::{Admin, Bootstrap};
+use super::admin::{Admin, Bootstrap, address};
 use super::client::properties::ClientProperties;
+use super::client::registry::{RegistryClient, RegistryError, URL_KEY};
 use super::{Output, ToolError, ToolResult, argparse};
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -21,6 +22,8 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 enum Command {
     /// Wait until the cluster has enough brokers.
     KafkaReady(KafkaReady),
+    /// Wait until a schema registry serves.
+    SrReady(SrReady),
     /// Wait until a ZooKeeper, or a controller that stands in for it, serves.
     ZkReady {
         /// The servers, of which one must serve.
@@ -48,6 +51,51 @@ struct KafkaReady {
     security_protocol: Option<String>,
 }
 
+#[derive(clap::Args)]
+struct SrReady {
+    host: String,
+    port: u16,
+    /// How long to wait.
+    seconds: u32,
+    /// Use TLS.
+    #[arg(long)]
+    secure: bool,
+    /// Trust any certificate.
+    #[arg(long, alias = "ignore_cert")]
+    ignore_cert: bool,
+    /// The user of a Basic login.
+    #[arg(long)]
+    username: Option<String>,
+    /// That user's password.
+    #[arg(long)]
+    password: Option<String>,
+}
+
+fn wait_for_registry(options: SrReady) -> ToolResult {
+    let SrReady { host, port, seconds, secure, ignore_cert, username, password } = options;
+    let deadline = Instant::now() + Duration::from_secs(seconds.into());
+    let address = address(host.trim_matches(['[', ']']), port.into());
+    let mut properties = ClientProperties::default();
+    properties.set(URL_KEY, format!("{}://{address}", if secure { "https" } else { "http" }));
+    properties.set("max.retries", "0");
+    if let Some(user) = username.filter(|user| !user.is_empty()) {
+        properties.set("basic.auth.user.info", format!("{user}:{}", password.unwrap_or_default()));
+    }
+    let mut client = RegistryClient::new(&mut properties)?;
+    if ignore_cert {
+        client.trust_any_certificate();
+    }
+    loop {
+        client.timeout = deadline.saturating_duration_since(Instant::now()).max(ANSWER_TIMEOUT);
+        match client.call("/config", None) {
+            Ok(config) if config["compatibilityLevel"].is_string() => return Ok(()),
+            Ok(_) => return Err(ToolError::message(format!("{address} is no schema registry."))),
+            Err(RegistryError::Outage(_)) if Instant::now() < deadline => std::thread::sleep(PAUSE),
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
 fn wait_for_zookeeper(servers: &str, timeout: Duration) -> ToolResult {
     let start = Instant::now();
     let ask = |address: SocketAddr| -> io::Result<String> {
@@ -72,6 +120,7 @@ fn wait_for_zookeeper(servers: &str, timeout: Duration) -> ToolResult {
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     match argparse::parse(arguments, out)? {
         Command::KafkaReady(options) => wait_for_brokers(options, out),
+        Command::SrReady(options) => wait_for_registry(options),
         Command::ZkReady { servers, seconds } => {
             wait_for_zookeeper(&servers, Duration::from_secs(seconds.into()))
         }

@@ -5,7 +5,7 @@
 //! share:
 //!
 //! - `options` and `argparse`: the two command-line grammars of Kafka's tools.
-//! - `admin` and `client`: the admin client, client properties, TLS and SASL.
+//! - `admin` and `client`: the admin client, client properties, TLS, SASL and the registry client.
 //! - `input`: people's files, and the warnings about what is not used of them.
 //! - `output`, `columns`, `error`, `exception` and `java`: output that matches Kafka's.
 //!
@@ -47,6 +47,7 @@ mod options;
 mod output;
 mod reassign;
 mod rebalance;
+mod rpk;
 mod run_class;
 mod server_stop;
 mod storage;
@@ -101,6 +102,7 @@ fn run(tool: &Tool, arguments: &[OsString], out: &mut Output) -> Option<ToolResu
     let script = tool.script;
     Some(match tool.support {
         Support::Broker => return None,
+        Support::Main(_) if script == "rpk" && rpk::starts_broker(arguments) => return None,
         Support::Main(main) => to_utf8(arguments).and_then(|arguments| main(&arguments, out)),
         Support::JavaOnly => Err(ToolError::message(format!(
             "{script} is not included. Apache Kafka's own {script}.sh works against Ottla."

@@ -140,6 +140,17 @@ impl Options {
         self.specs.iter().copied().find(|spec| spec.name == name)
     }
 
+    /// Treats each mention of `old` as one of `new`.
+    pub fn rename(&mut self, old: &str, new: &'static str) {
+        self.occurrences.iter_mut().filter(|it| it.name == old).for_each(|it| it.name = new);
+    }
+
+    pub fn set_default(&mut self, name: &'static str, value: String) {
+        if !self.has(name) {
+            self.occurrences.push(Occurrence { name, value: Some(value) });
+        }
+    }
+
     /// Those of `names` that this tool has.
     pub fn known<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
         names.iter().copied().filter(|name| self.spec(name).is_some()).collect()

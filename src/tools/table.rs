@@ -1,5 +1,9 @@
-//! Every script of Kafka's `bin/`, Ottla's own `kafka-rebalance`, and what happens when it is called.
+//! Every script of Kafka's `bin/`, Ottla's own `kafka-rebalance`, those of Confluent and Redpanda
+//! that are included, and what happens when one is called.
 
+use ottla_schema::SchemaType::{Avro, Json, Protobuf};
+
+use super::console::{consumer, producer};
 use super::{Output, ToolResult};
 
 pub struct Tool {
@@ -40,9 +44,17 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-broker-api-versions", Support::Main(super::broker_api_versions::main)),
 
     // Records.
-    tool("kafka-console-consumer", Support::Main(super::console::consumer::main)),
-    tool("kafka-console-share-consumer", Support::Main(super::console::consumer::share::main)),
-    tool("kafka-console-producer", Support::Main(super::console::producer::main)),
+    tool("kafka-console-consumer", Support::Main(consumer::main)),
+    tool("kafka-console-share-consumer", Support::Main(consumer::share::main)),
+    tool("kafka-console-producer", Support::Main(producer::main)),
+
+    // Records with schemas.
+    tool("kafka-avro-console-consumer", Support::Main(|words, out| consumer::schema_main(Avro, words, out))),
+    tool("kafka-avro-console-producer", Support::Main(|words, out| producer::schema_main(Avro, words, out))),
+    tool("kafka-json-schema-console-consumer", Support::Main(|words, out| consumer::schema_main(Json, words, out))),
+    tool("kafka-json-schema-console-producer", Support::Main(|words, out| producer::schema_main(Json, words, out))),
+    tool("kafka-protobuf-console-consumer", Support::Main(|words, out| consumer::schema_main(Protobuf, words, out))),
+    tool("kafka-protobuf-console-producer", Support::Main(|words, out| producer::schema_main(Protobuf, words, out))),
 
     // Groups, transactions and the cluster.
     tool("kafka-cluster", Support::Main(super::cluster::main)),
@@ -72,9 +84,10 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-server-stop", Support::Main(super::server_stop::main)),
     tool("kafka-storage", Support::Main(super::storage::main)),
 
-    // The helpers of Confluent's images.
+    // The helpers of Confluent's and Redpanda's images.
     tool("cub", Support::Main(super::kafka_ready::main)),
     tool("ub", Support::Main(super::kafka_ready::main)),
+    tool("rpk", Support::Main(super::rpk::main)),
 
     // Not included.
     tool("connect-distributed", Support::JavaOnly),

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
 
 use super::{Admin, AttemptError, RequestTarget, check_attempt, check_retriable, topic_name};
 use crate::Exception;
@@ -34,6 +35,15 @@ impl Admin {
     pub fn describe_topics(&mut self, names: &[&str]) -> Result<Topics, Exception> {
         names.iter().copied().try_for_each(reject_empty_name)?;
         self.retry("describeTopics", |admin| admin.query_topics(Some(names), false))
+    }
+
+    pub fn create_topic(&mut self, topic: CreatableTopic) -> Result<(), Exception> {
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(self.timeout_ms());
+        self.change(RequestTarget::Controller, &request, |response| {
+            response.topics.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+        })
     }
 
     pub fn delete_topics(&mut self, topics: &BTreeSet<String>) -> Result<(), Exception> {

@@ -6,7 +6,7 @@ use crate::output::warn;
 
 /// One file often serves all tools, so a property that any of them reads warrants no warning.
 #[rustfmt::skip]
-const KEYS: &[&str] = &[
+pub const KEYS: &[&str] = &[
     "acks", "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset",
     "batch.size", "bootstrap.resolve.timeout.ms", "bootstrap.servers", "broker.address.family",
     "buffer.memory", "check.crcs", "client.dns.lookup", "client.id", "client.rack",

@@ -86,6 +86,10 @@ impl ClientProperties {
         self.values.insert(key, value.into());
     }
 
+    pub fn remove(&mut self, key: &str) -> Option<String> {
+        self.values.remove(key)
+    }
+
     pub fn set_default(&mut self, key: &str, value: &str) {
         self.values.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }

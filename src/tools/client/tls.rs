@@ -41,7 +41,7 @@ pub fn client_config(properties: &ClientProperties) -> Result<Arc<ClientConfig>,
 }
 
 /// Java's client falls back on the JVM's trust store before it trusts the public authorities.
-fn with_jvm_trust(
+pub fn with_jvm_trust(
     mut properties: ClientProperties,
     options: &ConfigMap,
 ) -> Result<ClientProperties, ClientError> {

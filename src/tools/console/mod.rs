@@ -1,9 +1,11 @@
 //! `kafka-console-producer` and `kafka-console-consumer`. They share `client`, which is the admin
-//! client with the patience of a producer or consumer, and `shutdown`.
+//! client with the patience of a producer or consumer, and `shutdown`. `schemas/` makes Confluent's
+//! tools of them.
 
 mod client;
 pub mod consumer;
 pub mod producer;
+mod schemas;
 mod shutdown;
 
 use std::fmt::Display;
@@ -53,6 +55,10 @@ fn unknown_class(class: &str, choices: impl Display) -> ToolError {
 
 fn kafka_exception(message: impl Display) -> Exception {
     Exception::new("org.apache.kafka.common.KafkaException", message)
+}
+
+fn serialization_exception(message: &str) -> Exception {
+    Exception::new("org.apache.kafka.common.errors.SerializationException", message)
 }
 
 fn timeout_exception(message: &str) -> Exception {

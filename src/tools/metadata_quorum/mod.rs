@@ -75,6 +75,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     }
 }
 
+pub fn leader_id(admin: &mut Admin) -> Result<i32, Exception> {
+    Ok(QuorumReport::describe(admin)?.log.leader_id.0)
+}
+
 struct QuorumReport {
     log: PartitionData,
     leader: ReplicaState,

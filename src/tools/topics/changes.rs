@@ -9,7 +9,7 @@ use kafka_protocol::messages::create_partitions_request::{
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest};
+use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest};
 
 use super::existing_topics;
 use crate::admin::{
@@ -52,12 +52,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
         .with_replication_factor(replication_factor.unwrap_or(-1) as i16)
         .with_assignments(assignments.collect())
         .with_configs(configs);
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(admin.timeout_ms());
-    let result = admin.change(RequestTarget::Controller, &request, |response| {
-        response.topics.into_iter().map(|it| (it.error_code, it.error_message)).collect()
-    });
-    match result {
+    match admin.create_topic(topic) {
         Ok(()) => {
             await_metadata(admin, name);
             writeln!(out, "Created topic {name}.")
@@ -71,7 +66,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
 
 /// Kafka's brokers learn of a topic shortly after the controller confirms it. JVM startup time
 /// hides that from a script's next command, but these tools start fast enough to expose it.
-fn await_metadata(admin: &mut Admin, name: &str) {
+pub fn await_metadata(admin: &mut Admin, name: &str) {
     const PAUSE: Duration = Duration::from_millis(20);
     const PAUSES_MAX: u32 = 100;
     admin.set_timeout(PAUSE * PAUSES_MAX);

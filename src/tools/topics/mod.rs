@@ -7,6 +7,7 @@ use super::admin::{Admin, Topics};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::topic_filter::TopicFilter;
 use super::{Output, ToolError, ToolResult, java};
+pub use changes::await_metadata;
 
 const ABOUT: &str = "Lists, describes, creates, enlarges and deletes topics.";
 

@@ -1,6 +1,6 @@
 //! Kafka's standard deserializers, each followed by Java's `toString()`.
 
-use crate::console::unknown_class;
+use crate::console::{serialization_exception, unknown_class};
 use crate::{Exception, ToolResult, java};
 
 pub type Deserializer = fn(&[u8]) -> Result<String, Exception>;
@@ -28,10 +28,6 @@ pub fn by_class(class: &str) -> ToolResult<Deserializer> {
         let names = java::join(DESERIALIZERS.iter().map(|row| row.0), ",");
         unknown_class(class, format!("{PACKAGE}{{{names}}}Deserializer"))
     })
-}
-
-fn serialization_exception(message: &str) -> Exception {
-    Exception::new("org.apache.kafka.common.errors.SerializationException", message)
 }
 
 fn to_array<const N: usize>(data: &[u8], name: &str) -> Result<[u8; N], Exception> {

@@ -1,12 +1,14 @@
-//! Kafka's message formatters for the console consumer, selected by class name.
+//! Kafka's and Confluent's message formatters for the console consumer, selected by class name.
 
 use ottla_protocol::batch::{Record, RecordHeader, TimestampType};
 
 use super::delivery::ConsumerRecord;
 use super::deserializer::{self, Deserializer};
 use crate::client::properties::ClientProperties;
+use crate::console::schemas::{self, RecordDecoder, Side};
 use crate::console::unknown_class;
 use crate::coordinator_record::{self, RecordJson, SchemaTable, ValueJson};
+use crate::output::warn;
 use crate::{Output, ToolError, ToolResult};
 use ottla_protocol::records::{group, share_group, share_state, txn};
 use ottla_protocol::wire::DecodeError;
@@ -18,13 +20,26 @@ pub enum Formatter {
 }
 
 impl Formatter {
-    pub fn new(class: Option<&str>, properties: &ClientProperties) -> ToolResult<Self> {
+    pub fn new(class: Option<&str>, mut properties: ClientProperties) -> ToolResult<Self> {
         let class = class.unwrap_or("org.apache.kafka.tools.consumer.DefaultMessageFormatter");
+        if schemas::type_of_class(class, "Formatter").is_some() {
+            let decoder = Box::new(RecordDecoder::new(&mut properties)?);
+            if properties.get("key.deserializer").is_some_and(schemas::uses_registry) {
+                properties.remove("key.deserializer");
+            }
+            if properties
+                .remove("value.deserializer")
+                .is_some_and(|it| !schemas::uses_registry(&it))
+            {
+                warn("Warning: value.deserializer has no effect, as in Confluent's tool.");
+            }
+            return DefaultFormatter::new(&properties, Some(decoder)).map(Self::Default);
+        }
         let name = PACKAGES.iter().find_map(|package| class.strip_prefix(package));
         let formatter = match name.and_then(|name| name.strip_suffix("MessageFormatter")) {
             // The logging formatter's extra output is below the log level of Kafka's tools.
             Some("Default" | "Logging") => {
-                return DefaultFormatter::new(properties).map(Self::Default);
+                return DefaultFormatter::new(&properties, None).map(Self::Default);
             }
             Some("Offsets") => Self::Coordinator(|kind| {
                 group::schemas_for_type(kind).filter(|_| kind < GROUP_METADATA)
@@ -42,8 +57,8 @@ impl Formatter {
         Ok(formatter)
     }
 
-    /// Fails with an `Exception` if the record is malformed; any other error is an output failure.
-    pub fn write(&self, record: &ConsumerRecord, out: &mut Output) -> ToolResult {
+    /// Fails with an `Exception` if the record is malformed; any other error is not its fault.
+    pub fn write(&mut self, record: &ConsumerRecord, out: &mut Output) -> ToolResult {
         match self {
             Self::Default(columns) => columns.write(record, out),
             Self::Coordinator(table) => match coordinator_json(*table, &record.record) {
@@ -90,9 +105,10 @@ enum Column {
     Value(Option<Deserializer>),
 }
 
-/// Kafka's `DefaultMessageFormatter`.
+/// Kafka's `DefaultMessageFormatter`, or with a `decoder` one of Confluent's.
 pub struct DefaultFormatter {
     columns: Vec<Column>,
+    decoder: Option<Box<RecordDecoder>>,
     key_separator: String,
     line_separator: String,
     headers_separator: String,
@@ -106,7 +122,7 @@ const KEYS: &[&str] = &[
 ];
 
 impl DefaultFormatter {
-    fn new(properties: &ClientProperties) -> ToolResult<Self> {
+    fn new(properties: &ClientProperties, decoder: Option<Box<RecordDecoder>>) -> ToolResult<Self> {
         let class = |key| properties.get(key).map(deserializer::by_class).transpose();
         let columns = [
             ("print.timestamp", Column::Timestamp),
@@ -118,11 +134,14 @@ impl DefaultFormatter {
             ("print.key", Column::Key(class("key.deserializer")?)),
             ("print.value", Column::Value(class("value.deserializer")?)),
         ];
-        properties.warn_of_unknown_keys("formatter", &[KEYS, &columns.map(|row| row.0)].concat());
+        let decoder_keys = if decoder.is_some() { RecordDecoder::KEYS } else { &[] };
+        let keys = [KEYS, decoder_keys, &columns.map(|row| row.0)].concat();
+        properties.warn_of_unknown_keys("formatter", &keys);
         let is_printed = |key| properties.flag(key).unwrap_or(key == "print.value");
         let text = |key, default| properties.verbatim(key).unwrap_or(default).to_owned();
         Ok(Self {
             columns: columns.iter().filter(|row| is_printed(row.0)).map(|row| row.1).collect(),
+            decoder,
             key_separator: text("key.separator", "\t"),
             line_separator: text("line.separator", "\n"),
             headers_separator: text("headers.separator", ","),
@@ -130,8 +149,20 @@ impl DefaultFormatter {
         })
     }
 
-    fn write(&self, record: &ConsumerRecord, out: &mut Output) -> ToolResult {
+    fn write(&mut self, record: &ConsumerRecord, out: &mut Output) -> ToolResult {
         let Record { offset, timestamp, key, value, headers } = &record.record;
+        // Both are decoded first, so that a record which is skipped leaves no part of a line.
+        let (mut key, mut value) = (key.clone(), value.clone());
+        if let Some(decoder) = &mut self.decoder {
+            for column in &self.columns {
+                let (side, field) = match column {
+                    Column::Key(None) => (Side::Key, &mut key),
+                    Column::Value(None) => (Side::Value, &mut value),
+                    _ => continue,
+                };
+                *field = Some(decoder.decode(side, field.as_deref(), headers)?.into());
+            }
+        }
         for (index, column) in self.columns.iter().enumerate() {
             match *column {
                 Column::Timestamp => match record.timestamp_type {
@@ -175,13 +206,14 @@ impl DefaultFormatter {
         Ok(())
     }
 
-    /// As in Kafka, the null literal also goes through the deserializer.
+    /// In Kafka's formatter, but not in Confluent's, the null literal goes through the deserializer.
     fn write_field(
         &self,
         data: Option<&[u8]>,
         class: Option<Deserializer>,
         out: &mut Output,
     ) -> ToolResult {
+        let class = class.filter(|_| data.is_some() || self.decoder.is_none());
         let data = data.unwrap_or(self.null_literal.as_bytes());
         match class {
             Some(deserialize) => out.write_all(deserialize(data)?.as_bytes()),

@@ -21,6 +21,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::time::{Duration, Instant};
 
+use ottla_schema::SchemaType;
+
 use super::shutdown::ShutdownSignal;
 use super::{IDLE_TICK, spawn, timeout_exception};
 use crate::admin::Position;
@@ -60,9 +62,16 @@ impl Consumer {
 }
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    run(ConsumerOptions::parse(None, arguments, out)?, out)
+}
+
+pub fn schema_main(schema_type: SchemaType, arguments: &[String], out: &mut Output) -> ToolResult {
+    run(ConsumerOptions::parse(Some(schema_type), arguments, out)?, out)
+}
+
+fn run(options: ConsumerOptions, out: &mut Output) -> ToolResult {
     out.exit_on_broken_pipe();
-    let ConsumerOptions { source, settings, client, printing } =
-        ConsumerOptions::parse(arguments, out)?;
+    let ConsumerOptions { source, settings, client, printing } = options;
     let shutdown = ShutdownSignal::watch()?;
     let (deliveries, inbox) = sync_channel(1);
     let assignment = Assignment::default();

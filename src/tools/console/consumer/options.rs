@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_base::common::TopicPartition;
+use ottla_schema::SchemaType;
 use regex::Regex;
 
 use super::assignment::Start;
@@ -11,11 +12,15 @@ use super::settings::ConsumerSettings;
 use crate::admin::{EARLIEST, LATEST};
 use crate::client::properties::ClientProperties;
 use crate::console::client::Client;
-use crate::console::{add_pairs, choose_option_name, deprecation_notice, properties_file};
+use crate::console::{add_pairs, choose_option_name, deprecation_notice, properties_file, schemas};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::{Output, ToolError, ToolResult, java};
 
 const ABOUT: &str = "Prints the records of topics to standard output.";
+const SCHEMA_ABOUT: &str = "\
+Prints the records of topics as JSON, by their schemas. --property also takes schema.registry.url
+(http://localhost:8081), basic.auth.user.info, schema.registry.ssl.*, print.schema.ids,
+schema.id.separator and preserve.json.field.name. Keys without a schema need key.deserializer.";
 
 #[rustfmt::skip]
 pub const COMMON_OPTIONS: &[OptionSpec] = &[
@@ -25,7 +30,7 @@ pub const COMMON_OPTIONS: &[OptionSpec] = &[
     value("timeout-ms", "MS", "End when no record has come for this long."),
     COMMAND_CONFIG,
     value("command-property", "KEY=VALUE", "A property of the consumer; it wins over the file."),
-    value("formatter", "CLASS", "One of Kafka's own message formatters."),
+    value("formatter", "CLASS", "One of Kafka's or Confluent's message formatters."),
     value("formatter-property", "KEY=VALUE", "What is printed: print.timestamp, print.partition, print.offset, print.epoch, print.headers,\n        print.delivery, print.key, print.value, key.separator, line.separator, headers.separator, null.literal,\n        key.deserializer, value.deserializer, headers.deserializer."),
     value("formatter-config", "FILE", "A file of such properties."),
     value("key-deserializer", "CLASS", "One of Kafka's own deserializers, for keys."),
@@ -89,8 +94,18 @@ impl PrintOptions {
 }
 
 impl ConsumerOptions {
-    pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
-        let options = Options::parse(ABOUT, &[COMMON_OPTIONS, OPTIONS].concat(), arguments, out)?;
+    pub fn parse(
+        schema_type: Option<SchemaType>,
+        arguments: &[String],
+        out: &mut Output,
+    ) -> ToolResult<Self> {
+        let about = schema_type.map_or(ABOUT, |_| SCHEMA_ABOUT);
+        let mut options =
+            Options::parse(about, &[COMMON_OPTIONS, OPTIONS].concat(), arguments, out)?;
+        if let Some(schema_type) = schema_type {
+            schemas::accept_old_names(&mut options, "consumer", "formatter-property");
+            options.set_default("formatter", schemas::class_name(schema_type, "Formatter"));
+        }
         let source = parse_source(&options)?;
         let bootstrap = options.required("bootstrap-server")?;
         let properties = client_properties(&options, out)?;
@@ -236,5 +251,5 @@ fn create_formatter(options: &Options, out: &mut Output) -> ToolResult<Formatter
         }
     }
     add_pairs(&mut properties, &options.values(pairs));
-    Formatter::new(options.value("formatter")?, &properties)
+    Formatter::new(options.value("formatter")?, properties)
 }

@@ -15,7 +15,9 @@ use std::time::{Duration, Instant};
 
 use ottla_protocol::batch::{HEADER_BYTES, records};
 use ottla_protocol::error::ErrorCode;
+use ottla_schema::SchemaType;
 
+use super::schemas::{RecordEncoder, Side};
 use super::shutdown::ShutdownSignal;
 use super::{IDLE_TICK, timeout_exception};
 use crate::client::transport::is_readable;
@@ -24,10 +26,12 @@ use crate::{Exception, Output, ToolError, ToolResult};
 use options::ProducerOptions;
 use partitioner::Partitioner;
 use queue::Rejection;
-use reader::{LineParser, LineReader, ParsedRecord};
+use reader::{Line, LineParser, LineReader, ParsedRecord};
 use sender::Sender;
 
 const READ_BYTES: usize = 64 << 10;
+/// JSON may be this much longer than the record that a schema makes of it.
+const JSON_MARGIN_BYTES: usize = 16 << 20;
 /// Input that never pauses is sent whenever this much of it has been read.
 const ROUND_BYTES: usize = 1 << 20;
 /// What Java's producer adds to a record's fields before checking its size limits.
@@ -36,10 +40,18 @@ const RECORD_OVERHEAD_BYTES: usize = 21;
 const BUSY_TICK: Duration = Duration::from_millis(2);
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let ProducerOptions { mut parser, partitioner, sender, is_sync } =
-        ProducerOptions::parse(arguments, out)?;
+    run(ProducerOptions::parse(None, arguments, out)?, out)
+}
+
+pub fn schema_main(schema_type: SchemaType, arguments: &[String], out: &mut Output) -> ToolResult {
+    run(ProducerOptions::parse(Some(schema_type), arguments, out)?, out)
+}
+
+fn run(options: ProducerOptions, out: &mut Output) -> ToolResult {
+    let ProducerOptions { mut parser, encoder, partitioner, sender, is_sync } = options;
     let shutdown = &ShutdownSignal::watch()?;
-    let mut producer = Producer { partitioner, sender, is_sync, shutdown, unsent_bytes: 0 };
+    let mut producer =
+        Producer { encoder, partitioner, sender, is_sync, shutdown, unsent_bytes: 0 };
     let result = producer.send_lines(&mut parser, out);
     result.and(producer.flush()).and(shutdown.check())
 }
@@ -57,6 +69,7 @@ impl Read for PollingStdin<'_> {
 }
 
 struct Producer<'a> {
+    encoder: Option<RecordEncoder>,
     partitioner: Partitioner,
     sender: Sender,
     is_sync: bool,
@@ -69,7 +82,8 @@ impl Producer<'_> {
     fn send_lines(&mut self, parser: &mut LineParser, out: &mut Output) -> ToolResult {
         let has_prompt = io::stdin().is_terminal() && io::stdout().is_terminal();
         let input = BufReader::with_capacity(READ_BYTES, PollingStdin(self.shutdown));
-        let bytes_max = self.sender.settings.record_bytes_max().saturating_add(READ_BYTES);
+        let margin = if self.encoder.is_some() { JSON_MARGIN_BYTES } else { READ_BYTES };
+        let bytes_max = self.sender.settings.record_bytes_max().saturating_add(margin);
         let mut lines = LineReader::new(input, bytes_max);
         loop {
             if has_prompt {
@@ -86,8 +100,23 @@ impl Producer<'_> {
                     Err(error) => return Err(ToolError::exception("java.io.IOException", error)),
                 }
             };
-            self.send(&parser.parse(&String::from_utf8_lossy(&line.bytes))?, line.excess)?;
+            self.send_line(&line, parser)?;
         }
+    }
+
+    fn send_line(&mut self, line: &Line, parser: &mut LineParser) -> ToolResult {
+        let text = String::from_utf8_lossy(&line.bytes);
+        // A truncated line is only reported.
+        let Some(encoder) = self.encoder.as_mut().filter(|_| line.excess == 0) else {
+            return self.send(&parser.parse(&text)?, line.excess);
+        };
+        let Some(mut record) = parser.parse_json(&text)? else { return Ok(()) };
+        let number = parser.line_number;
+        let at_line = |error| ToolError::message(format!("Cannot send line {number}: {error}"));
+        let key = encoder.encode(Side::Key, record.key, &mut record.headers).map_err(at_line)?;
+        let value =
+            encoder.encode(Side::Value, record.value, &mut record.headers).map_err(at_line)?;
+        self.send(&ParsedRecord { key: key.as_deref(), value: value.as_deref(), ..record }, 0)
     }
 
     /// A metadata request may create the topic, so the sender does not run before the first record.
@@ -105,7 +134,7 @@ impl Producer<'_> {
         match self.enqueue(record, excess) {
             Err(ToolError::Exception(cause)) => {
                 let value_bytes = record.value.map(|it| it.len() + excess);
-                self.report(record.key.map(str::len), value_bytes, &cause)
+                self.report(record.key.map(<[u8]>::len), value_bytes, &cause)
             }
             Ok(()) if self.is_sync => self.flush(),
             Ok(()) if self.unsent_bytes >= ROUND_BYTES => {
@@ -232,8 +261,8 @@ fn field_bytes(record: &ParsedRecord<'_>, excess: usize) -> usize {
     let headers = record.headers.iter();
     let headers =
         headers.map(|it| field(it.key.len()) + field(it.value.as_deref().map_or(0, <[u8]>::len)));
-    field(record.key.map_or(0, str::len))
-        + field(record.value.map_or(0, str::len) + excess)
+    field(record.key.map_or(0, <[u8]>::len))
+        + field(record.value.map_or(0, <[u8]>::len) + excess)
         + varint(record.headers.len())
         + headers.sum::<usize>()
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_base::common::millis;
 use ottla_protocol::batch::{Codec, Compression};
+use ottla_schema::SchemaType;
 
 use super::partitioner::Partitioner;
 use super::reader::LineParser;
@@ -11,7 +12,9 @@ use super::sender::Sender;
 use crate::admin::Bootstrap;
 use crate::client::ClientError;
 use crate::client::properties::ClientProperties;
+use crate::client::registry::RegistryClient;
 use crate::console::client::Client;
+use crate::console::schemas::{self, RecordEncoder};
 use crate::console::{
     add_pairs, choose_option_name, deprecation_notice, properties_file, unknown_class,
 };
@@ -21,6 +24,11 @@ use crate::options::{
 use crate::{Output, ToolResult};
 
 const ABOUT: &str = "Sends each line of standard input to a topic as a record.";
+const SCHEMA_ABOUT: &str = "\
+Sends each line of JSON to a topic as a record with a schema. --property also takes
+schema.registry.url (http://localhost:8081), basic.auth.user.info, schema.registry.ssl.*,
+auto.register, use.latest.version, normalize.schemas, key.serializer, and after value. or key.:
+schema, schema.file, schema.id, schema.full.name, refs, subject.name.strategy, schema.id.serializer.";
 
 #[rustfmt::skip]
 const OPTIONS: &[OptionSpec] = &[
@@ -30,7 +38,7 @@ const OPTIONS: &[OptionSpec] = &[
     value("command-property", "KEY=VALUE", "A property of the producer; it wins over the file."),
     value("reader-property", "KEY=VALUE", "How a line is split: parse.key, key.separator (tab), parse.headers, headers.delimiter (tab),\n        headers.separator (,), headers.key.separator (:), null.marker, ignore.error."),
     value("reader-config", "FILE", "A file of such properties."),
-    value("line-reader", "CLASS", "Only Kafka's LineMessageReader is built in."),
+    value("line-reader", "CLASS", "Kafka's LineMessageReader, or one of Confluent's message readers."),
     flag("sync", "Wait for each record's acknowledgement, and fail at the first error."),
     optional("compression-codec", "CODEC", "none, gzip, snappy, lz4 or zstd; gzip if no codec follows."),
     value("batch-size", "BYTES", "Sets batch.size (16384)."),
@@ -74,13 +82,23 @@ const READERS: &[&str] =
 pub struct ProducerOptions {
     pub is_sync: bool,
     pub parser: LineParser,
+    pub encoder: Option<RecordEncoder>,
     pub partitioner: Partitioner,
     pub sender: Sender,
 }
 
 impl ProducerOptions {
-    pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
-        let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    pub fn parse(
+        schema_type: Option<SchemaType>,
+        arguments: &[String],
+        out: &mut Output,
+    ) -> ToolResult<Self> {
+        let about = schema_type.map_or(ABOUT, |_| SCHEMA_ABOUT);
+        let mut options = Options::parse(about, OPTIONS, arguments, out)?;
+        if let Some(schema_type) = schema_type {
+            schemas::accept_old_names(&mut options, "producer", "reader-property");
+            options.set_default("line-reader", schemas::class_name(schema_type, "Reader"));
+        }
         let topic = options.required("topic")?;
         let file = choose_option_name(&options, "command-config", "producer.config")?;
         let pairs = choose_option_name(&options, "command-property", "producer-property")?;
@@ -88,14 +106,23 @@ impl ProducerOptions {
         print_deprecations(&options, out)?;
         let bootstrap = bootstrap(&options)?;
 
-        if let Some(class) = options.value("line-reader")?.filter(|it| !READERS.contains(it)) {
+        let class = options.value("line-reader")?.unwrap_or(READERS[0]);
+        let schema_type = schemas::type_of_class(class, "Reader");
+        if schema_type.is_none() && !READERS.contains(&class) {
             return Err(unknown_class(class, READERS[0]));
         }
         let mut reader = properties_file(&options, "reader-config")?;
         reader.set("topic", topic);
         add_pairs(&mut reader, &options.values(reader_pairs));
         let topic = reader.verbatim("topic").unwrap_or(topic).to_owned();
-        let parser = LineParser::new(reader)?;
+        let (parser, encoder) = match schema_type {
+            None => (LineParser::new(reader, &[])?, None),
+            Some(schema_type) => {
+                let registry = RegistryClient::new(&mut reader)?;
+                let parser = LineParser::new(reader.clone(), RecordEncoder::KEYS)?;
+                (parser, Some(RecordEncoder::new(schema_type, &reader, registry)?))
+            }
+        };
 
         let mut properties = properties_file(&options, file)?;
         add_pairs(&mut properties, &options.values(pairs));
@@ -104,7 +131,7 @@ impl ProducerOptions {
         let timeout = millis(settings.request_timeout_ms) + RESPONSE_MARGIN;
         let sender = Sender::new(Client::new(bootstrap, &properties, timeout)?, settings, topic);
         let partitioner = Partitioner::new(&properties, sender.settings.batch_bytes_max)?;
-        Ok(Self { is_sync: options.has("sync"), parser, partitioner, sender })
+        Ok(Self { is_sync: options.has("sync"), parser, encoder, partitioner, sender })
     }
 }
 

@@ -36,13 +36,13 @@ impl Partitioner {
     /// which there must be one.
     pub fn choose(
         &mut self,
-        key: Option<&str>,
+        key: Option<&[u8]>,
         bytes: usize,
         count: usize,
         available: &[usize],
     ) -> usize {
         if let Some(key) = key.filter(|_| !self.ignores_keys) {
-            return key_partition(key.as_bytes(), count);
+            return key_partition(key, count);
         }
         let partition = available[self.cursor % available.len()];
         self.bytes += bytes;
@@ -62,7 +62,7 @@ mod tests {
     fn records_without_a_key_fill_a_batch_before_they_move_on() {
         let mut sticky =
             Partitioner { ignores_keys: false, bytes_per_partition: 20, bytes: 0, cursor: 0 };
-        let keys = [None, Some(""), None, None, None, None];
+        let keys = [None, Some(&b""[..]), None, None, None, None];
         assert_eq!(keys.map(|key| sticky.choose(key, 10, 7, &[3, 5])), [3, 2, 3, 5, 5, 3]);
     }
 }

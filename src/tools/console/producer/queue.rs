@@ -69,9 +69,8 @@ impl PartitionQueue {
             OpenBatch { builder, creation: Instant::now() }
         });
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let (key, value) = (record.key.map(str::as_bytes), record.value.map(str::as_bytes));
         let old_size_bytes = builder.size_bytes();
-        builder.push(now_ms, key, value, &record.headers);
+        builder.push(now_ms, record.key, record.value, &record.headers);
         self.size_bytes += builder.size_bytes() - old_size_bytes;
     }
 
@@ -188,7 +187,7 @@ mod tests {
         let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
         let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: false };
         let mut queue = PartitionQueue { producer: Some(producer), ..PartitionQueue::default() };
-        let record = ParsedRecord { headers: Vec::new(), key: None, value: Some("v") };
+        let record = ParsedRecord { headers: Vec::new(), key: None, value: Some(b"v") };
         (0..=count).for_each(|_| queue.append(&record, 3, &settings));
         queue.close_batch(Duration::ZERO);
         assert_eq!(send(&mut queue), [[0, 0]], "the first batch goes alone");

@@ -57,8 +57,8 @@ impl<R: BufRead> LineReader<R> {
 
 pub struct ParsedRecord<'a> {
     pub headers: Vec<RecordHeader>,
-    pub key: Option<&'a str>,
-    pub value: Option<&'a str>,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
 }
 
 pub struct LineParser {
@@ -70,7 +70,7 @@ pub struct LineParser {
     key_separator: Option<String>,
     null_marker: Option<String>,
     ignores_errors: bool,
-    line_number: u64,
+    pub line_number: u64,
 }
 
 #[rustfmt::skip]
@@ -91,8 +91,9 @@ const DISTINCT_PROPERTIES: &[[&str; 2]] = &[
 ];
 
 impl LineParser {
-    pub fn new(mut properties: ClientProperties) -> ToolResult<Self> {
-        properties.warn_of_unknown_keys("reader", KEYS);
+    /// `other_keys` are the properties that the caller reads.
+    pub fn new(mut properties: ClientProperties, other_keys: &[&str]) -> ToolResult<Self> {
+        properties.warn_of_unknown_keys("reader", &[KEYS, other_keys].concat());
         properties.set_default("key.separator", "\t");
         properties.set_default("headers.delimiter", "\t");
         properties.set_default("headers.separator", ",");
@@ -138,7 +139,18 @@ impl LineParser {
         let headers = field(self.headers_delimiter.as_deref(), "headers delimiter")?;
         let key = field(self.key_separator.as_deref(), "key separator")?;
         let headers = headers.map(|text| self.headers(text)).transpose()?.unwrap_or_default();
-        Ok(ParsedRecord { headers, key, value: self.nullable(rest) })
+        let [key, value] = [key, self.nullable(rest)].map(|field| field.map(str::as_bytes));
+        Ok(ParsedRecord { headers, key, value })
+    }
+
+    /// Passes over a byte order mark and a blank line, which editors leave and which are no JSON.
+    pub fn parse_json<'a>(&mut self, line: &'a str) -> Result<Option<ParsedRecord<'a>>, Exception> {
+        let line = line.trim_start_matches('\u{feff}');
+        if line.trim_matches(' ').is_empty() && self.nullable(line).is_some() {
+            self.line_number += 1;
+            return Ok(None);
+        }
+        self.parse(line).map(Some)
     }
 
     fn headers(&self, text: &str) -> Result<Vec<RecordHeader>, Exception> {

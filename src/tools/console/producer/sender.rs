@@ -291,7 +291,7 @@ mod tests {
         let settings = ProducerSettings::new(&properties).unwrap();
         let mut sender = Sender::new(client, settings, "t".to_owned());
         assert!(sender.set_leaders(&[1, 1, 1]).is_ok());
-        sender.append(1, &ParsedRecord { headers: Vec::new(), key: None, value: Some("v") }, 3);
+        sender.append(1, &ParsedRecord { headers: Vec::new(), key: None, value: Some(b"v") }, 3);
 
         assert!(sender.set_leaders(&[1]).is_err(), "a batch waits for its partition");
         assert_eq!((sender.partition_count, &sender.available_partitions[..]), (1, &[0][..]));
