@@ -11,13 +11,14 @@ use indexmap::IndexMap;
 use super::graph::Graph;
 use super::keywords::Kind;
 use super::patterns::Patterns;
-use super::shapes::{Shape, ShapeId, Shapes};
+use super::shapes::{Shape, ShapeId, Shapes, hash};
 use super::{constraints, matching};
 use crate::faults::{Faults, Pair, messages};
 use crate::limits::Budget;
 use crate::{Policy, Result};
 
 const RECURSION_MAX: usize = 100;
+const MARKED_PARTS_MAX: usize = 4;
 
 pub fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) -> Result<Vec<String>> {
     let mut shapes = Shapes::default();
@@ -42,7 +43,7 @@ pub fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) -> Resu
 pub struct Comparison<'a> {
     pub shapes: &'a [Shape<'a>],
     pub is_strict: bool,
-    pub patterns: Patterns<'a>,
+    pub patterns: Patterns,
     pub budget: Budget,
     faults: HashMap<Pair, Faults>,
     begun: HashSet<Pair>,
@@ -153,6 +154,33 @@ impl Comparison<'_> {
         constraints::contrast(&ours, &theirs)
     }
 
+    /// What a branch is recognized by in another version: its text, the constants that tag it, its
+    /// `$ref` or title, the names of its properties, and its kind.
+    fn marks(&mut self, branches: &IndexMap<u64, ShapeId>) -> Result<Vec<[Option<u64>; 5]>> {
+        let shapes = self.shapes;
+        let parts = |id: ShapeId| {
+            let shape = &shapes[shapes[id].target("$ref").unwrap_or(id)];
+            shape.branches.iter().take(MARKED_PARTS_MAX).map(|id| &shapes[*id]).chain([shape])
+        };
+        let tag = |id| parts(id).find(|part| part.values.len() == 1).map(|part| part.values[0]);
+        let mut marks = Vec::new();
+        for (&digest, &id) in branches {
+            let (mut tags, mut names) = (tag(id), None);
+            for (name, property) in parts(id).flat_map(|part| part.targets("properties")) {
+                self.budget.spend_on(name)?;
+                *names.get_or_insert(0) ^= hash(name);
+                if let Some(tag) = tag(property) {
+                    *tags.get_or_insert(0) ^= hash((name, tag));
+                }
+            }
+            let label =
+                shapes[id].whole.and_then(|it| it.string_at("$ref").or(it.string_at("title")));
+            self.budget.spend_on(label.unwrap_or_default())?;
+            marks.push([Some(digest), tags, label.map(hash), names, Some(shapes[id].kind as u64)]);
+        }
+        Ok(marks)
+    }
+
     fn branches(&mut self, reader: &Shape, writer: &Shape, faults: &mut Faults) -> Result<()> {
         let may_follow =
             match (writer.kind, writer.branches.len(), reader.kind, reader.branches.len()) {
@@ -166,7 +194,7 @@ impl Comparison<'_> {
             faults.add(&[], "COMBINED_TYPE_CHANGED", &self.contrast(reader, writer));
             return Ok(());
         }
-        self.budget.spend(4 * (reader.branches.len() + writer.branches.len()))?;
+        self.budget.spend(8 * (reader.branches.len() + writer.branches.len()))?;
         let [ours, theirs]: [IndexMap<u64, ShapeId>; 2] = [reader, writer]
             .map(|shape| shape.branches.iter().map(|id| (self.shapes[*id].digest, *id)).collect());
         let has_fewer = ours.len() < theirs.len();
@@ -180,10 +208,7 @@ impl Comparison<'_> {
             true => Pair { reader: few[branch], writer: many[partner] },
             false => Pair { reader: many[partner], writer: few[branch] },
         };
-        // A branch most likely fits its unchanged self, or else the next one that has changed.
-        let mut changed = (0..).zip(many.keys()).filter(|(_, digest)| !few.contains_key(*digest));
-        let guess = |digest: &u64| many.get_index_of(digest).or_else(|| Some(changed.next()?.0));
-        let guesses: Vec<_> = few.keys().filter_map(guess).collect();
+        let guesses = matching::guesses(&self.marks(few)?, &self.marks(many)?);
         let fits = |branch, partner| self.fits(pair(branch, partner));
         if let Some(branch) = matching::leftover(&guesses, many.len(), fits)? {
             let description =

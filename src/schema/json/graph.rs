@@ -76,14 +76,17 @@ impl<'a> Search<'a> {
                 // Unlike those of older drafts, these must be valid even if nothing uses them.
                 self.children(place, value, name);
             }
+            if self.is_strict
+                && let Some(demand) = keywords::unmet_demand_of_java(name, value, place.draft)
+                    .filter(|_| !is_only_reference)
+            {
+                return Err(unmet(name, demand, value));
+            }
             let definition = keywords::definition(name, value, place.draft);
             let definition = definition.filter(|_| !is_only_reference || name == "$ref");
             let Some((kind, content)) = definition else { continue };
             if let Some(demand) = content.unmet_demand(value) {
-                return Err(SchemaError(format!(
-                    "{name} must be {demand}, not {}",
-                    value.excerpt()
-                )));
+                return Err(unmet(name, demand, value));
             }
             let targets = match (content, value) {
                 (Content::Schema, _) => {
@@ -136,4 +139,8 @@ impl<'a> Search<'a> {
             ))),
         }
     }
+}
+
+fn unmet(key: &str, demand: &str, value: &Json) -> SchemaError {
+    SchemaError(format!("{key} must be {demand}, not {}", value.excerpt()))
 }

@@ -132,6 +132,19 @@ pub fn definition(name: &str, value: &Json, draft: Draft) -> Option<(Kind, Conte
     (draft >= since).then_some((kind, content))
 }
 
+/// What else a value would have to be for Confluent's Java clients to load the schema.
+pub fn unmet_demand_of_java(name: &str, value: &Json, draft: Draft) -> Option<&'static str> {
+    match name {
+        "title" | "description" => Content::Text.unmet_demand(value),
+        "readOnly" | "writeOnly" if draft == Draft::V7 => Content::Flag.unmet_demand(value),
+        "minContains" | "maxContains" => None,
+        _ if draft < Draft::Modern && definition(name, value, draft)?.1 == Content::Count => {
+            value.number::<i32>().is_none().then_some("an integer of 32 bits")
+        }
+        _ => None,
+    }
+}
+
 pub fn is_schema(value: &Json) -> bool {
     matches!(value, Json::Bool(_) | Json::Object(_))
 }

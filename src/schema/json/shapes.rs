@@ -258,6 +258,6 @@ fn reach_of_types(keywords: &[&Keyword], at: usize, kinds: &[Kind]) -> usize {
     if is_uniform { reach } else { 0 }
 }
 
-fn hash(value: impl Hash) -> u64 {
+pub fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }

@@ -115,6 +115,9 @@ fn references_lead_into_imports_for_verdicts_and_for_records() {
 fn only_a_new_schema_must_be_valid() {
     for (text, reason) in [
         ("[]", "no object"),
+        ("{'description':null}", "must be a string"),
+        ("{'maxLength':99999999999}", "32 bits"),
+        ("{'pattern':'*a'}", "the pattern *a"),
         ("{'properties':{'a':{'type':'int'}}}", "schema a: type must be"),
         ("{'exclusiveMaximum':true}", "must be a number"),
         ("{'pattern':'(a'}", "the pattern (a"),
@@ -163,6 +166,33 @@ fn thousands_of_branches_are_paired() {
     };
     assert_eq!(faults(&choice(0), &choice(1)), "");
     assert_eq!(faults(&choice(1), &choice(0)), "SUM_TYPE_NARROWED #/");
+}
+
+#[test]
+fn a_thousand_events_are_paired_when_all_change_and_move() {
+    let event =
+        |tag, max| format!("{{'properties':{{'tag':{{'const':{tag}}},'n':{{'maximum':{max}}}}}}}");
+    let [writer, reader] = [listed(1000, |n| event(n, 1)), listed(1000, |n| event(999 - n, 2))]
+        .map(|events| format!("{{'oneOf':[{events}]}}"));
+    assert_eq!(faults(&reader, &writer), "");
+}
+
+#[test]
+fn patterns_cover_the_properties_that_they_match_in_java() {
+    for (pattern, covered, other) in [
+        (r"^\S{1,2048}$", "é", "a b"),
+        (r"^\p{L}{1,255}$", "é", "1"),
+        (r"^\p{L}{1,3}$", "abc", "abcd"),
+        (r"^[\s-_a]+$", "a- _", "A"),
+        (r"^[^\uD800-\uDFFF]+$", "a", ""),
+        (r"\Q(.\E", "(.", "(a"),
+        (r"^(?!_)\p{Alnum}\W", "aé", "éé"),
+    ] {
+        let reader = format!("{{'patternProperties':{{{pattern:?}:{{}}}}}}");
+        let reads =
+            |name| faults(&reader, &format!("{{'properties':{{'{name}':{{}}}}}}")).is_empty();
+        assert_eq!([covered, other].map(reads), [true, false], "{pattern}");
+    }
 }
 
 #[test]

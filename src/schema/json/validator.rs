@@ -157,7 +157,13 @@ fn definition(subschema: &Subschema) -> Result<Value> {
             "minimum" if is_set("exclusiveMinimum") => "exclusiveMinimum",
             "maximum" if is_set("exclusiveMaximum") => "exclusiveMaximum",
             "exclusiveMinimum" | "exclusiveMaximum" if keyword.content == Content::Flag => continue,
-            "pattern" if !keyword.value.string().is_some_and(patterns::is_plain) => continue,
+            "pattern" => {
+                // boon has no lookaround and no back references, so such a pattern goes unchecked.
+                let pattern = keyword.value.string().map(|it| patterns::translation(it, None));
+                let pattern = pattern.filter(|pattern| regex::Regex::new(pattern).is_ok());
+                out.extend(pattern.map(|pattern| ("pattern".into(), pattern.into())));
+                continue;
+            }
             name => name,
         };
         out.insert(name.to_owned(), content(keyword)?);
@@ -173,6 +179,12 @@ fn content(keyword: &Keyword) -> Result<Value> {
         (_, Json::Bool(value)) => Value::Bool(*value),
         (Content::Schema, _) => links.next().into(),
         (Content::SchemaList, _) => links.collect(),
+        _ if keyword.name == "patternProperties" => keyword
+            .targets
+            .iter()
+            .map(|(it, _)| patterns::translation(it, None))
+            .zip(links)
+            .collect(),
         (Content::SchemaMap | Content::Dependencies, Json::Object(members)) => {
             let mut entry = |value: &Json| value.strings().map(names).or_else(|| links.next());
             members.iter().map(|(key, value)| (key, entry(value))).collect()
