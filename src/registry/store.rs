@@ -43,7 +43,9 @@ impl Machine for RegistryMachine {
         let Some(state) = self.state.as_mut().map(Arc::make_mut) else { return };
         entry.record.into_iter().for_each(|record| state.apply(record));
         state.revision = position.0 + 1;
-        self.state.take_if(|state| state.size_bytes > self.bytes_max);
+        if self.state.take_if(|state| state.size_bytes > self.bytes_max).is_some() {
+            tracing::error!("the schemas are not loaded: they exceed half of the memory ceiling");
+        }
     }
 
     fn expired_timers(&self, (): &mut (), _: &Context<'_, ()>) -> Vec<Infallible> {

@@ -48,7 +48,7 @@ impl<'a> Plan<'a> {
         } else if self.lane == Lane::Large
             && self.limits.headroom.is_critical_with((bytes * MEMORY_FACTOR) as u64)
         {
-            Err(Code::TooLarge
+            Err(Code::Busy
                 .with(format!("The broker's memory ceiling leaves no room to parse {bytes} bytes")))
         } else {
             Ok(())
