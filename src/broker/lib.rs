@@ -27,6 +27,7 @@
 //! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
+//! - `console.rs`: requests in the name of the console's user.
 //! - `test_hooks/`: what `--test` puts in the way of requests.
 //!
 //! Invariants: a handler receives only the parts of a request that the client is authorized for.
@@ -39,6 +40,7 @@
 mod authorization;
 mod auto_create;
 pub mod cluster;
+mod console;
 mod controller_apis;
 mod controller_dispatch;
 mod convert;
@@ -87,6 +89,7 @@ use ottla_security::quota::ClientQuotas;
 use role::Role;
 
 pub(crate) use auto_create::AutoCreations;
+pub use console::CONSOLE_CLIENT_ID;
 pub use controller_apis::ControllerApis;
 pub use controller_dispatch::ControllerDispatcher;
 pub use dispatch::Dispatcher;
@@ -120,6 +123,8 @@ pub struct Broker {
     pub txns: Arc<TxnCoordinator>,
     pub share_persister: Arc<StatePersister>,
     pub registry: Registry,
+    /// Set if the console is on.
+    pub console_queries: std::sync::OnceLock<console::QueryHandler>,
     pub markers: LocalMarkerWriter,
     /// The connections to the transaction coordinators on other brokers.
     pub txn_peers: BrokerPeers,

@@ -51,6 +51,7 @@ mod validation;
 mod warnings;
 
 pub use access::changes::check_direct_change;
+pub use access::console::ConsoleAccess;
 pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default, describe_subscription};
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;

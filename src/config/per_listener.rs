@@ -93,6 +93,17 @@ impl BrokerConfig {
         self.read_listener_ssl(listener).unwrap_or_else(|_| self.ssl.clone())
     }
 
+    pub(crate) fn needs_certificate(&self, listener: &crate::EndPoint) -> bool {
+        listener.protocol.uses_tls()
+            && self.listener_ssl(&listener.name).client_auth == crate::ClientAuth::Required
+    }
+
+    /// The listener whose users may log in on the HTTP port.
+    pub fn http_login_listener(&self) -> Option<&str> {
+        let first = self.listeners.in_use().find(|(_, protocol)| protocol.uses_sasl());
+        self.ottla.http_login_listener.as_deref().or(first.map(|(name, _)| name))
+    }
+
     pub fn registry_host(&self) -> &str {
         self.ottla.registry_host.as_ref().unwrap_or(&self.ottla.http_host)
     }
@@ -105,14 +116,8 @@ impl BrokerConfig {
         let candidates =
             clients.filter(|it| named.is_none_or(|name| name.eq_ignore_ascii_case(&it.name)));
         let strongest = candidates.rev().max_by_key(|it| {
-            let has_tls = it.protocol.uses_tls();
-            let needs_certificate =
-                has_tls && self.listener_ssl(&it.name).client_auth == crate::ClientAuth::Required;
-            (
-                it.protocol.uses_sasl() || needs_certificate,
-                has_tls,
-                it.name != self.listeners.inter_broker,
-            )
+            let needs_login = it.protocol.uses_sasl() || self.needs_certificate(it);
+            (needs_login, it.protocol.uses_tls(), it.name != self.listeners.inter_broker)
         });
         strongest.map(|listener| listener.name.as_str())
     }

@@ -20,15 +20,20 @@ use crate::security::authorizer;
 use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
-use ottla_broker::Broker;
 use ottla_broker::cluster::{self, BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
+use ottla_broker::{Broker, CONSOLE_CLIENT_ID};
+use ottla_console::ConsoleNode;
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
+use ottla_net::PeerPool;
 use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
 use ottla_security::Authorizer;
 use ottla_security::client_metrics::ClientMetrics;
 use ottla_security::quota::ClientQuotas;
 use ottla_storage::LogDir;
+
+/// How many pages at once can ask one other broker.
+const CONSOLE_CONNECTIONS_MAX: usize = 4;
 
 /// A registered broker that follows the metadata.
 pub struct BrokerServer {
@@ -38,6 +43,7 @@ pub struct BrokerServer {
     pub link: ControllerLink,
     /// Set by [`Self::serve`] if the schema registry is on.
     pub registry: Option<Arc<RegistryBackend>>,
+    pub console: Option<Arc<ConsoleNode>>,
     authorizer: Option<Arc<dyn Authorizer>>,
     socket_server: Arc<SocketServer>,
     fetchers: Arc<ReplicaFetchers>,
@@ -128,6 +134,7 @@ impl BrokerServer {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
             socket_server: SocketServer::new(context, &broker, authorizer.clone()),
             registry: None,
+            console: start_console(context, &broker, authorizer.clone()),
             authorizer,
             context: context.clone(),
             broker,
@@ -251,6 +258,23 @@ fn apply_stored_settings(context: &NodeContext, image: &Image) {
     security.certificates.configure(&live_config.load());
 }
 
+fn start_console(
+    context: &NodeContext,
+    broker: &Arc<Broker>,
+    authorizer: Option<Arc<dyn Authorizer>>,
+) -> Option<Arc<ConsoleNode>> {
+    context.config.console_access().is_on().then(|| {
+        let pool =
+            PeerPool::new(&context.security.to_brokers, CONSOLE_CLIENT_ID, CONSOLE_CONNECTIONS_MAX);
+        let (config, metadata) = (broker.config.clone(), broker.applied_metadata.clone());
+        ConsoleNode::start(
+            broker,
+            authorizer,
+            cluster::BrokerPeers::new(&broker.env, config, metadata, pool),
+        )
+    })
+}
+
 fn assemble_broker(
     context: &NodeContext,
     link: &ControllerLink,
@@ -274,6 +298,7 @@ fn assemble_broker(
         share_persister: coordinators.share_persister,
         feature_warnings: RateLimit::once_per(std::time::Duration::from_secs(10)),
         registry: coordinators.registry,
+        console_queries: Default::default(),
         markers: coordinators.markers,
         txn_peers: coordinators.txn_peers,
         producer_ids: coordinators.producer_ids,

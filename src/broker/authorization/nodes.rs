@@ -7,8 +7,8 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionRequest,
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
-    ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaQuorumRequest,
-    OttlaRegistryRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaConsoleRequest,
+    OttlaQuorumRequest, OttlaRegistryRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
     UnregisterControllerRequest, UpdateRaftVoterRequest,
 };
 use ottla_security::AclOperation::{Alter, ClusterAction};
@@ -25,6 +25,7 @@ cluster_rules! {
     EnvelopeRequest: ClusterAction;
     FetchSnapshotRequest: ClusterAction;
     MetadataFetchRequest: ClusterAction;
+    OttlaConsoleRequest: ClusterAction;
     OttlaRegistryRequest: ClusterAction;
     UpdateRaftVoterRequest: ClusterAction;
     AddRaftVoterRequest: Alter, with_error_message;

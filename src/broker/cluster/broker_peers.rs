@@ -48,7 +48,7 @@ impl BrokerPeers {
     }
 
     /// Like [`Self::call`], but returns why there is no response within `timeout`.
-    pub(super) async fn try_call<R: PeerRequest>(
+    pub async fn try_call<R: PeerRequest>(
         &self,
         id: BrokerId,
         request: &R,

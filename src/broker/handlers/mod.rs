@@ -271,6 +271,7 @@ handlers! {
         OffsetDeleteRequest
         OffsetFetchRequest
         OffsetForLeaderEpochRequest
+        OttlaConsoleRequest
         OttlaRegistryRequest
         PushTelemetryRequest
         SaslAuthenticateRequest

@@ -63,6 +63,10 @@ impl TestHooks {
         self.rules.add(fault, |key| self.check_offered(key))
     }
 
+    pub fn faults(&self) -> Vec<(u64, Fault)> {
+        self.rules.list()
+    }
+
     /// Removes the rule with this `id`, or all rules, and ends their delays.
     ///
     /// # Errors

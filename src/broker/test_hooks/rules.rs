@@ -125,6 +125,7 @@ struct RuleList {
 
 struct BudgetedRule {
     rule: Arc<Rule>,
+    fault: Fault,
     remaining: FaultCount,
 }
 
@@ -165,11 +166,22 @@ impl Rules {
             if list.rules.len() < RULES_MAX {
                 list.last_id += 1;
                 let rule = Rule { id: list.last_id, selection, effect, is_after: fault.after };
-                list.rules.push(BudgetedRule { rule: Arc::new(rule), remaining: fault.count });
+                list.rules.push(BudgetedRule {
+                    rule: Arc::new(rule),
+                    fault: fault.clone(),
+                    remaining: fault.count,
+                });
                 result = Ok(list.last_id);
             }
         });
         result
+    }
+
+    /// The rules that are not spent, each with what is left of its count.
+    pub fn list(&self) -> Vec<(u64, Fault)> {
+        let list = self.0.borrow();
+        let live = list.rules.iter().filter(|it| !it.is_spent());
+        live.map(|it| (it.rule.id, Fault { count: it.remaining, ..it.fault.clone() })).collect()
     }
 
     /// Removes the rule with this `id`, or all rules.

@@ -12,7 +12,8 @@ const NAME_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The client ids with which nodes call a broker. Their prefix does not suffice here, because the
 /// client in a test of Ottla may well have it too.
-const NODE_CLIENT_IDS: [&str; 7] = [
+const NODE_CLIENT_IDS: [&str; 8] = [
+    crate::CONSOLE_CLIENT_ID,
     "ottla-registry",
     "ottla-enrollment",
     "ottla-share-state",

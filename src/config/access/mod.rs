@@ -9,6 +9,7 @@
 //! `validation/security_rules.rs` refuses foreign classes.
 
 pub(crate) mod changes;
+pub(crate) mod console;
 mod jvm;
 mod prefixes;
 

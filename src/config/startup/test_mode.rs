@@ -29,11 +29,11 @@ const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
 
 pub(crate) fn apply_defaults(statics: &mut StaticConfig) {
     // `OTTLA_TEST=1` is how people write a switch in the environment.
-    for key in [TEST_KEY, "ottla.registry"] {
+    for key in [TEST_KEY, "ottla.registry", "ottla.console"] {
         let Some((text, origin)) = statics.remove(key) else { continue };
         let text = match text.trim() {
-            "1" => "true",
-            "0" => "false",
+            "1" | "True" | "TRUE" => "true",
+            "0" | "False" | "FALSE" => "false",
             text => text,
         };
         statics.set(key, text, origin);

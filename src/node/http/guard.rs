@@ -1,4 +1,4 @@
-//! Keeps web pages away from the port. It stands in front of every route, and of the login.
+//! Keeps web pages away from the port. It stands in front of the login, and of every route but the console's.
 //!
 //! A page can make a browser post to any address, which the `Origin` header gives away. It can also
 //! point its own name at 127.0.0.1 and read the answers (DNS rebinding), which only `Host` does.
@@ -76,7 +76,7 @@ fn is_loopback(address: IpAddr) -> bool {
 }
 
 /// `host[:port]` in lower case, and without its port, brackets and final dot.
-fn host_name(text: &str) -> String {
+pub(super) fn host_name(text: &str) -> String {
     let name = match text.rsplit_once(':') {
         Some((name, port))
             if port.bytes().all(|byte| byte.is_ascii_digit())

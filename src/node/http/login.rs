@@ -19,21 +19,28 @@ use super::{ALIVE_PATH, Peer};
 use ottla_base::common::Secret;
 use ottla_base::env::Env;
 use ottla_base::telemetry::RateLimit;
+use ottla_security::sasl::ScramCredential;
 use ottla_security::{AclOperation, ClientIdentity, Principal};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
 const CREDENTIALS_BYTES_MAX: usize = 4096;
 
-/// The users of a node and their rights. It is called on the blocking pool.
+/// A user's passwords in the metadata. All others change only with a restart.
+pub type StoredCredentials = [Option<Arc<ScramCredential>>; 2];
+
+/// The users of a node and their rights. Passwords are checked on the blocking pool.
 pub trait HttpUsers: Send + Sync {
     fn authenticate(&self, name: &str, password: &Secret) -> Option<Principal>;
+
+    fn stored_credentials(&self, name: &str) -> StoredCredentials;
 
     /// Whether `client` may perform `operation` on the cluster.
     fn allows(&self, client: &ClientIdentity, operation: AclOperation) -> bool;
 }
 
 /// Who may use the routes.
+#[derive(Clone)]
 pub struct HttpLogin {
     pub users: Arc<dyn HttpUsers>,
     /// Whether the routes that only tell something need a login too.
@@ -71,22 +78,32 @@ impl LoginGuard {
         is_closed.then_some(AclOperation::Describe)
     }
 
+    pub fn users(&self) -> &dyn HttpUsers {
+        &*self.login.users
+    }
+
+    pub async fn log_in(&self, credentials: BasicCredentials, host: IpAddr) -> Option<Principal> {
+        self.check(Some(credentials), host, None).await.ok()
+    }
+
     async fn check(
         &self,
         credentials: Option<BasicCredentials>,
         host: IpAddr,
-        operation: AclOperation,
-    ) -> Result<(), Refusal> {
+        operation: Option<AclOperation>,
+    ) -> Result<Principal, Refusal> {
         let BasicCredentials { name, password } = credentials.ok_or(Refusal::NoLogin)?;
         let (users, turn) = (self.login.users.clone(), self.turn.clone().acquire_owned().await);
         let decide = move || {
             let _turn = turn;
             let principal = users.authenticate(&name, &password).ok_or(Refusal::WrongLogin)?;
             let client = ClientIdentity { principal, host };
-            if users.allows(&client, operation) { Ok(()) } else { Err(Refusal::NoRight) }
+            let is_allowed = operation.is_none_or(|operation| users.allows(&client, operation));
+            if is_allowed { Ok(client.principal) } else { Err(Refusal::NoRight) }
         };
-        let verdict = self.env.tasks.spawn_blocking(decide).await;
-        let Err(refusal) = verdict.unwrap_or(Err(Refusal::WrongLogin)) else { return Ok(()) };
+        let verdict =
+            self.env.tasks.spawn_blocking(decide).await.unwrap_or(Err(Refusal::WrongLogin));
+        let Err(refusal) = verdict else { return verdict };
         if let Some(suppressed) = self.log_limit.try_acquire(self.env.clock.now().0) {
             tracing::info!(peer = %host, ?refusal, suppressed, "HTTP request refused");
         }
@@ -105,8 +122,8 @@ pub(super) async fn require_login(
         return next.run(request).await;
     };
     let credentials = BasicCredentials::of(request.headers());
-    let reason = match guard.check(credentials, peer.address, operation).await {
-        Ok(()) => return next.run(request).await,
+    let reason = match guard.check(credentials, peer.address, Some(operation)).await {
+        Ok(_) => return next.run(request).await,
         Err(Refusal::NoRight) => {
             let reason = format!("this needs the right {operation} on the cluster");
             return error_response(StatusCode::FORBIDDEN, &reason);

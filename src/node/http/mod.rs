@@ -4,12 +4,14 @@
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
 //! `nodes` has the routes of a local cluster. `tls` encrypts a connection. Every request passes
-//! `guard`, which refuses web pages, and then `login`. `registry/` is a second server.
+//! `guard`, which refuses web pages, and then `login`. Only `console/` has rules of its own.
+//! `registry/` is a second server.
 //!
 //! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
 //! themselves do not belong here.
 
 mod connections;
+mod console;
 mod guard;
 mod login;
 mod nodes;
@@ -28,7 +30,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::State;
 use axum::extract::connect_info::Connected;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
@@ -37,8 +39,9 @@ use tokio::task::JoinHandle;
 
 use crate::test_control::TestControl;
 use connections::HttpConnections;
+pub use console::Console;
 use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
-pub use login::{HttpLogin, HttpUsers};
+pub use login::{HttpLogin, HttpUsers, StoredCredentials};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
 use ottla_base::env::{Env, Listener, Tasks};
@@ -47,6 +50,8 @@ use tls::HttpStream;
 
 /// Parallel tests each have a call that waits for the journal.
 const TEST_CONNECTIONS_MAX: usize = 256;
+/// A browser opens six.
+const CONSOLE_CONNECTIONS_MAX: usize = 28;
 /// This route tells nothing, so it never needs a login.
 const ALIVE_PATH: &str = "/health/alive";
 const HEALTH_PATH: &str = "/health";
@@ -98,6 +103,7 @@ pub struct HttpRoutes {
     /// Only a local cluster has these.
     pub nodes: Option<Arc<dyn NodeControl>>,
     pub test_control: Option<Arc<TestControl>>,
+    pub console: console::ConsoleSource,
 }
 
 /// Returns the current configuration of TLS. It is called for every connection.
@@ -138,13 +144,15 @@ pub fn serve(
     env: &Env,
     routes: HttpRoutes,
     security: HttpSecurity,
+    console: Arc<Console>,
 ) -> HttpServer {
     let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control } = security;
-    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control } = routes;
+    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control, .. } = routes;
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
     let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
     let connections = match test_control {
         Some(_) => HttpConnections::for_clients(TEST_CONNECTIONS_MAX),
+        None if console.is_on() => HttpConnections::for_clients(CONSOLE_CONNECTIONS_MAX),
         None => HttpConnections::default(),
     };
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
@@ -158,9 +166,10 @@ pub fn serve(
         let guard = LoginGuard::new(login, env);
         router = router.layer(axum::middleware::from_fn_with_state(guard, require_login));
     }
-    // A layer covers only the routes that are there already, so this one comes last.
+    // A layer covers only the routes that are there already, so this one comes after them.
     let guard = BrowserGuard::new(address, &allowed_hosts, &env.clock);
     let router = router.layer(axum::middleware::from_fn_with_state(guard, refuse_web_pages));
+    let router = router.layer(axum::middleware::from_fn_with_state(console, console::serve_pages));
     let listener = HttpListener { listener, tls, env: env.clone(), connections };
     HttpServer::start(listener, router, |tasks, serving| tasks.spawn_control(serving))
 }
@@ -197,6 +206,10 @@ impl HttpServer {
             self.task.abort();
         }
     }
+}
+
+fn text_of(headers: &HeaderMap, name: header::HeaderName) -> &str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 fn router(context: HttpContext) -> Router {

@@ -20,6 +20,19 @@ pub enum NodeAction {
     Kill,
 }
 
+impl std::str::FromStr for NodeAction {
+    type Err = ();
+
+    fn from_str(name: &str) -> Result<Self, ()> {
+        match name {
+            "start" => Ok(Self::Start),
+            "stop" => Ok(Self::Stop),
+            "kill" => Ok(Self::Kill),
+            _ => Err(()),
+        }
+    }
+}
+
 /// What became of a [`NodeAction`], with the node's description or the reason.
 pub enum ActionOutcome {
     Done(Value),
@@ -56,11 +69,8 @@ async fn handle_action(
     path: Path<(i32, String)>,
 ) -> Response {
     let Path((id, action)) = path;
-    let action = match action.as_str() {
-        "start" => NodeAction::Start,
-        "stop" => NodeAction::Stop,
-        "kill" => NodeAction::Kill,
-        _ => return error_response(StatusCode::NOT_FOUND, "the actions are start, stop and kill"),
+    let Ok(action) = action.parse() else {
+        return error_response(StatusCode::NOT_FOUND, "the actions are start, stop and kill");
     };
     tracing::info!(id, ?action, peer = %peer.address, "a node is controlled over HTTP");
     match control.apply(id, action).await {

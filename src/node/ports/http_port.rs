@@ -7,7 +7,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -23,9 +23,10 @@ use ottla_base::common::Secret;
 use ottla_base::env::{BoundSocket, Env, Listener};
 use ottla_broker::cluster::ControllerClient;
 use ottla_config::{BrokerConfig, HTTP_LISTENER};
+use ottla_console::ConsoleNode;
 use ottla_metadata::{Image, Publisher};
 use ottla_security::acl::StandardAuthorizer;
-use ottla_security::sasl::{ListenerSasl, check_password};
+use ottla_security::sasl::{ListenerSasl, ScramMechanism, check_password};
 use ottla_security::tls::ListenerTls;
 use ottla_security::{AclOperation, Authorizer, ClientIdentity, Principal, Resource};
 
@@ -51,6 +52,7 @@ pub struct ClusterView {
     metadata: Arc<Publisher>,
     committed_metadata: Arc<Publisher>,
     controller: Option<ControllerClient>,
+    console: Option<Weak<ConsoleNode>>,
 }
 
 impl ClusterView {
@@ -59,6 +61,7 @@ impl ClusterView {
             metadata: servers.metadata(),
             committed_metadata: servers.committed_metadata(),
             controller: servers.controller_client(),
+            console: servers.console().as_ref().map(Arc::downgrade),
         }
     }
 
@@ -105,7 +108,7 @@ impl HttpPort {
         self.certificates.register_metrics(metrics);
         let (metrics, draining) = (metrics.clone(), draining.clone());
         let lockout = security.to_controllers.lockout().clone();
-        let [probed, counted, asked, read] = [(); 4].map(|()| view.clone());
+        let [probed, counted, asked, read, shown] = [(); 5].map(|()| view.clone());
         let probe = move || match lockout.explanation() {
             _ if draining.load(Ordering::Relaxed) => http::Health::Draining,
             Some(explanation) => http::Health::LockedOut(explanation),
@@ -119,6 +122,7 @@ impl HttpPort {
             under_replicated: Arc::new(move || counted.get().map_or(0, count)),
             quorum: Arc::new(move || Box::pin(probe_quorum(client()))),
             nodes: None,
+            console: Arc::new(move || shown.get()?.console.as_ref()?.upgrade()),
             test_control: context.test_control.clone(),
         };
         let images = Arc::new(move || Some(read.get()?.committed_metadata.image()));
@@ -145,6 +149,17 @@ impl HttpPort {
         let allowed_hosts =
             keys.http_allowed_hosts.iter().chain([&keys.http_host]).cloned().collect();
         let login = login(config, env, images);
+        let form_bytes_max = crate::MemoryBudget::from_config(config, &env.files).http_body_bytes();
+        let console = http::Console::new(config, env, &routes, login.clone(), form_bytes_max);
+        if console.is_on() {
+            let scheme = if tls.is_some() { "https" } else { "http" };
+            let host = if address.ip().is_unspecified() || tls.is_some() {
+                format!("localhost:{}", address.port())
+            } else {
+                address.to_string()
+            };
+            tracing::info!("the console is at {scheme}://{host}/");
+        }
         let security = http::HttpSecurity {
             tls,
             login,
@@ -152,7 +167,7 @@ impl HttpPort {
             allowed_hosts,
             allows_remote_control: keys.http_remote_control,
         };
-        Ok((http::serve(listener, env, routes, security), address))
+        Ok((http::serve(listener, env, routes, security, console), address))
     }
 }
 
@@ -196,13 +211,12 @@ impl HttpSocket {
 
 /// Returns `None` if anybody may use the port.
 fn login(config: &BrokerConfig, env: &Env, images: ImageSource) -> Option<http::HttpLogin> {
-    let mut sasl_listeners = config.listeners.in_use().filter(|(_, protocol)| protocol.uses_sasl());
-    let first_listener = sasl_listeners.next().map(|(name, _)| name);
+    let name = config.http_login_listener();
     let guards_reads = config.ottla.http_login_required;
-    if first_listener.is_none() && !config.security.has_authorizer() && !guards_reads {
+    if name.is_none() && !config.security.has_authorizer() && !guards_reads {
         return None;
     }
-    if first_listener.is_none() && guards_reads {
+    if name.is_none() && guards_reads {
         tracing::warn!("ottla.http.login.required is set, but without SASL nobody can log in");
     }
     let last_image = ArcSwap::<Image>::default();
@@ -210,7 +224,7 @@ fn login(config: &BrokerConfig, env: &Env, images: ImageSource) -> Option<http::
         // A local cluster whose nodes have all been stopped must still know who may start them.
         images().inspect(|image| last_image.store(image.clone())).unwrap_or(last_image.load_full())
     };
-    let name = config.ottla.http_login_listener.as_deref().or(first_listener);
+
     let users = NodeUsers {
         config: config.clone(),
         env: env.clone(),
@@ -247,6 +261,11 @@ impl http::HttpUsers for NodeUsers {
     fn authenticate(&self, name: &str, password: &Secret) -> Option<Principal> {
         let listener = self.listener.get_or_init(|| self.load_listener());
         check_password(listener.as_slice(), name, password.expose())
+    }
+
+    fn stored_credentials(&self, name: &str) -> http::StoredCredentials {
+        let image = (self.image)();
+        ScramMechanism::ALL.map(|mechanism| image.scram_credential(name, mechanism).cloned())
     }
 
     fn allows(&self, client: &ClientIdentity, operation: AclOperation) -> bool {

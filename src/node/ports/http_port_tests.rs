@@ -52,6 +52,7 @@ fn serve_nodes(
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),
         nodes: Some(nodes),
+        console: Arc::new(|| None),
         test_control: crate::TestControl::open(&config, &mut Vec::new(), env).unwrap(),
     };
     let port = HttpPort::reserve(&config, env).unwrap().unwrap();

@@ -43,9 +43,9 @@ impl TestControl {
             if snapshot_store::exists(&env.files, &path) {
                 return Snapshot::open(&env.files, &path, &defaults).map_err(TestError::Invalid);
             }
-            let names = env.files.list(&dir).into_iter().flatten().map(|entry| entry.name);
-            let names = names.filter(|name| snapshot_store::exists(&env.files, &dir.join(name)));
-            let names = Vec::from_iter(names.take(NAMES_SHOWN_MAX)).join(", ");
+            let names =
+                Vec::from_iter(snapshot_store::names(&env.files, &dir).take(NAMES_SHOWN_MAX))
+                    .join(", ");
             let reason = format!("there is no snapshot `{}`; there are: {names}", params.name);
             Err(TestError::Invalid(reason))
         });

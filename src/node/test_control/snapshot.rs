@@ -51,6 +51,11 @@ impl TestControl {
         Ok(SnapshotResult { path })
     }
 
+    /// Blocks on the disk.
+    pub(crate) fn snapshot_names(&self) -> Vec<String> {
+        snapshot_store::names(&self.env.files, &self.dir).collect()
+    }
+
     /// Where the snapshot of this name is, or would be.
     pub fn snapshot_path(&self, name: &str) -> Result<PathBuf, TestError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);

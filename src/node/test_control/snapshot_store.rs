@@ -112,6 +112,12 @@ fn explain(operation: &str, path: &Path) -> impl FnOnce(io::Error) -> String {
     move |error| format!("cannot {operation} `{}`: {error}", path.display())
 }
 
+/// The names of the whole snapshots in `dir`.
+pub(super) fn names(files: &Files, dir: &Path) -> impl Iterator<Item = String> {
+    let names = files.list(dir).into_iter().flatten().map(|entry| entry.name);
+    names.filter(|name| exists(files, &dir.join(name)))
+}
+
 fn read_manifest(files: &Files, dir: &Path) -> io::Result<Vec<u8>> {
     files.read_regular(&dir.join(MANIFEST_NAME), MANIFEST_BYTES_MAX)
 }

@@ -40,6 +40,7 @@ pub mod get_telemetry_subscriptions;
 pub mod initialize_share_group_state;
 pub mod list_offsets;
 pub mod offsets;
+pub mod ottla_console;
 pub mod ottla_quorum;
 pub mod ottla_registry;
 pub mod produce;
@@ -317,4 +318,5 @@ api_messages! {
     UnregisterController: own UnregisterControllerRequest, UnregisterControllerResponse in registration;
     OttlaQuorum: own OttlaQuorumRequest, OttlaQuorumResponse in ottla_quorum;
     OttlaRegistry: own OttlaRegistryRequest, OttlaRegistryResponse in ottla_registry;
+    OttlaConsole: own OttlaConsoleRequest, OttlaConsoleResponse in ottla_console;
 }

@@ -34,7 +34,7 @@ config_keys! {
     http_host: String = "localhost", NotEmpty;
         key "ottla.http.host", dynamic ReadOnly;
     /// Host names, besides those of loopback, to which the HTTP listener answers while it listens
-    /// on loopback. `*` allows all.
+    /// on loopback. The console checks names on every address. `*` allows all.
     http_allowed_hosts: Vec<String> = "", Any;
         key "ottla.http.allowed.hosts", dynamic ReadOnly;
     /// Port of the HTTP listener. 0 picks a free port, and -1 disables HTTP.
@@ -53,6 +53,10 @@ config_keys! {
     /// The SASL listener whose users may log in over HTTP. Defaults to the first one.
     http_login_listener: Option<String> = null, NotEmpty;
         key "ottla.http.login.listener", dynamic ReadOnly;
+    /// Whether the HTTP port has the console: `true`, `false` or `read-only`. If it is not set, the
+    /// console is on where that port listens on loopback, and with `ottla.test`.
+    console: Option<String> = null, OneOf(&["true", "false", "read-only"]);
+        key "ottla.console", dynamic ReadOnly;
     /// Whether this broker serves the schema registry. `ottla.test` turns it on unless it is set.
     registry: bool = "false", Any;
         key "ottla.registry", dynamic ReadOnly;

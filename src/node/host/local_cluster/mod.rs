@@ -19,6 +19,7 @@ use crate::http::HttpServer;
 use crate::ports::http_port::HttpPort;
 use crate::ports::registry_port::RegistryPort;
 use crate::security::switches;
+use crate::startup::Servers;
 use crate::{HTTP_GRACE, MemoryBudget, NodeError, TestControl};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
@@ -71,8 +72,9 @@ impl LocalCluster {
         let open = |port: HttpPort| port.serve(config, &env, routes::new(nodes), images);
         (cluster.http, cluster.http_address) = http_port.map(open).transpose()?.unzip();
         let running = nodes.clone();
-        let open =
-            |port: RegistryPort| port.open(config, &env, Arc::new(move || running.registry()));
+        let open = |port: RegistryPort| {
+            port.open(config, &env, Arc::new(move || running.first(Servers::registry)))
+        };
         (cluster.registry, cluster.registry_url) = registry_port.map(open).transpose()?.unzip();
         Ok(cluster)
     }

@@ -6,12 +6,12 @@ use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
 use crate::ports::listeners::BoundPorts;
+use crate::startup::Servers;
 use crate::{ControlThread, Node, NodeError, StopMode, StopSignal};
 use crate::{NodeOptions, TestControl, TopicSpec};
 use ottla_base::common::lock;
 use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
-use ottla_broker::cluster::ControllerClient;
 use ottla_config::{BrokerConfig, ConfigWarnings};
 use ottla_metadata::Image;
 
@@ -243,14 +243,9 @@ impl LocalNodes {
         nodes.find_map(|node| Some(node.running().as_ref()?.servers.committed_metadata().image()))
     }
 
-    /// The schema registry of the first node that runs.
-    pub(super) fn registry(&self) -> Option<Arc<crate::http::registry::RegistryBackend>> {
-        self.nodes.iter().find_map(|node| node.running().as_ref()?.servers.registry())
-    }
-
-    /// The client of the first node that runs.
-    pub(super) fn controller_client(&self) -> Option<ControllerClient> {
-        self.nodes.iter().find_map(|node| node.running().as_ref()?.servers.controller_client())
+    /// A part of the first node that runs.
+    pub(super) fn first<T>(&self, part: fn(&Servers) -> Option<T>) -> Option<T> {
+        self.nodes.iter().find_map(|node| part(&node.running().as_ref()?.servers))
     }
 
     /// Why the first node that is locked out of the quorum is. All have the same principal.

@@ -8,18 +8,20 @@ use super::nodes::{LocalNodes, NodeActionError, NodeState};
 use crate::StopMode;
 use crate::http::{ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl};
 use crate::ports::http_port::probe_quorum;
+use crate::startup::Servers;
 use ottla_base::telemetry::merge_node_pages;
 
 pub fn new(nodes: &Arc<LocalNodes>) -> HttpRoutes {
     let (measured, probed, counted) = (nodes.clone(), nodes.clone(), nodes.clone());
-    let asked = nodes.clone();
+    let (asked, shown) = (nodes.clone(), nodes.clone());
     let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
     HttpRoutes {
         metrics: Arc::new(render),
         probe: Arc::new(move || health(&probed)),
         under_replicated: Arc::new(move || counted.under_replicated_count()),
-        quorum: Arc::new(move || Box::pin(probe_quorum(asked.controller_client()))),
+        quorum: Arc::new(move || Box::pin(probe_quorum(asked.first(Servers::controller_client)))),
         nodes: Some(nodes.clone()),
+        console: Arc::new(move || shown.first(Servers::console)),
         test_control: nodes.test_control().cloned(),
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::connections::HttpConnections;
 use super::guard::BrowserGuard;
 use super::login::CHALLENGE;
-use super::{HttpListener, HttpServer, Peer, TlsSource};
+use super::{HttpListener, HttpServer, Peer, TlsSource, text_of};
 
 use ottla_base::env::{Env, Listener};
 use ottla_broker::Broker;
@@ -91,10 +91,6 @@ async fn handle(
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
     }
     response
-}
-
-fn text_of(headers: &HeaderMap, name: header::HeaderName) -> &str {
-    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// A request that has been authorized and read.

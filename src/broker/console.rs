@@ -1,0 +1,78 @@
+//! What the console needs of a broker: requests in a user's name, and the queries of other brokers
+//! (OttlaConsole, D39).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use crate::envelope::FORWARDED_BYTES_MAX;
+use crate::handlers::{Call, Handler};
+use crate::{Broker, Dispatcher};
+use ottla_net::{
+    CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ValidatedRequest,
+    validate_frame,
+};
+use ottla_protocol::messages::OttlaConsoleRequest;
+use ottla_security::{ClientIdentity, Session};
+
+pub const CONSOLE_CLIENT_ID: &str = "ottla-console";
+
+pub(crate) type QueryHandler =
+    Box<dyn Fn(Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
+
+impl Handler for OttlaConsoleRequest {
+    /// Like an Envelope, a query may name any user. So it is taken only where brokers connect.
+    async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
+        let is_from_broker = *call.listener.name == *broker.config.load().listeners.inter_broker;
+        let message = match broker.console_queries.get().filter(|_| is_from_broker) {
+            Some(answer) => answer(call.request.message.clone()).await,
+            None => None,
+        };
+        Self::Response::default().with_message(message.unwrap_or_default())
+    }
+}
+
+impl Dispatcher {
+    /// Serves a frame as if `client` had sent it, and returns once its throttle time is over.
+    pub fn call_as(&self, client: ClientIdentity, frame: Bytes) -> BoxFuture<'_, Reply> {
+        Box::pin(async move {
+            let ValidatedRequest { header, body, is_version_supported, .. } =
+                match validate_frame(frame, FORWARDED_BYTES_MAX) {
+                    Ok(request) => request,
+                    Err(error) => return Reply::Close(CloseReason::BadRequest(error.reason)),
+                };
+            let name = self.role.config.load().listeners.inter_broker.as_str().into();
+            let listener =
+                Arc::new(ListenerInfo { name, is_controller: false, host: Default::default() });
+            let (peer, session) =
+                (SocketAddr::new(client.host, 0), Session::from_login(client.principal, false));
+            let pass = match &self.role.test_hooks {
+                Some(hooks) => hooks.gate.admit(header.key).await,
+                None => None,
+            };
+            let progress = self
+                .call(IncomingRequest {
+                    header,
+                    body,
+                    is_version_supported,
+                    peer,
+                    listener,
+                    session,
+                })
+                .await;
+            drop(pass);
+            let reply = match progress {
+                RequestProgress::Done(reply) => reply,
+                RequestProgress::Deferred { reply, .. } => reply.await,
+            };
+            if let Reply::Frame { throttle, .. } = &reply
+                && !throttle.is_zero()
+            {
+                self.role.env.clock.sleep(*throttle).await;
+            }
+            reply
+        })
+    }
+}

@@ -1,0 +1,42 @@
+//! The console: pages of HTML that show what a broker sees (docs/console.md, D39).
+//!
+//! A page is a blocking function of a [`visit::Visit`], and runs on its node's blocking pool. Each has a
+//! path of one segment and all its state in the query, so every link is relative.
+//!
+//! # Files
+//! - `node.rs`: runs pages, and the queries of other nodes. `visit.rs`: the user's rights and requests.
+//! - `page.rs`: routes, replies and the layout. `params.rs`: queries, forms and paging.
+//! - `text.rs`: escaping and the formats of numbers. `parts.rs`: findings and charts.
+//! - `topics/`, `records/`, `groups/`, `clients/`, `cluster/`, `transactions/`, `schemas.rs`, `access.rs`,
+//!   `testing.rs`: the screens. `survey/`: the sizes, rates and lags of the whole cluster.
+//! - `templates/`, `assets/`: the HTML, the styles and the script.
+//!
+//! # Invariants
+//! - The console has no rights of its own. A change is a request of the user to the dispatcher, and
+//!   state is shown only where the broker's authorizer allows the user the request that reads it.
+//! - Only templates make HTML, and they escape every value.
+//! - Nothing runs, and nothing is kept, before the first visit.
+//!
+//! HTTP and logins do not belong here.
+
+mod access;
+mod clients;
+mod cluster;
+mod groups;
+mod node;
+mod page;
+mod params;
+mod parts;
+mod records;
+mod schemas;
+mod survey;
+mod testing;
+mod text;
+mod topics;
+mod transactions;
+mod visit;
+
+pub use node::{ConsoleNode, PageRequest};
+pub use page::{Frame, LocalNode, PageError, Reply, asset, has_path};
+pub use params::Params;
+pub use text::link;

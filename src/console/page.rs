@@ -1,0 +1,255 @@
+//! The routes, what a page may answer, and the layout around it.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use askama::filters::Safe;
+use askama::{DynTemplate, Template};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::visit::Visit;
+use crate::{access, clients, cluster, groups, records, schemas, testing, topics, transactions};
+use ottla_protocol::error::ErrorCode;
+
+/// The paths and the names in the navigation.
+const SECTIONS: [(&str, &str); 8] = [
+    ("", "Topics"),
+    ("groups", "Groups"),
+    ("clients", "Clients"),
+    ("schemas", "Schemas"),
+    ("transactions", "Transactions"),
+    ("cluster", "Cluster"),
+    ("access", "Access"),
+    ("testing", "Testing"),
+];
+
+/// Each screen's routes, with the path of its section.
+const SCREENS: [(&str, &[Route]); 9] = [
+    ("", topics::ROUTES),
+    ("", records::ROUTES),
+    ("groups", groups::ROUTES),
+    ("clients", clients::ROUTES),
+    ("schemas", schemas::ROUTES),
+    ("transactions", transactions::ROUTES),
+    ("cluster", cluster::ROUTES),
+    ("access", access::ROUTES),
+    ("testing", testing::ROUTES),
+];
+
+pub(crate) type PageResult<T = Reply> = Result<T, PageError>;
+
+pub(crate) struct Route {
+    pub path: &'static str,
+    pub is_post: bool,
+    pub is_change: bool,
+    pub handler: fn(&Visit) -> PageResult,
+}
+
+impl Route {
+    pub const fn get(path: &'static str, handler: fn(&Visit) -> PageResult) -> Self {
+        Self { path, is_post: false, is_change: false, handler }
+    }
+
+    /// A read-only console refuses it.
+    pub const fn post(path: &'static str, handler: fn(&Visit) -> PageResult) -> Self {
+        Self { path, is_post: true, is_change: true, handler }
+    }
+
+    /// Returns the route with its section.
+    pub fn find(path: &str, is_post: bool) -> Option<(&'static str, &'static Self)> {
+        SCREENS.iter().find_map(|(section, routes)| {
+            Some((*section, routes.iter().find(|it| it.path == path && it.is_post == is_post)?))
+        })
+    }
+}
+
+pub fn has_path(path: &str) -> bool {
+    asset(path).is_some()
+        || [false, true].into_iter().any(|is_post| Route::find(path, is_post).is_some())
+}
+
+/// The content type and the text of a file that needs no login.
+pub fn asset(path: &str) -> Option<(&'static str, &'static str)> {
+    Some(match path {
+        "console.css" => (
+            "text/css; charset=utf-8",
+            concat!(include_str!("assets/console.css"), include_str!("assets/records.css")),
+        ),
+        "console.js" => (
+            "text/javascript; charset=utf-8",
+            concat!(
+                include_str!("assets/idiomorph.min.js"),
+                include_str!("assets/console.js"),
+                include_str!("assets/records.js")
+            ),
+        ),
+        "icon.svg" => ("image/svg+xml", include_str!("assets/icon.svg")),
+        _ => return None,
+    })
+}
+
+pub enum Reply {
+    Html {
+        status: u16,
+        text: String,
+    },
+    /// A change is done. The page at `location` shows the notice.
+    Redirect {
+        location: String,
+        notice: String,
+    },
+    Download {
+        file_name: String,
+        bytes: Bytes,
+    },
+}
+
+impl Reply {
+    /// HTML without the layout, for the script.
+    pub(crate) fn fragment(template: &dyn DynTemplate) -> PageResult {
+        Ok(Self::Html { status: 200, text: template.dyn_render().map_err(PageError::unavailable)? })
+    }
+
+    pub fn done(location: impl Into<String>, notice: impl Into<String>) -> Result<Self, PageError> {
+        Ok(Self::Redirect { location: location.into(), notice: notice.into() })
+    }
+}
+
+/// Why a page cannot be shown, or a change was not made. The message says what to do.
+#[derive(Debug, Clone, Serialize, Deserialize, Template)]
+#[template(path = "error.html")]
+pub struct PageError {
+    pub status: u16,
+    pub message: String,
+}
+
+impl PageError {
+    pub fn invalid(message: impl Display) -> Self {
+        Self { status: 400, message: message.to_string() }
+    }
+
+    pub fn denied(message: impl Display) -> Self {
+        Self { status: 403, message: message.to_string() }
+    }
+
+    pub fn not_found(message: impl Display) -> Self {
+        Self { status: 404, message: message.to_string() }
+    }
+
+    pub fn unavailable(message: impl Display) -> Self {
+        Self { status: 503, message: message.to_string() }
+    }
+
+    /// Turns the error code of a response, and its message if it has one, into an error.
+    pub(crate) fn check(code: i16, message: Option<&str>) -> PageResult<()> {
+        let Err(code) = ErrorCode::check(code) else { return Ok(()) };
+        let text = format!(
+            "{} ({})",
+            message.filter(|it| !it.is_empty()).unwrap_or("The broker has refused this."),
+            code.name()
+        );
+        Err(if code.name().ends_with("AUTHORIZATION_FAILED") {
+            Self::denied(text)
+        } else {
+            Self::invalid(text)
+        })
+    }
+
+    fn title(&self) -> &'static str {
+        match self.status {
+            403 => "Not allowed",
+            404 => "Not found",
+            503 => "Not available right now",
+            _ => "That did not work",
+        }
+    }
+}
+
+/// A node of `--brokers`.
+#[derive(Clone, Deserialize)]
+pub struct LocalNode {
+    pub node_id: i32,
+    /// `starting`, `running`, `stopping` or `stopped`.
+    pub state: String,
+    pub error: Option<String>,
+}
+
+/// What surrounds a page: who looks at it, and what its process offers.
+#[derive(Clone, Default)]
+pub struct Frame {
+    /// The path of the current section. Without one there is no navigation.
+    pub section: Option<&'static str>,
+    /// The name with which the user has logged in.
+    pub user: Option<String>,
+    pub notice: Option<String>,
+    pub is_read_only: bool,
+    /// Why this user may not post to `control`, which takes the calls of nodes and of tests.
+    pub control_refusal: Option<String>,
+    pub local_nodes: Vec<LocalNode>,
+    /// With `--test`, this lists the snapshots. It blocks.
+    pub snapshots: Option<Arc<dyn Fn() -> Vec<String> + Send + Sync>>,
+}
+
+#[derive(Template)]
+#[template(path = "layout.html")]
+struct Layout<'a> {
+    frame: &'a Frame,
+    title: &'a str,
+    is_live: bool,
+    body: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "login.html")]
+struct LoginPage<'a> {
+    next: &'a str,
+    is_exposed: bool,
+}
+
+#[derive(Template)]
+#[template(path = "stopped.html")]
+struct StoppedPage<'a> {
+    frame: &'a Frame,
+}
+
+impl Frame {
+    /// The script fetches a page that `is_live` again every few seconds.
+    pub(crate) fn render(
+        &self,
+        status: u16,
+        title: &str,
+        is_live: bool,
+        body: &dyn DynTemplate,
+    ) -> Reply {
+        match body
+            .dyn_render()
+            .and_then(|body| Layout { frame: self, title, is_live, body: Safe(body) }.render())
+        {
+            Ok(text) => Reply::Html { status, text },
+            Err(_) => Reply::Html {
+                status: 500,
+                text: "This page cannot be rendered, which is a bug.".to_owned(),
+            },
+        }
+    }
+
+    pub fn error_page(&self, error: &PageError) -> Reply {
+        self.render(error.status, error.title(), error.status == 503, error)
+    }
+
+    /// With `is_exposed`, the password would cross a network without TLS.
+    pub fn login_page(&self, next: &str, is_exposed: bool) -> Reply {
+        self.render(200, "Log in", false, &LoginPage { next, is_exposed })
+    }
+
+    pub fn stopped_page(&self) -> Reply {
+        self.render(200, "No broker runs", true, &StoppedPage { frame: self })
+    }
+
+    fn sections(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
+        let offered =
+            SECTIONS.into_iter().filter(|(path, _)| *path != "testing" || self.snapshots.is_some());
+        offered.map(|(path, name)| (path, name, self.section == Some(path)))
+    }
+}

@@ -1,0 +1,10 @@
+//! To be written.
+
+use crate::node::QueryRoute;
+use crate::page::Route;
+
+pub const ROUTES: &[Route] = &[];
+pub const QUERIES: &[QueryRoute] = &[];
+
+#[derive(Default)]
+pub struct RecordsState {}

@@ -1,0 +1,265 @@
+//! What a page works with: the user's rights, requests in the user's name, and the other brokers.
+//! Everything here blocks, and ends with an error when the node stops.
+
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use askama::DynTemplate;
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use crate::node::{Query, QueryMessage, QueryRoute};
+use crate::page::PageResult;
+use crate::{ConsoleNode, Frame, PageError, Params};
+use ottla_base::common::{BrokerId, quoted};
+use ottla_broker::{Broker, CONSOLE_CLIENT_ID};
+use ottla_metadata::{Image, SCHEMAS_TOPIC};
+use ottla_net::Reply;
+use ottla_protocol::messages::OttlaConsoleRequest;
+use ottla_protocol::peer::{PeerRequest, read_response, write_request};
+use ottla_protocol::wire::ResponseChunk;
+use ottla_registry::RegistryRequest;
+use ottla_security::{AclOperation, ClientIdentity, Resource};
+
+/// How long a page waits for the one broker or controller that it needs.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it waits for a broker that it can do without.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<KafkaRequest>()];
+
+pub struct Visit {
+    pub node: Arc<ConsoleNode>,
+    /// `None` in background work, which sees everything and can send no request.
+    pub client: Option<ClientIdentity>,
+    pub params: Params,
+    pub frame: Frame,
+}
+
+/// What the brokers have answered to one query.
+pub struct Answers<T> {
+    pub by_node: Vec<(BrokerId, T)>,
+    /// The brokers whose part is missing. A page names them.
+    pub silent_nodes: Vec<BrokerId>,
+}
+
+impl Visit {
+    pub fn of_node(node: Arc<ConsoleNode>) -> Self {
+        Self { node, client: None, params: Params::default(), frame: Frame::default() }
+    }
+
+    pub fn broker(&self) -> &Arc<Broker> {
+        &self.node.broker
+    }
+
+    pub fn image(&self) -> Arc<Image> {
+        self.broker().image()
+    }
+
+    pub fn now_ms(&self) -> i64 {
+        self.broker().env.clock.wall_ms()
+    }
+
+    pub fn page(&self, title: &str, body: &dyn DynTemplate) -> PageResult {
+        Ok(self.frame.render(200, title, false, body))
+    }
+
+    /// A page that keeps itself current.
+    pub fn live_page(&self, title: &str, body: &dyn DynTemplate) -> PageResult {
+        Ok(self.frame.render(200, title, true, body))
+    }
+
+    pub fn allows(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
+        let check = self.node.authorizer.as_ref().zip(self.client.as_ref());
+        check.is_none_or(|(authorizer, client)| authorizer.allows(client, operation, resource))
+    }
+
+    /// Whether to offer a change that needs this right.
+    pub fn may_change(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
+        !self.frame.is_read_only && self.allows(operation, resource)
+    }
+
+    /// Call this before saying whether the resource exists.
+    pub fn require(&self, operation: AclOperation, resource: Resource<'_>) -> PageResult<()> {
+        let Some(client) = self.client.as_ref().filter(|_| !self.allows(operation, resource))
+        else {
+            return Ok(());
+        };
+        let kind = resource.resource_type().to_string().to_lowercase().replace('_', " ");
+        let name = if resource == Resource::Cluster {
+            String::new()
+        } else {
+            format!(" {}", quoted(resource.name()))
+        };
+        Err(PageError::denied(format!(
+            "{} lacks the right {operation} on the {kind}{name}. Ask for that ACL, or log in as another user.",
+            client.principal
+        )))
+    }
+
+    /// Runs asynchronous work of the broker.
+    pub fn wait<F>(&self, work: impl FnOnce(Arc<Broker>) -> F) -> PageResult<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        let ((sender, receiver), work) = (mpsc::channel(), work(self.broker().clone()));
+        self.spawn_with_timeout(Box::pin(async move { drop(sender.send(work.await)) }));
+        let reason = "The cluster did not answer in time, though a change may still happen. See Cluster for what is wrong.";
+        receiver.recv().map_err(|_| PageError::unavailable(reason))
+    }
+
+    fn spawn_with_timeout(&self, work: futures_util::future::BoxFuture<'static, ()>) {
+        let clock = self.broker().env.clock.clone();
+        self.broker()
+            .env
+            .tasks
+            .spawn_data(async move { clock.timeout_at(clock.deadline_in(TIMEOUT), work).await });
+    }
+
+    /// Sends a request to this broker as the user, under the user's ACLs and quotas.
+    pub fn send<R: PeerRequest>(&self, request: &R, version: i16) -> PageResult<R::Response> {
+        self.send_to(self.broker().id, request, version)
+    }
+
+    /// Like [`Self::send`], to any broker. For a large response, send a [`Query`] there instead.
+    pub fn send_to<R: PeerRequest>(
+        &self,
+        id: BrokerId,
+        request: &R,
+        version: i16,
+    ) -> PageResult<R::Response> {
+        let mut frame = BytesMut::new();
+        write_request(request, version, 0, CONSOLE_CLIENT_ID, &mut frame)
+            .map_err(PageError::invalid)?;
+        let response = self.ask(id, &KafkaRequest(frame.into()))?;
+        Ok(read_response::<R>(response.into(), version).map_err(PageError::unavailable)?.1)
+    }
+
+    pub fn ask<Q: Query>(&self, id: BrokerId, query: &Q) -> PageResult<Q::Answer> {
+        if id == self.broker().id {
+            return query.answer(self);
+        }
+        let answer = self
+            .ask_peers(vec![id], Q::NAME, serde_json::to_string(query), TIMEOUT)
+            .pop()
+            .flatten();
+        answer.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_else(|| {
+            Err(PageError::unavailable(format!(
+                "Node {id} did not answer. Check that it runs, and that its console is on."
+            )))
+        })
+    }
+
+    /// Asks all brokers that are not fenced, and this one.
+    pub fn ask_all<Q: Query>(&self, query: &Q) -> Answers<Q::Answer> {
+        let own_id = self.broker().id;
+        let ids =
+            Vec::from_iter(self.image().alive_brokers().map(|it| it.id).filter(|id| *id != own_id));
+        let remote =
+            self.ask_peers(ids.clone(), Q::NAME, serde_json::to_string(query), SURVEY_TIMEOUT);
+        let remote = remote
+            .into_iter()
+            .map(|json| serde_json::from_slice::<PageResult<_>>(&json?).ok()?.ok());
+        let mut answers = Answers { by_node: Vec::new(), silent_nodes: Vec::new() };
+        for (id, answer) in ids.into_iter().zip(remote).chain([(own_id, query.answer(self).ok())]) {
+            match answer {
+                Some(answer) => answers
+                    .by_node
+                    .insert(answers.by_node.partition_point(|it| it.0 < id), (id, answer)),
+                None => answers.silent_nodes.push(id),
+            }
+        }
+        answers
+    }
+
+    fn ask_peers(
+        &self,
+        ids: Vec<BrokerId>,
+        name: &str,
+        json: serde_json::Result<String>,
+        timeout: Duration,
+    ) -> Vec<Option<Bytes>> {
+        if ids.is_empty() {
+            return Vec::new();
+        }
+        let user = self.client.as_ref().map(|it| (it.principal.name.to_string(), it.host));
+        let message = json.and_then(|json| {
+            serde_json::to_vec(&QueryMessage { user, name: name.to_owned(), json })
+        });
+        let request = OttlaConsoleRequest { message: message.unwrap_or_default().into() };
+        let (node, count) = (self.node.clone(), ids.len());
+        let answers = self.wait(|_| async move {
+            let responses =
+                join_all(ids.iter().map(|id| node.peers.try_call(*id, &request, 0, timeout))).await;
+            responses.into_iter().map(|response| Some(response.ok()?.message)).collect()
+        });
+        answers.unwrap_or_else(|_| vec![None; count])
+    }
+
+    /// Whether there may be schemas. Those of another registry can be read too.
+    pub fn has_registry(&self) -> bool {
+        self.broker().config.load().ottla.registry || self.image().topic(SCHEMAS_TOPIC).is_some()
+    }
+
+    /// Reads from the schema registry: by GET, or with a `body` by POST.
+    pub fn read_registry(
+        &self,
+        target: &str,
+        body: Option<serde_json::Value>,
+    ) -> PageResult<serde_json::Value> {
+        self.require(AclOperation::Read, Resource::Topic(SCHEMAS_TOPIC))?;
+        let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
+        let request = RegistryRequest::parse(method, target, body.into())
+            .map_err(|it| PageError::invalid(it.message))?;
+        let response =
+            self.wait(|broker| async move { broker.serve_registry(Arc::new(request)).await })?;
+        let answer: serde_json::Value =
+            serde_json::from_slice(&response.body).map_err(PageError::unavailable)?;
+        let message = answer["message"].as_str().unwrap_or_default();
+        match response.status() {
+            200 => Ok(answer),
+            404 => Err(PageError::not_found(message)),
+            500.. => Err(PageError::unavailable(message)),
+            _ => Err(PageError::invalid(message)),
+        }
+    }
+}
+
+/// A request's frame. The answer is the response's, and neither has its size in front.
+#[derive(Serialize, Deserialize)]
+struct KafkaRequest(Vec<u8>);
+
+impl Query for KafkaRequest {
+    const NAME: &'static str = "kafka";
+    type Answer = Vec<u8>;
+
+    fn answer(&self, visit: &Visit) -> PageResult<Vec<u8>> {
+        let client =
+            visit.client.clone().ok_or_else(|| PageError::denied("A request needs a user."))?;
+        let (node, frame) = (visit.node.clone(), Bytes::copy_from_slice(&self.0));
+        let (mut head, rest) =
+            match visit.wait(|_| async move { node.dispatcher.call_as(client, frame).await })? {
+                Reply::Frame { head, rest, .. } => (head, rest),
+                Reply::Close(reason) => return Err(PageError::unavailable(reason)),
+                Reply::NoResponse | Reply::Throttle(_) => return Ok(Vec::new()),
+            };
+        head.advance(size_of::<i32>());
+        let mut response = Vec::from(head);
+        response.reserve_exact(rest.iter().map(ResponseChunk::size_bytes).sum());
+        for chunk in rest {
+            match chunk {
+                ResponseChunk::Bytes(bytes) => response.extend_from_slice(&bytes),
+                ResponseChunk::File(slice) => {
+                    let start = response.len();
+                    response.resize(start + slice.size_bytes, 0);
+                    slice
+                        .file
+                        .read_exact_at(&mut response[start..], slice.position)
+                        .map_err(PageError::unavailable)?;
+                }
+            }
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,297 @@
+//! The console on the HTTP port. Its pages are for browsers, so it has rules of its own in place of
+//! `guard` and `login`. `sessions.rs` has its logins, and `control.rs` the forms for nodes and tests.
+
+mod control;
+mod sessions;
+
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::guard::host_name;
+use super::{HttpLogin, HttpRoutes, NodeControl, Peer, text_of};
+use crate::test_control::TestControl;
+use ottla_base::common::{lock, quoted};
+use ottla_base::env::Env;
+use ottla_config::{BrokerConfig, ConsoleAccess};
+use ottla_console::{ConsoleNode, Frame, PageError, PageRequest, Params, Reply};
+use ottla_security::{ClientIdentity, Principal};
+use sessions::Sessions;
+
+const HEADERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("cache-control", "no-store"),
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+];
+const LOGIN_FORM_BYTES_MAX: usize = 16 << 10;
+const FORM_TIMEOUT: Duration = Duration::from_secs(30);
+const FORM_TURNS: usize = 4;
+const NOTICES_MAX: usize = 32;
+
+/// Returns the console of a broker that runs.
+pub type ConsoleSource = Arc<dyn Fn() -> Option<Arc<ConsoleNode>> + Send + Sync>;
+
+pub struct Console {
+    /// That of a running broker, which may have got a listener with logins since its start.
+    config: Mutex<Arc<BrokerConfig>>,
+    env: Env,
+    source: ConsoleSource,
+    sessions: Sessions,
+    nodes: Option<Arc<dyn NodeControl>>,
+    test_control: Option<Arc<TestControl>>,
+    form_turns: tokio::sync::Semaphore,
+    form_bytes_max: usize,
+    /// A link carries only the key of a notice, so that nobody can make up its text.
+    notices: Mutex<VecDeque<(String, String)>>,
+}
+
+/// Takes the console's paths, and moves their work off the quorum's thread.
+pub(super) async fn serve_pages(
+    State(console): State<Arc<Console>>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().path().strip_prefix('/').unwrap_or("*");
+    if !ottla_console::has_path(path) && !["login", "logout", "control"].contains(&path) {
+        return next.run(request).await;
+    }
+    let task = AbortOnDropHandle::new(
+        console.env.tasks.spawn_data(console.clone().respond(peer.address, request)),
+    );
+    let mut response =
+        task.await.unwrap_or_else(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
+    for (name, value) in HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Another site can point a name of its own at this port, but none of these.
+fn check_host(head: &Parts, config: &BrokerConfig) -> Result<(), PageError> {
+    let advertised = config.listeners.advertised.iter().map(|endpoint| &endpoint.host);
+    let known = advertised.chain(&config.ottla.http_allowed_hosts).chain([&config.ottla.http_host]);
+    let headers = head
+        .headers
+        .get_all(header::HOST)
+        .into_iter()
+        .map(|it| String::from_utf8_lossy(it.as_bytes()));
+    for name in
+        headers.chain(head.uri.authority().map(|it| it.as_str().into())).map(|it| host_name(&it))
+    {
+        let is_local =
+            !name.contains('.') || name.ends_with(".localhost") || name.parse::<IpAddr>().is_ok();
+        if !is_local && !known.clone().any(|host| host == "*" || host_name(host) == name) {
+            let name = quoted(&name);
+            return Err(PageError::denied(format!(
+                "The console does not answer to the name {name}. Add it to ottla.http.allowed.hosts."
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn is_from_own_page(headers: &HeaderMap) -> bool {
+    match headers.get("sec-fetch-site") {
+        Some(site) => site == "same-origin",
+        // Browsers send that header only to loopback and over TLS.
+        None => text_of(headers, header::ORIGIN)
+            .split_once("://")
+            .is_some_and(|(_, host)| host.eq_ignore_ascii_case(text_of(headers, header::HOST))),
+    }
+}
+
+impl Console {
+    pub fn new(
+        config: &BrokerConfig,
+        env: &Env,
+        routes: &HttpRoutes,
+        login: Option<HttpLogin>,
+        form_bytes_max: usize,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Mutex::new(Arc::new(config.clone())),
+            env: env.clone(),
+            source: routes.console.clone(),
+            sessions: Sessions::new(login, env, config.ottla.http_tls),
+            nodes: routes.nodes.clone(),
+            test_control: routes.test_control.clone(),
+            form_turns: tokio::sync::Semaphore::new(FORM_TURNS),
+            form_bytes_max,
+            notices: Mutex::default(),
+        })
+    }
+
+    pub fn is_on(&self) -> bool {
+        lock(&self.config).console_access().is_on()
+    }
+
+    async fn respond(self: Arc<Self>, host: IpAddr, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        if let Some((content_type, text)) = ottla_console::asset(&head.uri.path()[1..]) {
+            return ([(header::CONTENT_TYPE, content_type)], text).into_response();
+        }
+        let mut cookie = None;
+        let reply = self.answer(host, &head, body, &mut cookie).await;
+        let mut response =
+            self.to_response(reply.unwrap_or_else(|error| Frame::default().error_page(&error)));
+        if let Some(cookie) = cookie.and_then(|text| text.try_into().ok()) {
+            response.headers_mut().insert(header::SET_COOKIE, cookie);
+        }
+        // The script shows a form's error in place, and goes to the next page by itself.
+        if head.headers.contains_key("ottla-script") {
+            *response.status_mut() = StatusCode::OK;
+        }
+        response
+    }
+
+    async fn answer(
+        &self,
+        host: IpAddr,
+        head: &Parts,
+        body: Body,
+        cookie: &mut Option<String>,
+    ) -> Result<Reply, PageError> {
+        if let Some(node) = (self.source)() {
+            *lock(&self.config) = node.broker.config.load_full();
+        }
+        let (config, is_post) = (lock(&self.config).clone(), !head.method.is_safe());
+        check_host(head, &config)?;
+        let needs_login = match config.console_access() {
+            ConsoleAccess::Off(reason) => return Err(PageError::not_found(reason)),
+            access => access == ConsoleAccess::Login,
+        };
+        if is_post && !(head.method == Method::POST && is_from_own_page(&head.headers)) {
+            return Err(PageError::denied("Changes are taken only from the console's own pages."));
+        }
+        let principal = match head.uri.path() {
+            "/login" | "/logout" if !needs_login => return Reply::done("", ""),
+            "/login" | "/logout" => {
+                let params = self.read_params(head, body, LOGIN_FORM_BYTES_MAX).await?;
+                return self.sessions.serve(head, host, &params, cookie).await;
+            }
+            _ if !needs_login => Principal::anonymous(),
+            _ => match self.sessions.principal(&head.headers, host).await {
+                Some(principal) => principal,
+                None => return sessions::ask_for_login(head),
+            },
+        };
+        let (params, _turn) = if is_post {
+            let turn = self.form_turns.acquire().await.ok();
+            (self.read_params(head, body, self.form_bytes_max).await?, turn)
+        } else {
+            (self.read_params(head, Body::empty(), 0).await?, None)
+        };
+        let client = ClientIdentity { principal, host };
+        let frame = Frame {
+            user: needs_login.then(|| client.principal.name.to_string()),
+            ..self.frame(&config, &client, &params)
+        };
+        let reply =
+            self.serve(PageRequest { is_post, params, client: client.clone(), frame }).await?;
+        if let (true, Reply::Redirect { notice, .. }) = (is_post, &reply) {
+            tracing::info!(user = &*client.principal.name, peer = %host, notice, "a change was made in the console");
+        }
+        Ok(reply)
+    }
+
+    async fn serve(&self, request: PageRequest) -> Result<Reply, PageError> {
+        let frame = request.frame.clone();
+        if request.is_post && request.params.path == "control" {
+            frame.control_refusal.map_or(Ok(()), |reason| Err(PageError::denied(reason)))?;
+            return self.control(request.params).await;
+        }
+        let stopped =
+            PageError::unavailable("The node that served this page has stopped. Try again.");
+        match (self.source)() {
+            Some(node) => node.serve(request).await.ok_or(stopped),
+            None if request.is_post => Err(stopped),
+            None => Ok(frame.stopped_page()),
+        }
+    }
+
+    async fn read_params(
+        &self,
+        head: &Parts,
+        body: Body,
+        bytes_max: usize,
+    ) -> Result<Params, PageError> {
+        let clock = &self.env.clock;
+        let form = clock
+            .timeout_at(clock.deadline_in(FORM_TIMEOUT), axum::body::to_bytes(body, bytes_max))
+            .await;
+        let refusal = || {
+            PageError::invalid(format!(
+                "The form has more than {bytes_max} bytes, or did not arrive in time."
+            ))
+        };
+        let form = form.and_then(Result::ok).ok_or_else(refusal)?;
+        Ok(Params::parse(&head.uri.path()[1..], head.uri.query().unwrap_or_default(), &form))
+    }
+
+    fn frame(&self, config: &BrokerConfig, client: &ClientIdentity, params: &Params) -> Frame {
+        let notice = lock(&self.notices)
+            .iter()
+            .find(|it| it.0 == params.get("notice"))
+            .map(|it| it.1.clone());
+        let nodes = self.nodes.as_ref().and_then(|nodes| serde_json::from_value(nodes.list()).ok());
+        Frame {
+            section: Some("cluster"),
+            user: None,
+            notice,
+            is_read_only: config.is_console_read_only(),
+            control_refusal: self.control_refusal(config, client).map(str::to_owned),
+            local_nodes: nodes.unwrap_or_default(),
+            snapshots: self
+                .test_control
+                .clone()
+                .map(|control| Arc::new(move || control.snapshot_names()) as _),
+        }
+    }
+
+    fn to_response(&self, reply: Reply) -> Response {
+        match reply {
+            Reply::Html { status, text } => (
+                StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY),
+                axum::response::Html(text),
+            )
+                .into_response(),
+            Reply::Redirect { mut location, notice } => {
+                if !notice.is_empty() {
+                    let (key, mut notices) =
+                        (self.env.random.uuid().simple().to_string(), lock(&self.notices));
+                    location +=
+                        &format!("{}notice={key}", if location.contains('?') { '&' } else { '?' });
+                    notices.push_front((key, notice));
+                    notices.truncate(NOTICES_MAX);
+                }
+                (
+                    StatusCode::SEE_OTHER,
+                    [(header::LOCATION, format!("./{}", location.trim_start_matches("./")))],
+                )
+                    .into_response()
+            }
+            Reply::Download { file_name, bytes } => {
+                let name = file_name
+                    .replace(|it: char| !it.is_ascii_alphanumeric() && !"-.".contains(it), "_");
+                ([(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))], bytes)
+                    .into_response()
+            }
+        }
+    }
+}
