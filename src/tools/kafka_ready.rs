@@ -19,6 +19,7 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 /// Of the commands of Confluent's cub and ub, only these are included.
 #[derive(Parser)]
 #[command(name = "cub")]
+#[expect(clippy::enum_variant_names, reason = "they are the names of the commands")]
 enum Command {
     /// Wait until the cluster has enough brokers.
     KafkaReady(KafkaReady),
