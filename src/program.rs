@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::Level;
 
-use crate::cli::{self, Command, ProcessContext};
+use crate::cli::{self, Command, ProcessContext, RedpandaPorts, RegistryService};
 use ottla_base::common::Failure;
 use ottla_base::env::{
     BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
@@ -70,9 +70,10 @@ pub fn run_program() -> ExitCode {
 fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
     let context = ProcessContext::current(Files::Real, &Random::Os);
     match cli::parse(std::env::args_os(), &context)? {
-        Command::Run { options, stops_with_stdin } => {
-            return run_until_signal(*options, stops_with_stdin, streams);
+        Command::Run { options, stops_with_stdin, redpanda_ports } => {
+            return run_until_signal(*options, stops_with_stdin, redpanda_ports, streams);
         }
+        Command::RegistryService(service) => run_registry_service(&service, streams)?,
         Command::Healthcheck { bootstrap } => {
             run_client(async |env| cli::healthcheck(env, &bootstrap).await)?;
         }
@@ -101,12 +102,11 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
 fn run_until_signal(
     options: NodeOptions,
     stops_with_stdin: bool,
+    redpanda_ports: Option<RedpandaPorts>,
     streams: &StandardStreams,
 ) -> Result<ExitCode, Failure> {
     let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
-    let signals = data
-        .block_on(async { Signals::install() })
-        .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))?;
+    let signals = data.block_on(async { watch_signals() })?;
     if stops_with_stdin {
         process::terminate_at_end_of_stdin(2 * SHUTDOWN_GRACE).map_err(runtime_failure)?;
     }
@@ -115,7 +115,7 @@ fn run_until_signal(
     // Exiting at once would leave an ephemeral directory behind.
     let may_interrupt_startup = ephemeral_dir.is_none();
     let (result_sender, result) = oneshot::channel();
-    let node = run_server(options, env, lifecycle.clone(), streams.stdout.clone());
+    let node = run_server(options, redpanda_ports, env, lifecycle.clone(), streams.stdout.clone());
     Runtimes::control_thread()
         // The receiver is gone if a signal has interrupted the node.
         .spawn(move || _ = result_sender.send(control.block_on(node)))
@@ -137,7 +137,7 @@ fn run_until_signal(
     }
     match exit {
         ExitReason::Finished(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
-        ExitReason::Finished(Ok(Err(error))) => Err(error.into_failure()),
+        ExitReason::Finished(Ok(Err(failure))) => Err(failure),
         ExitReason::Finished(Err(_)) => Err(NodeError::Panic.into_failure()),
         ExitReason::StartupInterrupted(signal) => {
             tracing::info!("{signal} interrupted startup; the next startup resumes it");
@@ -150,15 +150,47 @@ fn run_until_signal(
     }
 }
 
-fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Runtimes, Failure> {
+fn run_registry_service(
+    service: &RegistryService,
+    streams: &StandardStreams,
+) -> Result<(), Failure> {
+    start_logging("info", &streams.stderr)?;
+    descriptors::raise_limit();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(runtime_failure)?;
+    let result = runtime.block_on(async {
+        let (env, mut signals) = (Env::real(Net::default(), Tasks::current()), watch_signals()?);
+        let _ports = tokio::select! {
+            ports = service.start(&env) => ports?,
+            _ = signals.next() => return Ok(()),
+        };
+        streams.stdout.write(RegistryService::READY_LINE.as_bytes());
+        signals.next().await;
+        Ok(())
+    });
+    // A lookup may still hang.
+    runtime.shutdown_background();
+    result
+}
+
+fn watch_signals() -> Result<Signals, Failure> {
+    Signals::install()
+        .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))
+}
+
+fn start_logging(filter: &str, stderr: &BackgroundWriter) -> Result<(), Failure> {
     let log_output = stderr.clone();
     // An error may be the last line before an abort, so it must not stay in the queue.
     let write_line = move |level, line: &[u8]| match level {
         Level::ERROR => log_output.write_through(line),
         _ => log_output.write(line),
     };
-    init_logging(&options.config.ottla.log_filter, io::stderr().is_terminal(), write_line)
-        .map_err(|error| Failure::usage(error).at("ottla.log.filter"))?;
+    init_logging(filter, io::stderr().is_terminal(), write_line)
+        .map_err(|error| Failure::usage(error).at("ottla.log.filter"))
+}
+
+fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Runtimes, Failure> {
+    start_logging(&options.config.ottla.log_filter, stderr)?;
     if options.config.holds_secrets()
         && let Err(error) = process::forbid_core_dumps()
     {
@@ -214,26 +246,38 @@ impl Server {
 
 async fn run_server(
     options: NodeOptions,
+    redpanda_ports: Option<RedpandaPorts>,
     env: Env,
     lifecycle: Arc<Lifecycle>,
     stdout: BackgroundWriter,
-) -> Result<(), NodeError> {
+) -> Result<(), Failure> {
     options.notices.log();
     let is_image = options.is_image;
     let (node_id, is_broker) = (options.config.node.node_id, options.config.node.has_broker_role());
     let protocol = options.config.listeners.first_protocol();
     let server = tokio::select! {
         biased;
-        server = Server::start(options, env.clone()) => server?,
+        server = Server::start(options, env.clone()) => server.map_err(NodeError::into_failure)?,
         // A node of several may wait for its quorum for ever.
         () = lifecycle.wait_for_stop_request() => return Ok(()),
     };
+    let ports = match (&redpanda_ports, &server) {
+        (Some(ports), Server::Node(node)) if is_broker => ports.open(node.broker(), is_image),
+        _ => Ok(Vec::new()),
+    };
+    if let Err(failure) = ports {
+        let _ = server.shut_down().await;
+        return Err(failure);
+    }
     if lifecycle.mark_running() {
         if is_image {
             cli::image::publish_addresses(&env.files, &server.addresses(), protocol);
             stdout.write(cli::image::ready_lines(node_id, is_broker).as_bytes());
         } else if is_broker {
             tracing::info!(target: "ottla::node", "{}", cli::image::unfenced_line(node_id));
+        }
+        if redpanda_ports.is_some() {
+            stdout.write(RedpandaPorts::READY_LINES.as_bytes());
         }
         stdout.write(format!("{}\n", server.ready_line()).as_bytes());
     }
@@ -242,7 +286,8 @@ async fn run_server(
         () = heap::trim_periodically(&env) => {}
     }
     tracing::info!("stopping");
-    server.shut_down().await
+    drop(ports);
+    server.shut_down().await.map_err(NodeError::into_failure)
 }
 
 /// Runs a command that asks a broker, and prints its answer.

@@ -34,8 +34,11 @@ const TLS_HANDSHAKE: u8 = 22;
 const LOGIN_SUMMARY: &str = "healthy: it asks for a login";
 
 /// Checks that one of the nodes in `bootstrap` (`[PROTOCOL://]host:port`, separated by commas)
-/// responds, and returns a one-line summary.
+/// responds, and returns a one-line summary. `http://host:port` is a schema registry.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
+    if let Some(address) = bootstrap.strip_prefix("http://") {
+        return super::registry_service::healthcheck(env, address.trim_end_matches('/')).await;
+    }
     let (first, others) = bootstrap.split_once(',').unwrap_or((bootstrap, ""));
     let mut result = check_node(env, first).await;
     for address in others.split_terminator(',') {

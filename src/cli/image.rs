@@ -54,7 +54,11 @@ pub fn publish_addresses(files: &Files, addresses: &[SocketAddr], protocol: Secu
         true => format!("{prefix}{}", SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()))),
         false => format!("{prefix}{address}"),
     };
-    let text = addresses.iter().map(reachable).collect::<Vec<_>>().join(",");
+    publish(files, &addresses.iter().map(reachable).collect::<Vec<_>>().join(","));
+}
+
+/// Tells the health check what to ask.
+pub(super) fn publish(files: &Files, text: &str) {
     if !ADDRESS_FILES.iter().any(|path| files.write(path.as_ref(), text.as_bytes()).is_ok()) {
         tracing::warn!("/tmp and /dev/shm are not writable: the health check asks localhost:9092");
     }
@@ -62,7 +66,9 @@ pub fn publish_addresses(files: &Files, addresses: &[SocketAddr], protocol: Secu
 
 pub(super) fn published_addresses(files: &Files) -> Option<String> {
     let read = |path: &&str| String::from_utf8(files.read(path.as_ref()).ok()?).ok();
-    let is_address = |entry: &str| split_protocol(entry).1.parse::<SocketAddr>().is_ok();
+    let is_address = |entry: &str| {
+        entry.starts_with("http://") || split_protocol(entry).1.parse::<SocketAddr>().is_ok()
+    };
     let is_valid = |text: &String| text.split(',').all(is_address);
     ADDRESS_FILES.iter().filter_map(read).find(is_valid)
 }

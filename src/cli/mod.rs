@@ -3,13 +3,18 @@
 //! `arguments.rs` declares the arguments, and `server_start.rs` translates those of Kafka's script.
 //! `healthcheck.rs` is `ottla healthcheck`, and `test_call.rs` is `ottla test`. `image.rs` has what
 //! differs in the container image. There, `zookeeper.rs` asks who is at `zookeeper.connect`, which
-//! the settings depend on.
+//! the settings depend on. `redpanda/` and `registry_service/` stand in for the images of Redpanda and
+//! of Confluent's registry, with the ports of `relay.rs`. `http.rs` is the HTTP client.
 //!
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
 mod arguments;
 mod healthcheck;
+mod http;
 pub mod image;
+mod redpanda;
+mod registry_service;
+mod relay;
 mod server_start;
 mod test_call;
 mod zookeeper;
@@ -19,6 +24,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 pub use healthcheck::healthcheck;
+pub use redpanda::RedpandaPorts;
+pub use registry_service::RegistryService;
 pub use test_call::TestCall;
 
 use arguments::{Arguments, Invocation};
@@ -35,7 +42,9 @@ pub enum Command {
     Run {
         options: Box<NodeOptions>,
         stops_with_stdin: bool,
+        redpanda_ports: Option<RedpandaPorts>,
     },
+    RegistryService(RegistryService),
     /// Check the broker at this address; see [`healthcheck()`].
     Healthcheck {
         bootstrap: String,
@@ -83,9 +92,6 @@ pub fn parse(
 ) -> Result<Command, Failure> {
     let mut words: Vec<_> = arguments.into_iter().collect();
     let mut sources = StartupSources::from_environment(&context.variables, context.files.clone());
-    let default_log_dir = if sources.is_image() { "/opt/kafka/logs" } else { "logs" };
-    let log_dir = sources.variable("LOG_DIR").unwrap_or(default_log_dir);
-    let log = Path::new(log_dir).join("kafkaServer.out");
     let mut daemon = None;
     if let Some(script) = server_start::recognize(&words)? {
         if script.arguments.iter().any(|word| word == "--help") {
@@ -94,7 +100,8 @@ pub fn parse(
         sources.is_kafka_script = true;
         (words, daemon) = (script.arguments, script.daemon);
     }
-    let arguments = match arguments::parse(&words)? {
+    let redpanda = redpanda::recognize(&words, &mut sources)?;
+    let arguments = match arguments::parse(redpanda.as_ref().map_or(&words, |it| &it.arguments))? {
         Invocation::Run(arguments) => *arguments,
         Invocation::Healthcheck { bootstrap } => {
             let published =
@@ -106,8 +113,17 @@ pub fn parse(
         Invocation::Test(call) => return Ok(Command::Test(call.with_defaults(&sources))),
         Invocation::Show(text) => return Ok(Command::Show(text)),
     };
+    let is_start = arguments.write_config.is_none() && !arguments.print_config;
+    if is_start
+        && redpanda.is_none()
+        && let Some(service) = RegistryService::recognize(&sources)?
+    {
+        return Ok(Command::RegistryService(service));
+    }
     add_arguments(&mut sources, &arguments, context)?;
     let (config, mut notices) = load_settings(&mut sources, daemon.is_none())?;
+    let redpanda_ports =
+        redpanda.map(|it| it.finish(&config, &mut notices.container)).transpose()?;
     let vendor_topics = image::vendor_topics(&sources, &config, &mut notices.container);
     let topics = initial_topics(&sources, vendor_topics, arguments.topic)?;
     let is_image = sources.is_image();
@@ -129,11 +145,18 @@ pub fn parse(
         _ if arguments.print_config => {
             Command::Show(warnings() + &options.config.printable_properties())
         }
-        Some(arguments) => Command::Daemon { arguments, log },
-        None => {
-            Command::Run { options: Box::new(options), stops_with_stdin: arguments.stop_with_stdin }
-        }
+        Some(arguments) => Command::Daemon { arguments, log: daemon_log(&sources) },
+        None => Command::Run {
+            options: Box::new(options),
+            stops_with_stdin: arguments.stop_with_stdin,
+            redpanda_ports,
+        },
     })
+}
+
+fn daemon_log(sources: &StartupSources) -> PathBuf {
+    let default_dir = if sources.is_image() { "/opt/kafka/logs" } else { "logs" };
+    Path::new(sources.variable("LOG_DIR").unwrap_or(default_dir)).join("kafkaServer.out")
 }
 
 /// A process that only starts the node in the background leaves the asking to that.
@@ -165,7 +188,8 @@ fn add_arguments(
     arguments: &Arguments,
     context: &ProcessContext,
 ) -> Result<(), Failure> {
-    (sources.arguments, sources.port) = (arguments.settings(), arguments.port);
+    sources.arguments.extend(arguments.settings());
+    sources.port = arguments.port;
     let mounted = || sources.is_image().then(|| image::settings_file(sources))?;
     if let Some(path) = arguments.config.clone().or_else(mounted) {
         let bytes = context

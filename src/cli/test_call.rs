@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{AUTHORIZATION, HOST};
+use hyper::header::AUTHORIZATION;
 use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
 use ottla_base::common::{Failure, Secret};
@@ -17,8 +15,6 @@ use ottla_config::{BrokerConfig, StartupSources};
 use ottla_node::{JournalQuery, JournalResult};
 
 const SEED_BYTES_MAX: u64 = 2 << 30;
-/// Above a full journal.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Debug, clap::Args)]
 pub struct TestCall {
@@ -153,17 +149,13 @@ impl TestCall {
         path: &str,
         body: Vec<u8>,
     ) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
-        let mut request = Request::post(path).header(HOST, address);
+        let mut request = Request::post(path);
         if let Some(login) = &self.login {
             request =
                 request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(login.expose())));
         }
-        let stream = TokioIo::new(env.net.connect_with(&env.tasks, address).await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        env.tasks.spawn_data(connection);
-        let response = sender.send_request(request.body(Full::<Bytes>::from(body))?).await?;
-        let status = response.status();
-        Ok((status, Limited::new(response, ANSWER_BYTES_MAX).collect().await?.to_bytes()))
+        let response = super::http::call(env, address, request, body).await?;
+        Ok((response.status(), response.into_body()))
     }
 }
 

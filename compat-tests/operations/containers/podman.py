@@ -69,6 +69,9 @@ class Container:
     def address(self) -> str:
         return self.inspect()["NetworkSettings"]["Networks"][NETWORK]["IPAddress"]
 
+    def mapped(self, port: int) -> str:
+        return f"localhost:{podman('port', self.name, str(port)).split(':')[-1]}"
+
     def stdout(self) -> str:
         return podman("logs", self.name)
 

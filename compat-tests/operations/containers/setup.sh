@@ -13,7 +13,7 @@ build_java() {
 
 build_go() {
   go mod init starter
-  go get "github.com/testcontainers/testcontainers-go/modules/kafka@$TESTCONTAINERS_GO"
+  go get github.com/testcontainers/testcontainers-go/modules/{kafka,redpanda}@"$TESTCONTAINERS_GO"
   go build -mod=mod -ldflags=-s -o starter .
 }
 

@@ -3,6 +3,7 @@
 from functools import partial
 
 import contract
+import registry
 from modules import GO, JAVA, PYTHON, check_module
 from podman import IMAGE, NUMBERED_IMAGE
 from runner import FORGETFUL_START, Defect, Test, main
@@ -47,4 +48,4 @@ DEFECTS = [
     ),
 ]
 
-main(contract.TESTS | MODULES, DEFECTS)
+main(contract.TESTS | registry.TESTS | MODULES, DEFECTS)

@@ -8,9 +8,10 @@ import org.testcontainers.containers.Network;
 import org.testcontainers.images.builder.Transferable;
 import org.testcontainers.kafka.ConfluentKafkaContainer;
 import org.testcontainers.kafka.KafkaContainer;
+import org.testcontainers.redpanda.RedpandaContainer;
 import org.testcontainers.utility.DockerImageName;
 
-/** Starter IMAGE MODE [NAME=VALUE]...: a starter (see ../modules.py) for the three Kafka classes of Testcontainers for Java. */
+/** Starter IMAGE MODE [NAME=VALUE]...: a starter (see ../modules.py) for the Kafka and Redpanda classes of Testcontainers for Java. */
 @SuppressWarnings("deprecation")
 public class Starter {
     static final Map<String, String> VARIABLES = new HashMap<>();
@@ -22,6 +23,7 @@ public class Starter {
         }
         var apache = DockerImageName.parse(arguments[0]).asCompatibleSubstituteFor("apache/kafka");
         var confluent = DockerImageName.parse(arguments[0]).asCompatibleSubstituteFor("confluentinc/cp-kafka");
+        var redpanda = DockerImageName.parse(arguments[0]).asCompatibleSubstituteFor("redpandadata/redpanda");
         switch (arguments[1]) {
             case "apache" -> hold(new KafkaContainer(apache).withListener("kafka:19092"), it -> it.getBootstrapServers());
             case "confluent" -> hold(new ConfluentKafkaContainer(confluent), it -> it.getBootstrapServers());
@@ -29,6 +31,11 @@ public class Starter {
             case "old" -> hold(new org.testcontainers.containers.KafkaContainer(confluent), it -> it.getBootstrapServers());
             case "old-kraft" ->
                 hold(new org.testcontainers.containers.KafkaContainer(confluent).withKraft(), it -> it.getBootstrapServers());
+            case "redpanda" -> hold(new RedpandaContainer(redpanda).withListener("kafka:19092"), it -> it.getBootstrapServers());
+            case "redpanda-sasl" ->
+                hold(new RedpandaContainer(redpanda).enableSasl().enableAuthorization().withSuperuser("shop"), it -> it.getBootstrapServers());
+            case "redpanda-basic" ->
+                hold(new RedpandaContainer(redpanda).enableSchemaRegistryHttpBasicAuth(), it -> it.getBootstrapServers());
             default -> throw new IllegalArgumentException(arguments[1]);
         }
     }

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Names the jars of Testcontainers' Kafka module; ../setup.sh copies them. -->
+<!-- Names the jars of Testcontainers' Kafka and Redpanda modules; ../setup.sh copies them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>compat</groupId>
@@ -8,5 +8,6 @@
   <dependencies>
     <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>${slf4j}</version></dependency>
     <dependency><groupId>org.testcontainers</groupId><artifactId>testcontainers-kafka</artifactId><version>${testcontainers}</version></dependency>
+    <dependency><groupId>org.testcontainers</groupId><artifactId>testcontainers-redpanda</artifactId><version>${testcontainers}</version></dependency>
   </dependencies>
 </project>

@@ -4,6 +4,7 @@ import os
 from functools import partial
 
 import secured_modules
+import stand_ins
 import vendor_blocks
 from compose_files import ClusterComposeFile, ComposeFile
 from docker_api import RELAY
@@ -99,4 +100,4 @@ DEFECTS = [
     ),
 ]
 
-main(TESTS | vendor_blocks.TESTS | secured_modules.TESTS, DEFECTS)
+main(TESTS | vendor_blocks.TESTS | secured_modules.TESTS | stand_ins.TESTS, DEFECTS)
