@@ -41,7 +41,9 @@ def components(targets: list[str]) -> list[Component]:
     for name in {crate["name"] for crate in linked} - C_LIBRARIES.keys() - BINDINGS_ONLY:
         if name.endswith("-sys"):
             sys.exit(f"error: say in {__file__} whether {name} brings a C library")
-    found = []
+    notice = REPOSITORY / "src/schema/protobuf/built_in/LICENSE"
+    title = "Protobuf definitions of Google and Confluent"
+    found = [Component(title, "BSD-3-Clause AND Apache-2.0", [notice])]
     for crate in dependencies("normal,build", targets):
         if library := C_LIBRARIES.get(crate["name"]):
             title = f"C library {library.name}, from {crate['name']} {crate['version']}"
