@@ -52,7 +52,10 @@ pub fn write_number(out: &mut String, number: &str) {
 /// Writes a string. Unlike serde_json, Jackson has capitals in its escapes.
 pub fn write_string(out: &mut String, text: &str) {
     out.push('"');
-    for character in text.chars() {
+    let first_escape = text.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '));
+    let (clean, rest) = text.split_at(first_escape.unwrap_or(text.len()));
+    out.push_str(clean);
+    for character in rest.chars() {
         match character {
             '"' | '\\' => out.extend(['\\', character]),
             '\u{8}' => out.push_str("\\b"),

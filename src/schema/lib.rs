@@ -166,7 +166,7 @@ impl Schema {
     /// full name or `None` for the first, and the payload begins with the path to that message.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, SchemaError> {
         match &self.0 {
-            Format::Avro(schema) => schema.encode(json),
+            Format::Avro(schema) => schema.encode(json, avro::Notation::Avro),
             Format::Json(schema) => schema.encode(json),
             Format::Protobuf(schema) => schema.encode(json, message),
         }
@@ -176,9 +176,31 @@ impl Schema {
     /// Only Protobuf heeds `keeps_field_names`, without which it has them in camel case.
     pub fn decode(&self, payload: &[u8], keeps_field_names: bool) -> Result<String, SchemaError> {
         match &self.0 {
-            Format::Avro(schema) => schema.decode(payload),
+            Format::Avro(schema) => schema.decode(payload, avro::Notation::Avro),
             Format::Json(schema) => schema.decode(payload),
             Format::Protobuf(schema) => schema.decode(payload, keeps_field_names),
         }
+    }
+
+    /// Like [`Self::decode`], for people: Avro's decimals, times and optional values are plain values.
+    pub fn decode_plain(&self, payload: &[u8]) -> Result<String, SchemaError> {
+        match &self.0 {
+            Format::Avro(schema) => schema.decode(payload, avro::Notation::Plain),
+            _ => self.decode(payload, true),
+        }
+    }
+
+    /// Like [`Self::encode`], but takes the JSON of [`Self::decode_plain`] too.
+    pub fn encode_plain(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, SchemaError> {
+        let Format::Avro(schema) = &self.0 else { return self.encode(json, message) };
+        schema
+            .encode(json, avro::Notation::Plain)
+            .or_else(|error| self.encode(json, None).or(Err(error)))
+    }
+
+    /// The full name of the Protobuf message in a payload.
+    pub fn message_name(&self, payload: &[u8]) -> Option<String> {
+        let Format::Protobuf(schema) = &self.0 else { return None };
+        schema.message_name(payload)
     }
 }

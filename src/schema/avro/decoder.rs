@@ -2,19 +2,34 @@
 //! record, but it always prints some, so the limit of the output bounds the work.
 
 use super::Schema;
+use super::plain::{self, LogicalType, Notation};
 use super::types::{Kind, Type, TypeId};
 use crate::document::{close, write_key};
 use crate::limits::{check_output, deeper};
 use crate::{Result, SchemaError, java};
 
+/// A search decodes many records, so a small one may print only this much, and 256 bytes per byte.
+const PLAIN_FREE_BYTES: usize = 256 << 10;
+
 impl Schema {
-    /// Like Java, this ignores bytes behind the record.
-    pub fn decode(&self, payload: &[u8]) -> Result<String> {
-        let mut decoder = Decoder { types: &self.types, rest: payload, out: String::new() };
+    /// Like Java, Avro's notation ignores bytes behind the record.
+    pub fn decode(&self, payload: &[u8], notation: Notation) -> Result<String> {
+        let bytes_max = match notation {
+            Notation::Avro => usize::MAX,
+            Notation::Plain => PLAIN_FREE_BYTES + 256 * payload.len(),
+        };
+        let out = String::with_capacity(256);
+        let mut decoder = Decoder { types: &self.types, rest: payload, out, notation, bytes_max };
         match self.types[self.root].kind {
             // Confluent's serializers write a record of plain bytes without its length.
-            Kind::Bytes => decoder.write_bytes(payload),
+            Kind::Bytes => {
+                decoder.write_bytes(payload);
+                decoder.rest = &[];
+            }
             _ => decoder.value(self.root, 0)?,
+        }
+        if notation == Notation::Plain && !decoder.rest.is_empty() {
+            return Err(SchemaError("the record goes on behind its last field".to_owned()));
         }
         Ok(decoder.out)
     }
@@ -24,6 +39,8 @@ struct Decoder<'a> {
     types: &'a [Type],
     rest: &'a [u8],
     out: String,
+    notation: Notation,
+    bytes_max: usize,
 }
 
 impl<'a> Decoder<'a> {
@@ -43,6 +60,12 @@ impl<'a> Decoder<'a> {
             }
             Kind::Union(branches) => match self.size().and_then(|it| branches.get_index(it)) {
                 Some((name, _)) if name == "null" => self.out.push_str("null"),
+                Some((_, branch))
+                    if self.notation == Notation::Plain
+                        && plain::sole_branch(branches).is_some() =>
+                {
+                    self.value(*branch, deeper(depth)?)?;
+                }
                 Some((name, branch)) => {
                     self.out.push('{');
                     write_key(&mut self.out, name);
@@ -51,9 +74,40 @@ impl<'a> Decoder<'a> {
                 }
                 None => return Err(damage(this)),
             },
-            kind => self.scalar(kind).ok_or_else(|| damage(this))?,
+            _ => self.leaf(this).ok_or_else(|| damage(this))?,
+        }
+        self.check_size()
+    }
+
+    fn check_size(&self) -> Result<()> {
+        if self.out.len() > self.bytes_max {
+            return Err(SchemaError("too long to print for a record of its size".to_owned()));
         }
         check_output(self.out.len())
+    }
+
+    fn leaf(&mut self, this: &Type) -> Option<()> {
+        let start = self.rest;
+        if self.notation == Notation::Plain && self.logical_value(this).is_some() {
+            return Some(());
+        }
+        self.rest = start;
+        self.scalar(&this.kind)
+    }
+
+    fn logical_value(&mut self, this: &Type) -> Option<()> {
+        match LogicalType::of(this)? {
+            LogicalType::Time(time) => {
+                let text = time.text(self.long()?)?;
+                java::write_string(&mut self.out, &text);
+            }
+            LogicalType::Decimal { scale } => {
+                let size = if let Kind::Fixed(size) = this.kind { size } else { self.size()? };
+                let text = plain::decimal_text(self.bytes(size)?, scale)?;
+                self.out.push_str(&text);
+            }
+        }
+        Some(())
     }
 
     fn blocks(&mut self, this: &Type, item: TypeId, depth: usize) -> Result<()> {

@@ -5,29 +5,30 @@ use std::str::FromStr;
 use indexmap::IndexMap;
 
 use super::Schema;
-use super::types::{Fields, Kind, TypeId};
+use super::plain::{self, Notation};
+use super::types::{Fields, Kind, Type, TypeId};
 use crate::document::{Dialect, Json, Members};
 use crate::limits::{Budget, excerpt};
 use crate::{Result, SchemaError, java};
 
 impl Schema {
-    pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
+    pub fn encode(&self, json: &str, notation: Notation) -> Result<Vec<u8>> {
         let value = Json::parse(json, Dialect::Record, &mut Budget::default())?;
         let mut out = Vec::new();
         match (&self.types[self.root].kind, &value) {
             // Confluent's serializers write a record of plain bytes without its length.
             (Kind::Bytes, Json::String(text)) => out.extend(java::latin1(text)),
-            _ => self.write(self.root, &value, &mut out)?,
+            _ => self.write(self.root, &value, notation, &mut out)?,
         }
         Ok(out)
     }
 
-    fn write(&self, id: TypeId, value: &Json, out: &mut Vec<u8>) -> Result<()> {
+    fn write(&self, id: TypeId, value: &Json, notation: Notation, out: &mut Vec<u8>) -> Result<()> {
         match (&self.types[id].kind, value) {
             (Kind::Array(item), Json::Array(items)) => {
                 write_long(out, items.len() as i64);
                 for value in items {
-                    self.write(*item, value, out)?;
+                    self.write(*item, value, notation, out)?;
                 }
                 out.extend((!items.is_empty()).then_some(0));
             }
@@ -35,21 +36,23 @@ impl Schema {
                 write_long(out, members.len() as i64);
                 for (key, value) in members.iter() {
                     write_bytes(out, key.as_bytes());
-                    self.write(*item, value, out).map_err(|error| error.within("key", key))?;
+                    self.write(*item, value, notation, out)
+                        .map_err(|error| error.within("key", key))?;
                 }
                 out.extend((!members.is_empty()).then_some(0));
             }
             (Kind::Record { fields, .. }, Json::Object(members)) => {
                 for (name, field, value) in field_values(fields, members)? {
-                    self.write(field, value, out).map_err(|error| error.within("field", name))?;
+                    self.write(field, value, notation, out)
+                        .map_err(|error| error.within("field", name))?;
                 }
             }
             (Kind::Union(branches), _) => {
-                let (index, value) = branch(branches, value)?;
+                let (index, value) = branch(branches, value, notation)?;
                 write_long(out, index as i64);
-                self.write(branches[index], value, out)?;
+                self.write(branches[index], value, notation, out)?;
             }
-            (kind, _) => write_scalar(kind, value, out).ok_or_else(|| {
+            _ => write_leaf(&self.types[id], value, notation, out).ok_or_else(|| {
                 SchemaError(format!("{} is no {}", value.excerpt(), self.types[id].description()))
             })?,
         }
@@ -78,9 +81,15 @@ fn field_values<'a>(
 }
 
 /// The index of the branch that a value names, and the value inside.
-fn branch<'a>(branches: &IndexMap<String, TypeId>, value: &'a Json) -> Result<(usize, &'a Json)> {
+fn branch<'a>(
+    branches: &IndexMap<String, TypeId>,
+    value: &'a Json,
+    notation: Notation,
+) -> Result<(usize, &'a Json)> {
+    let implied = plain::sole_branch(branches).filter(|_| notation == Notation::Plain);
     let found = match value {
         Json::Null => branches.get_index_of("null").zip(Some(value)),
+        _ if implied.is_some() => implied.zip(Some(value)),
         Json::Object(members) => {
             members.first().and_then(|(name, inner)| branches.get_index_of(name).zip(Some(inner)))
         }
@@ -93,6 +102,11 @@ fn branch<'a>(branches: &IndexMap<String, TypeId>, value: &'a Json) -> Result<(u
         let forms = excerpt(&branches.keys().map(form).collect::<Vec<_>>().join(" or "));
         SchemaError(format!("{} names no branch of the union; write {forms}", value.excerpt()))
     })
+}
+
+fn write_leaf(this: &Type, value: &Json, notation: Notation, out: &mut Vec<u8>) -> Option<()> {
+    let converted = if notation == Notation::Plain { plain::avro_value(this, value) } else { None };
+    write_scalar(&this.kind, converted.as_ref().unwrap_or(value), out)
 }
 
 fn write_scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {

@@ -7,12 +7,14 @@
 //! - `comparison.rs`: whether one schema reads the data of another.
 //! - `encoder.rs`, `decoder.rs`: records from and to Avro's JSON encoding. The crate apache-avro
 //!   lacks that encoding, so with it there would be the same two walks, and a second parser.
+//! - `plain.rs`: the JSON for people, which the two can use instead.
 
 mod comparison;
 mod decoder;
 mod defaults;
 mod encoder;
 mod parser;
+mod plain;
 mod printer;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ mod types;
 
 use crate::{Import, Origin, Result};
 use parser::Parser;
+pub use plain::Notation;
 use printer::Form;
 use types::{Type, TypeId};
 

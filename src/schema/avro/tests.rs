@@ -168,3 +168,26 @@ fn a_union_of_thousands_of_records_is_compared() {
     let union = |item| format!("[{}]", listed(5000, |n| holder(&format!("R{n}"), item)));
     assert_eq!(faults(&union("'long'"), &union("'int'")), "");
 }
+
+#[test]
+fn plain_json_has_decimals_and_times_as_values_and_encodes_back() {
+    let logical =
+        |base: &str, name: &str| format!("{{'type':'{base}','logicalType':'{name}','scale':2}}");
+    for (field_type, plain, avro) in [
+        (logical("bytes", "decimal"), "-0.05", "'û'"),
+        (logical("bytes", "decimal"), "2.55", r"'\u0000ÿ'"),
+        (logical("int", "date"), "'1969-12-31'", "-1"),
+        (logical("int", "time-millis"), "'00:00:01.5'", "1500"),
+        (logical("long", "timestamp-micros"), "'1970-01-01T00:00:00.000007Z'", "7"),
+        (logical("long", "timestamp-millis"), "9223372036854775807", "9223372036854775807"),
+        ("['null','int']".to_owned(), "1", "{'int':1}"),
+        ("['long','int']".to_owned(), "{'int':1}", "{'int':1}"),
+    ] {
+        let schema = schema(&holder("R", &field_type));
+        let [plain, avro] = [plain, avro].map(|value| quoted(&format!("{{'f':{value}}}")));
+        let payload = schema.encode(&avro, None).unwrap();
+        assert_eq!(schema.encode_plain(&plain, None).as_ref(), Ok(&payload));
+        assert_eq!(schema.decode_plain(&payload), Ok(plain));
+    }
+    assert_refused(schema("'int'").decode_plain(&[2, 2]), "goes on behind");
+}

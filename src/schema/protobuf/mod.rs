@@ -144,6 +144,10 @@ impl Schema {
         self.codec()?.decode(payload, keeps_field_names)
     }
 
+    pub fn message_name(&self, mut payload: &[u8]) -> Option<String> {
+        Some(self.codec().ok()?.message_at(&mut payload)?.full_name().to_owned())
+    }
+
     fn codec(&self) -> Result<&Codec> {
         let codec = self.codec.get_or_init(|| Codec::new(&self.file, &self.names()?));
         codec.as_ref().map_err(SchemaError::clone)

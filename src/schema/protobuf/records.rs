@@ -82,7 +82,7 @@ impl Codec {
         record_json::print(descriptor, Bytes::copy_from_slice(payload), keeps_field_names)
     }
 
-    fn message_at(&self, payload: &mut &[u8]) -> Option<MessageDescriptor> {
+    pub fn message_at(&self, payload: &mut &[u8]) -> Option<MessageDescriptor> {
         // An odd zigzag number is negative.
         let mut next = || {
             decode_varint(payload)
