@@ -1,10 +1,93 @@
-//! To be written.
+//! The records of a topic: listing, searching, following, showing and sending them.
+//!
+//! # Files
+//! - `list.rs`, `detail.rs`, `send.rs`: the pages.
+//! - `step.rs`: a leader's part of a list. `scan.rs`: how it reads backwards. `source.rs`: its requests.
+//! - `decoder.rs`: from bytes to text, with the schemas of `registry.rs`.
+//! - `search.rs`: which records match. `json.rs`: JSON as tokens, which keep their digits.
+//!
+//! # Invariants
+//! - Records are read by the user's Fetch on their leader. No group is joined.
+//! - A list, a search and following are all steps of bounded work. Between two steps, only the
+//!   browser has a state, which is an offset for each partition.
+//! - A partition's rows are in the order of their offsets. Timestamps only interleave the partitions.
 
+mod decoder;
+mod detail;
+mod json;
+mod list;
+mod registry;
+mod scan;
+mod search;
+mod send;
+mod source;
+mod step;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Semaphore;
+
+use crate::PageError;
 use crate::node::QueryRoute;
-use crate::page::Route;
+use crate::page::{PageResult, Route};
+use crate::visit::Visit;
+use ottla_base::common::{BrokerId, quoted};
+use ottla_metadata::TopicImage;
+use ottla_security::{AclOperation, Resource};
 
-pub const ROUTES: &[Route] = &[];
-pub const QUERIES: &[QueryRoute] = &[];
+/// How many steps of searches a node runs at once.
+const SEARCH_TURNS: usize = 2;
 
-#[derive(Default)]
-pub struct RecordsState {}
+pub const ROUTES: &[Route] = &[
+    Route::get("records", list::show),
+    // The offsets of many partitions do not fit a URL.
+    Route { is_change: false, ..Route::post("records", list::show) },
+    Route::get("record", detail::show),
+    Route::get("download", detail::download),
+    Route::get("send", send::show),
+    Route::post("send", send::send),
+];
+pub const QUERIES: &[QueryRoute] =
+    &[QueryRoute::of::<step::StepQuery>(), QueryRoute::of::<detail::RecordQuery>()];
+
+pub struct RecordsState {
+    schemas: Mutex<registry::SchemaCache>,
+    search_turns: Semaphore,
+}
+
+impl Default for RecordsState {
+    fn default() -> Self {
+        Self { schemas: Mutex::default(), search_turns: Semaphore::new(SEARCH_TURNS) }
+    }
+}
+
+/// The page's topic, if the user has this right on it.
+fn topic_for(visit: &Visit, operation: AclOperation) -> PageResult<Arc<TopicImage>> {
+    let name = visit.params.get("topic");
+    visit.require(operation, Resource::Topic(name))?;
+    visit.image().topic(name).cloned().ok_or_else(|| {
+        PageError::not_found(format!(
+            "There is no topic {}. See Topics for those that exist.",
+            quoted(name)
+        ))
+    })
+}
+
+fn leader_of(topic: &TopicImage, index: i32) -> PageResult<BrokerId> {
+    let partition = topic.partition(index).ok_or_else(|| {
+        let last = topic.partition_count() - 1;
+        PageError::not_found(format!("There is no partition {index}. Choose one from 0 to {last}."))
+    })?;
+    partition.leader.ok_or_else(|| {
+        PageError::unavailable(format!(
+            "Partition {index} has no leader. See Cluster for the nodes that are down."
+        ))
+    })
+}
+
+fn may_send(visit: &Visit, topic: &TopicImage) -> bool {
+    !topic.is_internal()
+        && visit.may_change(AclOperation::Write, Resource::Topic(visit.params.get("topic")))
+}

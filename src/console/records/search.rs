@@ -1,0 +1,134 @@
+//! What the search box means, and whether a record matches. All forms but a regex ignore case.
+
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::decoder::{Decoder, Side};
+use super::json;
+use crate::PageError;
+use crate::page::PageResult;
+use ottla_protocol::batch::Record;
+
+const QUERY_CHARS_MAX: usize = 1000;
+const REGEX_BYTES_MAX: usize = 2 << 20;
+
+pub struct Search {
+    scope: Scope,
+    /// With a `field`, this only finds the candidates.
+    pattern: Regex,
+    field: Option<Field>,
+    /// Whether what is sought may be escaped in JSON.
+    needs_letters: bool,
+}
+
+enum Scope {
+    Everything,
+    Side(Side),
+    Headers,
+}
+
+struct Field {
+    path: String,
+    value: String,
+    /// `name=value` as it was typed, for what is not JSON.
+    as_text: Regex,
+}
+
+impl Search {
+    /// Returns `None` for a blank box.
+    pub fn parse(query: &str) -> PageResult<Option<Self>> {
+        let query = query.trim();
+        if query.is_empty() {
+            return Ok(None);
+        }
+        if query.chars().count() > QUERY_CHARS_MAX {
+            return Err(PageError::invalid(format!(
+                "Shorten the search to {QUERY_CHARS_MAX} characters."
+            )));
+        }
+        let (scope, term) = match query.split_once(':') {
+            Some(("key", term)) => (Scope::Side(Side::Key), term.trim()),
+            Some(("value", term)) => (Scope::Side(Side::Value), term.trim()),
+            Some(("header", term)) => (Scope::Headers, term.trim()),
+            _ => (Scope::Everything, query),
+        };
+        let is_path = |path: &str| {
+            !path.is_empty() && path.chars().all(|it| it.is_alphanumeric() || "._-@$".contains(it))
+        };
+        let (pattern, field) = if let Some(regex) =
+            between(term, '/').or(term.strip_prefix("regex:"))
+        {
+            (compile(regex)?, None)
+        } else if let Some((path, value)) = term.split_once('=').filter(|it| is_path(it.0.trim())) {
+            let value = unquoted(value.trim());
+            // JSON may escape these characters, so only what lies between them is sure to be there.
+            let sure = value.split(['"', '\\', '/']).max_by_key(|it| it.len()).unwrap_or_default();
+            let field = Field {
+                path: format!(".{}", path.trim()),
+                value: value.to_owned(),
+                as_text: literal(term)?,
+            };
+            (literal(sure)?, Some(field))
+        } else {
+            (literal(unquoted(term))?, None)
+        };
+        let needs_letters = !term.is_ascii() || term.contains(['<', '>', '&', '\'']);
+        Ok(Some(Self { scope, pattern, field, needs_letters }))
+    }
+
+    pub fn matches(&self, record: &Record, decoder: &mut Decoder<'_>) -> bool {
+        let mut is_on = |side| {
+            decoder
+                .searchable(record, side, self.needs_letters)
+                .is_some_and(|text| self.is_in(&text))
+        };
+        match self.scope {
+            Scope::Everything => {
+                is_on(Side::Key) || is_on(Side::Value) || self.is_in_headers(record)
+            }
+            Scope::Side(side) => is_on(side),
+            Scope::Headers => self.is_in_headers(record),
+        }
+    }
+
+    fn is_in_headers(&self, record: &Record) -> bool {
+        record.headers.iter().any(|header| {
+            let value = header.value.as_deref().unwrap_or_default();
+            match &self.field {
+                Some(field) if header.key.eq_ignore_ascii_case(&field.path.as_bytes()[1..]) => {
+                    value.eq_ignore_ascii_case(field.value.as_bytes())
+                }
+                _ => self.is_in(&header.key) || self.is_in(value),
+            }
+        })
+    }
+
+    fn is_in(&self, text: &[u8]) -> bool {
+        self.pattern.is_match(text)
+            && self.field.as_ref().is_none_or(|field| {
+                let json = str::from_utf8(text).ok().filter(|it| json::is_container(it));
+                json.is_some_and(|it| json::has_field(it, &field.path, &field.value))
+                    || field.as_text.is_match(text)
+            })
+    }
+}
+
+fn between(text: &str, mark: char) -> Option<&str> {
+    text.strip_prefix(mark)?.strip_suffix(mark)
+}
+
+/// A piece of JSON such as `"a":"b"` keeps its quotes.
+fn unquoted(text: &str) -> &str {
+    between(text, '"').filter(|it| !it.contains('"')).unwrap_or(text)
+}
+
+fn literal(text: &str) -> PageResult<Regex> {
+    compile(&format!("(?i{}){}", if text.is_ascii() { "-u" } else { "" }, regex::escape(text)))
+}
+
+fn compile(pattern: &str) -> PageResult<Regex> {
+    RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().map_err(|error| {
+        let error = error.to_string();
+        let reason = error.rsplit("error: ").next().unwrap_or_default().trim_end_matches('.');
+        PageError::invalid(format!("The regular expression is not valid: {reason}. To search for it as text, put it in quotes."))
+    })
+}

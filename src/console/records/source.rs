@@ -1,0 +1,290 @@
+//! Reads offsets and batches from this broker with the user's requests, and tells what became of them.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::PageError;
+use crate::page::PageResult;
+use crate::visit::Visit;
+use ottla_base::common::Offset;
+use ottla_protocol::StrBytes;
+use ottla_protocol::batch::{self, BatchError, BatchHeader, EndTxnMarker, Record, RecordHeader};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
+use ottla_protocol::wire::ResponseRecords;
+
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+/// The decompressed records that are held at once, unless one alone is larger.
+const HELD_BYTES_MAX: usize = 4 << 20;
+const RECORD_BYTES_MAX: usize = 64 << 20;
+
+/// What a batch is to a consumer with `read_committed`.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Status {
+    Readable,
+    Aborted,
+    Uncommitted,
+    HeldBack,
+    CommitMarker,
+    AbortMarker,
+}
+
+impl Status {
+    pub fn is_marker(self) -> bool {
+        matches!(self, Self::CommitMarker | Self::AbortMarker)
+    }
+
+    /// The label, its tone and its meaning.
+    pub fn badge(self) -> Option<(&'static str, &'static str, &'static str)> {
+        Some(match self {
+            Self::Readable => return None,
+            Self::Aborted => (
+                "aborted",
+                "fault",
+                "Its transaction was aborted, so consumers with read_committed skip it.",
+            ),
+            Self::Uncommitted => (
+                "uncommitted",
+                "warning",
+                "Its transaction was still open when this was read. Consumers with read_committed wait for its end.",
+            ),
+            Self::HeldBack => (
+                "held back",
+                "note",
+                "An earlier transaction was still open when this was read. Consumers with read_committed wait for its end.",
+            ),
+            Self::CommitMarker => (
+                "commit marker",
+                "ok",
+                "It commits a transaction. It takes an offset, but no consumer gets it.",
+            ),
+            Self::AbortMarker => (
+                "abort marker",
+                "fault",
+                "It aborts a transaction. It takes an offset, but no consumer gets it.",
+            ),
+        })
+    }
+}
+
+#[derive(Clone)]
+pub struct Batch {
+    pub header: BatchHeader,
+    pub bytes: Bytes,
+    pub status: Status,
+}
+
+/// The last records of a batch that fit in memory.
+pub struct BatchTail {
+    pub records: VecDeque<Record>,
+    pub is_whole: bool,
+}
+
+impl Batch {
+    pub fn tail(
+        &self,
+        offsets: &Range<Offset>,
+        source: &dyn Source,
+    ) -> Result<BatchTail, BatchError> {
+        let memory = |record: &Record| {
+            size_of::<Record>()
+                + record.headers.len() * size_of::<RecordHeader>()
+                + size_bytes(record)
+        };
+        let read = |bytes_max| {
+            let (mut tail, mut held_bytes) =
+                (BatchTail { records: VecDeque::new(), is_whole: true }, 0);
+            for record in batch::records_with_limit(&self.bytes, bytes_max) {
+                let record = record?;
+                if record.offset >= offsets.end {
+                    break;
+                }
+                if record.offset >= offsets.start {
+                    held_bytes += memory(&record);
+                    while held_bytes > HELD_BYTES_MAX
+                        && let Some(oldest) = tail.records.pop_front()
+                    {
+                        held_bytes -= memory(&oldest);
+                        tail.is_whole = false;
+                    }
+                    tail.records.push_back(record);
+                }
+            }
+            Ok(tail)
+        };
+        read(HELD_BYTES_MAX).or_else(|error| {
+            if source.has_room(4 * RECORD_BYTES_MAX) { read(RECORD_BYTES_MAX) } else { Err(error) }
+        })
+    }
+}
+
+pub fn size_bytes(record: &Record) -> usize {
+    let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    size(&record.key)
+        + size(&record.value)
+        + record.headers.iter().map(|it| it.key.len() + size(&it.value)).sum::<usize>()
+}
+
+pub enum Fetched {
+    /// At least one batch, unless the partition has no more.
+    Batches(Vec<Batch>),
+    OutOfRange,
+    Throttled,
+}
+
+/// The partitions of a topic.
+pub trait Source {
+    fn fetch(&self, partition: i32, offset: Offset, bytes_max: usize) -> PageResult<Fetched>;
+    /// Whether the memory ceiling allows this much more.
+    fn has_room(&self, bytes: usize) -> bool;
+}
+
+pub struct LocalTopic<'a> {
+    pub visit: &'a Visit,
+    pub name: &'a str,
+}
+
+impl Source for LocalTopic<'_> {
+    fn fetch(&self, partition: i32, offset: Offset, bytes_max: usize) -> PageResult<Fetched> {
+        let wanted = FetchPartition {
+            partition,
+            fetch_offset: offset,
+            partition_max_bytes: bytes_max as i32,
+            ..Default::default()
+        };
+        let topics = vec![FetchTopic {
+            topic: self.wire_name(),
+            partitions: vec![wanted],
+            ..Default::default()
+        }];
+        // Only read_committed names the aborted transactions, and only the other level reads on.
+        for isolation_level in [1, 0] {
+            let request =
+                FetchRequest { isolation_level, topics: topics.clone(), ..Default::default() };
+            let open_before = if isolation_level == 0 {
+                self.open_transactions(partition)
+            } else {
+                HashMap::new()
+            };
+            let response = self.visit.send(&request, 12)?;
+            check(response.error_code)?;
+            let Some(data) = response.responses.into_iter().flat_map(|it| it.partitions).next()
+            else {
+                return Ok(Fetched::Throttled);
+            };
+            if ErrorCode::check(data.error_code) == Err(ErrorCode::OffsetOutOfRange) {
+                return Ok(Fetched::OutOfRange);
+            }
+            check(data.error_code)?;
+            let batches = label_batches(data, &open_before).map_err(PageError::unavailable)?;
+            if !batches.is_empty() {
+                return Ok(Fetched::Batches(batches));
+            }
+        }
+        Ok(Fetched::Batches(Vec::new()))
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        !self.visit.broker().headroom.is_critical_with(bytes as u64)
+    }
+}
+
+impl LocalTopic<'_> {
+    fn wire_name(&self) -> StrBytes {
+        StrBytes::from_string(self.name.to_owned())
+    }
+
+    /// Each partition's first offset at or after a time, which is -1 if it has none.
+    pub fn offsets_at(
+        &self,
+        indexes: &[i32],
+        timestamp: i64,
+    ) -> PageResult<Vec<PageResult<Offset>>> {
+        let partitions = indexes
+            .iter()
+            .map(|it| ListOffsetsPartition {
+                partition_index: *it,
+                timestamp,
+                ..Default::default()
+            })
+            .collect();
+        let topics = vec![ListOffsetsTopic { name: self.wire_name(), partitions }];
+        let response = self
+            .visit
+            .send(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 6)?;
+        let answers = response.topics.into_iter().flat_map(|it| it.partitions);
+        let mut offsets: HashMap<_, _> = answers
+            .map(|it| (it.partition_index, check(it.error_code).map(|()| it.offset)))
+            .collect();
+        Ok(indexes.iter().map(|index| offsets.remove(index).unwrap_or(Ok(-1))).collect())
+    }
+
+    /// That of the last segment. It spares reading the partitions that have nothing for the page.
+    pub fn newest_timestamp(&self, index: i32) -> Option<i64> {
+        let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
+        partition.with_leader_log(|log, _, _| {
+            log.segment_largest_timestamp(log.segments().last()?.base_offset).ok()?
+        })?
+    }
+
+    /// The first offset of each producer's open transaction.
+    fn open_transactions(&self, index: i32) -> HashMap<i64, Offset> {
+        let partition = self.visit.broker().replicas.topics.partition(self.name, index);
+        let producers = partition.and_then(|it| it.active_producers().ok()).unwrap_or_default();
+        producers
+            .into_iter()
+            .filter_map(|(id, entry)| Some((id.0, entry.txn_first_offset?)))
+            .collect()
+    }
+}
+
+fn check(code: i16) -> PageResult<()> {
+    PageError::check(
+        code,
+        Some("The leader has refused the read. Try again, or see Cluster for what is wrong."),
+    )
+}
+
+pub fn label_batches(
+    data: PartitionData,
+    open: &HashMap<i64, Offset>,
+) -> Result<Vec<Batch>, BatchError> {
+    let Some(ResponseRecords::InMemory(bytes)) = data.records else { return Ok(Vec::new()) };
+    let mut coming = data.aborted_transactions.unwrap_or_default();
+    coming.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
+    let mut aborting = HashSet::new();
+    let labelled = batch::batches(&bytes).map(|batch| {
+        let (header, bytes) = batch?;
+        while let Some(begun) = coming.pop_if(|it| it.first_offset <= header.last_offset()) {
+            aborting.insert(begun.producer_id);
+        }
+        let producer = &header.producer_id.0;
+        let status = if header.is_control() {
+            aborting.remove(producer);
+            let marker = batch::records(&bytes)
+                .flatten()
+                .find_map(|it| EndTxnMarker::parse(&it.key?, &it.value?));
+            if marker.is_some_and(|it| !it.commit) {
+                Status::AbortMarker
+            } else {
+                Status::CommitMarker
+            }
+        } else if header.is_transactional() && aborting.contains(producer) {
+            Status::Aborted
+        } else if open.get(producer).is_some_and(|first| *first <= header.base_offset) {
+            Status::Uncommitted
+        } else if header.base_offset >= data.last_stable_offset {
+            Status::HeldBack
+        } else {
+            Status::Readable
+        };
+        Ok(Batch { header, bytes, status })
+    });
+    labelled.collect()
+}
