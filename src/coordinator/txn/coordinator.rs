@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::describe::DescribeTxnParams;
+use super::describe::{DescribeTxnParams, OpenTxnsParams};
 use super::error::{RetriableTxnError, TxnCoordinatorError, TxnError};
 use super::machine::{TxnAttempt, TxnEffect, TxnInputs, TxnRequest, validate_request};
 use super::markers::{MarkerQueue, MarkerWriter};
@@ -197,6 +197,16 @@ impl TxnCoordinator {
             }
         }
         Ok(listings)
+    }
+
+    /// The unfinished transactions of one partition of `__transaction_state`, or `None` if this
+    /// broker cannot speak for it now.
+    pub async fn list_open(
+        &self,
+        partition: i32,
+    ) -> Option<Vec<(TransactionalId, TxnDescription)>> {
+        let shard = self.inner.shards.get(partition)?;
+        Some(shard.submit(OpenTxnsParams).await.ok()?.0)
     }
 
     async fn allocate_producer_id(&self) -> Result<ProducerId, TxnCoordinatorError> {

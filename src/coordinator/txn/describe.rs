@@ -1,9 +1,9 @@
-//! DescribeTransactions and ListTransactions.
+//! DescribeTransactions, ListTransactions, and the list of open transactions.
 
 use super::error::TxnError;
 use super::machine::{TxnDecider, TxnRequest};
 use super::state::TxnMetadata;
-use super::types::{TxnDescription, TxnFilter, TxnListing};
+use super::types::{TxnDescription, TxnFilter, TxnListing, TxnState};
 use ottla_base::common::TransactionalId;
 
 pub(super) struct DescribeTxnParams {
@@ -16,13 +16,30 @@ impl TxnRequest for DescribeTxnParams {
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
         let txn =
             decider.state.get(&self.transactional_id).ok_or(TxnError::TransactionalIdNotFound)?;
-        Ok(TxnDescription {
-            producer: txn.producer,
-            state: txn.state,
-            timeout_ms: txn.timeout_ms,
-            start_ms: txn.start_ms,
-            partitions: txn.partitions.clone(),
-        })
+        Ok(describe(txn))
+    }
+}
+
+pub(super) struct OpenTxnsParams;
+
+impl TxnRequest for OpenTxnsParams {
+    type Response = Vec<(TransactionalId, TxnDescription)>;
+
+    fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        let is_open =
+            |state| state == TxnState::Ongoing || TxnState::prepared_result(state).is_some();
+        let open = decider.state.iter().filter(|(_, (txn, _))| is_open(txn.state));
+        open.map(|(id, (txn, _))| (id.clone(), describe(txn))).collect()
+    }
+}
+
+fn describe(txn: &TxnMetadata) -> TxnDescription {
+    TxnDescription {
+        producer: txn.producer,
+        state: txn.state,
+        timeout_ms: txn.timeout_ms,
+        start_ms: txn.start_ms,
+        partitions: txn.partitions.clone(),
     }
 }
 

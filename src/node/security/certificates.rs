@@ -117,13 +117,17 @@ impl Certificates {
         }
     }
 
+    /// The listeners that have a certificate, each with the days until it expires.
+    pub fn days_left(&self) -> Vec<(String, f64)> {
+        self.all().iter().filter_map(|it| Some((it.name.clone(), it.tls.days_left()?))).collect()
+    }
+
     pub fn register_metrics(self: &Arc<Self>, metrics: &Metrics) {
         let certificates = Arc::downgrade(self);
         metrics.on_scrape(move |page| {
-            for listener in certificates.upgrade().map(|it| it.all()).unwrap_or_default() {
-                let Some(days) = listener.tls.days_left() else { continue };
+            for (name, days) in certificates.upgrade().iter().flat_map(|it| it.days_left()) {
                 let days = format!("{days:.3}");
-                page.put_labelled(ScrapedMetric::CertificateDaysLeft, &[&listener.name], days);
+                page.put_labelled(ScrapedMetric::CertificateDaysLeft, &[&name], days);
             }
         });
     }
