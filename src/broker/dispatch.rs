@@ -1,6 +1,7 @@
 //! Takes every request through the same steps: decode, authorize, handle, throttle, encode.
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use tracing::error;
 
+use super::activity::ClientObserver;
 use super::authorization::{
     AccessContext, AccessDecision, Authorize, InjectedError, NoRestrictions, authorize_fetch,
     authorize_fetch_session,
@@ -16,9 +18,10 @@ use super::handlers::{self, AnyCall, Call, Handler, Serving, api_versions, fetch
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
-use ottla_base::env::Instant;
+use ottla_base::env::{Instant, Stream};
 use ottla_net::{
-    Acceptor, CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service,
+    Acceptor, CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply,
+    RequestProgress, Service,
 };
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -305,7 +308,17 @@ impl Service for Dispatcher {
         }
     }
 
-    fn end_share_sessions(&self, listener: &ListenerInfo, peer: std::net::SocketAddr) {
+    fn observer(
+        &self,
+        listener: &Arc<ListenerInfo>,
+        peer: SocketAddr,
+        stream: &Stream,
+    ) -> Option<Box<dyn ConnectionObserver>> {
+        let activity = self.role.activity.clone()?;
+        Some(Box::new(ClientObserver::new(&self.role, activity, listener, peer, stream.local_ip())))
+    }
+
+    fn end_share_sessions(&self, listener: &ListenerInfo, peer: SocketAddr) {
         self.end_sessions_of(listener, peer);
     }
 

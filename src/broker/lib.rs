@@ -28,15 +28,17 @@
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
 //! - `console.rs`: requests in the name of the console's user.
+//! - `activity/`: what clients have done, for the console. `items.rs`: what a message names.
 //! - `test_hooks/`: what `--test` puts in the way of requests.
 //!
 //! Invariants: a handler receives only the parts of a request that the client is authorized for.
 //! Every address that a client should connect to comes from `Role::endpoint_for`.
 //!
 //! The only state here is that of work in progress, such as queued markers, topics being created or
-//! grown and reserved memory, and the request counters. None of it outlives the process. Other
-//! state, and rules that a lower crate can enforce itself, do not belong here.
+//! grown and reserved memory, the request counters and `activity/`. None of it outlives the process.
+//! Other state, and rules that a lower crate can enforce itself, do not belong here.
 
+pub mod activity;
 mod authorization;
 mod auto_create;
 pub mod cluster;
@@ -53,6 +55,7 @@ mod forwarding;
 mod group_errors;
 mod handlers;
 mod internal_topics;
+mod items;
 mod leader_hints;
 mod loggers;
 mod partition_memory;
@@ -125,6 +128,8 @@ pub struct Broker {
     pub registry: Registry,
     /// Set if the console is on.
     pub console_queries: std::sync::OnceLock<console::QueryHandler>,
+    /// `None` if the console is off.
+    pub activity: Option<Arc<activity::Activity>>,
     pub markers: LocalMarkerWriter,
     /// The connections to the transaction coordinators on other brokers.
     pub txn_peers: BrokerPeers,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::RequestCounters;
+use super::activity::Activity;
 use ottla_base::common::BrokerId;
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
@@ -23,6 +24,10 @@ pub trait Role: Send + Sync + 'static {
     fn image(&self) -> Arc<Image>;
     fn request_counters(&self) -> &RequestCounters;
     fn quotas(&self) -> &ClientQuotas;
+
+    fn activity(&self) -> Option<&Activity> {
+        None
+    }
 
     /// `request.timeout.ms`: how long a request without a timeout of its own may take.
     fn request_timeout(&self) -> Duration {
@@ -53,7 +58,7 @@ pub trait Role: Send + Sync + 'static {
 
 /// Implements [`Role`] for a struct with fields of the same names, and an image in `$metadata`.
 macro_rules! impl_role {
-    ($role:ty, $metadata:ident) => {
+    ($role:ty, $metadata:ident $(, $activity:ident)?) => {
         impl Role for $role {
             fn id(&self) -> BrokerId {
                 self.id
@@ -84,9 +89,13 @@ macro_rules! impl_role {
             fn quotas(&self) -> &ClientQuotas {
                 &self.quotas
             }
+
+            $(fn activity(&self) -> Option<&Activity> {
+                self.$activity.as_deref()
+            })?
         }
     };
 }
 
-impl_role!(super::Broker, applied_metadata);
+impl_role!(super::Broker, applied_metadata, activity);
 impl_role!(super::ControllerApis, committed_metadata);

@@ -12,7 +12,7 @@
 //! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
 //!   `connector.rs` encrypts them and logs in, and `lockout.rs` notices when they are denied.
 //! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
-//!   and log lines.
+//!   and log lines. `observer.rs` lets the service follow a connection.
 //!
 //! Invariants:
 //!
@@ -38,6 +38,7 @@ mod limits;
 mod listener;
 mod lockout;
 mod memory;
+mod observer;
 mod peers;
 mod pending_logins;
 mod response_queue;
@@ -53,6 +54,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use ottla_base::env::Stream;
 use ottla_protocol::header::RequestHeader;
 use ottla_protocol::wire::ResponseChunk;
 use ottla_security::Session;
@@ -69,6 +71,7 @@ pub use limits::{
 };
 pub use listener::{Acceptor, ShutdownSignal, serve};
 pub use memory::MemoryPool;
+pub use observer::{ConnectionFailure, ConnectionObserver};
 pub use peers::{PeerError, PeerPool};
 pub use pending_logins::PendingLogins;
 pub use sasl::SaslSettings;
@@ -159,6 +162,16 @@ pub trait Service: Send + Sync + 'static {
         &self,
         _listener: &ListenerInfo,
     ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        None
+    }
+
+    /// Asked for each new connection, also for one that a limit rejects.
+    fn observer(
+        &self,
+        _listener: &Arc<ListenerInfo>,
+        _peer: SocketAddr,
+        _stream: &Stream,
+    ) -> Option<Box<dyn ConnectionObserver>> {
         None
     }
 

@@ -9,9 +9,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
 use super::advertising::{AdvertisedHost, choose_host};
-use super::connection::{Connection, NetworkContext};
+use super::connection::{Connection, DisconnectReason, NetworkContext};
 use super::limits::{ConnectionQuotas, LimitKind};
-use super::{ListenerInfo, Service};
+use super::{ConnectionFailure, ListenerInfo, Service};
 use ottla_base::env::{Files, Listener, Stream};
 use ottla_security::quota::ConnectionRates;
 
@@ -111,11 +111,18 @@ impl Acceptor {
         let clock = &context.env.clock;
         // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
         let (stream, peer) = self.listener.accept().await?;
+        let reject = |stream: &Stream, limit| {
+            context.connection_rejected(&info.name, peer, limit);
+            if let Some(mut observer) = service.observer(info, peer, stream) {
+                let reason = DisconnectReason::OverLimit(limit).to_string();
+                observer.note_failure(ConnectionFailure::Limit, &reason);
+            }
+        };
         // A quota for all addresses must not slow down the quorum.
         if !info.is_controller
             && let Err(delay) = self.rates.admit(peer.ip(), clock.now())
         {
-            context.connection_rejected(&info.name, peer, LimitKind::RatePerIp);
+            reject(&stream, LimitKind::RatePerIp);
             self.close_after(stream, delay);
             return Ok(None);
         }
@@ -123,7 +130,7 @@ impl Acceptor {
         let slot = match quotas.acquire(info, peer.ip(), is_local, clock).await {
             Ok(slot) => slot,
             Err(limit) => {
-                context.connection_rejected(&info.name, peer, limit);
+                reject(&stream, limit);
                 return Ok(None);
             }
         };

@@ -20,6 +20,7 @@ use crate::security::authorizer;
 use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
+use ottla_broker::activity::Activity;
 use ottla_broker::cluster::{self, BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
 use ottla_broker::{Broker, CONSOLE_CLIENT_ID};
 use ottla_console::ConsoleNode;
@@ -134,7 +135,7 @@ impl BrokerServer {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
             socket_server: SocketServer::new(context, &broker, authorizer.clone()),
             registry: None,
-            console: start_console(context, &broker, authorizer.clone()),
+            console: Some(start_console(context, &broker, authorizer.clone())),
             authorizer,
             context: context.clone(),
             broker,
@@ -258,21 +259,23 @@ fn apply_stored_settings(context: &NodeContext, image: &Image) {
     security.certificates.configure(&live_config.load());
 }
 
+/// It runs even if its pages are off, because the metrics of lag come from it.
 fn start_console(
     context: &NodeContext,
     broker: &Arc<Broker>,
     authorizer: Option<Arc<dyn Authorizer>>,
-) -> Option<Arc<ConsoleNode>> {
-    context.config.console_access().is_on().then(|| {
-        let pool =
-            PeerPool::new(&context.security.to_brokers, CONSOLE_CLIENT_ID, CONSOLE_CONNECTIONS_MAX);
-        let (config, metadata) = (broker.config.clone(), broker.applied_metadata.clone());
-        ConsoleNode::start(
-            broker,
-            authorizer,
-            cluster::BrokerPeers::new(&broker.env, config, metadata, pool),
-        )
-    })
+) -> Arc<ConsoleNode> {
+    let pool =
+        PeerPool::new(&context.security.to_brokers, CONSOLE_CLIENT_ID, CONSOLE_CONNECTIONS_MAX);
+    let (config, metadata) = (broker.config.clone(), broker.applied_metadata.clone());
+    let console = ConsoleNode::start(
+        broker,
+        authorizer,
+        cluster::BrokerPeers::new(&broker.env, config, metadata, pool),
+    );
+    let certificates = context.security.certificates.clone();
+    console.certificates.get_or_init(|| Box::new(move || certificates.days_left()));
+    console
 }
 
 fn assemble_broker(
@@ -299,6 +302,7 @@ fn assemble_broker(
         feature_warnings: RateLimit::once_per(std::time::Duration::from_secs(10)),
         registry: coordinators.registry,
         console_queries: Default::default(),
+        activity: context.config.console_access().is_on().then(|| Activity::new(&env.clock)),
         markers: coordinators.markers,
         txn_peers: coordinators.txn_peers,
         producer_ids: coordinators.producer_ids,

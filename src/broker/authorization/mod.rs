@@ -40,6 +40,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::Role;
+use super::activity::{Failure, RequestId};
 use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
 use super::handlers::AnyCall;
 use ottla_base::common::{TopicId, TopicName};
@@ -149,6 +150,7 @@ pub struct AccessContext {
     authorizer: Arc<dyn Authorizer>,
     injected: Option<Arc<InjectedError>>,
     client: ClientIdentity,
+    request_id: RequestId,
     api: ApiKey,
     version: i16,
     listener: Arc<ListenerInfo>,
@@ -168,6 +170,7 @@ impl AccessContext {
             authorizer: authorizer.clone(),
             injected,
             client: call.session.identity(call.peer),
+            request_id: RequestId::of(call),
             api: call.header.key,
             version: call.header.version,
             listener: call.listener.clone(),
@@ -194,6 +197,9 @@ impl AccessContext {
             }
         };
         let is_allowed = self.authorizer.authorize(&self.client, operation, resource, self.api);
+        if !is_allowed && let Some(activity) = self.role.activity() {
+            activity.explain(self.request_id, &|| Failure::of_denial(code, operation, resource));
+        }
         if is_allowed { self.injected_code(resource) } else { Some(code as i16) }
     }
 

@@ -274,6 +274,9 @@ fn to_response(
             Ok(read) => partition_data(partition, read, records),
             Err(error) => {
                 has_errors = true;
+                if let Some(topic) = last.as_ref().filter(|_| !is_follower(&call.request)) {
+                    broker.explain_error(call, &|| topic.name().to_string(), partition, &error);
+                }
                 failed_partition(partition, &error, call, &mut leaders)
             }
         };

@@ -300,6 +300,9 @@ fn to_reply(
                 ),
                 PartitionOutcome::Attempted(outcome) => {
                     let name = || topic_name(broker, topic, version);
+                    if let Err(error) = &outcome.result {
+                        broker.explain_error(call, &name, entry.index, error);
+                    }
                     partition_response(name, entry.index, &outcome, version, &mut leaders)
                 }
             })

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 use indexmap::IndexMap;
 
-use super::items::{Item, ProducedBatch};
+use crate::items::{Item, ProducedBatch};
 use ottla_base::common::{TopicName, lock};
 use ottla_protocol::error::ErrorCode;
 

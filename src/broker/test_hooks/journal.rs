@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::items::Item;
 use super::params::{InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult};
 use super::rules::WAIT_MS_MAX;
 use super::selection::{RequestSummary, Selection};
+use crate::items::Item;
 use ottla_base::env::Clock;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;

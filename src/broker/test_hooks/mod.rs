@@ -2,7 +2,7 @@
 //!
 //! - `serving.rs`: the path of a request. `observed.rs` follows it until its entry is written.
 //! - `params.rs`: the public types. `selection.rs` checks and tries their `match`, on the topics,
-//!   partitions and groups that `items.rs` finds in a message.
+//!   partitions and groups that `broker/items.rs` finds in a message.
 //! - `rules.rs`: the faults. `held_batches.rs` keeps a producer's batches in order around one.
 //! - `journal.rs`: the requests that have ended.
 //! - `gate.rs` holds requests during a reset, a snapshot or a restore, and `restored_ends.rs` lowers
@@ -12,7 +12,6 @@
 
 mod gate;
 mod held_batches;
-mod items;
 mod journal;
 mod observed;
 mod params;
@@ -37,6 +36,7 @@ pub use params::{
     Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult,
     RequestMatch,
 };
+pub(crate) use selection::is_from_node;
 
 /// All nodes of a process share one, which outlasts their restarts.
 #[derive(Default)]

@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::TestHooks;
-use super::items::{Item, request_items, response_items};
 use super::journal::FinishedCall;
 use super::rules::Rule;
 use super::selection::RequestSummary;
 use crate::Broker;
+use crate::items::{Extent, Item, request_items, response_items};
 use ottla_base::common::TopicId;
 use ottla_metadata::Image;
 use ottla_net::{IncomingRequest, Reply};
@@ -39,7 +39,7 @@ impl ObservedCall {
         let request = RequestSummary {
             node: broker.id.0,
             client_id: incoming.header.client_id.as_deref().unwrap_or_default().to_owned(),
-            items: request_items(&incoming.header, &incoming.body, &image),
+            items: request_items(&incoming.header, &incoming.body, &image, Extent::All),
         };
         let header = RequestHeader { client_id: None, ..incoming.header };
         let (hooks, time_ms) = (hooks.clone(), broker.env.clock.wall_ms());
@@ -107,7 +107,7 @@ impl ObservedCall {
     /// The items of `reply`, which are none unless it is a response.
     pub fn items_in(&self, reply: &Reply) -> Vec<Item> {
         let Reply::Frame { head, rest, .. } = reply else { return Vec::new() };
-        response_items(&self.header, head, rest, &self.image)
+        response_items(&self.header, head, rest, &self.image, Extent::All)
     }
 
     /// Adds the results in `reply` to the request's items, and writes the entry.

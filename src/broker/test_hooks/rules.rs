@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::items::Item;
 use super::params::{Fault, FaultCount, InvalidParams};
 use super::selection::{RequestSummary, Selection, find_by_name};
+use crate::items::Item;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 

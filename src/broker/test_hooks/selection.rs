@@ -1,7 +1,7 @@
 //! Checks a [`RequestMatch`], and tries it on requests. Rules and the journal share this.
 
-use super::items::{Item, Meaning, request_has};
 use super::params::{InvalidParams, RequestMatch};
+use crate::items::{Item, Meaning, request_has};
 use ottla_base::common::quoted;
 use ottla_controller::check_topic_name;
 use ottla_protocol::api::{ApiKey, supported_apis};

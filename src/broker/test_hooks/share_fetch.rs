@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::TestHooks;
-use super::items::Item;
 use super::observed::ObservedCall;
 use crate::Broker;
 use crate::handlers::Serving;
+use crate::items::Item;
 use crate::share_delivery::{forgotten_partitions, session_key};
 use ottla_base::common::TopicId;
 use ottla_net::{IncomingRequest, RequestProgress};

@@ -1,12 +1,93 @@
-//! To be written.
+//! What clients do, and why they fail.
+//!
+//! - `census.rs` asks all brokers, and joins what they have seen of each client.
+//! - `addresses.rs` finds the clients that never came to the address that they were told.
+//! - `errors.rs` puts an error into sentences. `pages.rs` has the list and the page of a client.
+
+mod addresses;
+mod census;
+mod errors;
+mod pages;
 
 use crate::node::QueryRoute;
 use crate::page::Route;
+use crate::parts::{Finding, Severity};
+use crate::text::NumberText;
+use crate::visit::Visit;
+use census::{ActivityQuery, Census, Client};
+use ottla_broker::activity::{Subject, shorten};
 
-pub const ROUTES: &[Route] = &[];
-pub const QUERIES: &[QueryRoute] = &[];
+/// For this long, what has happened to a client is a problem.
+const RECENT_MS: i64 = 600_000;
+const FINDINGS_MAX: usize = 4;
 
-/// What the front page says of this.
-pub fn problems(_visit: &crate::visit::Visit) -> Vec<crate::parts::Finding> {
-    Vec::new()
+pub const ROUTES: &[Route] =
+    &[Route::get("clients", pages::list), Route::get("client", pages::show)];
+pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<ActivityQuery>()];
+
+/// What the front page says of clients.
+pub fn problems(visit: &Visit) -> Vec<Finding> {
+    Census::take(visit, None).map(|census| problems_in(&census)).unwrap_or_default()
+}
+
+fn problems_in(census: &Census) -> Vec<Finding> {
+    let findings =
+        census.clients.iter().flat_map(|client| recent_findings(census, client, &|_| true));
+    summarize(findings.collect())
+}
+
+/// What has lately gone wrong for the clients that consume, or try to, in a group.
+pub fn findings_of_group(visit: &Visit, group_id: &str) -> Vec<Finding> {
+    let Ok(census) = Census::take(visit, None) else { return Vec::new() };
+    let group = Subject::Group(shorten(group_id));
+    let clients = census.clients.iter().filter(|client| client.subjects.contains(&group));
+    // Producers and other groups may have the same client id.
+    let concerns = |error: &errors::ClientError| error.concerns_consumer_in(&group);
+    summarize(clients.flat_map(|client| recent_findings(&census, client, &concerns)).collect())
+}
+
+fn recent_findings(
+    census: &Census,
+    client: &Client,
+    concerns: &dyn Fn(&errors::ClientError) -> bool,
+) -> Vec<Finding> {
+    let errors =
+        client.errors.iter().filter(|it| it.age_ms < RECENT_MS && it.is_problem() && concerns(it));
+    let errors = errors.map(|it| {
+        Severity::Warning.finding(
+            format!("{}, {}: {}", client.title(), it.age_ms.ago_text(), it.fact),
+            &it.advice,
+        )
+    });
+    let is_recent = client.open_connections > 0 || client.age_ms < RECENT_MS;
+    let address =
+        addresses::finding(census, client).filter(|it| is_recent && it.severity != Severity::Note);
+    address.into_iter().chain(errors).map(|it| it.at(client.link())).collect()
+}
+
+/// Keeps the gravest few, and one of those that have the same remedy.
+fn summarize(mut findings: Vec<Finding>) -> Vec<Finding> {
+    findings.sort_by_key(|it| it.severity);
+    let mut shown: Vec<Finding> = Vec::new();
+    let mut other_links = std::collections::BTreeSet::new();
+    for finding in findings {
+        if shown.len() < FINDINGS_MAX && shown.iter().all(|it| it.advice != finding.advice) {
+            shown.push(finding);
+        } else {
+            other_links.insert(finding.link);
+        }
+    }
+    other_links.retain(|link| shown.iter().all(|it| it.link != *link));
+    if !other_links.is_empty() {
+        let fact = format!(
+            "Something has also gone wrong for {}.",
+            other_links.len().count_of("other client")
+        );
+        shown.push(
+            Severity::Note
+                .finding(fact, "The list of clients begins with those that fail.")
+                .at("clients"),
+        );
+    }
+    shown
 }

@@ -17,7 +17,9 @@ use crate::pending_logins::PendingLogin;
 use crate::sasl::{self, FrameRole, LoginRejection, LoginStep, SaslAuthenticator};
 use crate::tls::{self, HandshakeError};
 use crate::validation::ValidatedRequest;
-use crate::{CloseReason, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service};
+use crate::{
+    CloseReason, ConnectionFailure, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service,
+};
 use ottla_security::Session;
 use ottla_security::sasl::SaslConfigError;
 use ottla_security::tls::ListenerTls;
@@ -184,6 +186,9 @@ impl<S: Service> Connection<S> {
 
     /// Answers ApiVersions, and returns whether that was without an error.
     async fn serve_versions(&mut self, request: ValidatedRequest) -> Result<bool, LoginError> {
+        if let Some(observer) = &mut self.observer {
+            observer.note_request(&request, &self.session);
+        }
         let reply = match Box::pin(self.service.call(self.to_incoming(request))).await {
             RequestProgress::Done(reply) => reply,
             RequestProgress::Deferred { reply, .. } => reply.await,
@@ -210,6 +215,9 @@ impl<S: Service> Connection<S> {
         let clock = &context.env.clock;
         let is_first = self.authenticator.is_none();
         context.login_failed(&self.listener.name, self.peer, &rejection.reason, is_first);
+        if let Some(observer) = &mut self.observer {
+            observer.note_failure(ConnectionFailure::Login, &rejection.reason);
+        }
         self.inbound = Default::default();
         if let Some(security) = context.security.as_ref().filter(|_| rejection.is_delayed) {
             clock.sleep(security.failure_delay).await;

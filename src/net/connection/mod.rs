@@ -32,7 +32,8 @@ use super::response_queue::ResponseQueue;
 use super::sasl::SaslAuthenticator;
 use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
-    CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ShutdownSignal,
+    CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply, RequestProgress,
+    Service, ShutdownSignal,
 };
 use ottla_base::env::{Env, Instant, Stream};
 use ottla_base::telemetry::Metrics;
@@ -128,6 +129,7 @@ pub struct Connection<S> {
     /// Handles re-authentication, so it is kept only for a SASL session that has a lifetime.
     authenticator: Option<Box<SaslAuthenticator>>,
     service: Arc<S>,
+    observer: Option<Box<dyn ConnectionObserver>>,
     context: Arc<NetworkContext>,
     inbound: FrameBuffer,
     input: InputState,
@@ -170,6 +172,7 @@ impl<S: Service> Connection<S> {
             None => Box::pin(shutdown),
         };
         Self {
+            observer: service.observer(&listener, peer, &stream),
             stream,
             peer,
             session: Session::anonymous(),
@@ -213,6 +216,9 @@ impl<S: Service> Connection<S> {
     /// Serves requests until either side closes the connection.
     pub async fn run(mut self) {
         let Err(mut reason) = self.serve().await;
+        if let Some((observer, failure)) = self.observer.as_mut().zip(reason.failure()) {
+            observer.note_failure(failure, &reason.to_string());
+        }
         if self.has_sent_share_fetch {
             self.service.end_share_sessions(&self.listener, self.peer);
         }
@@ -355,7 +361,12 @@ impl<S: Service> Connection<S> {
     fn handle_invalid_size(&mut self, error: FrameSizeError) -> Result<(), DisconnectReason> {
         let word = self.inbound.claimed_bytes().unwrap_or_default().to_be_bytes();
         let Some(text) = self.service.answer_word(&self.listener, word) else {
-            let reason = error.to_string();
+            let reason = match word {
+                [0x16, 3, ..] => {
+                    format!("the client speaks TLS, but this listener does not: {error}")
+                }
+                _ => error.to_string(),
+            };
             let invalid = InvalidFrameError { api_key: None, version: None, reason };
             return Err(self.reject_frame(&invalid));
         };
@@ -405,6 +416,9 @@ impl<S: Service> Connection<S> {
             self.finish_acks().await?;
         }
         let decoded = self.charge_decoded(key, request.decoded_bytes).await?;
+        if let Some(observer) = &mut self.observer {
+            observer.note_request(&request, &self.session);
+        }
         let incoming = self.to_incoming(request);
         let mut charges = Some(RequestCharges { frame, _decoded: decoded });
         let progress = self.call_service(incoming, &mut charges).await?;
@@ -512,6 +526,9 @@ impl<S: Service> Connection<S> {
     }
 
     fn enqueue_reply(&mut self, reply: Reply) -> Result<(), DisconnectReason> {
+        if let Some(observer) = &mut self.observer {
+            observer.note_reply(&reply);
+        }
         match reply {
             Reply::Frame { .. } if self.discards_responses => Ok(()),
             Reply::Frame { head, rest, throttle, .. } => {

@@ -17,6 +17,17 @@ use ottla_protocol::wire::ResponseChunk;
 
 /// Further items of a message are not seen.
 const ITEMS_MAX: usize = 200_000;
+const SAMPLE_ITEMS_MAX: usize = 256;
+
+/// Which items of a message are wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    All,
+    /// The first few.
+    Sample,
+    /// The first few that have an error, with its message.
+    Errors,
+}
 
 /// The innermost thing that a message names, with the names around it. A message that names
 /// nothing has one item without names.
@@ -35,6 +46,7 @@ pub struct Item {
     pub is_held: bool,
     /// Its own error code, or else that of a struct around it.
     pub error_code: i16,
+    pub error_message: Option<Arc<str>>,
     /// Where its own error code and its offset are in the frame of a response.
     pub error_position: Option<usize>,
     pub offset_position: Option<usize>,
@@ -64,6 +76,7 @@ pub enum Meaning {
     Records,
     Acknowledgement,
     ErrorCode,
+    ErrorMessage,
     /// It has names, but not of what the request is about.
     Aside,
 }
@@ -85,6 +98,7 @@ fn meaning_of(parent: &Schema, field: &Field) -> Option<Meaning> {
         "acknowledgement_batches" => Meaning::Acknowledgement,
         "records" => Meaning::Records,
         "error_code" | "partition_error_code" => Meaning::ErrorCode,
+        "error_message" => Meaning::ErrorMessage,
         "topic_partitions" if parent.name.starts_with("ConsumerGroup") => Meaning::Aside,
         "topology" | "topology_description" | "active_tasks" | "standby_tasks" => Meaning::Aside,
         "warmup_tasks" | "task_offsets" | "task_end_offsets" => Meaning::Aside,
@@ -108,9 +122,14 @@ pub fn request_has(key: ApiKey, meaning: Meaning) -> bool {
 }
 
 /// The items of a request's body. `image` resolves topic ids.
-pub fn request_items(header: &RequestHeader, body: &[u8], image: &Image) -> Vec<Item> {
+pub fn request_items(
+    header: &RequestHeader,
+    body: &[u8],
+    image: &Image,
+    extent: Extent,
+) -> Vec<Item> {
     let input = Input { bytes: body, chunks: &[], position: 0 };
-    walk(request_schema(header.key), header, input, image)
+    walk(request_schema(header.key), header, input, image, extent)
 }
 
 /// The items of the response to the request with this `header`. `head` and `rest` are its frame.
@@ -119,6 +138,7 @@ pub fn response_items(
     head: &[u8],
     rest: &[ResponseChunk],
     image: &Image,
+    extent: Extent,
 ) -> Vec<Item> {
     let message = response_schema(header.key);
     let has_tags = message.is_some_and(|message| message.flexible.contains(header.version))
@@ -126,7 +146,7 @@ pub fn response_items(
     let mut input = Input { bytes: head, chunks: rest, position: 0 };
     // The size, the correlation id, and the header's count of tagged fields.
     input.take(8 + usize::from(has_tags));
-    walk(message, header, input, image)
+    walk(message, header, input, image, extent)
 }
 
 fn walk(
@@ -134,11 +154,12 @@ fn walk(
     header: &RequestHeader,
     input: Input<'_>,
     image: &Image,
+    extent: Extent,
 ) -> Vec<Item> {
     let Some(message) = message else { return vec![Item::default()] };
     let (key, version) = (header.key, header.version);
     let is_flexible = message.flexible.contains(version);
-    let mut walker = Walker { input, key, version, is_flexible, image, items: Vec::new() };
+    let mut walker = Walker { input, key, version, is_flexible, image, extent, items: Vec::new() };
     // The guard has checked a request, and a response is our own, so the input does not end early.
     walker.read_struct(message.schema, Draft::default());
     if walker.items.is_empty() {
@@ -203,6 +224,7 @@ struct Walker<'a> {
     version: i16,
     is_flexible: bool,
     image: &'a Image,
+    extent: Extent,
     items: Vec<Item>,
 }
 
@@ -254,7 +276,10 @@ impl Walker<'_> {
             }
             FieldType::String => {
                 let Some(length) = self.read_length(2)? else { return Some(()) };
-                draft.set_name(meaning, self.input.take(length)?);
+                let text = self.input.take(length)?;
+                if meaning != Some(Meaning::ErrorMessage) || self.extent == Extent::Errors {
+                    draft.set_name(meaning, text);
+                }
             }
             FieldType::Bytes | FieldType::Records => {
                 let length = self.read_length(4)?.unwrap_or(0);
@@ -292,7 +317,9 @@ impl Walker<'_> {
 
     fn finish(&mut self, draft: Draft) {
         let Draft { mut item, key, key_type, is_item } = draft;
-        if !is_item || self.items.len() >= ITEMS_MAX {
+        let items_max = if self.extent == Extent::All { ITEMS_MAX } else { SAMPLE_ITEMS_MAX };
+        let is_wanted = self.extent != Extent::Errors || item.error_code != 0;
+        if !is_item || !is_wanted || self.items.len() >= items_max {
             return;
         }
         match (self.key == ApiKey::FindCoordinator, ConfigResourceType::from_number(key_type)) {
@@ -314,6 +341,7 @@ impl Draft {
             Some(Meaning::Topic) if !bytes.is_empty() => &mut self.item.topic,
             Some(Meaning::Group) => &mut self.item.group,
             Some(Meaning::TransactionalId) => &mut self.item.transactional_id,
+            Some(Meaning::ErrorMessage) => &mut self.item.error_message,
             Some(Meaning::Key) => &mut self.key,
             _ => return,
         };

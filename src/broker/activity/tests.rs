@@ -1,0 +1,115 @@
+//! What the rings keep, and what makes room.
+
+use std::time::Duration;
+
+use super::rings::{CLIENT_ERRORS_MAX, CLIENTS_MAX, ERRORS_MAX, Membership, REQUESTS_MAX};
+use super::*;
+use ottla_protocol::error::ErrorCode;
+
+fn connection(id: &str) -> Membership {
+    let (listener, principal, software) = Default::default();
+    Membership::new(ClientKey {
+        id: id.to_owned(),
+        host: [127, 0, 0, 1].into(),
+        listener,
+        principal,
+        software,
+    })
+}
+
+fn failure(code: ErrorCode, topic: usize) -> Failure {
+    let subject = Some(Subject::Topic(topic.to_string()));
+    Failure { subject, ..Failure::new(FailureKind::Code(code as i16), Cause::Unknown) }
+}
+
+fn report_of(rings: &Rings, id: &str) -> ClientReport {
+    rings.report(Some(id), 0).clients.into_iter().find(|it| it.0.id == id).unwrap().1
+}
+
+#[test]
+fn a_client_that_has_left_keeps_its_counted_errors() {
+    let mut rings = Rings::default();
+    for now_ms in [10, 20, 30] {
+        let mut member = connection("app");
+        rings.add_error(&mut member, Some(0), failure(ErrorCode::MessageTooLarge, 0), now_ms);
+        rings.leave(&member, now_ms);
+    }
+    let report = report_of(&rings, "app");
+    assert_eq!((report.open_connections, report.total_connections), (0, 3));
+    assert!(matches!(report.errors[..], [ErrorEntry { count: 3, first_ms: 10, last_ms: 30, .. }]));
+}
+
+#[test]
+fn passing_clients_push_out_neither_a_connected_nor_a_failed_one() {
+    let (mut rings, mut failed) = (Rings::default(), connection("failed"));
+    rings.add_use(&mut connection("connected"), 0, &[], 0);
+    rings.add_error(&mut failed, Some(0), failure(ErrorCode::MessageTooLarge, 0), 0);
+    rings.leave(&failed, 0);
+    for number in 0..CLIENTS_MAX + 10 {
+        let mut member = connection(&number.to_string());
+        rings.add_error(&mut member, Some(0), failure(ErrorCode::NotCoordinator, 0), 1);
+        rings.leave(&member, 1);
+    }
+    let report = rings.report(None, 1);
+    assert_eq!((report.clients.len(), report.is_partial), (CLIENTS_MAX, true));
+    assert!(report.clients.iter().map(|it| it.1.errors.len()).sum::<usize>() <= ERRORS_MAX);
+    assert_eq!(report_of(&rings, "connected").open_connections, 1);
+    assert_eq!(report_of(&rings, "failed").errors.len(), 1);
+}
+
+#[test]
+fn a_forgotten_connection_does_not_count_against_a_new_entry() {
+    let (mut rings, mut old) = (Rings::default(), connection("app"));
+    rings.add_lookup(&mut old, 0);
+    for number in 0..CLIENTS_MAX {
+        rings.add_use(&mut connection(&number.to_string()), 0, &[], 1);
+    }
+    rings.add_use(&mut connection("app"), 0, &[], 2);
+    rings.leave(&old, 3);
+    assert_eq!(report_of(&rings, "app").open_connections, 1);
+}
+
+#[test]
+fn a_noisy_client_pushes_out_only_its_own_errors_and_topics() {
+    let (mut rings, mut noisy) = (Rings::default(), connection("noisy"));
+    rings.add_error(&mut connection("quiet"), Some(0), failure(ErrorCode::MessageTooLarge, 0), 0);
+    rings.add_use(&mut noisy, 11, &[Subject::Group("readers".into())], 0);
+    for topic in 0..ERRORS_MAX {
+        rings.add_use(&mut noisy, 0, &[Subject::Topic(topic.to_string())], 1);
+        rings.add_error(&mut noisy, Some(0), failure(ErrorCode::MessageTooLarge, topic), 1);
+    }
+    let report = report_of(&rings, "noisy");
+    assert_eq!(
+        (report.errors.len(), report_of(&rings, "quiet").errors.len()),
+        (CLIENT_ERRORS_MAX, 1)
+    );
+    assert!(report.subjects.len() < 20 && report.subjects[0] == Subject::Group("readers".into()));
+}
+
+#[test]
+fn like_requests_share_an_entry_and_the_oldest_make_room() {
+    let (mut rings, mut member) = (Rings::default(), connection("app"));
+    for api_key in (0..300).chain([1, 12, 1, 12, 1]) {
+        rings.add_request(
+            &mut member,
+            RequestEntry { api_key, count: 1, ..RequestEntry::default() },
+        );
+    }
+    let requests = report_of(&rings, "app").requests;
+    assert_eq!((requests.len(), requests[0].count, requests[1].count), (REQUESTS_MAX, 3, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_is_for_one_client_and_ends_by_itself() {
+    let clock = Clock::simulated(0);
+    let activity = Activity::new(&clock);
+    activity.report(Some("a"));
+    assert!(activity.is_watched(watch_slot("a")) && !activity.is_watched(watch_slot("b")));
+    clock.sleep(Duration::from_millis(WATCH_MS as u64)).await;
+    assert!(!activity.is_watched(watch_slot("a")));
+}
+
+#[test]
+fn a_long_name_is_cut_between_characters() {
+    assert_eq!(shorten(&"€".repeat(1000)), "€".repeat(TEXT_BYTES_MAX / 3));
+}

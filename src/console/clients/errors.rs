@@ -1,0 +1,319 @@
+//! A client's errors as sentences: what has happened, and what to do about it.
+
+use std::collections::BTreeMap;
+
+use super::census::{CONSUMER_KEYS, Sighting};
+use crate::text::NumberText;
+use crate::visit::Visit;
+use ottla_base::common::quoted;
+use ottla_broker::activity::{Cause, ClientKey, ErrorEntry, Failure, FailureKind, Subject};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_security::{AclOperation, ClientIdentity, Principal, Resource};
+
+/// Part of the reason with which a listener without TLS closes a connection that has it.
+const UNEXPECTED_TLS: &str = "speaks TLS, but";
+/// What consumers send besides [`CONSUMER_KEYS`].
+const SHARED_KEYS: &[ApiKey] = &[
+    ApiKey::Metadata,
+    ApiKey::FindCoordinator,
+    ApiKey::ListOffsets,
+    ApiKey::SyncGroup,
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::ShareAcknowledge,
+];
+const PRODUCER_KEYS: &[ApiKey] = &[
+    ApiKey::Produce,
+    ApiKey::InitProducerId,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::EndTxn,
+    ApiKey::TxnOffsetCommit,
+];
+
+pub struct ClientError {
+    failure: Failure,
+    pub api: Option<ApiKey>,
+    pub count: u64,
+    pub age_ms: i64,
+    pub first_age_ms: i64,
+    pub is_routine: bool,
+    /// Whether its cause is known to be gone.
+    pub is_solved: bool,
+    pub fact: String,
+    pub advice: String,
+}
+
+impl ClientError {
+    /// Joins the like errors of all nodes, and returns the latest first.
+    pub fn all_of(visit: &Visit, key: &ClientKey, sightings: &[Sighting]) -> Vec<Self> {
+        let entries =
+            sightings.iter().flat_map(|it| it.report.errors.iter().map(|entry| (it.now_ms, entry)));
+        let mut entries = Vec::from_iter(entries);
+        entries.sort_by_key(|(now_ms, entry)| now_ms - entry.last_ms);
+        let (mut errors, mut positions) = (Vec::new(), BTreeMap::new());
+        for (now_ms, entry) in entries {
+            let Failure { kind, subject, cause, .. } = &entry.failure;
+            let reason = entry.api_key.is_none().then(|| text_of(cause));
+            let position =
+                *positions.entry((entry.api_key, kind, subject, reason)).or_insert_with(|| {
+                    errors.push(Self::new(visit, key, entry, now_ms));
+                    errors.len() - 1
+                });
+            let error = &mut errors[position];
+            error.count += entry.count;
+            error.first_age_ms = error.first_age_ms.max(now_ms - entry.first_ms);
+        }
+        errors
+    }
+
+    fn new(visit: &Visit, key: &ClientKey, entry: &ErrorEntry, now_ms: i64) -> Self {
+        let (failure, api) =
+            (entry.failure.clone(), entry.api_key.and_then(|it| ApiKey::try_from(it).ok()));
+        let is_solved = is_solved(visit, key, &failure);
+        // So begins every client whose topic is created for it.
+        let is_creation = is_solved
+            && api == Some(ApiKey::Metadata)
+            && !matches!(failure.cause, Cause::Denial { .. });
+        let [fact, advice] = sentences(key, &failure);
+        let (age_ms, is_routine) = (now_ms - entry.last_ms, entry.is_routine() || is_creation);
+        Self {
+            failure,
+            api,
+            count: 0,
+            age_ms,
+            first_age_ms: 0,
+            is_routine,
+            is_solved,
+            fact,
+            advice,
+        }
+    }
+
+    pub fn name(&self) -> &'static str {
+        match self.failure.kind {
+            FailureKind::Code(code) => code_name(code),
+            FailureKind::Throttle => "throttled",
+            FailureKind::Login if text_of(&self.failure.cause).starts_with("TLS") => "TLS failed",
+            FailureKind::Login => "login failed",
+            _ if text_of(&self.failure.cause).contains(UNEXPECTED_TLS) => "TLS failed",
+            FailureKind::ConnectionLimit => "connection refused",
+            FailureKind::Idleness | FailureKind::Disconnection => "disconnected",
+        }
+    }
+
+    fn is_in(&self, lists: &[&[ApiKey]]) -> bool {
+        self.api.is_some_and(|api| lists.iter().any(|keys| keys.contains(&api)))
+    }
+
+    /// Whether other pages should mention it. The user of an admin tool has seen its error, and a
+    /// client may ask once whether a topic exists.
+    pub fn is_problem(&self) -> bool {
+        let is_question = self.api == Some(ApiKey::Metadata) && self.count < 2;
+        let is_of_application =
+            self.api.is_none() || self.is_in(&[CONSUMER_KEYS, PRODUCER_KEYS, SHARED_KEYS]);
+        let is_grave = matches!(self.failure.cause, Cause::Denial { .. })
+            || self.failure.code() == Some(ErrorCode::IllegalSaslState);
+        !self.is_routine && !self.is_solved && (is_grave || is_of_application && !is_question)
+    }
+
+    pub fn concerns_consumer_in(&self, group: &Subject) -> bool {
+        let subject = self.failure.subject.as_ref();
+        self.is_in(&[CONSUMER_KEYS, SHARED_KEYS])
+            && subject.is_none_or(|it| it == group || matches!(it, Subject::Topic(_)))
+    }
+}
+
+pub fn code_name(code: i16) -> &'static str {
+    ErrorCode::try_from(code).map_or("unknown error", ErrorCode::name)
+}
+
+fn text_of(cause: &Cause) -> &str {
+    if let Cause::Text(text) = cause { text.trim_end_matches('.') } else { "" }
+}
+
+fn is_solved(visit: &Visit, key: &ClientKey, failure: &Failure) -> bool {
+    match (&failure.cause, &failure.subject) {
+        _ if is_concealed(failure) => false,
+        (Cause::Denial { operation }, subject) => {
+            let client = Principal::parse(&key.principal)
+                .map(|principal| ClientIdentity { principal, host: key.host });
+            let (Some(authorizer), Some(client)) = (&visit.node.authorizer, client) else {
+                return false;
+            };
+            let resource = subject.as_ref().map_or(Resource::Cluster, Subject::resource);
+            AclOperation::from_code(*operation).is_some_and(|operation| {
+                authorizer.allows(&client, operation, resource)
+                    || operation == AclOperation::IdempotentWrite
+                        && authorizer.allows_writing_any_topic(&client)
+            })
+        }
+        (_, Some(Subject::Topic(name)))
+            if failure.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+        {
+            visit
+                .image()
+                .topic(name)
+                .is_some_and(|it| (failure.partition.unwrap_or(0) as usize) < it.partitions.len())
+        }
+        _ => false,
+    }
+}
+
+fn is_concealed(failure: &Failure) -> bool {
+    matches!(failure.cause, Cause::Denial { .. })
+        && failure.subject.as_ref().is_some_and(|it| it.resource().name().is_empty())
+}
+
+fn place_of(failure: &Failure) -> String {
+    match (&failure.subject, failure.partition) {
+        (Some(subject), _) if is_concealed(failure) => {
+            let kind = subject.resource().resource_type().to_string().to_lowercase();
+            format!("a {} that you may not describe", kind.replace('_', " "))
+        }
+        (Some(Subject::Topic(name)), Some(index)) => {
+            format!("partition {index} of the topic {}", quoted(name))
+        }
+        (Some(Subject::Topic(name)), None) => format!("the topic {}", quoted(name)),
+        (Some(Subject::Group(id)), _) => format!("the group {}", quoted(id)),
+        (Some(Subject::TransactionalId(id)), _) => format!("the transactional id {}", quoted(id)),
+        _ if failure.code() == Some(ErrorCode::DelegationTokenAuthorizationFailed) => {
+            "the token's owner".to_owned()
+        }
+        _ => "the cluster".to_owned(),
+    }
+}
+
+/// The fact and the advice.
+fn sentences(key: &ClientKey, failure: &Failure) -> [String; 2] {
+    let place = place_of(failure);
+    let (fact, advice) = match (&failure.cause, failure.code()) {
+        (Cause::Denial { operation }, _) => return denial_sentences(key, failure, *operation),
+        (Cause::Size { size_bytes, max_bytes }, _) => (
+            format!(
+                "A batch of {} bytes was over the limit of {} bytes for {place}.",
+                size_bytes.count_text(),
+                max_bytes.count_text()
+            ),
+            "Send smaller batches, compress them, or raise max.message.bytes of the topic.",
+        ),
+        (Cause::Range { offset, start, end }, _) => (
+            format!(
+                "Offset {offset} was out of range: {place} began at offset {start} and ended at {end}."
+            ),
+            match offset < start {
+                true => {
+                    "Retention or a deletion has removed those records. The consumer goes on as auto.offset.reset says, or stops until its offset is reset."
+                }
+                false => {
+                    "The topic may have been created anew. The consumer goes on as auto.offset.reset says, or stops until its offset is reset."
+                }
+            },
+        ),
+        (Cause::Delay { delay_ms }, _) => (
+            format!("It was over a quota, and was throttled for {}.", delay_ms.duration_text()),
+            "Slow the client down, or raise the quota of its user or client id with kafka-configs.",
+        ),
+        (_, Some(ErrorCode::UnknownTopicOrPartition)) if failure.subject.is_some() => (
+            format!("It asked for {place}, which did not exist."),
+            "Check the name, or create it. A topic is created on first use only if both the client and auto.create.topics.enable allow that.",
+        ),
+        (cause, Some(code)) => {
+            let text = Some(text_of(cause))
+                .filter(|it| !it.is_empty())
+                .unwrap_or(code.exception().1.trim_end_matches('.'));
+            let place =
+                if failure.subject.is_some() { format!(" for {place}") } else { String::new() };
+            (format!("A request{place} failed: {text}."), advice_for(code))
+        }
+        (cause, None) => connection_sentences(&key.listener, failure.kind, text_of(cause)),
+    };
+    [fact, advice.to_owned()]
+}
+
+fn denial_sentences(key: &ClientKey, failure: &Failure, operation: i8) -> [String; 2] {
+    let (principal, place) = (&key.principal, place_of(failure));
+    let operation = AclOperation::from_code(operation).unwrap_or(AclOperation::All);
+    // Clients stop at the first denial, which is seldom of the right that they are after.
+    let right = match (operation, &failure.subject) {
+        (AclOperation::Describe, Some(Subject::Topic(_))) => {
+            format!("READ (to consume) or WRITE (to produce) on {place}; both include DESCRIBE")
+        }
+        (AclOperation::Describe, Some(Subject::Group(_))) => {
+            format!("READ on {place}, which includes DESCRIBE")
+        }
+        (AclOperation::Describe, Some(Subject::TransactionalId(_))) => {
+            format!("WRITE on {place}, which includes DESCRIBE")
+        }
+        (AclOperation::IdempotentWrite, _) => "WRITE on its topic, which suffices".to_owned(),
+        _ => format!("{operation} on {place}"),
+    };
+    [
+        format!("{principal} lacks the right {operation} on {place}."),
+        format!(
+            "With kafka-acls, add an ACL that allows {principal} {right}. An ACL that denies it must go."
+        ),
+    ]
+}
+
+fn connection_sentences(listener: &str, kind: FailureKind, reason: &str) -> (String, &'static str) {
+    match kind {
+        _ if reason.contains(UNEXPECTED_TLS) => (
+            format!("It spoke TLS to the listener {listener}, which has no TLS."),
+            "Turn TLS off in its security.protocol, or give it the port of a listener with TLS.",
+        ),
+        FailureKind::Login if reason.starts_with("TLS") => (
+            format!(
+                "Its TLS handshake on the listener {listener} failed: {}.",
+                reason.split_once(": ").map_or(reason, |it| it.1)
+            ),
+            "Check that its security.protocol is SSL or SASL_SSL, and that each side trusts the other's certificate.",
+        ),
+        FailureKind::Login if reason.ends_with("instead of SaslHandshake") => (
+            format!("It did not log in, which the listener {listener} requires."),
+            "Set its security.protocol to SASL_PLAINTEXT or SASL_SSL, with a mechanism, a user and a password.",
+        ),
+        FailureKind::Login => (
+            format!("Its login on the listener {listener} failed ({reason})."),
+            "Check its user, password, sasl.mechanism and security.protocol.",
+        ),
+        FailureKind::ConnectionLimit => (
+            format!("Its connection was refused: {reason}."),
+            "Let the application reuse its clients, or raise that limit.",
+        ),
+        _ => (
+            format!("The broker closed its connection ({reason})."),
+            "If this repeats, check that it is a Kafka client with the listener's security.protocol.",
+        ),
+    }
+}
+
+fn advice_for(code: ErrorCode) -> &'static str {
+    use ErrorCode as E;
+    match code {
+        E::IllegalSaslState => {
+            "It tries to log in where no login is due. Take SASL out of its security.protocol, or use another listener."
+        }
+        E::NotEnoughReplicas | E::NotEnoughReplicasAfterAppend => {
+            "Start the missing brokers, or lower min.insync.replicas of the topic."
+        }
+        E::UnknownMemberId | E::IllegalGeneration | E::FencedMemberEpoch => {
+            "The group went on without this member. Check that it polls within max.poll.interval.ms."
+        }
+        E::FencedInstanceId | E::UnreleasedInstanceId => {
+            "Give each consumer its own group.instance.id."
+        }
+        E::InconsistentGroupProtocol => {
+            "Give all members of the group the same protocol and a common assignment strategy."
+        }
+        E::InvalidSessionTimeout => {
+            "Keep session.timeout.ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms."
+        }
+        E::ProducerFenced | E::InvalidProducerEpoch => {
+            "Give each producer its own transactional.id, and end transactions within transaction.timeout.ms."
+        }
+        E::UnknownTopicId => "The topic was deleted. Restart the client if it does not notice.",
+        _ if code.is_retriable() => "Clients try again by themselves. If it lasts, see Cluster.",
+        _ => "Trying again will not help, so change what the client sends.",
+    }
+}
