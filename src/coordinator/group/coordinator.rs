@@ -16,6 +16,7 @@ use super::decider::{DeletionProgress, GroupResponse};
 use super::delete::DeleteGroup;
 use super::describe::DescribeClassicGroup;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
+use super::history::RebalanceHistory;
 use super::machine::{GroupEffect, GroupInputs};
 use super::membership::{JOIN_EPOCH, Sender};
 use super::metrics::GroupCounts;
@@ -54,6 +55,7 @@ struct GroupCoordinatorInner {
     headroom: Headroom,
     authorizer: OnceLock<Arc<dyn Authorizer>>,
     share_syncs: ShareSyncs,
+    history: RebalanceHistory,
 }
 
 impl GroupCoordinator {
@@ -78,6 +80,7 @@ impl GroupCoordinator {
             shards,
             headroom,
             share_syncs: ShareSyncs::default(),
+            history: RebalanceHistory::default(),
             authorizer,
         };
         Self { inner: Arc::new(inner) }
@@ -95,6 +98,10 @@ impl GroupCoordinator {
 
     pub(super) fn share_syncs(&self) -> &ShareSyncs {
         &self.inner.share_syncs
+    }
+
+    pub(super) fn history(&self) -> &RebalanceHistory {
+        &self.inner.history
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -324,6 +331,7 @@ impl GroupCoordinator {
                 self.sync_share_state(group_id, &self.take_share_turn(group_id).await).await?;
             }
         }
+        self.history().forget(group_id);
         Ok(())
     }
 
@@ -406,6 +414,12 @@ impl GroupCoordinatorInner {
                 if let Some(inner) = inner.upgrade() {
                     GroupCoordinator { inner }.spawn_share_sync(group_id);
                 }
+            }
+            GroupEffect::RebalanceStarted(ref start) | GroupEffect::MemberLost(ref start) => {
+                if let Some(inner) = inner.upgrade() {
+                    inner.history.record(start, inner.env.clock.wall_ms());
+                }
+                report(effect);
             }
             effect => report(effect),
         });

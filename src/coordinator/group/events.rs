@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
+use super::history::FormerMember;
 use super::machine::GroupEffect;
 use super::types::{GroupId, MemberId};
 use ottla_base::common::truncate_chars;
@@ -31,9 +34,10 @@ pub struct RebalanceCause {
     pub member_id: Option<MemberId>,
     /// The reason that this member sent in its request (KIP-800).
     pub client_reason: Option<Arc<str>>,
+    pub former_member: Option<FormerMember>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RebalanceReason {
     Join,
     Leave,
@@ -55,7 +59,7 @@ impl RebalanceReason {
         RebalanceCause { member_id: Some(member_id.clone()), ..self.into() }
     }
 
-    fn description(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Join => "a member joined",
             Self::Leave => "a member left",
@@ -76,7 +80,7 @@ impl RebalanceReason {
 
 impl From<RebalanceReason> for RebalanceCause {
     fn from(reason: RebalanceReason) -> Self {
-        Self { reason, member_id: None, client_reason: None }
+        Self { reason, member_id: None, client_reason: None, former_member: None }
     }
 }
 
@@ -110,11 +114,11 @@ impl GroupEffect {
             Self::OffsetsDeleted { count } => metrics.offset_deletions.inc_by(count as u64),
             Self::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
             // The coordinator executes these effects itself; there is nothing to report.
-            Self::ResolveRegexes { .. } | Self::SyncShareState(_) => {}
+            Self::ResolveRegexes { .. } | Self::SyncShareState(_) | Self::MemberLost(_) => {}
         }
     }
 }
 
-fn truncate_for_log(text: &str) -> &str {
+pub(super) fn truncate_for_log(text: &str) -> &str {
     truncate_chars(text, TEXT_CHARS_MAX)
 }

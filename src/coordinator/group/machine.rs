@@ -44,6 +44,8 @@ impl GroupInputs {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupEffect {
     RebalanceStarted(RebalanceStart),
+    /// A classic group has lost a member during a rebalance that something else had started.
+    MemberLost(RebalanceStart),
     RebalanceCompleted,
     /// A group's epoch was bumped. As in Kafka, bumps for removed members are not counted.
     EpochBumped(GroupType),

@@ -33,6 +33,7 @@
 //! - `describe.rs`, `delete.rs`: describing, listing and deleting groups.
 //! - `ahead.rs`: expires offsets and members at once, when a test lets time pass.
 //! - `events.rs`, `metrics.rs`: log lines, counters and gauges.
+//! - `overview.rs`, `history.rs`: groups of all kinds in one shape, and their last rebalances.
 //! - `tests/`: unit tests and, in `tests/sim/`, a simulation with slow journals and failovers.
 //!
 //! # Invariants
@@ -55,11 +56,13 @@ mod delete;
 mod describe;
 mod error;
 mod events;
+mod history;
 mod kafka_replay;
 mod machine;
 mod membership;
 mod metrics;
 mod offsets;
+mod overview;
 mod record;
 pub mod share;
 mod state;
@@ -71,9 +74,12 @@ mod types;
 
 pub use coordinator::{GroupCoordinator, GroupEffectHandler};
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
+pub use events::RebalanceReason;
+pub use history::Rebalance;
 pub use kafka_replay::KafkaReplay;
 pub use membership::{Assignment, MembershipError};
 pub use offsets::GroupOffset;
+pub use overview::{GroupOverview, GroupPartition, MemberOverview};
 pub use types::{
     ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, FetchedOffset,
     FetchedTopicOffsets, GroupId, HeartbeatParams, JoinGroupError, JoinParams, JoinProtocol,

@@ -26,6 +26,6 @@ mod sync;
 pub use group::{ClassicGroup, ClassicGroups, ClassicMember};
 #[cfg(test)]
 pub use join::JoinTicket;
-pub use subscription::CONSUMER_PROTOCOL_TYPE;
+pub use subscription::{CONSUMER_PROTOCOL_TYPE, parse_topics};
 #[cfg(test)]
 pub use sync::SyncTicket;

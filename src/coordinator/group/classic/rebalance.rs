@@ -20,6 +20,9 @@ impl GroupDecider<'_> {
         cause: RebalanceCause,
     ) {
         if group.state == ClassicGroupState::PreparingRebalance {
+            if cause.reason == RebalanceReason::Leave {
+                self.report(GroupEffect::MemberLost, group, cause);
+            }
             self.complete_if_all_joined(group);
         } else {
             self.prepare_rebalance(group, cause);
@@ -35,12 +38,21 @@ impl GroupDecider<'_> {
         }
     }
 
+    fn report(
+        &mut self,
+        effect: fn(RebalanceStart) -> GroupEffect,
+        group: &ClassicGroup,
+        cause: RebalanceCause,
+    ) {
+        let (group_id, epoch) = (group.id.clone(), group.generation_id.wrapping_add(1));
+        let cause = self.with_former_member(&group_id, cause);
+        let rebalance = RebalanceStart { group_id, protocol: CLASSIC_TYPE, epoch, cause };
+        self.decision.effects.push(effect(rebalance));
+    }
+
     /// Moves to `PreparingRebalance`, in which all members must rejoin. Parked syncs are rejected.
     pub fn prepare_rebalance(&mut self, group: &mut ClassicGroup, cause: RebalanceCause) {
-        let group_id = group.id.clone();
-        let epoch = group.generation_id.wrapping_add(1);
-        let rebalance = RebalanceStart { group_id, protocol: CLASSIC_TYPE, epoch, cause };
-        self.decision.effects.push(GroupEffect::RebalanceStarted(rebalance));
+        self.report(GroupEffect::RebalanceStarted, group, cause);
         if group.state == ClassicGroupState::CompletingRebalance {
             self.reset_assignments(group, &RetriableGroupError::RebalanceInProgress.into());
         }
@@ -86,6 +98,13 @@ impl GroupDecider<'_> {
         };
         let absent: Vec<MemberId> =
             group.members.values().filter(is_absent).map(|member| member.id.clone()).collect();
+        if let Some(first) = absent.first() {
+            self.report(
+                GroupEffect::MemberLost,
+                group,
+                RebalanceReason::JoinTimeout.caused_by(first),
+            );
+        }
         for member_id in &absent {
             group.remove_member(member_id);
             self.cancel_session_timer(group, member_id);
@@ -201,10 +220,11 @@ impl GroupDecider<'_> {
                 return;
             }
             self.remove_member(group, member_id);
+            let cause = RebalanceReason::SessionTimeout.caused_by(member_id);
             if group.state != ClassicGroupState::PreparingRebalance {
-                let cause = RebalanceReason::SessionTimeout.caused_by(member_id);
                 return self.prepare_rebalance(group, cause);
             }
+            self.report(GroupEffect::MemberLost, group, cause);
         }
         if group.state == ClassicGroupState::PreparingRebalance && group.have_all_members_joined() {
             self.complete_join(group);

@@ -44,6 +44,7 @@ impl GroupDecider<'_> {
         members: &BTreeSet<MemberId>,
         cause: RebalanceCause,
     ) -> Result<(), GroupError> {
+        let cause = self.with_former_member(&draft.id, cause);
         draft.bump_epoch(hash_topics(&K::topics(&draft.group), &self.image), cause);
         if draft.group.members.is_empty() {
             // Timestamp 0 exempts the next member from the assignment interval.

@@ -29,5 +29,7 @@ mod watch;
 pub(super) use describe::DescribeStreamsGroup;
 pub use describe::{StreamsGroupDescription, TopologyDescriptionParams};
 pub(super) use record::StreamsChange;
+pub(super) use state::Streams;
+pub(super) use tasks::TaskRole;
 pub use types::{StatusCode, StreamsHeartbeatParams, StreamsHeartbeatResult};
 pub(super) use watch::StreamsWatch;
