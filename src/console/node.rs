@@ -1,7 +1,7 @@
 //! The console of one broker. It runs pages, and answers the queries of other brokers' pages.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -30,8 +30,12 @@ const QUERIES: [&[QueryRoute]; 8] = [
     transactions::QUERIES,
 ];
 
+/// Returns the days that each TLS listener's certificate has left.
+type CertificateSource = Box<dyn Fn() -> Vec<(String, f64)> + Send + Sync>;
+
 pub struct ConsoleNode {
     pub broker: Arc<Broker>,
+    pub certificates: OnceLock<CertificateSource>,
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) peers: BrokerPeers,
@@ -87,11 +91,13 @@ impl ConsoleNode {
             dispatcher: Dispatcher::new(broker.clone(), authorizer.clone()),
             authorizer,
             peers,
+            certificates: OnceLock::new(),
             survey: Default::default(),
             records: Default::default(),
             page_turns: Arc::new(Semaphore::new(TURNS)),
             query_turns: Arc::new(Semaphore::new(TURNS)),
         });
+        survey::register_gauges(&node);
         let weak = Arc::downgrade(&node);
         broker.console_queries.get_or_init(|| {
             Box::new(move |message| {
@@ -108,7 +114,7 @@ impl ConsoleNode {
         let found = Route::find(&params.path, is_post);
         frame.section = Some(found.map_or("", |(section, _)| section));
         let turns = self.page_turns.clone();
-        let visit = Visit { node: self, client: Some(client), params, frame };
+        let visit = Visit { client: Some(client), params, frame, ..Visit::of_node(self) };
         let serving = run_blocking(visit, turns, move |visit| {
             let result = match found {
                 None => Err(PageError::not_found("There is no page at this address.")),
@@ -124,6 +130,10 @@ impl ConsoleNode {
 
     async fn answer_query(self: Arc<Self>, message: Bytes) -> Option<Bytes> {
         let QueryMessage { user, name, json } = serde_json::from_slice(&message).ok()?;
+        // The metrics of lag need this one query even where the pages are off.
+        if name != survey::LogsQuery::NAME && !self.broker.config.load().console_access().is_on() {
+            return None;
+        }
         let route = QUERIES.into_iter().flatten().find(|route| route.0 == name)?;
         let client =
             user.map(|(name, host)| ClientIdentity { principal: Principal::user(name), host });

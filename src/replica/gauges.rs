@@ -72,6 +72,10 @@ fn report_directories(log_dirs: &LogDirectories, page: &mut MetricsPage) {
         page.put_labelled(ScrapedMetric::LogDirectoryOffline, &[&label], u8::from(is_offline));
         page.put_labelled(ScrapedMetric::LogDirectoryCordoned, &[&label], u8::from(is_cordoned));
         cordoned += usize::from(is_cordoned);
+        if !is_offline && let Some(space) = log_dirs.disk_space(path) {
+            page.put_labelled(ScrapedMetric::LogDirectoryFree, &[&label], space.usable_bytes);
+            page.put_labelled(ScrapedMetric::LogDirectoryCapacity, &[&label], space.total_bytes);
+        }
     }
     page.put(ScrapedMetric::CordonedLogDirectories, cordoned);
 }

@@ -296,6 +296,14 @@ scraped! {
     gauge ShareInFlightRanges["group", "partition", "topic"]: "kafka_server_sharepartitionmetrics_inflightbatchcount";
     /// Records whose lock has expired.
     counter ShareExpiredLocks["group", "partition", "topic"]: "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
+    /// Records after a group's committed offsets. Its coordinator reports them.
+    gauge GroupLag["group", "topic"]: "ottla_group_lag_records";
+    /// The age of the oldest record that a group is to read next.
+    gauge GroupLagTime["group", "topic"]: "ottla_group_lag_seconds";
+    /// The greatest such age in the partitions that are assigned to a member, or 0.
+    gauge GroupLagTimeMax: "ottla_group_max_lag_seconds";
+    /// Pairs of group and topic whose lag is left out, because there are too many or a leader is silent.
+    gauge GroupLagsOmitted: "ottla_group_lags_omitted";
     /// Offsets below the high watermark that a share group has not finished.
     gauge ShareLag["group", "partition", "topic"]: "ottla_share_partition_lag";
     /// Records whose dead letter has not been written yet.
@@ -327,6 +335,10 @@ scraped! {
     gauge PartitionAtMinIsr["partition", "topic"]: "kafka_cluster_partition_atminisr";
     /// Offsets that open transactions withhold from read_committed consumers.
     gauge LastStableOffsetLag["partition", "topic"]: "kafka_cluster_partition_laststableoffsetlag";
+    /// Bytes that are free on the disk of a log directory that is online.
+    gauge LogDirectoryFree["logDirectory"]: "ottla_log_directory_free_bytes";
+    /// The size of the disk of a log directory that is online.
+    gauge LogDirectoryCapacity["logDirectory"]: "ottla_log_directory_capacity_bytes";
     /// 1 if a log directory is offline.
     gauge LogDirectoryOffline["logDirectory"]: "kafka_log_logmanager_logdirectoryoffline";
     /// 1 if a log directory is cordoned and accepts no new partitions.

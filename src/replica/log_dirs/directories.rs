@@ -145,6 +145,10 @@ impl LogDirectories {
         self.dirs.iter().filter(|dir| predicate(dir)).map(ManagedLogDir::id).collect()
     }
 
+    pub(crate) fn disk_space(&self, path: &std::path::Path) -> Option<DiskSpace> {
+        self.env.files.disk_space(path).ok()
+    }
+
     pub(crate) fn settings(&self) -> Arc<DirectorySettings> {
         self.settings.load_full()
     }

@@ -70,6 +70,18 @@ impl Partition {
         })
     }
 
+    /// Calls `inspect` under the lock with the log, its last stable offset and its high watermark, if
+    /// this broker is the leader and knows them.
+    pub fn with_leader_log<R>(&self, inspect: impl FnOnce(&Log, Offset, Offset) -> R) -> Option<R> {
+        self.with_state(|state, _| {
+            let (high_watermark, is_lagging) =
+                (state.high_watermark(), state.is_high_watermark_lagging());
+            let log = state.leader_log().ok().filter(|_| !is_lagging)?;
+            let stable_offset = last_stable_offset(log, high_watermark);
+            Some(inspect(log, stable_offset, high_watermark))
+        })
+    }
+
     /// When the producer of the oldest open transaction last wrote, if this broker is the leader.
     pub(crate) fn oldest_transaction_ms(&self) -> Option<i64> {
         self.with_state(|state, _| {

@@ -1,0 +1,124 @@
+//! One group: what is wrong with it, and its lag, members and rebalances.
+
+use askama::Template;
+
+use super::lag_findings::{self, TransactionNames, deletion_text};
+use super::{find_group, member_findings, names_text, ranges_text, restrict, state_tone, troubles};
+use crate::page::PageResult;
+use crate::params::Pager;
+use crate::parts::{Chart, Finding};
+use crate::survey::{GroupSurvey, History, Lag, LogsQuery, PartitionLag, Survey};
+use crate::text::NumberText;
+use crate::visit::Visit;
+use crate::{Params, clients};
+use ottla_base::common::BrokerId;
+use ottla_coordinator::group::{GroupOverview, MemberOverview, Rebalance};
+use ottla_security::{AclOperation, Resource};
+
+const FINDINGS_MAX: usize = 10;
+const MEMBERS_MAX: usize = 500;
+
+#[derive(Template)]
+#[template(path = "groups/group.html")]
+struct GroupPage<'a> {
+    params: &'a Params,
+    group: &'a GroupOverview,
+    tone: &'static str,
+    coordinator: BrokerId,
+    findings: Vec<Finding>,
+    silent_nodes: Vec<BrokerId>,
+    lag: Option<Lag>,
+    chart: Chart,
+    partitions: Vec<(&'a str, &'a PartitionLag)>,
+    pager: Pager,
+    members: &'a [MemberOverview],
+    has_all_topics: bool,
+    may_reset: bool,
+    may_see_rebalances: bool,
+    now_ms: i64,
+}
+
+/// A consumer that is refused never creates its group, so this page has findings too.
+#[derive(Template)]
+#[template(path = "groups/missing.html")]
+struct MissingPage<'a> {
+    id: &'a str,
+    findings: Vec<Finding>,
+}
+
+pub fn show(visit: &Visit) -> PageResult {
+    let (params, id, found) = (&visit.params, visit.params.get("id"), find_group(visit)?);
+    let mut findings = clients::findings_of_group(visit, id);
+    let Some((coordinator, overview)) = found else {
+        return Ok(visit.frame.render(404, id, true, &MissingPage { id, findings }));
+    };
+    let (logs, now_ms) = (LogsQuery::of([&overview]).ask(visit), visit.now_ms());
+    let mut group = GroupSurvey::new(overview, &logs, now_ms);
+    group.follow(&Survey::recent(visit));
+    let has_all_topics = restrict(visit, &mut group);
+    let (transactions, overview) = (TransactionNames::of(visit, &group), &group.overview);
+    findings.extend(troubles(&group, &transactions, now_ms));
+    if has_all_topics {
+        findings.extend(member_findings::notes(&group));
+    }
+    findings.extend(
+        group.topics.iter().flat_map(|it| {
+            lag_findings::notes(it, overview.kind == "share", &transactions, now_ms)
+        }),
+    );
+    findings.sort_by_key(|it| it.severity);
+    findings.truncate(FINDINGS_MAX);
+    let mut partitions = Vec::from_iter(
+        group
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it))),
+    );
+    if params.get("sort") == "lag" {
+        partitions.sort_by_key(|it| it.1.lag.map_or(1, |lag| -lag.records));
+    }
+    let page = GroupPage {
+        params,
+        group: overview,
+        tone: state_tone(&overview.state),
+        coordinator,
+        findings,
+        silent_nodes: logs.silent_nodes,
+        lag: group.topics.iter().filter_map(|it| it.lag).reduce(Lag::plus),
+        chart: History::chart(group.topics.iter().map(|it| &it.history), "Lag"),
+        pager: params.paginate(&mut partitions),
+        partitions,
+        members: &overview.members[..overview.members.len().min(MEMBERS_MAX)],
+        has_all_topics,
+        may_reset: overview.foreign_protocol.is_none()
+            && visit.may_change(AclOperation::Read, Resource::Group(id)),
+        may_see_rebalances: visit.allows(AclOperation::Describe, Resource::Cluster),
+        now_ms,
+    };
+    visit.live_page(id, &page)
+}
+
+impl GroupPage<'_> {
+    fn owner(&self, partition: &PartitionLag) -> Option<&MemberOverview> {
+        self.group.members.get(partition.position.owner?)
+    }
+
+    fn last_commit(&self, partition: &PartitionLag) -> String {
+        partition
+            .position
+            .commit_ms
+            .map_or("–".to_owned(), |ms| self.now_ms.saturating_sub(ms).ago_text())
+    }
+
+    fn deletion(&self, partition: &PartitionLag) -> String {
+        partition.deletion(self.now_ms).map_or("–".to_owned(), |it| deletion_text(it.0))
+    }
+
+    fn assignment(&self, member: &MemberOverview) -> String {
+        names_text(member.assignment.iter().map(|it| format!("{} ({})", it.0, ranges_text(&it.1))))
+    }
+
+    fn client(&self, rebalance: &Rebalance) -> &str {
+        member_findings::client_of(self.group, rebalance).unwrap_or_default()
+    }
+}

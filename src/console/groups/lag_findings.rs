@@ -1,0 +1,297 @@
+//! What a group's offsets in one topic say about its consumers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::ranges_text;
+use crate::node::Query;
+use crate::page::PageResult;
+use crate::parts::Finding;
+use crate::parts::Severity::{Fault, Note, Warning};
+use crate::survey::{GroupSurvey, PartitionLag, TopicLag};
+use crate::text::{NumberText, link};
+use crate::visit::Visit;
+use ottla_base::common::{ProducerId, quoted};
+use ottla_coordinator::txn::TxnFilter;
+use ottla_security::{AclOperation, Resource};
+
+/// A record that has waited less than this is simply on its way.
+const DELAY_MS: i64 = 10_000;
+/// Twice the longest usual time between commits, which is that of Kafka Streams.
+const STALL_MS: i64 = 60_000;
+/// A deletion is near within this time, or once a record has waited four fifths of its life.
+const DELETION_NEAR_MS: i64 = 3_600_000;
+
+/// Asks for the transactional ids of producers.
+#[derive(Serialize, Deserialize)]
+pub struct TransactionNames(BTreeSet<i64>);
+
+impl TransactionNames {
+    pub fn of(visit: &Visit, group: &GroupSurvey) -> BTreeMap<i64, String> {
+        let held = group.topics.iter().flat_map(|it| &it.partitions).filter(|it| is_held(it));
+        let query = Self(held.filter_map(|it| it.log?.open_producer).collect());
+        if query.0.is_empty() {
+            return BTreeMap::new();
+        }
+        visit.ask_all(&query).by_node.into_iter().flat_map(|it| it.1).collect()
+    }
+}
+
+impl Query for TransactionNames {
+    const NAME: &'static str = "transaction-names";
+    type Answer = Vec<(i64, String)>;
+
+    fn answer(&self, visit: &Visit) -> PageResult<Self::Answer> {
+        let producer_ids = self.0.iter().copied().map(ProducerId).collect();
+        let filter = TxnFilter { producer_ids, longer_than_ms: -1, ..Default::default() };
+        let mut listings =
+            visit.wait(|broker| async move { broker.txns.list(filter).await })?.unwrap_or_default();
+        listings.retain(|it| {
+            visit.allows(AclOperation::Describe, Resource::TransactionalId(&it.transactional_id))
+        });
+        Ok(listings.iter().map(|it| (it.producer_id.0, it.transactional_id.to_string())).collect())
+    }
+}
+
+/// Returns the first partition that passes the test, and the words that name all that do.
+fn select(
+    topic: &TopicLag,
+    test: impl Fn(&PartitionLag) -> bool,
+) -> Option<(&PartitionLag, String)> {
+    let first = topic.partitions.iter().find(|it| test(it))?;
+    let indexes =
+        Vec::from_iter(topic.partitions.iter().filter(|it| test(it)).map(|it| it.position.index));
+    let plural = if indexes.len() == 1 { "" } else { "s" };
+    Some((first, format!("partition{plural} {} of {}", ranges_text(&indexes), quoted(&topic.name))))
+}
+
+fn wait_ms(partition: &PartitionLag) -> i64 {
+    partition.lag.and_then(|it| it.time_ms).unwrap_or(0)
+}
+
+/// A group that has committed beyond the stable offset reads uncommitted records, and is not held.
+fn is_held(partition: &PartitionLag) -> bool {
+    partition.log.is_some_and(|log| {
+        log.open_producer.is_some()
+            && (partition.position.offset.is_none()
+                || partition.backlog.first_offset == Some(log.stable_offset))
+    })
+}
+
+fn is_held_for_long(partition: &PartitionLag) -> bool {
+    is_held(partition) && partition.position.owner.is_some() && wait_ms(partition) >= DELAY_MS
+}
+
+/// Whether the next record had already waited when its member last committed.
+fn is_behind(partition: &PartitionLag, now_ms: i64) -> bool {
+    let commit_ms = partition.position.commit_ms.unwrap_or(now_ms);
+    let has_waited =
+        partition.backlog.first_ms.is_some_and(|it| commit_ms.saturating_sub(it) >= DELAY_MS / 2);
+    has_waited && partition.position.owner.is_some() && !is_held(partition)
+}
+
+fn is_deletion_near(partition: &PartitionLag, now_ms: i64) -> bool {
+    let waited_ms = wait_ms(partition);
+    // A member that keeps up is in no danger, however short the retention is.
+    let near_ms = if partition.position.owner.is_some() {
+        DELETION_NEAR_MS.min(waited_ms)
+    } else {
+        DELETION_NEAR_MS
+    };
+    let is_read =
+        partition.position.commit_ms.is_some_and(|it| now_ms.saturating_sub(it) < STALL_MS)
+            && waited_ms < DELAY_MS;
+    partition.deletion(now_ms).is_some_and(|(left_ms, _)| {
+        left_ms <= if is_read { waited_ms } else { near_ms.max(waited_ms / 4) }
+    })
+}
+
+pub fn troubles(
+    topic: &TopicLag,
+    transactions: &BTreeMap<i64, String>,
+    now_ms: i64,
+) -> impl Iterator<Item = Finding> + use<> {
+    let unknown = topic.partitions.is_empty().then(|| {
+        Warning.finding(
+            format!("It subscribes to the topic {}, which does not exist.", quoted(&topic.name)),
+            "Check the name in the consumer, or create the topic.",
+        )
+    });
+    let as_warning = |finding| Finding { severity: Warning, ..finding };
+    let held = held(topic, transactions, is_held_for_long).map(as_warning);
+    let deletion = deletion(topic, now_ms, |it| is_deletion_near(it, now_ms)).map(as_warning);
+    [unknown, lost(topic), beyond_end(topic), held, slow(topic, now_ms), deletion]
+        .into_iter()
+        .flatten()
+}
+
+fn lost(topic: &TopicLag) -> Option<Finding> {
+    let (first, place) = select(topic, |it| it.lost_count() > 0)?;
+    let count = topic.partitions.iter().map(PartitionLag::lost_count).fold(0, i64::saturating_add);
+    let (offset, log) = first.position.offset.zip(first.log)?;
+    Some(Fault.finding(
+        format!("Unread records in {place} are already lost: up to {} deleted before the group got there.", count.count_text() + if count == 1 { " was" } else { " were" }),
+        format!(
+            "Its offset {offset} is out of range, since partition {} now begins at {}. A consumer then follows auto.offset.reset, and with “latest” skips the remaining records too. Reset the offsets to the earliest, and consider a longer retention.",
+            log.index, log.start_offset
+        ),
+    ))
+}
+
+fn beyond_end(topic: &TopicLag) -> Option<Finding> {
+    let (first, place) =
+        select(topic, |it| it.log.is_some_and(|log| it.position.offset > Some(log.end_offset)))?;
+    let (offset, log) = first.position.offset.zip(first.log)?;
+    Some(Fault.finding(
+        format!("Its offset is out of range in {place}: it has committed {offset}, but partition {} ends at {}.", log.index, log.end_offset),
+        "A consumer then follows auto.offset.reset, and may skip records. Reset the offsets.",
+    ))
+}
+
+fn held(
+    topic: &TopicLag,
+    transactions: &BTreeMap<i64, String>,
+    test: fn(&PartitionLag) -> bool,
+) -> Option<Finding> {
+    let producer = topic.partitions.iter().find(|it| test(it))?.log?.open_producer?;
+    let (first, place) = select(topic, |it| {
+        test(it) && it.log.is_some_and(|log| log.open_producer == Some(producer))
+    })?;
+    let name = transactions.get(&producer).map_or("An open transaction".to_owned(), |id| {
+        format!("The open transaction {}", quoted(id))
+    });
+    let advice = format!(
+        "They get nothing from offset {} of partition {} on until it ends. Have its producer commit or abort it.",
+        first.log?.stable_offset, first.position.index
+    );
+    Some(
+        Note.finding(format!("{name} holds back read_committed consumers in {place}."), advice)
+            .at("transactions"),
+    )
+}
+
+fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
+    let silence_ms =
+        |it: &PartitionLag| it.position.commit_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
+    let is_stalled = |it: &PartitionLag| {
+        it.position.owner.is_some() && !is_held(it) && wait_ms(it).min(silence_ms(it)) >= STALL_MS
+    };
+    if let Some((first, place)) = select(topic, is_stalled) {
+        return Some(Warning.finding(
+            format!("It has committed nothing for {} in {place}, although records wait there.", silence_ms(first).duration_text()),
+            "Unless the member has only just started, it is stuck on a record, too slow or paused, or does not commit. Look at its log.",
+        ));
+    }
+    let lag = topic.lag.filter(|_| {
+        topic.partitions.iter().any(|it| is_behind(it, now_ms)) && topic.history.is_growing()
+    })?;
+    Some(Warning.finding(
+        format!(
+            "It is too slow for {}: its lag has grown to {}, or {}.",
+            quoted(&topic.name),
+            lag.records.count_of("record"),
+            lag.age_text()
+        ),
+        speed_advice(topic),
+    ))
+}
+
+fn speed_advice(topic: &TopicLag) -> &'static str {
+    let owners = BTreeSet::from_iter(topic.partitions.iter().map(|it| it.position.owner));
+    if owners.len() < topic.partitions.len() {
+        "To catch up, process records faster or start more members."
+    } else {
+        "To catch up, process records faster or add both partitions and members."
+    }
+}
+
+/// `in 3 days`
+pub fn deletion_text(left_ms: i64) -> String {
+    if left_ms < 2000 {
+        "at any moment".to_owned()
+    } else {
+        format!("in {}", left_ms.duration_text())
+    }
+}
+
+fn deletion(
+    topic: &TopicLag,
+    now_ms: i64,
+    test: impl Fn(&PartitionLag) -> bool,
+) -> Option<Finding> {
+    let (left_ms, setting) =
+        topic.partitions.iter().filter(|it| test(it)).filter_map(|it| it.deletion(now_ms)).min()?;
+    let condition =
+        if setting == "retention.bytes" && left_ms > 0 { ", at the present rate" } else { "" };
+    let fact = format!(
+        "Retention can delete unread records of {} {}{condition}.",
+        quoted(&topic.name),
+        deletion_text(left_ms)
+    );
+    Some(
+        Note.finding(
+            fact,
+            format!("Let the group catch up before then, or raise the topic's {setting}."),
+        )
+        .at(link("settings", &[("topic", &topic.name)])),
+    )
+}
+
+/// What only the group's own page says.
+pub fn notes(
+    topic: &TopicLag,
+    is_share: bool,
+    transactions: &BTreeMap<i64, String>,
+    now_ms: i64,
+) -> Vec<Finding> {
+    let mut notes =
+        Vec::from_iter(held(topic, transactions, |it| is_held(it) && !is_held_for_long(it)));
+    if let Some((_, place)) = select(topic, |it| it.log.is_none()) {
+        notes.push(
+            Warning
+                .finding(
+                    format!("No leader has answered for {place}, so the lag there is unknown."),
+                    "Without a leader, consumers get nothing.",
+                )
+                .at("cluster"),
+        );
+    }
+    if let Some((_, place)) =
+        select(topic, |it| !is_share && it.position.offset.is_none() && has_records(it))
+    {
+        notes.push(Note.finding(
+            format!("It has committed no offset for {place}."),
+            "A consumer then starts where auto.offset.reset says. “latest”, the default outside Kafka Streams, skips the records that are already there; “earliest” reads them.",
+        ));
+    }
+    if let Some((lag, (_, place))) = topic.lag.zip(select(topic, |it| is_behind(it, now_ms)))
+        && slow(topic, now_ms).is_none()
+    {
+        notes.push(Note.finding(
+            format!("It is {} behind in {place}.", lag.age_text()),
+            format!(
+                "If the lag does not shrink, its consumers are too slow. {}",
+                speed_advice(topic)
+            ),
+        ));
+    }
+    if !topic.partitions.iter().any(|it| is_deletion_near(it, now_ms)) {
+        notes.extend(deletion(topic, now_ms, |it| it.position.owner.is_none()));
+    }
+    notes
+}
+
+fn has_records(partition: &PartitionLag) -> bool {
+    partition.log.is_some_and(|log| log.start_offset < log.end_offset)
+}
+
+pub fn is_at_end(partition: &PartitionLag) -> bool {
+    partition.log.is_some_and(|log| match partition.position.offset {
+        Some(offset) => {
+            (log.start_offset..=log.end_offset).contains(&offset)
+                && partition.lag.is_some_and(|it| it.records == 0)
+        }
+        None => !has_records(partition),
+    })
+}

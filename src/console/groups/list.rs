@@ -1,0 +1,89 @@
+//! The list of all groups, and that of the groups of one topic.
+
+use std::cmp::Reverse;
+
+use askama::Template;
+
+use super::{may_see_group, may_see_topic, state_tone, visible_trouble};
+use crate::page::PageResult;
+use crate::params::Pager;
+use crate::parts::{Chart, Finding};
+use crate::survey::{GroupSurvey, History, Lag, Survey, TopicLag};
+use crate::text::NumberText;
+use crate::visit::Visit;
+use crate::{PageError, Params};
+use ottla_base::common::quoted;
+use ottla_coordinator::group::GroupOverview;
+use ottla_security::{AclOperation, Resource};
+
+#[derive(Template)]
+#[template(path = "groups/list.html")]
+struct ListPage<'a> {
+    params: &'a Params,
+    /// Empty in the list of all groups.
+    topic: &'a str,
+    may_send: bool,
+    survey: &'a Survey,
+    rows: Vec<GroupRow<'a>>,
+    pager: Pager,
+}
+
+struct GroupRow<'a> {
+    group: &'a GroupOverview,
+    tone: &'static str,
+    topics: Vec<&'a TopicLag>,
+    lag: Option<Lag>,
+    chart: Chart,
+    trouble: Option<Finding>,
+}
+
+pub fn all_groups(visit: &Visit) -> PageResult {
+    list(visit, "Groups", "")
+}
+
+pub fn groups_of_topic(visit: &Visit) -> PageResult {
+    let topic = visit.params.get("topic");
+    visit.require(AclOperation::Describe, Resource::Topic(topic))?;
+    if visit.image().topic(topic).is_none() {
+        return Err(PageError::not_found(format!(
+            "There is no topic {}. Choose one under Topics.",
+            quoted(topic)
+        )));
+    }
+    list(visit, &format!("Consumers of {topic}"), topic)
+}
+
+fn list(visit: &Visit, title: &str, topic: &str) -> PageResult {
+    let (survey, params, passes) = (Survey::of(visit), &visit.params, visit.params.name_filter());
+    let is_shown = |it: &&TopicLag| {
+        if topic.is_empty() { may_see_topic(visit, &it.name) } else { it.name == topic }
+    };
+    let lag = |group: &GroupSurvey| {
+        group.topics.iter().filter(is_shown).filter_map(|it| it.lag).reduce(Lag::plus)
+    };
+    let mut groups = Vec::from_iter(survey.groups.iter().filter(|it| {
+        (topic.is_empty() || it.topic(topic).is_some())
+            && passes(&it.overview.id)
+            && may_see_group(visit, it)
+    }));
+    match params.get("sort") {
+        "state" => groups.sort_by_key(|&it| (it.trouble.is_none(), it.trouble, &it.overview.state)),
+        "members" => groups.sort_by_key(|it| Reverse(it.overview.members.len())),
+        "lag" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.records))),
+        "time" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.time_ms))),
+        _ => {}
+    }
+    let pager = params.paginate(&mut groups);
+    let rows = Vec::from_iter(groups.into_iter().map(|group| GroupRow {
+        group: &group.overview,
+        tone: state_tone(&group.overview.state),
+        topics: group.topics.iter().filter(is_shown).collect(),
+        lag: lag(group),
+        chart: History::chart(group.topics.iter().filter(is_shown).map(|it| &it.history), "Lag"),
+        trouble: visible_trouble(visit, group),
+    }));
+    let may_send = !topic.is_empty()
+        && visit.may_change(AclOperation::Write, Resource::Topic(topic))
+        && !ottla_metadata::is_internal_topic(topic);
+    visit.live_page(title, &ListPage { params, topic, may_send, survey: &survey, rows, pager })
+}

@@ -1,0 +1,169 @@
+//! What a group's members and rebalances say about its consumers.
+
+use super::lag_findings::is_at_end;
+use super::names_text;
+use crate::parts::Finding;
+use crate::parts::Severity::{Note, Warning};
+use crate::survey::GroupSurvey;
+use crate::text::NumberText;
+use ottla_base::common::quoted;
+use ottla_coordinator::group::{GroupOverview, Rebalance, RebalanceReason};
+
+/// Older rebalances are only listed.
+const RECENT_MS: i64 = 600_000;
+/// An automatic commit can come this long after the last poll.
+const AUTO_COMMIT_MS: i64 = 5500;
+const LONG_REBALANCE_MS: i64 = 20_000;
+const POLL_ADVICE: &str = "Its partitions are taken away, and what it had not committed is read again. Process records faster, lower max.poll.records, or raise max.poll.interval.ms.";
+
+/// The client id of the member that caused a rebalance, if anything still tells it.
+pub fn client_of<'a>(group: &'a GroupOverview, rebalance: &Rebalance) -> Option<&'a str> {
+    let mut own = group.rebalances.iter().filter(|it| it.member_id == rebalance.member_id);
+    let former = own.find_map(|it| Some(it.former_member.as_ref()?.client_id.as_str()));
+    former.or_else(|| {
+        Some(group.members.iter().find(|it| it.id == rebalance.member_id)?.client_id.as_str())
+    })
+}
+
+fn is_rebalancing(group: &GroupOverview) -> bool {
+    !matches!(group.state.as_str(), "Stable" | "Empty" | "NotReady")
+}
+
+pub fn troubles(group: &GroupSurvey, now_ms: i64) -> Vec<Finding> {
+    let overview = &group.overview;
+    let mut recent = overview.rebalances.iter().take_while(|it| now_ms - it.time_ms < RECENT_MS);
+    let mut findings = Vec::from_iter(recent.find_map(|it| removal(group, it, now_ms)));
+    let age_ms = overview.rebalances.first().map_or(0, |it| now_ms - it.time_ms);
+    if is_rebalancing(overview) && age_ms >= LONG_REBALANCE_MS {
+        findings.push(Warning.finding(
+            format!("It has been rebalancing for {}.", age_ms.duration_text()),
+            "It waits for a member that is busy or gone, until that one's max.poll.interval.ms or session runs out.",
+        ));
+    }
+    if overview.state == "NotReady" {
+        findings.push(Warning.finding(
+            "No member gets a task, because the topics of its topology are not ready.",
+            "Check that the source topics exist, and that joined topics have the same number of partitions.",
+        ));
+    }
+    findings
+}
+
+fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Finding> {
+    let who = quoted(client_of(&group.overview, rebalance).unwrap_or(&rebalance.member_id));
+    let when = (now_ms - rebalance.time_ms).ago_text();
+    let words = &rebalance.client_reason;
+    let cause = match rebalance.reason {
+        RebalanceReason::SessionTimeout if !group.overview.members.is_empty() => {
+            return Some(Warning.finding(
+                format!("The member {who} was thrown out {when}, because its heartbeats had stopped."),
+                "It was killed, frozen or cut off. Close consumers before they exit, or their partitions stay unread until the session times out.",
+            ));
+        }
+        RebalanceReason::JoinTimeout | RebalanceReason::RevocationTimeout => {
+            format!("was thrown out {when}, because")
+        }
+        RebalanceReason::Leave if words.contains("poll timeout") || words.contains("max.poll") => {
+            format!("had to leave {when}, because")
+        }
+        RebalanceReason::Leave if words.is_empty() && seems_overdue(group, rebalance) => {
+            format!("left {when}, probably because")
+        }
+        _ => return None,
+    };
+    let limit = rebalance.former_member.as_ref()?.poll_interval_ms.duration_text();
+    Some(Warning.finding(
+        format!(
+            "The member {who} {cause} it did not poll within its max.poll.interval.ms of {limit}."
+        ),
+        POLL_ADVICE,
+    ))
+}
+
+/// Most clients leave without a word when they miss their poll interval. One that closes commits
+/// first, whereas this one had committed nothing for that long although it had work.
+fn seems_overdue(group: &GroupSurvey, leave: &Rebalance) -> bool {
+    let Some(member) = leave.former_member.as_ref().filter(|it| it.poll_interval_ms > 0) else {
+        return false;
+    };
+    let (rebalances, interval_ms) =
+        (&group.overview.rebalances, i64::from(member.poll_interval_ms));
+    let last_poll_ms = leave.time_ms - interval_ms;
+    let mut joins = rebalances.iter().filter(|it| it.reason == RebalanceReason::Join);
+    let join =
+        joins.clone().find(|it| it.member_id == leave.member_id && it.time_ms <= leave.time_ms);
+    // A member that joins during a rebalance has no entry of its own.
+    let join = join.or_else(|| joins.find(|it| it.time_ms <= leave.time_ms));
+    let was_member = join.is_none_or(|it| it.time_ms <= last_poll_ms + interval_ms / 10);
+    let was_silent = member
+        .commit_ms
+        .is_none_or(|it| it <= last_poll_ms + AUTO_COMMIT_MS.min(interval_ms * 9 / 10));
+    let has_just_worked = member.commit_ms.is_some_and(|it| it >= last_poll_ms - AUTO_COMMIT_MS);
+    let mut unread = group.topics.iter().flat_map(|it| &it.partitions).filter(|it| !is_at_end(it));
+    let had_work =
+        has_just_worked || unread.any(|it| it.backlog.first_ms.is_none_or(|ms| ms < leave.time_ms));
+    was_member && was_silent && had_work
+}
+
+/// What only the group's own page says. It needs all topics of the group.
+pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
+    let (overview, mut notes) = (&group.overview, Vec::new());
+    let partitions = || group.topics.iter().flat_map(|it| &it.partitions);
+    if overview.members.is_empty() {
+        notes.push(Note.finding("The group has no members.", "Start a consumer with this group.id. One that assigns partitions to itself can commit here, but is not listed."));
+    } else if is_rebalancing(overview) {
+        notes.push(Note.finding(
+            "The group is rebalancing.",
+            "Partitions that move are not read until their members have polled again.",
+        ));
+    }
+    if let Some(member) =
+        overview.members.iter().find(|it| it.topics.is_empty() && !it.regex.is_empty())
+    {
+        notes.push(Warning.finding(
+            format!("The pattern {} matches no topic.", quoted(&member.regex)),
+            "It must match the whole name of a topic that the consumer may describe.",
+        ));
+    }
+    let idle = Vec::from_iter(overview.members.iter().filter(|it| it.assignment.is_empty()));
+    if overview.state == "Stable" && overview.foreign_protocol.is_none() && !idle.is_empty() {
+        let advice = match partitions().count() {
+            0 => {
+                "The group subscribes to no topic that exists and that it may describe.".to_owned()
+            }
+            _ if overview.kind == "share" => {
+                "A share group assigns new partitions within a few heartbeats.".to_owned()
+            }
+            count if count >= overview.members.len() => {
+                "There are enough partitions, so check its subscription and the assignor: “range” shares out each topic by itself.".to_owned()
+            }
+            count => format!(
+                "The group has {} for {}, and each partition goes to one member. Add partitions, or give a consumer that should see all records a group.id of its own.",
+                overview.members.len().count_of("member"),
+                count.count_of("partition")
+            ),
+        };
+        let (names, verb) = (
+            names_text(idle.iter().map(|it| quoted(&it.client_id))),
+            if idle.len() == 1 { "it gets" } else { "they get" },
+        );
+        notes.push(
+            Note.finding(
+                format!("No partition is assigned to {names}, so {verb} nothing."),
+                advice,
+            ),
+        );
+    }
+    if partitions().next().is_some() && partitions().all(is_at_end) {
+        let advice = match overview.kind.as_str() {
+            "share" => {
+                "A new share group starts at the end, unless the group's setting share.auto.offset.reset says otherwise. To read older records, reset the offsets."
+            }
+            _ => {
+                "Its consumers get records as soon as new ones are sent. To read older ones, reset the offsets."
+            }
+        };
+        notes.push(Note.finding("The group is at the end of all its partitions.", advice));
+    }
+    notes
+}

@@ -1,0 +1,325 @@
+//! Resets a group's offsets. The preview's form carries the new offsets, so exactly those are set.
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use kafka_protocol::protocol::StrBytes;
+
+use super::{find_group, may_see_topic, names_text};
+use crate::page::PageResult;
+use crate::params::Pager;
+use crate::survey::{LogsQuery, PartitionSurvey};
+use crate::text::{NumberText, link};
+use crate::visit::Visit;
+use crate::{PageError, Params, Reply};
+use ottla_base::common::{BrokerId, Offset, quoted};
+use ottla_coordinator::group::GroupOverview;
+use ottla_protocol::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::offsets::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_protocol::messages::{
+    AlterShareGroupOffsetsRequest, ListOffsetsRequest, OffsetCommitRequest,
+};
+use ottla_security::{AclOperation, Resource};
+
+type NewOffsets<'a> = BTreeMap<&'a str, BTreeMap<i32, Offset>>;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Target {
+    Offset(Offset),
+    Shift(i64),
+    Time(i64),
+}
+
+impl Target {
+    fn parse(params: &Params) -> PageResult<Self> {
+        let number = || {
+            params
+                .number::<i64>("value")?
+                .ok_or_else(|| PageError::invalid("Enter a number as the value."))
+        };
+        match params.get("to") {
+            "" | "earliest" => Ok(Self::Offset(0)),
+            "latest" => Ok(Self::Offset(Offset::MAX)),
+            "offset" => number().map(Self::Offset),
+            "shift" => number().map(Self::Shift),
+            "time" => parse_time(params.get("value").trim()).map(|ms| Self::Time(ms.max(0))).ok_or_else(|| {
+                PageError::invalid("Enter a time in UTC as the value, such as 2026-01-31 12:00, or milliseconds since 1970.")
+            }),
+            _ => Err(PageError::invalid("Choose where to move the offsets.")),
+        }
+    }
+
+    /// A shift needs a `current` offset. A time means the end, until a later record is found.
+    fn offset(self, current: Option<Offset>, log: &PartitionSurvey) -> Option<Offset> {
+        let wanted = match self {
+            Self::Offset(offset) => offset,
+            Self::Shift(distance) => current?.saturating_add(distance),
+            Self::Time(_) => log.end_offset,
+        };
+        Some(wanted.max(log.start_offset).min(log.end_offset))
+    }
+}
+
+fn parse_time(text: &str) -> Option<i64> {
+    let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
+    text.parse()
+        .ok()
+        .or_else(|| Some(text.parse::<jiff::Timestamp>().ok().or_else(in_utc)?.as_millisecond()))
+}
+
+struct OffsetChange {
+    topic: String,
+    log: PartitionSurvey,
+    current: Option<Offset>,
+    new: Offset,
+}
+
+impl OffsetChange {
+    fn effect(&self) -> String {
+        match self.current.map(|current| self.new - current) {
+            None => "gets its first offset".to_owned(),
+            Some(0) => "stays".to_owned(),
+            Some(distance @ 1..) => format!("skips {}", distance.count_of("offset")),
+            Some(distance) => format!("goes back {}", (-distance).count_of("offset")),
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "groups/reset.html")]
+struct ResetPage<'a> {
+    params: &'a Params,
+    group: &'a GroupOverview,
+    members: String,
+    error: Option<String>,
+    changes: Vec<OffsetChange>,
+    pager: Pager,
+    /// `topic:partition:offset` for the changes of all pages.
+    offsets: String,
+    may_reset: bool,
+}
+
+fn require_group(visit: &Visit) -> PageResult<(BrokerId, GroupOverview)> {
+    find_group(visit)?.ok_or_else(|| {
+        PageError::not_found(format!(
+            "There is no group {}. Choose one under Groups.",
+            quoted(visit.params.get("id"))
+        ))
+    })
+}
+
+fn members_text(group: &GroupOverview) -> String {
+    names_text(group.members.iter().map(|it| format!("{} on {}", quoted(&it.client_id), it.host)))
+}
+
+pub fn preview(visit: &Visit) -> PageResult {
+    let (params, (_, mut group)) = (&visit.params, require_group(visit)?);
+    group.topics.retain(|it| !it.1.is_empty() && may_see_topic(visit, &it.0));
+    let (mut changes, error) = match plan(visit, &group) {
+        Ok(changes) => (changes, None),
+        Err(error) => (Vec::new(), Some(error.message)),
+    };
+    let page = ResetPage {
+        params,
+        group: &group,
+        members: members_text(&group),
+        error,
+        offsets: Vec::from_iter(
+            changes.iter().map(|it| format!("{}:{}:{}", it.topic, it.log.index, it.new)),
+        )
+        .join(" "),
+        pager: params.paginate(&mut changes),
+        changes,
+        may_reset: visit.may_change(AclOperation::Read, Resource::Group(&group.id)),
+    };
+    visit.live_page("Reset offsets", &page)
+}
+
+fn plan(visit: &Visit, group: &GroupOverview) -> PageResult<Vec<OffsetChange>> {
+    let (target, only) = (Target::parse(&visit.params)?, visit.params.number::<i32>("partition")?);
+    let names = match visit.params.get("topic").trim() {
+        "" => Vec::from_iter(group.topics.iter().map(|it| it.0.as_str())),
+        name => {
+            visit.require(AclOperation::Describe, Resource::Topic(name)).map(|()| vec![name])?
+        }
+    };
+    let topics = names.iter().map(|name| (name.to_string(), Default::default())).collect();
+    let (logs, image) = (LogsQuery { wants_all: false, topics }.ask(visit), visit.image());
+    let offsets = group
+        .topics
+        .iter()
+        .flat_map(|topic| topic.1.iter().map(|it| ((topic.0.as_str(), it.index), it.offset)));
+    let (offsets, mut by_leader) = (BTreeMap::from_iter(offsets), BTreeMap::<_, Vec<_>>::new());
+    for name in names {
+        let topic = image.topic(name).ok_or_else(|| {
+            PageError::not_found(format!("There is no topic {}. Check its name.", quoted(name)))
+        })?;
+        for (&index, partition) in
+            topic.partitions.iter().filter(|it| only.is_none_or(|index| index == *it.0))
+        {
+            let (leader, log) = partition.leader.zip(logs.get(name, index).map(|it| it.log)).ok_or_else(|| {
+                PageError::unavailable(format!("No leader has answered for partition {index} of {}. See Cluster for what is wrong.", quoted(name)))
+            })?;
+            let current = offsets.get(&(name, index)).copied().flatten();
+            let change = target.offset(current, &log).map(|new| OffsetChange {
+                topic: name.to_owned(),
+                log,
+                current,
+                new,
+            });
+            by_leader.entry(leader).or_default().extend(change);
+        }
+    }
+    if let Target::Time(time_ms) = target {
+        by_leader
+            .iter_mut()
+            .try_for_each(|(leader, changes)| look_up_time(visit, *leader, changes, time_ms))?;
+    }
+    let mut changes = Vec::from_iter(by_leader.into_values().flatten());
+    changes.sort_by(|a, b| (&a.topic, a.log.index).cmp(&(&b.topic, b.log.index)));
+    Ok(changes)
+}
+
+fn wire(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+fn look_up_time(
+    visit: &Visit,
+    leader: BrokerId,
+    changes: &mut [OffsetChange],
+    timestamp: i64,
+) -> PageResult<()> {
+    let topics = changes.chunk_by(|a, b| a.topic == b.topic).map(|changes| ListOffsetsTopic {
+        name: wire(&changes[0].topic),
+        partitions: Vec::from_iter(changes.iter().map(|it| ListOffsetsPartition {
+            partition_index: it.log.index,
+            timestamp,
+            ..Default::default()
+        })),
+    });
+    let request =
+        ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
+    let (response, mut found) = (visit.send_to(leader, &request, 7)?, BTreeMap::new());
+    for topic in &response.topics {
+        for partition in &topic.partitions {
+            PageError::check(partition.error_code, None)?;
+            found.insert((topic.name.to_string(), partition.partition_index), partition.offset);
+        }
+    }
+    for change in changes {
+        let offset = found.remove(&(change.topic.clone(), change.log.index));
+        change.new = offset.filter(|it| *it >= 0).unwrap_or(change.new);
+    }
+    Ok(())
+}
+
+fn parse_offsets(text: &str) -> Option<NewOffsets<'_>> {
+    let mut offsets = NewOffsets::new();
+    for entry in text.split(' ') {
+        let (topic, rest) = entry.split_once(':')?;
+        let (index, offset) = rest.split_once(':')?;
+        offsets
+            .entry(topic)
+            .or_default()
+            .insert(index.parse().ok()?, offset.parse().ok().filter(|it| *it >= 0)?);
+    }
+    Some(offsets)
+}
+
+pub fn apply(visit: &Visit) -> PageResult {
+    visit.require(AclOperation::Read, Resource::Group(visit.params.get("id")))?;
+    let (coordinator, group) = require_group(visit)?;
+    let offsets = parse_offsets(visit.params.get("offsets")).ok_or_else(|| {
+        PageError::invalid("These are not the offsets of a preview. Open the preview again.")
+    })?;
+    offsets.keys().try_for_each(|name| visit.require(AclOperation::Read, Resource::Topic(name)))?;
+    if !group.members.is_empty() {
+        return Err(PageError::invalid(format!(
+            "These members must stop first: {}.",
+            members_text(&group)
+        )));
+    }
+    let send = if group.kind == "share" { alter_share_offsets } else { commit_offsets };
+    let codes = send(visit, coordinator, &group.id, &offsets)?;
+    let count = codes.iter().filter(|code| **code == 0).count();
+    let failure = format!(
+        "{count} of {} could be reset, and the rest were refused. Open the preview again.",
+        codes.len().count_of("offset")
+    );
+    codes.iter().try_for_each(|code| PageError::check(*code, Some(&failure)))?;
+    Reply::done(
+        link("group", &[("id", &group.id)]),
+        format!("The offsets of {} are reset.", count.count_of("partition")),
+    )
+}
+
+/// Returns the error code of each partition.
+fn commit_offsets(
+    visit: &Visit,
+    coordinator: BrokerId,
+    id: &str,
+    offsets: &NewOffsets<'_>,
+) -> PageResult<Vec<i16>> {
+    let topics = offsets.iter().map(|(name, offsets)| {
+        let partitions = offsets.iter().map(|(&partition_index, &committed_offset)| {
+            OffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }
+        });
+        OffsetCommitRequestTopic {
+            name: wire(name),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    let request =
+        OffsetCommitRequest { group_id: wire(id), topics: topics.collect(), ..Default::default() };
+    let response = visit.send_to(coordinator, &request, 9)?;
+    Ok(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect())
+}
+
+fn alter_share_offsets(
+    visit: &Visit,
+    coordinator: BrokerId,
+    id: &str,
+    offsets: &NewOffsets<'_>,
+) -> PageResult<Vec<i16>> {
+    let topics = offsets.iter().map(|(&name, offsets)| {
+        let partitions = offsets.iter().map(|(&partition_index, &start_offset)| {
+            AlterShareGroupOffsetsRequestPartition { partition_index, start_offset }
+        });
+        AlterShareGroupOffsetsRequestTopic {
+            topic_name: name.into(),
+            partitions: partitions.collect(),
+        }
+    });
+    let request = AlterShareGroupOffsetsRequest { group_id: id.into(), topics: topics.collect() };
+    let response = visit.send_to(coordinator, &request, 0)?;
+    PageError::check(response.error_code, response.error_message.as_deref())?;
+    Ok(response.responses.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_offset_stays_within_the_log() {
+        let log = PartitionSurvey { start_offset: 10, end_offset: 50, ..Default::default() };
+        let targets =
+            [Target::Offset(0), Target::Offset(99), Target::Shift(-5), Target::Shift(i64::MAX)];
+        assert_eq!(targets.map(|it| it.offset(Some(20), &log)), [10, 50, 15, 50].map(Some));
+        assert_eq!(Target::Shift(1).offset(None, &log), None);
+    }
+
+    #[test]
+    fn a_time_is_in_utc_unless_it_says_otherwise() {
+        let times = ["60000", "1970-01-01 00:01", "1970-01-01T02:01+02:00"];
+        assert_eq!(times.map(parse_time), [Some(60_000); 3]);
+        assert_eq!(parse_time("yesterday"), None);
+    }
+}

@@ -1,0 +1,80 @@
+//! The last samples of a number.
+
+use std::sync::Arc;
+
+use crate::parts::Chart;
+use crate::text::NumberText;
+
+const SAMPLES_MAX: usize = 100;
+const MEAN_SAMPLES: usize = 4;
+/// A trend is judged by three windows of up to this many samples.
+const WINDOW_SAMPLES_MAX: usize = 12;
+
+/// The newest sample is the last.
+#[derive(Clone, Default)]
+pub struct History(Arc<[f32]>);
+
+impl History {
+    fn last(&self, count: usize) -> &[f32] {
+        &self.0[self.0.len().saturating_sub(count)..]
+    }
+
+    pub fn with(&self, value: f64) -> Self {
+        Self(self.last(SAMPLES_MAX - 1).iter().copied().chain([value as f32]).collect())
+    }
+
+    pub fn recent_mean(&self) -> Option<f64> {
+        let recent = self.last(MEAN_SAMPLES);
+        (!recent.is_empty()).then(|| f64::from(recent.iter().sum::<f32>()) / recent.len() as f64)
+    }
+
+    /// Lag rises between any two commits, so only its low points show a trend.
+    pub fn is_growing(&self) -> bool {
+        let window = (self.0.len() / 3).min(WINDOW_SAMPLES_MAX);
+        let low_point = |samples: &[f32]| samples.iter().copied().fold(f32::MAX, f32::min);
+        window >= 2
+            && self.last(3 * window).chunks(window).map(low_point).is_sorted_by(|a, b| a < b)
+    }
+
+    /// Draws the sum of `histories`, unless it has always been zero.
+    pub fn chart<'a>(histories: impl IntoIterator<Item = &'a Self>, subject: &str) -> Chart {
+        let (mut sums, mut count) = ([0.0; SAMPLES_MAX], 0);
+        for history in histories {
+            count = history.0.len().max(count);
+            sums.iter_mut()
+                .rev()
+                .zip(history.0.iter().rev())
+                .for_each(|(sum, it)| *sum += f64::from(*it));
+        }
+        match sums.into_iter().fold(0.0, f64::max).ceil() as i64 {
+            0 => Chart::default(),
+            top => Chart::new(
+                &sums[SAMPLES_MAX - count..],
+                format!("{subject} in the last minutes, on a scale up to {}", top.count_text()),
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history(values: impl IntoIterator<Item = i32>) -> History {
+        values.into_iter().fold(History::default(), |history, it| history.with(it.into()))
+    }
+
+    #[test]
+    fn the_rise_between_commits_is_no_growth() {
+        assert!(!history([0, 50, 0, 60, 0, 70]).is_growing());
+        assert!(!history([1, 2, 3]).is_growing(), "too short to tell");
+        assert!(history([0, 50, 20, 70, 40, 90]).is_growing());
+    }
+
+    #[test]
+    fn histories_of_different_ages_are_added_at_their_newest_ends() {
+        let chart = History::chart([&history(0..500), &history([0, 1])], "Lag");
+        assert_eq!(chart.points.split_whitespace().count(), SAMPLES_MAX);
+        assert!(chart.label.ends_with("up to 500"));
+    }
+}

@@ -1,0 +1,240 @@
+//! What coordinators tell of their groups, and how far each is behind the leaders' logs.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::logs::{Backlog, LogReports};
+use super::{History, PartitionSurvey, Survey};
+use crate::node::Query;
+use crate::page::PageResult;
+use crate::parts::Severity;
+use crate::text::NumberText;
+use crate::visit::Visit;
+use ottla_coordinator::group::{GroupOverview, GroupPartition};
+use ottla_coordinator::share::{ShareStateParams, StateOperation};
+use ottla_protocol::records::share_state::SharePartitionKey;
+
+/// An answer takes no further group once it has this many items.
+const ANSWER_ITEMS_MAX: usize = 200_000;
+/// A long group id counts as an item for each so many bytes.
+const ITEM_BYTES: usize = 128;
+const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Serialize, Deserialize)]
+pub struct GroupsQuery {
+    pub only: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct GroupsAnswer {
+    pub groups: Vec<GroupOverview>,
+    pub is_complete: bool,
+}
+
+pub fn count_items(group: &GroupOverview) -> usize {
+    let members = group.members.iter().map(|it| 1 + it.topics.len());
+    1 + group.id.len() / ITEM_BYTES
+        + members.chain(group.topics.iter().map(|it| it.1.len())).sum::<usize>()
+}
+
+impl Query for GroupsQuery {
+    const NAME: &'static str = "survey-groups";
+    type Answer = GroupsAnswer;
+
+    fn answer(&self, visit: &Visit) -> PageResult<GroupsAnswer> {
+        let (mut groups, mut items) = (Vec::new(), 0);
+        let is_loaded = visit.broker().groups.visit_overviews(self.only.as_deref(), |group| {
+            items += count_items(&group);
+            groups.push(group);
+            items < ANSWER_ITEMS_MAX || self.only.is_some()
+        });
+        let has_offsets = add_share_offsets(visit, &mut groups).is_some();
+        Ok(GroupsAnswer {
+            groups,
+            is_complete: is_loaded && has_offsets && items < ANSWER_ITEMS_MAX,
+        })
+    }
+}
+
+fn add_share_offsets(visit: &Visit, groups: &mut [GroupOverview]) -> Option<()> {
+    let (image, mut reads, mut targets) = (visit.image(), Vec::new(), Vec::new());
+    for group in groups.iter_mut().filter(|it| it.kind == "share") {
+        let group_id = std::sync::Arc::<str>::from(group.id.as_str());
+        for (name, partitions) in &mut group.topics {
+            let Some(topic_id) = image.topics().id(name) else { continue };
+            for partition in partitions {
+                let key = SharePartitionKey {
+                    group_id: group_id.clone(),
+                    topic_id,
+                    partition: partition.index,
+                };
+                reads.push(ShareStateParams { key, operation: StateOperation::ReadSummary });
+                targets.push(partition);
+            }
+        }
+    }
+    if reads.is_empty() {
+        return Some(());
+    }
+    let results = visit.wait(|broker| async move {
+        let (clock, persister) = (&broker.env.clock, (*broker.share_persister).clone());
+        clock.timeout_at(clock.deadline_in(SHARE_STATE_TIMEOUT), persister.call_all(reads)).await
+    });
+    for (partition, result) in targets.into_iter().zip(results.ok()??) {
+        let state = result.unwrap_or_default().state;
+        partition.offset = Some(state.start_offset).filter(|it| *it >= 0);
+        partition.finished_count = state.delivery_complete_count.max(0);
+    }
+    Some(())
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Lag {
+    pub records: i64,
+    /// The age of the oldest record that is to be read next.
+    pub time_ms: Option<i64>,
+    is_estimate: bool,
+}
+
+impl Lag {
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            records: self.records.saturating_add(other.records),
+            time_ms: self.time_ms.max(other.time_ms),
+            is_estimate: self.is_estimate || other.is_estimate,
+        }
+    }
+
+    pub fn records_text(&self) -> String {
+        format!("{}{}", if self.is_estimate { "about " } else { "" }, self.records.count_text())
+    }
+
+    pub fn age_text(&self) -> String {
+        self.time_ms.map_or("–".to_owned(), i64::duration_text)
+    }
+}
+
+#[derive(Clone)]
+pub struct GroupSurvey {
+    /// Its topics have moved to `topics`.
+    pub overview: GroupOverview,
+    pub topics: Vec<TopicLag>,
+    /// The worst finding for a user with all rights. Pages skip the groups without one.
+    pub trouble: Option<Severity>,
+}
+
+#[derive(Clone, Default)]
+pub struct TopicLag {
+    pub name: String,
+    pub partitions: Vec<PartitionLag>,
+    pub lag: Option<Lag>,
+    /// Whether the lag after some offset is unknown.
+    pub is_partial: bool,
+    pub history: History,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct PartitionLag {
+    pub position: GroupPartition,
+    /// `None` if no leader has answered.
+    pub log: Option<PartitionSurvey>,
+    pub backlog: Backlog,
+    /// `None` without a log or an offset.
+    pub lag: Option<Lag>,
+}
+
+impl GroupSurvey {
+    pub fn new(mut overview: GroupOverview, logs: &LogReports, now_ms: i64) -> Self {
+        let topics = std::mem::take(&mut overview.topics).into_iter().map(|(name, positions)| {
+            let partitions = Vec::from_iter(
+                positions.into_iter().map(|it| PartitionLag::new(&name, it, logs, now_ms)),
+            );
+            let is_partial =
+                partitions.iter().any(|it| it.position.offset.is_some() && it.lag.is_none());
+            let lag = partitions.iter().filter_map(|it| it.lag).reduce(Lag::plus);
+            let lag = lag.map(|it| Lag { is_estimate: it.is_estimate || is_partial, ..it });
+            TopicLag { name, partitions, lag, is_partial, history: History::default() }
+        });
+        Self { topics: topics.collect(), overview, trouble: None }
+    }
+
+    pub fn topic(&self, name: &str) -> Option<&TopicLag> {
+        self.topics.get(self.topics.binary_search_by_key(&name, |it| &it.name).ok()?)
+    }
+
+    /// Takes the histories and the rates from an `earlier` survey.
+    pub fn follow(&mut self, earlier: &Survey) {
+        let group = earlier.group(&self.overview.id);
+        for topic in &mut self.topics {
+            if let Some(before) = group.and_then(|it| it.topic(&topic.name)) {
+                topic.history = before.history.clone();
+            }
+            let logs = earlier.topic(&topic.name);
+            for log in topic.partitions.iter_mut().filter_map(|it| it.log.as_mut()) {
+                log.rate = logs.and_then(|it| it.partition(log.index)).map_or(0.0, |it| it.rate);
+            }
+        }
+    }
+}
+
+impl PartitionLag {
+    fn new(topic: &str, position: GroupPartition, logs: &LogReports, now_ms: i64) -> Self {
+        let report = logs.get(topic, position.index);
+        let mut partition = Self { position, log: report.map(|it| it.log), ..Self::default() };
+        if let Some((report, offset)) = report.zip(position.offset)
+            && let Some(backlog) = report.backlog(offset)
+        {
+            let unfinished =
+                (report.log.end_offset - offset).saturating_sub(position.finished_count.into());
+            let time_ms = backlog.first_ms.map(|it| (now_ms - it).max(0));
+            partition.lag = Some(Lag {
+                records: backlog.records.min(unfinished.max(0)),
+                time_ms,
+                is_estimate: backlog.is_estimate,
+            });
+            partition.backlog = backlog;
+        }
+        partition
+    }
+
+    /// How many offsets were deleted before the group had read them.
+    pub fn lost_count(&self) -> i64 {
+        self.log
+            .zip(self.position.offset)
+            .map_or(0, |(log, offset)| (log.start_offset - offset).max(0))
+    }
+
+    /// In how many milliseconds retention may delete the next record, and by which setting.
+    pub fn deletion(&self, now_ms: i64) -> Option<(i64, &'static str)> {
+        let log = self.log?;
+        let bytes_per_second =
+            log.rate * log.size_bytes as f64 / (log.end_offset - log.start_offset).max(1) as f64;
+        let room_bytes =
+            self.backlog.room_bytes.filter(|room| *room <= 0 || bytes_per_second >= 1.0);
+        let by_size = room_bytes.map(|room| {
+            ((room as f64 * 1000.0 / bytes_per_second.max(1.0)) as i64, "retention.bytes")
+        });
+        let by_time = self.backlog.expiry_ms.map(|it| (it.saturating_sub(now_ms), "retention.ms"));
+        by_size.into_iter().chain(by_time).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unread_records_go_by_whichever_limit_comes_first() {
+        let deletion = |rate, room_bytes| {
+            let log =
+                PartitionSurvey { end_offset: 10, size_bytes: 1000, rate, ..Default::default() };
+            let backlog = Backlog { expiry_ms: Some(61_000), room_bytes, ..Default::default() };
+            PartitionLag { log: Some(log), backlog, ..Default::default() }.deletion(1000)
+        };
+        assert_eq!(deletion(5.0, None), Some((60_000, "retention.ms")));
+        assert_eq!(deletion(5.0, Some(2000)), Some((4000, "retention.bytes")));
+        assert_eq!(deletion(0.0, Some(1)), Some((60_000, "retention.ms")));
+        assert_eq!(deletion(0.0, Some(0)), Some((0, "retention.bytes")));
+    }
+}

@@ -1,0 +1,304 @@
+//! What leaders tell of their logs: offsets and sizes, and what lies after a group's offset.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::node::Query;
+use crate::page::PageResult;
+use crate::visit::Visit;
+use ottla_base::common::{BrokerId, Offset};
+use ottla_coordinator::group::GroupOverview;
+use ottla_protocol::batch::BatchHeader;
+use ottla_replica::Partition;
+use ottla_storage::{Log, SegmentInfo};
+
+/// Where offsets are not counts, batches are counted: this many after one offset, and about this many
+/// in one answer. The rest is estimated.
+const BACKLOG_BATCHES_MAX: usize = 1000;
+const ANSWER_BATCHES: usize = 10_000;
+const BACKLOG_BATCHES_MIN: usize = 4;
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct LogsQuery {
+    /// Whether to report the topics that are not named too.
+    pub wants_all: bool,
+    /// Topics, each with the partitions and offsets whose backlogs are wanted.
+    pub topics: BTreeMap<String, BTreeSet<(i32, Offset)>>,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct PartitionSurvey {
+    pub index: i32,
+    pub start_offset: Offset,
+    /// The high watermark.
+    pub end_offset: Offset,
+    pub stable_offset: Offset,
+    pub size_bytes: u64,
+    pub last_record_ms: Option<i64>,
+    /// The producer whose open transaction begins at the stable offset.
+    pub open_producer: Option<i64>,
+    /// Offsets per second, smoothed.
+    #[serde(skip)]
+    pub rate: f64,
+}
+
+/// What a log has from some offset on.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Backlog {
+    pub records: i64,
+    pub is_estimate: bool,
+    /// The offset and the time of the first record that is no marker.
+    pub first_offset: Option<Offset>,
+    pub first_ms: Option<i64>,
+    /// When `retention.ms` lets that record go, unless its segment gets newer ones.
+    pub expiry_ms: Option<i64>,
+    /// How much the log can grow until `retention.bytes` lets it go.
+    pub room_bytes: Option<i64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct LogReport {
+    pub log: PartitionSurvey,
+    backlogs: Vec<(Offset, Backlog)>,
+}
+
+/// The answers of all leaders.
+#[derive(Default)]
+pub struct LogReports {
+    pub topics: BTreeMap<String, Vec<LogReport>>,
+    pub silent_nodes: Vec<BrokerId>,
+}
+
+impl LogReports {
+    pub fn get(&self, topic: &str, index: i32) -> Option<&LogReport> {
+        let reports = self.topics.get(topic)?;
+        reports.get(reports.binary_search_by_key(&index, |it| it.log.index).ok()?)
+    }
+}
+
+impl LogReport {
+    pub fn backlog(&self, offset: Offset) -> Option<Backlog> {
+        Some(self.backlogs[self.backlogs.binary_search_by_key(&offset, |it| it.0).ok()?].1)
+    }
+}
+
+impl LogsQuery {
+    pub fn of<'a>(groups: impl IntoIterator<Item = &'a GroupOverview>) -> Self {
+        let mut query = Self::default();
+        for (name, partitions) in groups.into_iter().flat_map(|group| &group.topics) {
+            let offsets = partitions.iter().filter_map(|it| Some((it.index, it.offset?)));
+            query.topics.entry(name.clone()).or_default().extend(offsets);
+        }
+        query
+    }
+
+    pub fn ask(&self, visit: &Visit) -> LogReports {
+        if self.topics.is_empty() && !self.wants_all {
+            return LogReports::default();
+        }
+        let (answers, mut topics) = (visit.ask_all(self), BTreeMap::<_, Vec<_>>::new());
+        for (name, report) in answers.by_node.into_iter().flat_map(|it| it.1) {
+            topics.entry(name).or_default().push(report);
+        }
+        for reports in topics.values_mut() {
+            // While a partition changes its leader, two may answer.
+            reports.sort_by_key(|it| (it.log.index, -it.log.end_offset));
+            reports.dedup_by_key(|it| it.log.index);
+        }
+        LogReports { topics, silent_nodes: answers.silent_nodes }
+    }
+}
+
+impl Query for LogsQuery {
+    const NAME: &'static str = "survey-logs";
+    type Answer = Vec<(String, LogReport)>;
+
+    fn answer(&self, visit: &Visit) -> PageResult<Self::Answer> {
+        let offset_count: usize = self.topics.values().map(BTreeSet::len).sum();
+        let batches_max =
+            (ANSWER_BATCHES / offset_count.max(1)).clamp(BACKLOG_BATCHES_MIN, BACKLOG_BATCHES_MAX);
+        let partitions = visit.broker().replicas.topics.local_partitions();
+        let wanted =
+            partitions.iter().filter(|it| self.wants_all || self.topics.contains_key(&*it.topic));
+        Ok(Vec::from_iter(wanted.filter_map(|partition| {
+            let range = (partition.index, 0)..=(partition.index, Offset::MAX);
+            let offsets =
+                self.topics.get(&*partition.topic).map(|it| it.range(range)).unwrap_or_default();
+            let reader = LogReader::open(partition, batches_max)?;
+            let backlogs = offsets.filter_map(|it| Some((it.1, reader.backlog(it.1)?))).collect();
+            Some((partition.topic.to_string(), LogReport { log: reader.log, backlogs }))
+        })))
+    }
+}
+
+struct LogReader<'a> {
+    partition: &'a Partition,
+    log: PartitionSurvey,
+    segments: Vec<SegmentInfo>,
+    /// Whether markers or compaction may have left offsets without records.
+    is_sparse: bool,
+    batches_max: usize,
+}
+
+fn newest_ms(log: &Log, segment: &SegmentInfo) -> Option<i64> {
+    log.segment_largest_timestamp(segment.base_offset).ok()?
+}
+
+impl<'a> LogReader<'a> {
+    fn open(partition: &'a Partition, batches_max: usize) -> Option<Self> {
+        let is_compacted = partition.config().cleanup_policy.compact;
+        partition.with_leader_log(|log, stable_offset, end_offset| {
+            let (segments, start_offset) = (log.segments(), log.start_offset().min(end_offset));
+            let is_sparse =
+                is_compacted || log.producers().iter().any(|it| it.1.coordinator_epoch >= 0);
+            let producers = log.producers().iter().take_while(|_| stable_offset < end_offset);
+            let oldest_open =
+                producers.filter_map(|(id, it)| Some((it.txn_first_offset?, id.0))).min();
+            let log = PartitionSurvey {
+                index: partition.index,
+                start_offset,
+                end_offset,
+                stable_offset,
+                size_bytes: log.size_bytes(),
+                last_record_ms: segments
+                    .last()
+                    .filter(|_| start_offset < end_offset)
+                    .and_then(|it| newest_ms(log, it)),
+                open_producer: oldest_open.map(|it| it.1),
+                rate: 0.0,
+            };
+            Self { partition, log, segments, is_sparse, batches_max }
+        })
+    }
+
+    /// Reads only the headers of batches, and those without the partition's lock.
+    fn backlog(&self, offset: Offset) -> Option<Backlog> {
+        let (next, end) = (offset.max(self.log.start_offset), self.log.end_offset);
+        let mut count = RecordCount { next, is_sparse: self.is_sparse, ..Default::default() };
+        while count.next < end && count.wants_more(self.batches_max) {
+            let from = count.next;
+            let plan = self.partition.with_log(|log| log.plan_read(from, end)).ok()?.ok()?;
+            let visited = plan.locate(usize::MAX, true).ok()?.visit_headers(|header, _| {
+                count.add(header);
+                count.wants_more(self.batches_max)
+            });
+            visited.ok()?;
+            if count.next <= from {
+                count.next = end;
+            }
+        }
+        let mut backlog = count.finish(end);
+        let config = self.partition.config();
+        if let Some(first) = backlog.first_offset
+            && config.cleanup_policy.delete
+            && !config.retains_all_records()
+        {
+            let position = self.segments.partition_point(|it| it.next_base_offset <= first);
+            let (segment, later) = self.segments[position..].split_first()?;
+            let newest_ms = self.partition.with_log(|log| newest_ms(log, segment)).ok()?;
+            backlog.expiry_ms = newest_ms
+                .filter(|_| config.retention_ms >= 0)
+                .map(|it| it.saturating_add(config.retention_ms));
+            // A segment goes when the later ones alone reach the limit, so the active one must fill up first.
+            let unfilled = if segment.is_active {
+                i64::from(config.segment_size_bytes()) - segment.size_bytes as i64
+            } else {
+                0
+            };
+            backlog.room_bytes = (config.retention_bytes >= 0).then(|| {
+                let later_bytes: u64 = later.iter().map(|it| it.size_bytes).sum();
+                config.retention_bytes.saturating_add(unfilled.max(0)) - later_bytes as i64
+            });
+        }
+        Some(backlog)
+    }
+}
+
+#[derive(Default)]
+struct RecordCount {
+    next: Offset,
+    is_sparse: bool,
+    batch_count: usize,
+    backlog: Backlog,
+}
+
+impl RecordCount {
+    fn wants_more(&self, batches_max: usize) -> bool {
+        match self.backlog.records {
+            0 => self.batch_count < BACKLOG_BATCHES_MAX,
+            _ => self.is_sparse && self.batch_count < batches_max,
+        }
+    }
+
+    fn add(&mut self, header: &BatchHeader) {
+        let first = self.next.max(header.base_offset);
+        self.next = header.next_offset();
+        self.batch_count += 1;
+        self.is_sparse |= header.is_transactional();
+        if header.is_control() || header.records_count <= 0 {
+            return;
+        }
+        if self.backlog.records == 0 {
+            self.backlog.first_offset = Some(first);
+            self.backlog.first_ms = Some(header.max_timestamp).filter(|it| *it >= 0);
+        }
+        self.backlog.records +=
+            self.next.saturating_sub(first).clamp(0, header.records_count.into());
+    }
+
+    /// The offsets that were not read are taken to hold as many records as those that were.
+    fn finish(self, end: Offset) -> Backlog {
+        let (rest, records) = (end.saturating_sub(self.next).max(0), self.backlog.records);
+        let span =
+            self.backlog.first_offset.map_or(1, |first| self.next.saturating_sub(first).max(1));
+        let more =
+            if self.is_sparse { (rest as f64 * records as f64 / span as f64) as i64 } else { rest };
+        Backlog {
+            records: records.saturating_add(more),
+            is_estimate: self.is_sparse && rest > 0,
+            ..self.backlog
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: i16 = 0;
+    const TRANSACTIONAL: i16 = 0x10;
+    const MARKER: i16 = 0x30;
+
+    /// Each batch has its attributes, its base offset and its number of records.
+    fn count(from: Offset, end: Offset, batches: &[(i16, Offset, i32)]) -> (i64, bool) {
+        let mut bytes = [0; 61];
+        (bytes[11], bytes[16]) = (49, 2);
+        let blank = BatchHeader::parse(&bytes).expect("it has a length and a magic byte");
+        let mut count = RecordCount { next: from, ..Default::default() };
+        for &(attributes, base_offset, records_count) in batches {
+            count.add(&BatchHeader {
+                attributes,
+                base_offset,
+                records_count,
+                last_offset_delta: records_count - 1,
+                ..blank
+            });
+        }
+        let backlog = count.finish(end);
+        (backlog.records, backlog.is_estimate)
+    }
+
+    #[test]
+    fn markers_and_compacted_offsets_are_no_lag() {
+        assert_eq!(count(5, 7, &[(MARKER, 5, 1), (MARKER, 6, 1)]), (0, false));
+        assert_eq!(count(2, 6, &[(TRANSACTIONAL, 0, 5), (MARKER, 5, 1)]), (3, false));
+        assert_eq!(count(0, 92, &[(PLAIN, 90, 2)]), (2, false));
+    }
+
+    #[test]
+    fn a_long_backlog_is_exact_without_markers_and_estimated_with_them() {
+        assert_eq!(count(1, 1000, &[(PLAIN, 0, 2)]), (999, false));
+        assert_eq!(count(0, 1000, &[(TRANSACTIONAL, 0, 1), (MARKER, 1, 1)]), (500, true));
+    }
+}
