@@ -301,6 +301,38 @@ tests:
             exp_annotations:
               summary: A listener's certificate expires within two weeks, or has expired.
 
+  - interval: 1m
+    input_series:
+      - series: ottla_group_max_lag_seconds{job="ottla", instance="ill"}
+        values: "600+60x30"
+      - series: ottla_group_max_lag_seconds{job="ottla", instance="well"}
+        values: "5x20 86400x9"
+    alert_rule_test:
+      - alertname: OttlaConsumerLags
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: A running consumer is over 15 minutes behind. ottla_group_lag_seconds names its group.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_log_directory_free_bytes{job="ottla", instance="ill", logDirectory="/data"}
+        values: "9x30"
+      - series: ottla_log_directory_capacity_bytes{job="ottla", instance="ill", logDirectory="/data"}
+        values: "100x30"
+      - series: ottla_log_directory_free_bytes{job="ottla", instance="well", logDirectory="/data"}
+        values: "9x20 40x9"
+      - series: ottla_log_directory_capacity_bytes{job="ottla", instance="well", logDirectory="/data"}
+        values: "100x30"
+    alert_rule_test:
+      - alertname: OttlaDiskRunsOut
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, logDirectory: /data, severity: warning }
+            exp_annotations:
+              summary: A log directory's disk has under 10 % free. Add space, or lower the retention of large topics.
+
   # This alert is about the cluster, which loses its active controller after 20 minutes.
   - interval: 1m
     input_series:

@@ -122,6 +122,20 @@ groups:
         annotations:
           summary: An overdue transaction holds back read_committed consumers. Run kafka-transactions find-hanging.
 
+      - alert: OttlaConsumerLags
+        expr: ottla_group_max_lag_seconds{job="ottla"} > 900
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A running consumer is over 15 minutes behind. ottla_group_lag_seconds names its group.
+
+      - alert: OttlaDiskRunsOut
+        expr: ottla_log_directory_free_bytes{job="ottla"} / ottla_log_directory_capacity_bytes{job="ottla"} < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A log directory's disk has under 10 % free. Add space, or lower the retention of large topics.
+
       - alert: OttlaDescriptorsRunOut
         expr: process_open_fds{job="ottla"} / process_max_fds{job="ottla"} > 0.9
         for: 5m
