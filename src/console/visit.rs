@@ -1,6 +1,7 @@
 //! What a page works with: the user's rights, requests in the user's name, and the other brokers.
 //! Everything here blocks, and ends with an error when the node stops.
 
+use std::cell::{Cell, RefCell};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -35,6 +36,9 @@ pub struct Visit {
     pub client: Option<ClientIdentity>,
     pub params: Params,
     pub frame: Frame,
+    /// The brokers that have let this page wait in vain, and are not asked again.
+    pub frozen_nodes: RefCell<Vec<BrokerId>>,
+    pub timeout: Cell<Duration>,
 }
 
 /// What the brokers have answered to one query.
@@ -46,7 +50,14 @@ pub struct Answers<T> {
 
 impl Visit {
     pub fn of_node(node: Arc<ConsoleNode>) -> Self {
-        Self { node, client: None, params: Params::default(), frame: Frame::default() }
+        Self {
+            node,
+            client: None,
+            params: Params::default(),
+            frame: Frame::default(),
+            frozen_nodes: RefCell::default(),
+            timeout: Cell::new(TIMEOUT),
+        }
     }
 
     pub fn broker(&self) -> &Arc<Broker> {
@@ -110,16 +121,29 @@ impl Visit {
     }
 
     fn spawn_with_timeout(&self, work: futures_util::future::BoxFuture<'static, ()>) {
-        let clock = self.broker().env.clock.clone();
+        let (clock, timeout) = (self.broker().env.clock.clone(), self.timeout.get());
         self.broker()
             .env
             .tasks
-            .spawn_data(async move { clock.timeout_at(clock.deadline_in(TIMEOUT), work).await });
+            .spawn_data(async move { clock.timeout_at(clock.deadline_in(timeout), work).await });
     }
 
     /// Sends a request to this broker as the user, under the user's ACLs and quotas.
     pub fn send<R: PeerRequest>(&self, request: &R, version: i16) -> PageResult<R::Response> {
         self.send_to(self.broker().id, request, version)
+    }
+
+    /// Like [`Self::send`], for a response that a page can do without.
+    pub fn send_within<R: PeerRequest>(
+        &self,
+        timeout: Duration,
+        request: &R,
+        version: i16,
+    ) -> PageResult<R::Response> {
+        let usual = self.timeout.replace(timeout);
+        let response = self.send(request, version);
+        self.timeout.set(usual);
+        response
     }
 
     /// Like [`Self::send`], to any broker. For a large response, send a [`Query`] there instead.
@@ -188,13 +212,21 @@ impl Visit {
             serde_json::to_vec(&QueryMessage { user, name: name.to_owned(), json })
         });
         let request = OttlaConsoleRequest { message: message.unwrap_or_default().into() };
-        let (node, count) = (self.node.clone(), ids.len());
+        let frozen = self.frozen_nodes.borrow().clone();
+        let (node, asked) = (self.node.clone(), ids.clone());
         let answers = self.wait(|_| async move {
-            let responses =
-                join_all(ids.iter().map(|id| node.peers.try_call(*id, &request, 0, timeout))).await;
-            responses.into_iter().map(|response| Some(response.ok()?.message)).collect()
+            let (node, request, frozen) = (&node, &request, &frozen);
+            let ask = |id: BrokerId| async move {
+                let call = (!frozen.contains(&id))
+                    .then(|| node.peers.try_call(id, request, 0, timeout))?;
+                Some(call.await.ok()?.message)
+            };
+            join_all(asked.into_iter().map(ask)).await
         });
-        answers.unwrap_or_else(|_| vec![None; count])
+        let answers: Vec<Option<Bytes>> = answers.unwrap_or_else(|_| vec![None; ids.len()]);
+        let unanswered = ids.into_iter().zip(&answers).filter(|it| it.1.is_none());
+        self.frozen_nodes.borrow_mut().extend(unanswered.map(|it| it.0));
+        answers
     }
 
     /// Whether there may be schemas. Those of another registry can be read too.

@@ -97,7 +97,7 @@ fn controller_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     match key {
         ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch => Some(0..=1),
         ApiKey::Vote => Some(0..=2),
-        ApiKey::OttlaQuorum | ApiKey::OttlaRegistry => None,
+        _ if !ApiKey::ALL.contains(&key) => None,
         _ => key.spec().map(|spec| spec.min_version..=spec.max_version),
     }
 }
