@@ -190,12 +190,10 @@ impl Schema {
         }
     }
 
-    /// Like [`Self::encode`], but takes the JSON of [`Self::decode_plain`] too.
+    /// Like [`Self::encode`], but takes the JSON of [`Self::decode_plain`].
     pub fn encode_plain(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, SchemaError> {
         let Format::Avro(schema) = &self.0 else { return self.encode(json, message) };
-        schema
-            .encode(json, avro::Notation::Plain)
-            .or_else(|error| self.encode(json, None).or(Err(error)))
+        schema.encode(json, avro::Notation::Plain)
     }
 
     /// The full name of the Protobuf message in a payload.

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use indexmap::IndexMap;
 
 use super::Schema;
-use super::plain::{self, Notation};
+use super::plain::{self, LogicalType, Notation};
 use super::types::{Fields, Kind, Type, TypeId};
 use crate::document::{Dialect, Json, Members};
 use crate::limits::{Budget, excerpt};
@@ -52,9 +52,7 @@ impl Schema {
                 write_long(out, index as i64);
                 self.write(branches[index], value, notation, out)?;
             }
-            _ => write_leaf(&self.types[id], value, notation, out).ok_or_else(|| {
-                SchemaError(format!("{} is no {}", value.excerpt(), self.types[id].description()))
-            })?,
+            _ => write_leaf(&self.types[id], value, notation, out)?,
         }
         Ok(())
     }
@@ -86,7 +84,15 @@ fn branch<'a>(
     value: &'a Json,
     notation: Notation,
 ) -> Result<(usize, &'a Json)> {
-    let implied = plain::sole_branch(branches).filter(|_| notation == Notation::Plain);
+    // The plain notation may name its branch too, unless the name could be a key or a field.
+    let is_named =
+        |name: &String| name.contains('.') || name == "array" || Kind::primitive(name).is_some();
+    let is_wrapped = value
+        .members()
+        .and_then(|it| it.first())
+        .is_some_and(|(name, _)| name != "null" && is_named(name) && branches.contains_key(name));
+    let implied =
+        plain::sole_branch(branches).filter(|_| notation == Notation::Plain && !is_wrapped);
     let found = match value {
         Json::Null => branches.get_index_of("null").zip(Some(value)),
         _ if implied.is_some() => implied.zip(Some(value)),
@@ -104,9 +110,18 @@ fn branch<'a>(
     })
 }
 
-fn write_leaf(this: &Type, value: &Json, notation: Notation, out: &mut Vec<u8>) -> Option<()> {
-    let converted = if notation == Notation::Plain { plain::avro_value(this, value) } else { None };
-    write_scalar(&this.kind, converted.as_ref().unwrap_or(value), out)
+fn write_leaf(this: &Type, value: &Json, notation: Notation, out: &mut Vec<u8>) -> Result<()> {
+    let logical = LogicalType::of(this).filter(|_| notation == Notation::Plain);
+    let written = match &logical {
+        Some(logical) => {
+            logical.avro_value(&this.kind, value).and_then(|it| write_scalar(&this.kind, &it, out))
+        }
+        None => write_scalar(&this.kind, value, out),
+    };
+    written.ok_or_else(|| {
+        let expected = logical.map_or_else(|| this.description(), |it| it.description());
+        SchemaError(format!("{} is no {expected}", value.excerpt()))
+    })
 }
 
 fn write_scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {

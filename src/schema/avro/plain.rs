@@ -57,6 +57,40 @@ impl LogicalType {
             };
         Some(Self::Time(TimeType { unit_nanos, prefix, suffix }))
     }
+
+    /// A plain decimal or time in Avro's notation. Decimals are never rounded.
+    pub fn avro_value(&self, kind: &Kind, value: &Json) -> Option<Json> {
+        match (self, value) {
+            (Self::Time(time), Json::String(text)) => {
+                Some(Json::Number(time.count(text)?.to_string()))
+            }
+            (Self::Time(_), _) => Some(value.clone()),
+            (Self::Decimal { .. }, Json::String(bytes))
+                if bytes.chars().count() > 16 && bytes.parse::<f64>().is_err() =>
+            {
+                Some(value.clone())
+            }
+            (&Self::Decimal { scale }, Json::Number(text) | Json::String(text)) => {
+                let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+                let fraction =
+                    Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;
+                let number: i128 = format!("{whole}{fraction:0<scale$}").parse().ok()?;
+                let needed = (128 - number.max(!number).leading_zeros() as usize) / 8 + 1;
+                let size = if let Kind::Fixed(size) = *kind { size.max(needed) } else { needed };
+                Some(Json::String(
+                    number.to_be_bytes()[16 - size..].iter().copied().map(char::from).collect(),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    pub fn description(&self) -> String {
+        match self {
+            Self::Decimal { scale } => format!("decimal of this size with up to {scale} places"),
+            Self::Time(time) => format!("time like {:?}", time.text(0).unwrap_or_default()),
+        }
+    }
 }
 
 impl TimeType {
@@ -83,24 +117,4 @@ pub fn decimal_text(bytes: &[u8], scale: usize) -> Option<String> {
         text.insert(text.len() - scale, '.');
     }
     Some(text)
-}
-
-/// A plain decimal or time in Avro's notation. Decimals are never rounded.
-pub fn avro_value(this: &Type, value: &Json) -> Option<Json> {
-    match (LogicalType::of(this)?, value) {
-        (LogicalType::Time(time), Json::String(text)) => {
-            Some(Json::Number(time.count(text)?.to_string()))
-        }
-        (LogicalType::Decimal { scale }, Json::Number(text)) => {
-            let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-            let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;
-            let number: i128 = format!("{whole}{fraction:0<scale$}").parse().ok()?;
-            let needed = (128 - number.max(!number).leading_zeros() as usize) / 8 + 1;
-            let size = if let Kind::Fixed(size) = this.kind { size.max(needed) } else { needed };
-            Some(Json::String(
-                number.to_be_bytes()[16 - size..].iter().copied().map(char::from).collect(),
-            ))
-        }
-        _ => None,
-    }
 }

@@ -189,5 +189,8 @@ fn plain_json_has_decimals_and_times_as_values_and_encodes_back() {
         assert_eq!(schema.encode_plain(&plain, None).as_ref(), Ok(&payload));
         assert_eq!(schema.decode_plain(&payload), Ok(plain));
     }
+    let price = schema(&holder("R", &logical("bytes", "decimal")));
+    assert_eq!(price.encode_plain(r#"{"f":"0.5"}"#, None), Ok(vec![2, 50]));
+    assert_refused(price.encode_plain(r#"{"f":"0.555"}"#, None), "up to 2 places");
     assert_refused(schema("'int'").decode_plain(&[2, 2]), "goes on behind");
 }
