@@ -60,14 +60,12 @@ impl Search {
             (compile(regex)?, None)
         } else if let Some((path, value)) = term.split_once('=').filter(|it| is_path(it.0.trim())) {
             let value = unquoted(value.trim());
-            // JSON may escape these characters, so only what lies between them is sure to be there.
-            let sure = value.split(['"', '\\', '/']).max_by_key(|it| it.len()).unwrap_or_default();
             let field = Field {
                 path: format!(".{}", path.trim()),
                 value: value.to_owned(),
                 as_text: literal(term)?,
             };
-            (literal(sure)?, Some(field))
+            (field_candidates(path.trim(), value, term)?, Some(field))
         } else {
             (literal(unquoted(term))?, None)
         };
@@ -122,7 +120,20 @@ fn unquoted(text: &str) -> &str {
 }
 
 fn literal(text: &str) -> PageResult<Regex> {
-    compile(&format!("(?i{}){}", if text.is_ascii() { "-u" } else { "" }, regex::escape(text)))
+    in_any_case(&regex::escape(text))
+}
+
+/// Finds the field's last name before its value or an array, which spares most records the walk.
+fn field_candidates(path: &str, value: &str, term: &str) -> PageResult<Regex> {
+    // JSON may escape these characters, so only what lies before them is sure to be there.
+    let [name, start, term] =
+        [path.rsplit('.').next(), value.split(['"', '\\', '/']).next(), Some(term)]
+            .map(|it| regex::escape(it.unwrap_or_default()));
+    in_any_case(&format!(r#"{name}"\s*:\s*(?:\[|"?{start})|{term}"#))
+}
+
+fn in_any_case(pattern: &str) -> PageResult<Regex> {
+    compile(&format!("(?i{}){pattern}", if pattern.is_ascii() { "-u" } else { "" }))
 }
 
 fn compile(pattern: &str) -> PageResult<Regex> {

@@ -57,7 +57,7 @@ impl Status {
             Self::HeldBack => (
                 "held back",
                 "note",
-                "An earlier transaction was still open when this was read. Consumers with read_committed wait for its end.",
+                "An earlier transaction was still open when this was read. After its end, consumers with read_committed get this record, unless its own was aborted.",
             ),
             Self::CommitMarker => (
                 "commit marker",
@@ -251,7 +251,7 @@ fn check(code: i16) -> PageResult<()> {
     )
 }
 
-pub fn label_batches(
+fn label_batches(
     data: PartitionData,
     open: &HashMap<i64, Offset>,
 ) -> Result<Vec<Batch>, BatchError> {
