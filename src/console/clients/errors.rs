@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::census::{CONSUMER_KEYS, Sighting};
+use crate::survey::GroupSurvey;
 use crate::text::NumberText;
+use crate::topics::Example;
 use crate::visit::Visit;
 use ottla_base::common::quoted;
-use ottla_broker::activity::{Cause, ClientKey, ErrorEntry, Failure, FailureKind, Subject};
+use ottla_broker::activity::{
+    Cause, ClientKey, ErrorEntry, Failure, FailureKind, Subject, shorten,
+};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_security::{AclOperation, ClientIdentity, Principal, Resource};
@@ -42,6 +46,8 @@ pub struct ClientError {
     pub is_solved: bool,
     pub fact: String,
     pub advice: String,
+    /// What follows the advice, for a shell.
+    pub command: Option<String>,
 }
 
 impl ClientError {
@@ -78,6 +84,7 @@ impl ClientError {
         let [fact, advice] = sentences(key, &failure);
         let (age_ms, is_routine) = (now_ms - entry.last_ms, entry.is_routine() || is_creation);
         Self {
+            command: acl_command(visit, key, &failure),
             failure,
             api,
             count: 0,
@@ -112,9 +119,18 @@ impl ClientError {
         let is_question = self.api == Some(ApiKey::Metadata) && self.count < 2;
         let is_of_application =
             self.api.is_none() || self.is_in(&[CONSUMER_KEYS, PRODUCER_KEYS, SHARED_KEYS]);
-        let is_grave = matches!(self.failure.cause, Cause::Denial { .. })
-            || self.failure.code() == Some(ErrorCode::IllegalSaslState);
+        let is_grave = self.is_denial() || self.failure.code() == Some(ErrorCode::IllegalSaslState);
         !self.is_routine && !self.is_solved && (is_grave || is_of_application && !is_question)
+    }
+
+    pub fn is_denial(&self) -> bool {
+        matches!(self.failure.cause, Cause::Denial { .. })
+    }
+
+    /// Whether the group has a finding of its own for the same cause.
+    pub fn is_told_by(&self, group: &GroupSurvey) -> bool {
+        matches!(self.failure.cause, Cause::Range { .. })
+            && matches!(&self.failure.subject, Some(Subject::Topic(name)) if group.is_out_of_range(name))
     }
 
     pub fn concerns_consumer_in(&self, group: &Subject) -> bool {
@@ -251,9 +267,45 @@ fn denial_sentences(key: &ClientKey, failure: &Failure, operation: i8) -> [Strin
     [
         format!("{principal} lacks the right {operation} on {place}."),
         format!(
-            "With kafka-acls, add an ACL that allows {principal} {right}. An ACL that denies it must go."
+            "Add an ACL that allows {principal} {right}. If an ACL denies it, remove that one."
         ),
     ]
+}
+
+/// There is none where the right or the resource would be a guess.
+fn acl_command(visit: &Visit, key: &ClientKey, failure: &Failure) -> Option<String> {
+    let Cause::Denial { operation } = failure.cause else { return None };
+    let operation = match (AclOperation::from_code(operation)?, &failure.subject) {
+        (AclOperation::Describe, Some(Subject::Group(_))) => AclOperation::Read,
+        (AclOperation::Describe, Some(Subject::TransactionalId(_))) => AclOperation::Write,
+        (AclOperation::IdempotentWrite, _) => return None,
+        (operation, _) => operation,
+    };
+    let resource = match &failure.subject {
+        Some(Subject::Topic(name)) => format!("--topic={}", shell_word(name)?),
+        Some(Subject::Group(id)) => format!("--group={}", shell_word(id)?),
+        Some(Subject::TransactionalId(id)) => format!("--transactional-id={}", shell_word(id)?),
+        None if failure.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            "--cluster".to_owned()
+        }
+        None => return None,
+    };
+    let example = Example::new(visit)?;
+    Some(format!(
+        "ottla tools acls --bootstrap-server {}{} --add --allow-principal={} --operation={} {resource}",
+        shell_word(&example.address)?,
+        if example.is_secured { " --command-config admin.properties" } else { "" },
+        shell_word(&key.principal)?,
+        operation.to_string().replace('_', "")
+    ))
+}
+
+/// Quotes a name that a client chose, unless it may be cut, is a wildcard, or would change on its way.
+fn shell_word(name: &str) -> Option<String> {
+    let padded = format!("{name}{}", char::MAX);
+    let is_whole = !name.is_empty() && name.trim() == name && shorten(&padded) == padded;
+    let is_plain = !name.contains(|it: char| it.is_control() || "*\\".contains(it));
+    (is_whole && is_plain).then(|| format!("'{}'", name.replace('\'', r"'\''")))
 }
 
 fn connection_sentences(listener: &str, kind: FailureKind, reason: &str) -> (String, &'static str) {

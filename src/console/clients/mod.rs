@@ -9,9 +9,12 @@ mod census;
 mod errors;
 mod pages;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::node::QueryRoute;
 use crate::page::Route;
 use crate::parts::{Finding, Severity};
+use crate::survey::{GroupSurvey, Survey};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use census::{ActivityQuery, Census, Client};
@@ -27,7 +30,18 @@ pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<ActivityQuery>()];
 
 /// What the front page says of clients.
 pub fn problems(visit: &Visit) -> Vec<Finding> {
-    Census::take(visit, None).map(|census| problems_in(&census)).unwrap_or_default()
+    let Ok(mut census) = Census::take(visit, None) else { return Vec::new() };
+    let survey = Survey::recent(visit);
+    for client in &mut census.clients {
+        for subject in &client.subjects {
+            if let Subject::Group(id) = subject
+                && let Some(group) = survey.group(id)
+            {
+                client.errors.retain(|it| !it.is_told_by(group));
+            }
+        }
+    }
+    problems_in(&census)
 }
 
 fn problems_in(census: &Census) -> Vec<Finding> {
@@ -37,13 +51,42 @@ fn problems_in(census: &Census) -> Vec<Finding> {
 }
 
 /// What has lately gone wrong for the clients that consume, or try to, in a group.
-pub fn findings_of_group(visit: &Visit, group_id: &str) -> Vec<Finding> {
+pub fn findings_of_group(
+    visit: &Visit,
+    group_id: &str,
+    survey: Option<&GroupSurvey>,
+) -> Vec<Finding> {
     let Ok(census) = Census::take(visit, None) else { return Vec::new() };
     let group = Subject::Group(shorten(group_id));
     let clients = census.clients.iter().filter(|client| client.subjects.contains(&group));
     // Producers and other groups may have the same client id.
-    let concerns = |error: &errors::ClientError| error.concerns_consumer_in(&group);
+    let concerns = |error: &errors::ClientError| {
+        error.concerns_consumer_in(&group) && !survey.is_some_and(|it| error.is_told_by(it))
+    };
     summarize(clients.flat_map(|client| recent_findings(&census, client, &concerns)).collect())
+}
+
+/// A right that the consumers of each group lack, by the group's shortened id.
+pub fn denials_by_group(visit: &Visit) -> BTreeMap<String, Finding> {
+    let mut denials = BTreeMap::new();
+    for client in Census::take(visit, None).map(|it| it.clients).unwrap_or_default() {
+        for error in client
+            .errors
+            .iter()
+            .filter(|it| it.is_denial() && it.age_ms < RECENT_MS && it.is_problem())
+        {
+            for subject in &client.subjects {
+                if let Subject::Group(id) = subject
+                    && error.concerns_consumer_in(subject)
+                {
+                    denials
+                        .entry(id.clone())
+                        .or_insert_with(|| Severity::Warning.finding(&error.fact, &error.advice));
+                }
+            }
+        }
+    }
+    denials
 }
 
 fn recent_findings(
@@ -56,7 +99,8 @@ fn recent_findings(
     let errors = errors.map(|it| {
         Severity::Warning.finding(
             format!("{}, {}: {}", client.title(), it.age_ms.ago_text(), it.fact),
-            &it.advice,
+            it.advice.clone()
+                + if it.command.is_some() { " The client's page has the command." } else { "" },
         )
     });
     let is_recent = client.open_connections > 0 || client.age_ms < RECENT_MS;
@@ -69,7 +113,7 @@ fn recent_findings(
 fn summarize(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings.sort_by_key(|it| it.severity);
     let mut shown: Vec<Finding> = Vec::new();
-    let mut other_links = std::collections::BTreeSet::new();
+    let mut other_links = BTreeSet::new();
     for finding in findings {
         if shown.len() < FINDINGS_MAX && shown.iter().all(|it| it.advice != finding.advice) {
             shown.push(finding);

@@ -2,7 +2,7 @@
 
 use askama::Template;
 
-use super::lag_findings::{self, TransactionNames, deletion_text};
+use super::lag_findings::{self, STALL_ADVICE, TransactionNames, Transactions, deletion_text};
 use super::{find_group, member_findings, names_text, ranges_text, restrict, state_tone, troubles};
 use crate::page::PageResult;
 use crate::params::Pager;
@@ -48,16 +48,23 @@ struct MissingPage<'a> {
 
 pub fn show(visit: &Visit) -> PageResult {
     let (params, id, found) = (&visit.params, visit.params.get("id"), find_group(visit)?);
-    let mut findings = clients::findings_of_group(visit, id);
     let Some((coordinator, overview)) = found else {
+        let findings = clients::findings_of_group(visit, id, None);
         return Ok(visit.frame.render(404, id, true, &MissingPage { id, findings }));
     };
     let (logs, now_ms) = (LogsQuery::of([&overview]).ask(visit), visit.now_ms());
     let mut group = GroupSurvey::new(overview, &logs, now_ms);
     group.follow(&Survey::recent(visit));
     let has_all_topics = restrict(visit, &mut group);
-    let (transactions, overview) = (TransactionNames::of(visit, &group), &group.overview);
+    let (mut transactions, overview) = (Transactions::of(visit, [&group]), &group.overview);
+    transactions.names = TransactionNames::of(visit, &group);
+    let mut findings = clients::findings_of_group(visit, id, Some(&group));
+    // A client's error says more than a guess at why it commits nothing.
+    let has_errors = !findings.is_empty();
+    findings.extend(group.topics.iter().filter_map(|it| transactions.problem(it)).cloned());
+    findings.dedup();
     findings.extend(troubles(&group, &transactions, now_ms));
+    findings.retain(|it| !has_errors || it.advice != STALL_ADVICE);
     if has_all_topics {
         findings.extend(member_findings::notes(&group));
     }

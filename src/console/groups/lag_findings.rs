@@ -22,6 +22,35 @@ const DELAY_MS: i64 = 10_000;
 const STALL_MS: i64 = 60_000;
 /// A deletion is near within this time, or once a record has waited four fifths of its life.
 const DELETION_NEAR_MS: i64 = 3_600_000;
+pub const STALL_ADVICE: &str = "Unless the member has only just started, it is stuck on a record, too slow or paused, or does not commit. Look at its log.";
+
+/// What is known of the transactions that hold groups back.
+#[derive(Default)]
+pub struct Transactions {
+    /// By the id of the producer.
+    pub names: BTreeMap<i64, String>,
+    problems: BTreeMap<(String, i32, i64), Finding>,
+}
+
+impl Transactions {
+    /// Leaves the names out, and asks nobody unless a group is held.
+    pub fn of<'a>(visit: &Visit, groups: impl IntoIterator<Item = &'a GroupSurvey>) -> Self {
+        if !groups.into_iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions).any(is_held)
+        {
+            return Self::default();
+        }
+        Self { problems: crate::transactions::problems_by_place(visit), ..Self::default() }
+    }
+
+    /// What the front page says of the worst transaction that holds a group in this topic.
+    pub fn problem(&self, topic: &TopicLag) -> Option<&Finding> {
+        let held = topic.partitions.iter().filter(|it| is_held(it));
+        held.filter_map(|it| {
+            self.problems.get(&(topic.name.clone(), it.position.index, it.log?.stable_offset))
+        })
+        .min_by_key(|it| it.severity)
+    }
+}
 
 /// Asks for the transactional ids of producers.
 #[derive(Serialize, Deserialize)]
@@ -55,7 +84,7 @@ impl Query for TransactionNames {
 }
 
 /// Returns the first partition that passes the test, and the words that name all that do.
-fn select(
+pub fn select(
     topic: &TopicLag,
     test: impl Fn(&PartitionLag) -> bool,
 ) -> Option<(&PartitionLag, String)> {
@@ -83,12 +112,17 @@ fn is_held_for_long(partition: &PartitionLag) -> bool {
     is_held(partition) && partition.position.owner.is_some() && wait_ms(partition) >= DELAY_MS
 }
 
+/// Whether a member has the partition, and nothing in the log keeps it from reading on.
+fn is_readable(partition: &PartitionLag) -> bool {
+    partition.position.owner.is_some() && !is_held(partition) && !partition.is_out_of_range()
+}
+
 /// Whether the next record had already waited when its member last committed.
 fn is_behind(partition: &PartitionLag, now_ms: i64) -> bool {
     let commit_ms = partition.position.commit_ms.unwrap_or(now_ms);
     let has_waited =
         partition.backlog.first_ms.is_some_and(|it| commit_ms.saturating_sub(it) >= DELAY_MS / 2);
-    has_waited && partition.position.owner.is_some() && !is_held(partition)
+    has_waited && is_readable(partition)
 }
 
 fn is_deletion_near(partition: &PartitionLag, now_ms: i64) -> bool {
@@ -109,7 +143,7 @@ fn is_deletion_near(partition: &PartitionLag, now_ms: i64) -> bool {
 
 pub fn troubles(
     topic: &TopicLag,
-    transactions: &BTreeMap<i64, String>,
+    transactions: &Transactions,
     now_ms: i64,
 ) -> impl Iterator<Item = Finding> + use<> {
     let unknown = topic.partitions.is_empty().then(|| {
@@ -133,7 +167,7 @@ fn lost(topic: &TopicLag) -> Option<Finding> {
     Some(Fault.finding(
         format!("Unread records in {place} are already lost: up to {} deleted before the group got there.", count.count_text() + if count == 1 { " was" } else { " were" }),
         format!(
-            "Its offset {offset} is out of range, since partition {} now begins at {}. A consumer then follows auto.offset.reset, and with “latest” skips the remaining records too. Reset the offsets to the earliest, and consider a longer retention.",
+            "Its offset {offset} is out of range, since partition {} now begins at {}. A consumer then follows auto.offset.reset, and with “latest” skips the remaining records too. Stop the consumers, then reset the offsets to the earliest.",
             log.index, log.start_offset
         ),
     ))
@@ -145,24 +179,27 @@ fn beyond_end(topic: &TopicLag) -> Option<Finding> {
     let (offset, log) = first.position.offset.zip(first.log)?;
     Some(Fault.finding(
         format!("Its offset is out of range in {place}: it has committed {offset}, but partition {} ends at {}.", log.index, log.end_offset),
-        "A consumer then follows auto.offset.reset, and may skip records. Reset the offsets.",
+        "A consumer then follows auto.offset.reset, and may skip records. Stop the consumers, then reset the offsets.",
     ))
 }
 
 fn held(
     topic: &TopicLag,
-    transactions: &BTreeMap<i64, String>,
+    transactions: &Transactions,
     test: fn(&PartitionLag) -> bool,
 ) -> Option<Finding> {
+    if transactions.problem(topic).is_some() {
+        return None;
+    }
     let producer = topic.partitions.iter().find(|it| test(it))?.log?.open_producer?;
     let (first, place) = select(topic, |it| {
         test(it) && it.log.is_some_and(|log| log.open_producer == Some(producer))
     })?;
-    let name = transactions.get(&producer).map_or("An open transaction".to_owned(), |id| {
+    let name = transactions.names.get(&producer).map_or("An open transaction".to_owned(), |id| {
         format!("The open transaction {}", quoted(id))
     });
     let advice = format!(
-        "They get nothing from offset {} of partition {} on until it ends. Have its producer commit or abort it.",
+        "They get nothing from offset {} of partition {} on until it ends. See Transactions for whether it hangs, or when it times out.",
         first.log?.stable_offset, first.position.index
     );
     Some(
@@ -174,13 +211,15 @@ fn held(
 fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
     let silence_ms =
         |it: &PartitionLag| it.position.commit_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
-    let is_stalled = |it: &PartitionLag| {
-        it.position.owner.is_some() && !is_held(it) && wait_ms(it).min(silence_ms(it)) >= STALL_MS
-    };
+    let is_stalled =
+        |it: &PartitionLag| is_readable(it) && wait_ms(it).min(silence_ms(it)) >= STALL_MS;
     if let Some((first, place)) = select(topic, is_stalled) {
         return Some(Warning.finding(
-            format!("It has committed nothing for {} in {place}, although records wait there.", silence_ms(first).duration_text()),
-            "Unless the member has only just started, it is stuck on a record, too slow or paused, or does not commit. Look at its log.",
+            format!(
+                "It has committed nothing for {} in {place}, although records wait there.",
+                silence_ms(first).duration_text()
+            ),
+            STALL_ADVICE,
         ));
     }
     let lag = topic.lag.filter(|_| {
@@ -193,17 +232,22 @@ fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
             lag.records.count_of("record"),
             lag.age_text()
         ),
-        speed_advice(topic),
+        speed_advice(topic, now_ms),
     ))
 }
 
-fn speed_advice(topic: &TopicLag) -> &'static str {
-    let owners = BTreeSet::from_iter(topic.partitions.iter().map(|it| it.position.owner));
-    if owners.len() < topic.partitions.len() {
-        "To catch up, process records faster or start more members."
-    } else {
-        "To catch up, process records faster or add both partitions and members."
+/// A further member helps only where one has several partitions that are behind.
+fn speed_advice(topic: &TopicLag, now_ms: i64) -> String {
+    let behind = Vec::from_iter(
+        topic.partitions.iter().filter(|it| is_behind(it, now_ms)).map(|it| it.position),
+    );
+    if BTreeSet::from_iter(behind.iter().map(|it| it.owner)).len() < behind.len() {
+        return "To catch up, process records faster or start more members.".to_owned();
     }
+    match select(topic, |it| is_behind(it, now_ms)) {
+Some((_, place)) if behind.len() < topic.partitions.len() => format!("The lag is in {place}. To catch up, process records faster, and have producers spread new ones over all partitions."),
+_ => "To catch up, process records faster. More partitions and members help only with new records.".to_owned(),
+}
 }
 
 /// `in 3 days`
@@ -242,7 +286,7 @@ fn deletion(
 pub fn notes(
     topic: &TopicLag,
     is_share: bool,
-    transactions: &BTreeMap<i64, String>,
+    transactions: &Transactions,
     now_ms: i64,
 ) -> Vec<Finding> {
     let mut notes =
@@ -272,7 +316,7 @@ pub fn notes(
             format!("It is {} behind in {place}.", lag.age_text()),
             format!(
                 "If the lag does not shrink, its consumers are too slow. {}",
-                speed_advice(topic)
+                speed_advice(topic, now_ms)
             ),
         ));
     }

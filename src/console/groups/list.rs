@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use askama::Template;
 
+use super::lag_findings::Transactions;
 use super::{may_see_group, may_see_topic, state_tone, visible_trouble};
 use crate::page::PageResult;
 use crate::params::Pager;
@@ -11,8 +12,9 @@ use crate::parts::{Chart, Finding};
 use crate::survey::{GroupSurvey, History, Lag, Survey, TopicLag};
 use crate::text::NumberText;
 use crate::visit::Visit;
-use crate::{PageError, Params};
+use crate::{PageError, Params, clients};
 use ottla_base::common::quoted;
+use ottla_broker::activity::shorten;
 use ottla_coordinator::group::GroupOverview;
 use ottla_security::{AclOperation, Resource};
 
@@ -66,21 +68,39 @@ fn list(visit: &Visit, title: &str, topic: &str) -> PageResult {
             && passes(&it.overview.id)
             && may_see_group(visit, it)
     }));
+    let (transactions, denials) =
+        (Transactions::of(visit, groups.iter().copied()), clients::denials_by_group(visit));
+    let obstacle = |group: &GroupSurvey| {
+        let holds = group.topics.iter().filter_map(|it| transactions.problem(it));
+        holds.chain(denials.get(&shorten(&group.overview.id))).min_by_key(|it| it.severity).cloned()
+    };
     match params.get("sort") {
-        "state" => groups.sort_by_key(|&it| (it.trouble.is_none(), it.trouble, &it.overview.state)),
+        "state" => groups.sort_by_cached_key(|&group| {
+            let worst =
+                obstacle(group).map(|it| it.severity).into_iter().chain(group.trouble).min();
+            (worst.is_none(), worst, &group.overview.state)
+        }),
         "members" => groups.sort_by_key(|it| Reverse(it.overview.members.len())),
         "lag" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.records))),
         "time" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.time_ms))),
         _ => {}
     }
     let pager = params.paginate(&mut groups);
-    let rows = Vec::from_iter(groups.into_iter().map(|group| GroupRow {
-        group: &group.overview,
-        tone: state_tone(&group.overview.state),
-        topics: group.topics.iter().filter(is_shown).collect(),
-        lag: lag(group),
-        chart: History::chart(group.topics.iter().filter(is_shown).map(|it| &it.history), "Lag"),
-        trouble: visible_trouble(visit, group),
+    let rows = Vec::from_iter(groups.into_iter().map(|group| {
+        GroupRow {
+            group: &group.overview,
+            tone: state_tone(&group.overview.state),
+            topics: group.topics.iter().filter(is_shown).collect(),
+            lag: lag(group),
+            chart: History::chart(
+                group.topics.iter().filter(is_shown).map(|it| &it.history),
+                "Lag",
+            ),
+            trouble: obstacle(group)
+                .into_iter()
+                .chain(visible_trouble(visit, group, &transactions))
+                .min_by_key(|it| it.severity),
+        }
     }));
     let may_send = !topic.is_empty()
         && visit.may_change(AclOperation::Write, Resource::Topic(topic))

@@ -1,6 +1,6 @@
 //! What a group's members and rebalances say about its consumers.
 
-use super::lag_findings::is_at_end;
+use super::lag_findings::{is_at_end, select};
 use super::names_text;
 use crate::parts::Finding;
 use crate::parts::Severity::{Note, Warning};
@@ -105,6 +105,16 @@ fn seems_overdue(group: &GroupSurvey, leave: &Rebalance) -> bool {
     was_member && was_silent && had_work
 }
 
+/// Classic members assign partitions themselves, from metadata that may be minutes old.
+fn unassigned(group: &GroupSurvey) -> Option<Finding> {
+    let is_settled = group.overview.state == "Stable" && group.overview.kind == "classic";
+    let mut read = group.topics.iter().filter(|topic| {
+        is_settled && topic.partitions.iter().any(|it| it.position.owner.is_some())
+    });
+    let (_, place) = read.find_map(|topic| select(topic, |it| it.position.owner.is_none()))?;
+    Some(Note.finding(format!("No member reads {place}."), "Consumers notice new partitions when they refresh their metadata, by default within 5 minutes. Restart them if that is too long."))
+}
+
 /// What only the group's own page says. It needs all topics of the group.
 pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
     let (overview, mut notes) = (&group.overview, Vec::new());
@@ -154,6 +164,7 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
             ),
         );
     }
+    notes.extend(unassigned(group));
     if partitions().next().is_some() && partitions().all(is_at_end) {
         let advice = match overview.kind.as_str() {
             "share" => {

@@ -9,8 +9,6 @@ mod list;
 mod member_findings;
 mod reset;
 
-use std::collections::BTreeMap;
-
 use crate::PageError;
 use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
@@ -18,7 +16,7 @@ use crate::parts::{Finding, Severity};
 use crate::survey::{GroupSurvey, GroupsQuery, Survey};
 use crate::text::{NumberText, link};
 use crate::visit::Visit;
-use lag_findings::TransactionNames;
+use lag_findings::{TransactionNames, Transactions};
 use ottla_base::common::{BrokerId, quoted};
 use ottla_coordinator::group::GroupOverview;
 use ottla_metadata::GROUP_TOPIC;
@@ -45,8 +43,9 @@ pub fn problems(visit: &Visit) -> Vec<Finding> {
         survey.groups.iter().filter(|it| it.trouble.is_some() && may_see_group(visit, it)),
     );
     troubled.sort_by_key(|it| (it.overview.members.is_empty(), it.trouble));
+    let transactions = Transactions::of(visit, troubled.iter().copied());
     let mut findings = troubled.into_iter().filter_map(|group| {
-        let (finding, id) = (visible_trouble(visit, group)?, &group.overview.id);
+        let (finding, id) = (visible_trouble(visit, group, &transactions)?, &group.overview.id);
         Some(
             Finding { fact: format!("Group {}: {}", quoted(id), finding.fact), ..finding }
                 .at(link("group", &[("id", id)])),
@@ -61,12 +60,8 @@ pub fn problems(visit: &Visit) -> Vec<Finding> {
     problems
 }
 
-/// The faults and warnings of a group, the worst first. `transactions` has the names of producers.
-fn troubles(
-    group: &GroupSurvey,
-    transactions: &BTreeMap<i64, String>,
-    now_ms: i64,
-) -> Vec<Finding> {
+/// The faults and warnings of a group, the worst first. Those that `transactions` has are left out.
+fn troubles(group: &GroupSurvey, transactions: &Transactions, now_ms: i64) -> Vec<Finding> {
     let mut findings = member_findings::troubles(group, now_ms);
     findings.extend(
         group.topics.iter().flat_map(|it| lag_findings::troubles(it, transactions, now_ms)),
@@ -76,13 +71,17 @@ fn troubles(
 }
 
 pub fn worst_trouble(group: &GroupSurvey, now_ms: i64) -> Option<Severity> {
-    troubles(group, &BTreeMap::new(), now_ms).first().map(|it| it.severity)
+    troubles(group, &Transactions::default(), now_ms).first().map(|it| it.severity)
 }
 
-fn visible_trouble(visit: &Visit, group: &GroupSurvey) -> Option<Finding> {
+fn visible_trouble(
+    visit: &Visit,
+    group: &GroupSurvey,
+    transactions: &Transactions,
+) -> Option<Finding> {
     let mut group = group.trouble.map(|_| group.clone())?;
     restrict(visit, &mut group);
-    troubles(&group, &BTreeMap::new(), visit.now_ms()).into_iter().next()
+    troubles(&group, transactions, visit.now_ms()).into_iter().next()
 }
 
 fn may_see_group(visit: &Visit, group: &GroupSurvey) -> bool {

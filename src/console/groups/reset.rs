@@ -55,14 +55,30 @@ impl Target {
     }
 
     /// A shift needs a `current` offset. A time means the end, until a later record is found.
-    fn offset(self, current: Option<Offset>, log: &PartitionSurvey) -> Option<Offset> {
-        let wanted = match self {
-            Self::Offset(offset) => offset,
-            Self::Shift(distance) => current?.saturating_add(distance),
-            Self::Time(_) => log.end_offset,
-        };
-        Some(wanted.max(log.start_offset).min(log.end_offset))
+    fn wanted(self, current: Option<Offset>, log: &PartitionSurvey) -> Option<Offset> {
+        match self {
+            Self::Offset(offset) => Some(offset),
+            Self::Shift(distance) => Some(current?.saturating_add(distance)),
+            Self::Time(_) => Some(log.end_offset),
+        }
     }
+
+    fn offset(self, current: Option<Offset>, log: &PartitionSurvey) -> Option<Offset> {
+        Some(self.wanted(current, log)?.max(log.start_offset).min(log.end_offset))
+    }
+}
+
+/// Says where the preview is not what the value asks for.
+fn value_note(params: &Params, changes: &[OffsetChange]) -> Option<String> {
+    let target = Target::parse(params).ok()?;
+    match params.get("to") {
+"time" => None,
+"offset" | "shift" => {
+let count = changes.iter().filter(|it| target.wanted(it.current, &it.log) != Some(it.new)).count();
+(count > 0).then(|| format!("That offset is out of range in {}, so the nearest one is taken: the earliest or the end.", count.count_of("partition")))
+}
+_ => (!params.get("value").trim().is_empty()).then(|| "The value is ignored. To use it, choose a time, an offset or a shift under “Move to”.".to_owned()),
+}
 }
 
 fn parse_time(text: &str) -> Option<i64> {
@@ -81,8 +97,11 @@ struct OffsetChange {
 
 impl OffsetChange {
     fn effect(&self) -> String {
-        match self.current.map(|current| self.new - current) {
+        match self.current.map(|current| self.new - current.max(self.log.start_offset)) {
             None => "gets its first offset".to_owned(),
+            Some(0) if self.current != Some(self.new) => {
+                "goes to the earliest record that is left".to_owned()
+            }
             Some(0) => "stays".to_owned(),
             Some(distance @ 1..) => format!("skips {}", distance.count_of("offset")),
             Some(distance) => format!("goes back {}", (-distance).count_of("offset")),
@@ -96,6 +115,7 @@ struct ResetPage<'a> {
     params: &'a Params,
     group: &'a GroupOverview,
     members: String,
+    note: Option<String>,
     error: Option<String>,
     changes: Vec<OffsetChange>,
     pager: Pager,
@@ -128,6 +148,7 @@ pub fn preview(visit: &Visit) -> PageResult {
         params,
         group: &group,
         members: members_text(&group),
+        note: value_note(params, &changes),
         error,
         offsets: Vec::from_iter(
             changes.iter().map(|it| format!("{}:{}:{}", it.topic, it.log.index, it.new)),

@@ -163,6 +163,10 @@ impl GroupSurvey {
         self.topics.get(self.topics.binary_search_by_key(&name, |it| &it.name).ok()?)
     }
 
+    pub fn is_out_of_range(&self, topic: &str) -> bool {
+        self.topic(topic).is_some_and(|it| it.partitions.iter().any(PartitionLag::is_out_of_range))
+    }
+
     /// Takes the histories and the rates from an `earlier` survey.
     pub fn follow(&mut self, earlier: &Survey) {
         let group = earlier.group(&self.overview.id);
@@ -196,6 +200,12 @@ impl PartitionLag {
             partition.backlog = backlog;
         }
         partition
+    }
+
+    pub fn is_out_of_range(&self) -> bool {
+        self.log
+            .zip(self.position.offset)
+            .is_some_and(|(log, offset)| !(log.start_offset..=log.end_offset).contains(&offset))
     }
 
     /// How many offsets were deleted before the group had read them.

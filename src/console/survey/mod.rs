@@ -127,7 +127,7 @@ impl Survey {
         self.topics.get(name)
     }
 
-    fn group(&self, id: &str) -> Option<&GroupSurvey> {
+    pub fn group(&self, id: &str) -> Option<&GroupSurvey> {
         self.groups.get(self.groups.binary_search_by_key(&id, |it| &it.overview.id).ok()?)
     }
 

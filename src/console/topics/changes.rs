@@ -78,7 +78,7 @@ pub fn create(visit: &Visit) -> PageResult {
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     for result in visit.send(&request, 7)?.topics {
-        PageError::check(result.error_code, result.error_message.as_deref())?;
+        check_settings(result.error_code, result.error_message.as_deref())?;
     }
     let may_read = visit.allows(AclOperation::Read, Resource::Topic(name));
     let location = if may_read { link("records", &[("topic", name)]) } else { link("", &[]) };
@@ -99,13 +99,29 @@ pub fn alter(visit: &Visit) -> PageResult {
         .with_configs(vec![setting]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     for result in visit.send(&request, 1)?.responses {
-        PageError::check(result.error_code, result.error_message.as_deref())?;
+        check_settings(result.error_code, result.error_message.as_deref())?;
     }
     let value = if is_reset { "the default".to_owned() } else { quoted(value) };
     Reply::done(
         link("settings", &[("topic", &topic.name)]),
         format!("{} is now {value}.", quoted(name)),
     )
+}
+
+/// Says what to write where the broker, like Kafka, names a type of Java.
+fn check_settings(code: i16, message: Option<&str>) -> PageResult<()> {
+    let Some((fact, kind)) = message.and_then(|it| it.rsplit_once(": Not a number of type "))
+    else {
+        return PageError::check(code, message);
+    };
+    let wanted = match kind {
+        "DOUBLE" => "a number, such as 0.5",
+        _ if fact.ends_with(".ms") => "milliseconds without a unit, such as 604800000 for 7 days",
+        _ if fact.ends_with(".bytes") => "bytes without a unit, such as 1048576 for 1 MiB",
+        _ => "a whole number",
+    };
+    let limit = if kind == "INT" { ", up to 2147483647" } else { "" };
+    Err(PageError::invalid(format!("{fact}. Write {wanted}{limit}.")))
 }
 
 pub fn add_partitions(visit: &Visit) -> PageResult {

@@ -46,14 +46,14 @@ struct ListPage<'a> {
 }
 
 /// What the command for a first record needs.
-struct Example {
-    address: String,
-    is_secured: bool,
+pub struct Example {
+    pub address: String,
+    pub is_secured: bool,
     needs_creation: bool,
 }
 
 impl Example {
-    fn new(visit: &Visit) -> Option<Self> {
+    pub fn new(visit: &Visit) -> Option<Self> {
         let (config, image) = (visit.broker().config.load(), visit.image());
         let endpoints = image.broker(visit.broker().id)?.endpoints.iter();
         // The easiest listener has no login, and is meant for clients.

@@ -15,6 +15,7 @@ use crate::PageError;
 use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::visit::Visit;
+pub use list::Example;
 use ottla_base::common::quoted;
 use ottla_metadata::{SCHEMAS_TOPIC, TopicImage, is_internal_topic};
 use ottla_security::{AclOperation, Resource};

@@ -5,6 +5,7 @@
 mod overview;
 mod queries;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use askama::Template;
@@ -74,6 +75,25 @@ pub fn problems(visit: &Visit) -> Vec<Finding> {
     let hanging = hanging.take(if overview.is_complete { FINDINGS_MAX } else { 1 });
     let long = overview.transactions.iter().filter_map(Transaction::problem);
     hanging.chain(long.take(FINDINGS_MAX)).map(|it| it.at("transactions")).collect()
+}
+
+/// The same findings, by the topic, partition and offset at which consumers are held.
+pub fn problems_by_place(visit: &Visit) -> BTreeMap<(String, i32, i64), Finding> {
+    let holds = list_holds(visit);
+    if holds.is_empty() {
+        return BTreeMap::new();
+    }
+    let overview = Overview::new(visit, &holds);
+    let hanging = overview.orphans.iter().filter_map(|it| {
+        Some(((it.topic.clone(), it.partition, it.first_offset), it.problem(overview.is_complete)?))
+    });
+    let long = overview.transactions.iter().flat_map(|txn| {
+        let problem = txn.problem();
+        txn.partitions.iter().filter_map(move |it| {
+            Some(((it.topic.clone(), it.index, it.first_offset?), problem.clone()?))
+        })
+    });
+    hanging.chain(long).map(|(place, it)| (place, it.at("transactions"))).collect()
 }
 
 impl Hold {
