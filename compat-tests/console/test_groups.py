@@ -1,0 +1,130 @@
+"""Lag, resets, and why a consumer gets nothing."""
+
+import time
+
+from broker import PATIENCE_SECONDS, equal, eventually
+from setups import test
+
+NEW_PROTOCOL = {"group_protocol": "consumer"}
+
+
+def hours_ago(hours):
+    return int((time.time() - hours * 3600) * 1000)
+
+
+@test("--topic=t", ci="one")
+def a_marker_is_no_lag(broker, tab):
+    broker.begin("billing", "t", "a", "b").commit_transaction(PATIENCE_SECONDS)
+    tab.finds("records?topic=t&markers=on", "commit", within="#records")
+    broker.commit("g", "t", 2)
+    tab.finds("group?id=g", "Lag in records 0 ", "The group is at the end of all its partitions.", "The group has no members.")
+    equal([tab.column(name) for name in ("Offset", "End", "Lag")], [["2"], ["3"], ["0"]])
+    for path, heading in ("groups", "Lag"), ("consumers?topic=t", "Lag"), ("", "Worst lag"):
+        eventually(lambda path=path, heading=heading: tab.open(path).column(heading) == ["0"])
+    broker.write("t", "c", timestamp=hours_ago(5))
+    tab.finds("group?id=g", "Lag in records 1 ", "Lag in time 5 h")
+
+
+@test("--topic=t", ci="three-login")
+def offsets_are_reset_after_a_preview_once_the_members_have_left(broker, tab):
+    broker.write("t", *"abc", timestamp=hours_ago(3))
+    broker.write("t", *"defghij")
+    broker.commit("g", "t", 8)
+    member = broker.consumer("g", client_id="worker", enable_auto_commit=False)
+    member.subscribe(["t"])
+    assert member.poll(PATIENCE_SECONDS)
+    tab.finds("groups", "g Stable").follow("g").follow("Reset offsets").has("These members must stop first: …worker")
+    equal(tab.page.locator("#reset").count(), 0)
+    member.close()
+    an_hour_ago = time.strftime("%Y-%m-%d %H:%M", time.gmtime(hours_ago(1) / 1000))
+    for to, value, offset in ("latest", "", 10), ("earliest", "", 0), ("time", an_hour_ago, 3), ("offset", "9", 9), ("shift", "-2", 6):
+        tab.fill(to=to, value=value).shows(f"t 0 0 10 8 {offset} ", within="#preview")
+    equal(broker.committed("g", "t"), 8)
+    tab.submit("Reset offsets").has("The offsets of 1 partition are reset.")
+    equal(broker.committed("g", "t"), 6)
+
+
+@test("--topic=t", ci="one")
+def a_member_without_a_partition_and_the_rebalances_are_explained(broker, tab):
+    for group, settings in ("old", {}), ("new", NEW_PROTOCOL):
+        broker.join(group, "t", client_id="first", **settings)
+        tab.finds(f"group?id={group}", "Stable")
+        broker.join(group, "t", client_id="second", **settings)
+        tab.finds(f"group?id={group}", "No partition is assigned to …, so it gets nothing.", "2 members for 1 partition")
+        tab.has("joined…second…joined…first", within="#rebalances")
+
+
+@test("--topic=t", ci="one")
+def a_wrong_subscription_and_a_late_start_are_explained(broker, tab):
+    broker.write("t", "early")
+    broker.join("typo", "t", "odrers", **NEW_PROTOCOL)
+    broker.join("pattern", "^order.*", **NEW_PROTOCOL)
+    broker.join("late", "t", auto_offset_reset="latest")
+    tab.finds("group?id=typo", "odrers…which does not exist.").finds("group?id=pattern", "The pattern …order… matches no topic.")
+    tab.finds("group?id=late", "It has committed no offset for partition 0", "auto.offset.reset")
+
+
+@test("--topic=t", ci="one")
+def the_transaction_that_holds_a_group_back_is_named(broker, tab):
+    producer, messages = broker.begin("billing", "t", "pending"), broker.join("g", "t")
+    tab.finds("group?id=g", "The open transaction …billing… holds back read_committed consumers in partition 0")
+    tab.follow("Transactions").has("billing open…t partition 0, from offset 0").lacks("Abort", "Hanging")
+    producer.commit_transaction(PATIENCE_SECONDS)
+    eventually(lambda: messages)
+    tab.finds("group?id=g", "The group is at the end").lacks("holds back")
+
+
+@test("--topic=t:1:retention.ms=36000000", ci="one")
+def retention_is_announced_and_its_loss_named(broker, tab):
+    broker.write("t", *"abcde", timestamp=hours_ago(4))
+    broker.commit("g", "t", 2)
+    tab.finds("group?id=g", "Retention can delete unread records of … in 6 h.", "retention.ms")
+    broker.call("test/advance", ms=7 * 3_600_000)
+    tab.finds("", "are already lost: up to 3 were deleted", "Its offset 2 is out of range")
+    broker.join("g", "t")
+    tab.finds("client?id=consumer", "Offset 2 was out of range…began at offset 5")
+    broker.commit("ahead", "t", 2**53 + 1)
+    tab.finds("group?id=ahead", f"it has committed {2**53 + 1}, but partition 0 ends at 5.")
+
+
+@test("--topic=t", "--set=group.min.session.timeout.ms=1", ci="one")
+def a_member_that_polls_too_rarely_is_named(broker, tab):
+    broker.write("t", *"abc")
+    broker.commit("g", "t", 1)
+    member = broker.consumer("g", client_id="sleeper", session_timeout_ms=3000, max_poll_interval_ms=3000, enable_auto_commit=False)
+    member.subscribe(["t"])
+    assert member.poll(PATIENCE_SECONDS)
+    tab.finds("", "sleeper…did not poll within its max.poll.interval.ms of 3 s.")
+
+
+@test("--topic=t")
+def a_member_whose_heartbeats_stop_is_named(broker, tab):
+    for name in "cut-off", "survivor":
+        broker.join("g", "t", client_id=name, session_timeout_ms=6000 if name == "cut-off" else 60_000)
+    tab.finds("group?id=g", "Stable", "Members 2")
+    broker.call("test/faults", match={"client_id": "cut-off"}, disconnect=True, count="forever")
+    tab.finds("group?id=g", "cut-off…was thrown out…because its heartbeats had stopped.")
+    broker.call("test/faults/clear")
+
+
+@test("--topic=t", on="one three-login")
+def a_group_that_falls_behind_is_too_slow(broker, tab):
+    producer = broker.producer()
+    broker.repeat(lambda: producer.produce("t", "x"), 0.02)
+    broker.join("g", "t", pause_seconds=0.5)
+    tab.finds("", "It is too slow for …: its lag has grown to")
+    tab.follow("Show", within="li:has-text('too slow')").page.locator("#lag-chart svg").wait_for()
+
+
+@test("--topic=t", on="one")
+def a_stuck_member_stalls_its_group_and_its_rebalance(broker, tab):
+    broker.write("t", *"abc")
+    for group in "stalled", "blocked":
+        member = broker.consumer(group, enable_auto_commit=False)
+        member.subscribe(["t"], on_revoke=lambda *_: None)
+        member.commit(member.poll(PATIENCE_SECONDS), asynchronous=False)
+    broker.join("blocked", "t")
+    broker.join_streams_group("sourceless", "missing", "app")
+    tab.page.wait_for_timeout(60_000)
+    tab.finds("", "stalled…It has committed nothing for", "blocked…It has been rebalancing for", "sourceless…No member gets a task")
+    member.close()
