@@ -7,13 +7,21 @@ const TYPING_PAUSE_MS = 200;
 /** Rises with each filter and change, so that a slower, older answer is dropped. */
 let generation = 0;
 
+/**
+ * @param {string} url
+ * @param {RequestInit} [options]
+ */
 async function fetchPage(url, options) {
   const response = await fetch(url, { signal: AbortSignal.timeout(60000), ...options });
   return { response, page: new DOMParser().parseFromString(await response.text(), "text/html") };
 }
 
-/** Shows the content of `page`. Fields, open details and a form's error stay as they are. */
+/**
+ * Shows the content of `page`. Fields, open details and a form's error stay as they are.
+ * @param {Document} page
+ */
 function showPage(page) {
+  /** @type {(name: string, node: Element) => boolean} */
   const isUsersOwn = (name, node) =>
     (name === "open" && node.matches("details")) ||
     (["value", "checked", "selected"].includes(name) && node.matches("input:not([type=hidden]), textarea, option"));
@@ -27,8 +35,9 @@ function showPage(page) {
   document.title = page.title;
 }
 
+/** @param {boolean} isOffline */
 function showOffline(isOffline) {
-  document.getElementById("offline").hidden = !isOffline;
+  /** @type {HTMLElement} */ (document.getElementById("offline")).hidden = !isOffline;
 }
 
 async function reload() {
@@ -43,9 +52,12 @@ async function reload() {
   }
 }
 
+const hasSelection = () => !/** @type {Selection} */ (getSelection()).isCollapsed;
+
 async function keepCurrent() {
-  const isInUse = !getSelection().isCollapsed || document.querySelector("form[aria-busy]");
-  if (document.getElementById("refresh")?.checked && !document.hidden && !isInUse) {
+  const isInUse = hasSelection() || document.querySelector("form[aria-busy]");
+  const refresh = /** @type {HTMLInputElement | null} */ (document.getElementById("refresh"));
+  if (refresh?.checked && !document.hidden && !isInUse) {
     const wasLive = document.querySelector("[data-live]");
     if (wasLive) await reload();
     // A page that was not available has come back, and may have a script of its own to start.
@@ -54,20 +66,28 @@ async function keepCurrent() {
   setTimeout(keepCurrent, REFRESH_MS);
 }
 
+/**
+ * @param {HTMLFormElement} form
+ * @param {string} text
+ */
 function showFormError(form, text) {
   const message = Object.assign(document.createElement("output"), { className: "message fault form-error", role: "alert", textContent: text });
   form.append(message);
   message.scrollIntoView({ block: "nearest" });
 }
 
+/**
+ * @param {HTMLFormElement} form
+ * @param {HTMLElement | null} submitter
+ */
 async function post(form, submitter) {
   if (form.ariaBusy || (form.dataset.confirm && !confirm(form.dataset.confirm))) return;
   generation++;
   form.ariaBusy = "true";
   form.querySelector(".form-error")?.remove();
   try {
-    const body = new URLSearchParams(new FormData(form, submitter));
-    const url = submitter?.getAttribute("formaction") ?? form.getAttribute("action");
+    const body = new URLSearchParams(/** @type {string[][]} */ ([...new FormData(form, submitter)]));
+    const url = submitter?.getAttribute("formaction") ?? /** @type {string} */ (form.getAttribute("action"));
     const { response, page } = await fetchPage(url, { method: "POST", body, headers: { "Ottla-Script": "1" } });
     const [next, error] = [response.headers.get("Location"), page.getElementById("error")];
     if (next) return location.assign(next);
@@ -80,25 +100,28 @@ async function post(form, submitter) {
 }
 
 document.addEventListener("submit", (event) => {
-  if (event.target.getAttribute("method") !== "post" || event.defaultPrevented) return;
+  const form = /** @type {HTMLFormElement} */ (event.target);
+  if (form.getAttribute("method") !== "post" || event.defaultPrevented) return;
   event.preventDefault();
-  post(event.target, event.submitter);
+  post(form, event.submitter);
 });
 
-document.addEventListener("input", ({ target: { form } }) => {
+document.addEventListener("input", (event) => {
+  const { form } = /** @type {HTMLInputElement} */ (event.target);
   if (!form?.matches("[data-filter]")) return;
   const started = ++generation;
   setTimeout(() => {
     if (started !== generation) return;
     generation++;
-    history.replaceState(null, "", `?${new URLSearchParams([...new FormData(form)].filter(([, value]) => value))}`);
+    const fields = /** @type {string[][]} */ ([...new FormData(form)]);
+    history.replaceState(null, "", `?${new URLSearchParams(fields.filter(([, value]) => value))}`);
     reload();
   }, TYPING_PAUSE_MS);
 });
 
 document.addEventListener("keydown", (event) => {
-  const box = document.querySelector("input[type=search]");
-  if (event.key !== "/" || !box || event.target.matches("input, textarea, select")) return;
+  const box = /** @type {HTMLInputElement | null} */ (document.querySelector("input[type=search]"));
+  if (event.key !== "/" || !box || /** @type {Element} */ (event.target).matches("input, textarea, select")) return;
   event.preventDefault();
   box.select();
   box.focus();
