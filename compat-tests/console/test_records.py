@@ -79,10 +79,11 @@ def each_kind_of_search_finds_its_records(broker, tab):
 
 @test("--topic=t", on="one three-login")
 def a_long_search_shows_its_progress_and_can_be_stopped(broker, tab):
-    equal(broker.write("t", "needle", *["hay " * 50_000] * 400, producer=broker.producer(compression_type="lz4")), [])
+    broker.write("t", "needle", key="needle")
+    equal(broker.write("t", *["hay " * 50_000] * 400, producer=broker.producer(compression_type="lz4")), [])
     tab.page.route("**/records?*before=*", lambda _: None, times=1)
     with tab.page.expect_request("**/records?*before=*"):
-        tab.open("records?topic=t&q=needle").shows("Searched … %")
+        tab.open("records?topic=t&q=key:needle").shows("Searched … %")
     tab.press("Stop").page.click("#older")
     equal(tab.shows("Searched everything").column("Value"), ["needle"])
     tab.open("record?topic=t&partition=0&offset=1").has("This is only the beginning")
