@@ -56,6 +56,7 @@ struct AccessPage<'a> {
     tab: &'a Tab,
     rows: Vec<Vec<String>>,
     pager: Pager,
+    address: String,
     has_authorizer: bool,
     is_open_without_acl: bool,
 }
@@ -68,10 +69,11 @@ fn show(visit: &Visit) -> PageResult {
     rows.retain(|row| row.iter().any(|cell| is_wanted(cell)));
     rows.sort();
     let (pager, has_authorizer) = (params.paginate(&mut rows), visit.node.authorizer.is_some());
+    let address = crate::topics::Example::new(visit).map(|it| it.address).unwrap_or_default();
     let is_open_without_acl = visit.broker().config.load().security.allow_everyone_if_no_acl_found;
     visit.page(
         tab.name,
-        &AccessPage { params, tab, rows, pager, has_authorizer, is_open_without_acl },
+        &AccessPage { params, tab, rows, pager, address, has_authorizer, is_open_without_acl },
     )
 }
 

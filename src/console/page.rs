@@ -106,11 +106,6 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// HTML without the layout, for the script.
-    pub(crate) fn fragment(template: &dyn DynTemplate) -> PageResult {
-        Ok(Self::Html { status: 200, text: template.dyn_render().map_err(PageError::unavailable)? })
-    }
-
     pub fn done(location: impl Into<String>, notice: impl Into<String>) -> Result<Self, PageError> {
         Ok(Self::Redirect { location: location.into(), notice: notice.into() })
     }

@@ -32,6 +32,11 @@ impl Escaper for VisibleText {
     }
 }
 
+/// A macro of a template cannot know how many references its arguments have.
+pub fn is_same(one: &str, other: &str) -> bool {
+    one == other
+}
+
 pub fn url_encode(text: &str) -> impl fmt::Display {
     utf8_percent_encode(text, URL_ESCAPES)
 }
@@ -108,6 +113,9 @@ pub trait NumberText: Copy + TryInto<i64> {
     fn duration_text(self) -> String {
         let units = [(86_400_000, "days"), (3_600_000, "h"), (60_000, "min"), (1000, "s")];
         let ms = wide(self).max(0);
+        if (1000..2000).contains(&ms) {
+            return format!("1.{} s", ms % 1000 / 100);
+        }
         let (size, unit) = units.into_iter().find(|(size, _)| ms >= 2 * size).unwrap_or((1, "ms"));
         format!("{} {unit}", ms.saturating_add(size / 2) / size)
     }

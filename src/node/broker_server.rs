@@ -44,7 +44,7 @@ pub struct BrokerServer {
     pub link: ControllerLink,
     /// Set by [`Self::serve`] if the schema registry is on.
     pub registry: Option<Arc<RegistryBackend>>,
-    pub console: Option<Arc<ConsoleNode>>,
+    pub console: Arc<ConsoleNode>,
     authorizer: Option<Arc<dyn Authorizer>>,
     socket_server: Arc<SocketServer>,
     fetchers: Arc<ReplicaFetchers>,
@@ -135,7 +135,7 @@ impl BrokerServer {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
             socket_server: SocketServer::new(context, &broker, authorizer.clone()),
             registry: None,
-            console: Some(start_console(context, &broker, authorizer.clone())),
+            console: start_console(context, &broker, authorizer.clone()),
             authorizer,
             context: context.clone(),
             broker,

@@ -140,7 +140,10 @@ impl State {
 
     fn insert(&mut self, mut version: Version) {
         let (subject, id) = (&*version.key.subject, version.id);
-        let owner = self.users_of(id, version.context()).next().map(|it| it.schema.clone());
+        let is_new_id = id > self.highest_id(version.context());
+        let owner = (!is_new_id)
+            .then(|| Some(self.users_of(id, version.context()).next()?.schema.clone()))
+            .flatten();
         if let Some(other) = owner {
             if other.content.text != version.content().text {
                 self.skipped.insert(version.key.clone(), id);
@@ -158,8 +161,8 @@ impl State {
             tracing::warn!(subject, old_id, id, "another writer has replaced a version");
         }
         self.remove(&version.key);
-        self.raise_highest_id(version.context(), version.id);
         self.size_bytes += self.added_bytes(&version);
+        self.raise_highest_id(version.context(), version.id);
         self.index.extend(version.index_entries());
         self.versions.insert(version.key.clone(), Arc::new(version));
     }
@@ -176,7 +179,8 @@ impl State {
 
     /// What a version that is not in the index adds to the size.
     fn added_bytes(&self, version: &Version) -> usize {
-        let is_shared = self.users_of(version.id, version.context()).next().is_some();
+        let is_shared = version.id <= self.highest_id(version.context())
+            && self.users_of(version.id, version.context()).next().is_some();
         VERSION_BYTES + if is_shared { 0 } else { version.content().text.len() }
     }
 

@@ -19,12 +19,12 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 /// Of the commands of Confluent's cub and ub, only these are included.
 #[derive(Parser)]
 #[command(name = "cub")]
-#[expect(clippy::enum_variant_names, reason = "they are the names of the commands")]
 enum Command {
     /// Wait until the cluster has enough brokers.
     KafkaReady(KafkaReady),
     /// Wait until a schema registry serves.
-    SrReady(SrReady),
+    #[command(name = "sr-ready")]
+    Registry(SrReady),
     /// Wait until a ZooKeeper, or a controller that stands in for it, serves.
     ZkReady {
         /// The servers, of which one must serve.
@@ -121,7 +121,7 @@ fn wait_for_zookeeper(servers: &str, timeout: Duration) -> ToolResult {
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     match argparse::parse(arguments, out)? {
         Command::KafkaReady(options) => wait_for_brokers(options, out),
-        Command::SrReady(options) => wait_for_registry(options),
+        Command::Registry(options) => wait_for_registry(options),
         Command::ZkReady { servers, seconds } => {
             wait_for_zookeeper(&servers, Duration::from_secs(seconds.into()))
         }

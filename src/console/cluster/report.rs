@@ -103,7 +103,7 @@ impl Disk {
         }
     }
 
-    pub fn used_percent(&self) -> u64 {
+    pub(crate) fn used_percent(&self) -> u64 {
         100_u64.saturating_sub(self.free_bytes / (self.total_bytes / 100).max(1))
     }
 
@@ -160,7 +160,7 @@ impl Certificate {
         format!("{verb} {}", self.left_ms.saturating_neg().ago_text())
     }
 
-    pub fn last_day(&self) -> String {
+    pub(crate) fn last_day(&self) -> String {
         self.expiry_ms.time_text().chars().take_while(|it| *it != ' ').collect()
     }
 

@@ -27,9 +27,10 @@ const PROBLEMS_MAX: usize = 4;
 /// A list in a sentence or a cell names this many things.
 const NAMES_MAX: usize = 8;
 
+pub use list::groups_of_topic;
+
 pub const ROUTES: &[Route] = &[
     Route::get("groups", list::all_groups),
-    Route::get("consumers", list::groups_of_topic),
     Route::get("group", detail::show),
     Route::get("reset-offsets", reset::preview),
     Route::post("reset-offsets", reset::apply),

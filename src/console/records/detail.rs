@@ -52,6 +52,7 @@ impl Query for RecordQuery {
                 "Partition {partition} has no record at offset {offset}. Retention or compaction has removed it, or it is not written yet. See the topic for those that it has."
             ))
         };
+        let _read_turn = super::take_read_turn(visit);
         let source = LocalTopic { visit, name: &self.topic };
         let batch = match source.fetch(partition, offset, 1)? {
             Fetched::Batches(batches) => batches.into_iter().next().ok_or_else(missing)?,

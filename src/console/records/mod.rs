@@ -25,7 +25,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Semaphore;
 
@@ -33,12 +33,14 @@ use crate::PageError;
 use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::visit::Visit;
-use ottla_base::common::{BrokerId, quoted};
+use ottla_base::common::{BrokerId, lock, quoted};
 use ottla_metadata::TopicImage;
 use ottla_security::{AclOperation, Resource};
 
 /// How many steps of searches a node runs at once.
 const SEARCH_TURNS: usize = 2;
+/// What all pages and queries together may hold of compressed records.
+const PARALLEL_READS_BYTES: u64 = 160 << 20;
 
 pub const ROUTES: &[Route] = &[
     Route::get("records", list::show),
@@ -55,11 +57,16 @@ pub const QUERIES: &[QueryRoute] =
 pub struct RecordsState {
     schemas: Mutex<registry::SchemaCache>,
     search_turns: Semaphore,
+    read_turn: Mutex<()>,
 }
 
 impl Default for RecordsState {
     fn default() -> Self {
-        Self { schemas: Mutex::default(), search_turns: Semaphore::new(SEARCH_TURNS) }
+        Self {
+            schemas: Mutex::default(),
+            search_turns: Semaphore::new(SEARCH_TURNS),
+            read_turn: Mutex::default(),
+        }
     }
 }
 
@@ -73,6 +80,12 @@ fn topic_for(visit: &Visit, operation: AclOperation) -> PageResult<Arc<TopicImag
             quoted(name)
         ))
     })
+}
+
+/// With little memory, reads take turns. Otherwise all would find the same room at once.
+fn take_read_turn(visit: &Visit) -> Option<MutexGuard<'_, ()>> {
+    let is_scarce = visit.broker().headroom.is_critical_with(PARALLEL_READS_BYTES);
+    is_scarce.then(|| lock(&visit.node.records.read_turn))
 }
 
 fn leader_of(topic: &TopicImage, index: i32) -> PageResult<BrokerId> {
@@ -89,5 +102,6 @@ fn leader_of(topic: &TopicImage, index: i32) -> PageResult<BrokerId> {
 
 fn may_send(visit: &Visit, topic: &TopicImage) -> bool {
     !topic.is_internal()
+        && *topic.name != *ottla_metadata::SCHEMAS_TOPIC
         && visit.may_change(AclOperation::Write, Resource::Topic(visit.params.get("topic")))
 }

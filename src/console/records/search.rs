@@ -1,6 +1,9 @@
 //! What the search box means, and whether a record matches. All forms but a regex ignore case.
 
+use std::cell::Cell;
+
 use regex::bytes::{Regex, RegexBuilder};
+use regex_syntax::hir::{Hir, HirKind};
 
 use super::decoder::{Decoder, Side};
 use super::json;
@@ -10,6 +13,9 @@ use ottla_protocol::batch::Record;
 
 const QUERY_CHARS_MAX: usize = 1000;
 const REGEX_BYTES_MAX: usize = 2 << 20;
+/// A match cannot be interrupted, and at worst visits each position of a regex for each byte.
+const POSITIONS_MAX: usize = 1100;
+const RECORD_VISITS_MAX: usize = 100_000_000;
 
 pub struct Search {
     scope: Scope,
@@ -18,6 +24,11 @@ pub struct Search {
     field: Option<Field>,
     /// Whether what is sought may be escaped in JSON.
     needs_letters: bool,
+    /// Those of the user's regex, or 0 for the other forms, which are quick.
+    positions: usize,
+    record_visits: Cell<usize>,
+    /// Whether a record was too large for the regex.
+    pub has_skipped: Cell<bool>,
 }
 
 enum Scope {
@@ -54,9 +65,17 @@ impl Search {
         let is_path = |path: &str| {
             !path.is_empty() && path.chars().all(|it| it.is_alphanumeric() || "._-@$".contains(it))
         };
+        let mut positions = 0;
         let (pattern, field) = if let Some(regex) =
             between(term, '/').or(term.strip_prefix("regex:"))
         {
+            let tree = regex_syntax::ParserBuilder::new().utf8(false).build().parse(regex);
+            positions = tree.map_or(0, |it| count_positions(&it));
+            if positions > POSITIONS_MAX {
+                return Err(PageError::invalid(
+                    "The regular expression repeats too much. Lower its counts, or use * or +.",
+                ));
+            }
             (compile(regex)?, None)
         } else if let Some((path, value)) = term.split_once('=').filter(|it| is_path(it.0.trim())) {
             let value = unquoted(value.trim());
@@ -70,10 +89,19 @@ impl Search {
             (literal(unquoted(term))?, None)
         };
         let needs_letters = !term.is_ascii() || term.contains(['<', '>', '&', '\'']);
-        Ok(Some(Self { scope, pattern, field, needs_letters }))
+        Ok(Some(Self {
+            scope,
+            pattern,
+            field,
+            needs_letters,
+            positions,
+            record_visits: Cell::new(0),
+            has_skipped: Cell::new(false),
+        }))
     }
 
     pub fn matches(&self, record: &Record, decoder: &mut Decoder<'_>) -> bool {
+        self.record_visits.set(0);
         let mut is_on = |side| {
             decoder
                 .searchable(record, side, self.needs_letters)
@@ -101,12 +129,28 @@ impl Search {
     }
 
     fn is_in(&self, text: &[u8]) -> bool {
+        let visits = self.record_visits.get() + self.positions * text.len();
+        if visits > RECORD_VISITS_MAX {
+            self.has_skipped.set(true);
+            return false;
+        }
+        self.record_visits.set(visits);
         self.pattern.is_match(text)
             && self.field.as_ref().is_none_or(|field| {
                 let json = str::from_utf8(text).ok().filter(|it| json::is_container(it));
                 json.is_some_and(|it| json::has_field(it, &field.path, &field.value))
                     || field.as_text.is_match(text)
             })
+    }
+}
+
+/// The length of a regex with its repetitions written out. The parser bounds the depth.
+fn count_positions(tree: &Hir) -> usize {
+    let inner = tree.kind().subs().iter().map(count_positions).fold(0, usize::saturating_add);
+    match tree.kind() {
+        HirKind::Literal(literal) => literal.0.len(),
+        HirKind::Repetition(it) => inner.saturating_mul(it.max.unwrap_or(it.min).max(1) as usize),
+        _ => inner.max(1),
     }
 }
 

@@ -127,8 +127,11 @@ pub fn header_lines(headers: &[RecordHeader]) -> String {
         let text = as_text(bytes).filter(|it| {
             !it.contains(['\n', '\r']) && !it.starts_with(HEX_PREFIX) && it.trim() == *it
         });
-        let text = text.filter(|it| !(is_name && (it.is_empty() || it.contains('='))));
-        text.map_or_else(|| [HEX_PREFIX, &hex(bytes)].concat(), str::to_owned)
+        let text = text
+            .filter(|it| !(is_name && (it.is_empty() || it.contains('=') || it.contains(": "))));
+        // `hex` cuts what is too long to show, but all of a header must be sent again.
+        let digits = || Vec::from_iter(bytes.chunks(EDITED_BYTES_MAX).map(hex)).join(" ");
+        text.map_or_else(|| format!("{HEX_PREFIX}{}", digits()), str::to_owned)
     };
     let line = |header: &RecordHeader| match &header.value {
         Some(value) => format!("{}={}\n", word(&header.key, true), word(value, false)),
@@ -147,7 +150,12 @@ pub fn parse_headers(lines: &str) -> PageResult<Vec<RecordHeader>> {
             .map_or_else(|| Ok(word.trim().to_owned().into()), parse_hex)
     };
     let headers = lines.lines().filter(|line| !line.trim().is_empty()).map(|line| {
-        match line.split_once('=') {
+        match line
+            .split_once('=')
+            .into_iter()
+            .chain(line.split_once(": "))
+            .min_by_key(|it| it.0.len())
+        {
             Some((name, value)) => {
                 Ok(RecordHeader { key: bytes(name)?, value: Some(bytes(value)?) })
             }
@@ -218,6 +226,11 @@ pub fn send(visit: &Visit) -> PageResult {
         Err(error) if error.status == 404 => None,
         original => original?.map(|it| it.0),
     };
+    if name == ottla_metadata::SCHEMAS_TOPIC {
+        return Err(PageError::invalid(format!(
+            "The broker keeps its own state in {name}. Send to another topic."
+        )));
+    }
     let mut headers = parse_headers(params.get("headers"))?;
     let [key, value] = Side::BOTH.map(|side| {
         let draft = Draft::of_form(params, side);
@@ -257,6 +270,9 @@ pub fn send(visit: &Visit) -> PageResult {
         format!("The record has {size}. Shorten it, or raise the topic's max.message.bytes.");
     let reason = match ErrorCode::check(answer.error_code) {
         Err(ErrorCode::MessageTooLarge) => Some(&*too_large),
+        Err(ErrorCode::KafkaStorageError) => {
+            Some("The leader's disk is full or has failed. See Cluster.")
+        }
         _ => answer
             .record_errors
             .iter()

@@ -23,6 +23,8 @@ pub const LATEST: i64 = -1;
 /// The decompressed records that are held at once, unless one alone is larger.
 const HELD_BYTES_MAX: usize = 4 << 20;
 const RECORD_BYTES_MAX: usize = 64 << 20;
+/// Each tail is decompressed from the start of its batch, and nothing interrupts that.
+const BATCH_BYTES_MAX: usize = 128 << 20;
 
 /// What a batch is to a consumer with `read_committed`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -41,7 +43,7 @@ impl Status {
     }
 
     /// The label, its tone and its meaning.
-    pub fn badge(self) -> Option<(&'static str, &'static str, &'static str)> {
+    pub(crate) fn badge(self) -> Option<(&'static str, &'static str, &'static str)> {
         Some(match self {
             Self::Readable => return None,
             Self::Aborted => (
@@ -100,10 +102,19 @@ impl Batch {
         let read = |bytes_max| {
             let (mut tail, mut held_bytes) =
                 (BatchTail { records: VecDeque::new(), is_whole: true }, 0);
-            for record in batch::records_with_limit(&self.bytes, bytes_max) {
+            let mut read_bytes = 0;
+            for (index, record) in (0..).zip(batch::records_with_limit(&self.bytes, bytes_max)) {
                 let record = record?;
                 if record.offset >= offsets.end {
                     break;
+                }
+                read_bytes += memory(&record);
+                if read_bytes > BATCH_BYTES_MAX {
+                    let reason = "the batch is too large when decompressed";
+                    return Err(BatchError::Invalid(batch::InvalidBatchError::Record {
+                        index,
+                        reason,
+                    }));
                 }
                 if record.offset >= offsets.start {
                     held_bytes += memory(&record);

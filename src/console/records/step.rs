@@ -93,6 +93,7 @@ impl StepQuery {
         if spans.is_empty() {
             return Ok(());
         }
+        let _read_turn = super::take_read_turn(visit);
         if !source.has_room(STEP_MEMORY_BYTES) {
             return Err(PageError::unavailable(format!(
                 "Node {id} is too short of memory to show records. Raise its memory ceiling."
@@ -112,6 +113,10 @@ impl StepQuery {
         let turn = scan.search.as_ref().map(|_| visit.node.records.search_turns.try_acquire());
         scan.work.is_waiting = matches!(turn, Some(Err(_)));
         step.rows = scan.run(&mut lanes, self.limit).into();
+        if scan.search.as_ref().is_some_and(|it| it.has_skipped.get()) {
+            let problem = "Some records are too large for this regular expression, and were not searched. Shorten it, or search for text.";
+            step.problems.insert(problem.to_owned());
+        }
         (step.bytes, step.is_waiting) = (scan.work.bytes, scan.work.is_waiting);
         step.problems.extend(
             scan.decoder

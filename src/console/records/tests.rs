@@ -86,6 +86,7 @@ fn each_form_of_search_looks_where_it_says() {
         assert!(!finds(query, &record), "{query}");
     }
     assert!(Search::parse("/(/").is_err());
+    assert!(Search::parse("/(a{100}){100}/").is_err());
 }
 
 #[test]

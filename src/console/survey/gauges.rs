@@ -13,6 +13,8 @@ use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 const SERIES_MAX: usize = 2000;
 const LABEL_BYTES_MAX: usize = 255;
 const ITEMS_MAX: usize = 200_000;
+/// A frozen leader must not hold up the other metrics.
+const LEADER_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 pub fn register_gauges(node: &Arc<ConsoleNode>) {
     let weak = Arc::downgrade(node);
@@ -25,6 +27,7 @@ pub fn register_gauges(node: &Arc<ConsoleNode>) {
 }
 
 fn measure(visit: &Visit, page: &mut MetricsPage) {
+    visit.timeout.set(LEADER_TIMEOUT);
     let (mut overviews, mut items, mut pair_count) = (Vec::new(), 0, 0);
     visit.broker().groups.visit_overviews(None, |mut group| {
         group.topics.retain(|topic| topic.1.iter().any(|it| it.offset.is_some()));

@@ -106,7 +106,7 @@ impl Lag {
         }
     }
 
-    pub fn records_text(&self) -> String {
+    pub(crate) fn records_text(&self) -> String {
         format!("{}{}", if self.is_estimate { "about " } else { "" }, self.records.count_text())
     }
 

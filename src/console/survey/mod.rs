@@ -177,7 +177,7 @@ impl TopicSurvey {
         self.partitions.get(self.partitions.binary_search_by_key(&index, |it| it.index).ok()?)
     }
 
-    pub fn rate_chart(&self) -> Chart {
+    pub(crate) fn rate_chart(&self) -> Chart {
         History::chart([&self.rates], "Records per second")
     }
 

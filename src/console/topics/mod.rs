@@ -21,6 +21,7 @@ use ottla_metadata::{SCHEMAS_TOPIC, TopicImage, is_internal_topic};
 use ottla_security::{AclOperation, Resource};
 
 pub const ROUTES: &[Route] = &[
+    Route::get("consumers", crate::groups::groups_of_topic),
     Route::get("", list::show),
     Route::get("partitions", partitions::show),
     Route::post("partitions", changes::add_partitions),

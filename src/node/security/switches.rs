@@ -247,7 +247,7 @@ mod tests {
     fn the_ready_line_has_paths_only_with_a_switch_and_never_a_password() {
         let fields = |text| {
             let mut ready = json!({});
-            add_ready_fields(&mut ready, &config_of(text));
+            add_ready_fields(&mut ready, &config_of(text), None);
             ready
         };
         assert_eq!(fields(""), json!({}));

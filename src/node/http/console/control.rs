@@ -96,6 +96,11 @@ async fn control_test(control: &TestControl, params: &Params) -> Result<String, 
 
 fn read_fault(params: &Params) -> Result<Fault, PageError> {
     let text = |name| Some(params.get(name).trim().to_owned()).filter(|text| !text.is_empty());
+    if ["error", "delay_ms", "disconnect"].into_iter().filter_map(text).count() != 1 {
+        return Err(PageError::invalid(
+            "Choose exactly one of an error, a delay and disconnecting.",
+        ));
+    }
     Ok(Fault {
         matching: RequestMatch {
             api: text("api"),

@@ -106,6 +106,12 @@ fn check_host(head: &Parts, config: &BrokerConfig) -> Result<(), PageError> {
     Ok(())
 }
 
+/// Another site cannot read what it fetches, but the time of a search would tell it what matches.
+fn is_fetched_by_other_site(headers: &HeaderMap) -> bool {
+    headers.get("sec-fetch-site").is_some_and(|it| it == "cross-site" || it == "same-site")
+        && headers.get("sec-fetch-dest").is_some_and(|it| it != "document")
+}
+
 fn is_from_own_page(headers: &HeaderMap) -> bool {
     match headers.get("sec-fetch-site") {
         Some(site) => site == "same-origin",
@@ -178,6 +184,9 @@ impl Console {
         };
         if is_post && !(head.method == Method::POST && is_from_own_page(&head.headers)) {
             return Err(PageError::denied("Changes are taken only from the console's own pages."));
+        }
+        if is_fetched_by_other_site(&head.headers) {
+            return Err(PageError::denied("Other sites may only link to the console."));
         }
         let principal = match head.uri.path() {
             "/login" | "/logout" if !needs_login => return Reply::done("", ""),
