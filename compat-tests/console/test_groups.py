@@ -90,11 +90,23 @@ def retention_is_announced_and_its_loss_named(broker, tab):
 @test("--topic=t", "--set=group.min.session.timeout.ms=1", ci="one")
 def a_member_that_polls_too_rarely_is_named(broker, tab):
     broker.write("t", *"abc")
+    broker.commit("sleeper", "t", 1)
+    for name in "sleeper", "newcomer":
+        member = broker.consumer(name, client_id=name, session_timeout_ms=3000, max_poll_interval_ms=3000, enable_auto_commit=False)
+        member.subscribe(["t"])
+        assert member.poll(PATIENCE_SECONDS)
+    for name in "sleeper", "newcomer":
+        tab.finds("", f"{name}…did not poll within its max.poll.interval.ms of 3 s.")
+
+
+@test("--topic=t:2", on="one")
+def partitions_without_a_commit_do_not_hide_a_slow_group(broker, tab):
+    broker.write("t", *"abc", partition=0, timestamp=int(time.time() - 30) * 1000)
     broker.commit("g", "t", 1)
-    member = broker.consumer("g", client_id="sleeper", session_timeout_ms=3000, max_poll_interval_ms=3000, enable_auto_commit=False)
-    member.subscribe(["t"])
-    assert member.poll(PATIENCE_SECONDS)
-    tab.finds("", "sleeper…did not poll within its max.poll.interval.ms of 3 s.")
+    producer = broker.producer()
+    broker.repeat(lambda: producer.produce("t", "x", partition=1), 0.1)
+    broker.join("g", "t", enable_auto_commit=False)
+    tab.finds("", "It may be too slow…has committed nothing in partition 1", "at least 2")
 
 
 @test("--topic=t")

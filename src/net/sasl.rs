@@ -278,10 +278,12 @@ impl SaslAuthenticator {
 
 /// The rejection of a frame whose `size` is not positive or over the limit.
 pub fn oversized(size: i64) -> LoginRejection {
-    let reason = format!(
-        "a frame of {size} bytes is not within sasl.server.max.receive.size; does the client use \
-         another security protocol?"
-    );
+    let hint = match size >> 16 {
+        0x1603 => "the client speaks TLS, but this listener does not",
+        _ => "does the client use another security protocol?",
+    };
+    let reason =
+        format!("a frame of {size} bytes is not within sasl.server.max.receive.size; {hint}");
     LoginRejection::delayed(reason, None)
 }
 

@@ -222,9 +222,19 @@ fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
             STALL_ADVICE,
         ));
     }
-    let lag = topic.lag.filter(|_| {
-        topic.partitions.iter().any(|it| is_behind(it, now_ms)) && topic.history.is_growing()
-    })?;
+    let lag = topic.lag.filter(|_| topic.partitions.iter().any(|it| is_behind(it, now_ms)))?;
+    if !topic.history.is_growing() {
+        // A new consumer works through one partition first, so the lag that can be counted even shrinks.
+        let (_, place) =
+            select(topic, |it| it.is_unbegun() && it.log.is_some_and(|log| log.rate > 0.0))?;
+        let fact = format!(
+            "It may be too slow: it is {} behind, and has committed nothing in {place}, where records keep coming.",
+            lag.age_text()
+        );
+        return Some(
+            Warning.finding(fact, "To catch up, process records faster or start more members."),
+        );
+    }
     Some(Warning.finding(
         format!(
             "It is too slow for {}: its lag has grown to {}, or {}.",

@@ -100,8 +100,12 @@ fn seems_overdue(group: &GroupSurvey, leave: &Rebalance) -> bool {
         .is_none_or(|it| it <= last_poll_ms + AUTO_COMMIT_MS.min(interval_ms * 9 / 10));
     let has_just_worked = member.commit_ms.is_some_and(|it| it >= last_poll_ms - AUTO_COMMIT_MS);
     let mut unread = group.topics.iter().flat_map(|it| &it.partitions).filter(|it| !is_at_end(it));
-    let had_work =
-        has_just_worked || unread.any(|it| it.backlog.first_ms.is_none_or(|ms| ms < leave.time_ms));
+    // Without a commit the group forgets its topics, and only the time tells of a stuck first poll.
+    let has_just_joined = group.topics.is_empty()
+        && join.is_some_and(|it| it.time_ms >= last_poll_ms - LONG_REBALANCE_MS);
+    let had_work = has_just_worked
+        || has_just_joined
+        || unread.any(|it| it.backlog.first_ms.is_none_or(|ms| ms < leave.time_ms));
     was_member && was_silent && had_work
 }
 

@@ -12,6 +12,8 @@ use crate::page::PageResult;
 use ottla_protocol::batch::Record;
 
 const QUERY_CHARS_MAX: usize = 1000;
+/// A thread that serves producers would otherwise wait for the search's time slice to end.
+const YIELD_BYTES: usize = 64 << 10;
 const REGEX_BYTES_MAX: usize = 2 << 20;
 /// A match cannot be interrupted, and at worst visits each position of a regex for each byte.
 const POSITIONS_MAX: usize = 1100;
@@ -27,6 +29,7 @@ pub struct Search {
     /// Those of the user's regex, or 0 for the other forms, which are quick.
     positions: usize,
     record_visits: Cell<usize>,
+    unyielded_bytes: Cell<usize>,
     /// Whether a record was too large for the regex.
     pub has_skipped: Cell<bool>,
 }
@@ -96,12 +99,20 @@ impl Search {
             needs_letters,
             positions,
             record_visits: Cell::new(0),
+            unyielded_bytes: Cell::new(0),
             has_skipped: Cell::new(false),
         }))
     }
 
     pub fn matches(&self, record: &Record, decoder: &mut Decoder<'_>) -> bool {
         self.record_visits.set(0);
+        let bytes = self.unyielded_bytes.get()
+            + size_of::<Record>()
+            + record.value.as_ref().map_or(0, |it| it.len());
+        self.unyielded_bytes.set(bytes % YIELD_BYTES);
+        if bytes >= YIELD_BYTES {
+            std::thread::yield_now();
+        }
         let mut is_on = |side| {
             decoder
                 .searchable(record, side, self.needs_letters)

@@ -95,6 +95,8 @@ pub struct Lag {
     /// The age of the oldest record that is to be read next.
     pub time_ms: Option<i64>,
     is_estimate: bool,
+    /// Whether partitions with records have no offset to count from.
+    is_lower_bound: bool,
 }
 
 impl Lag {
@@ -103,11 +105,17 @@ impl Lag {
             records: self.records.saturating_add(other.records),
             time_ms: self.time_ms.max(other.time_ms),
             is_estimate: self.is_estimate || other.is_estimate,
+            is_lower_bound: self.is_lower_bound || other.is_lower_bound,
         }
     }
 
     pub(crate) fn records_text(&self) -> String {
-        format!("{}{}", if self.is_estimate { "about " } else { "" }, self.records.count_text())
+        let prefix = match (self.is_lower_bound, self.is_estimate) {
+            (true, _) => "at least ",
+            (false, true) => "about ",
+            (false, false) => "",
+        };
+        format!("{prefix}{}", self.records.count_text())
     }
 
     pub fn age_text(&self) -> String {
@@ -153,7 +161,11 @@ impl GroupSurvey {
             let is_partial =
                 partitions.iter().any(|it| it.position.offset.is_some() && it.lag.is_none());
             let lag = partitions.iter().filter_map(|it| it.lag).reduce(Lag::plus);
-            let lag = lag.map(|it| Lag { is_estimate: it.is_estimate || is_partial, ..it });
+            let lag = lag.map(|it| Lag {
+                is_estimate: it.is_estimate || is_partial,
+                is_lower_bound: it.records > 0 && partitions.iter().any(PartitionLag::is_unbegun),
+                ..it
+            });
             TopicLag { name, partitions, lag, is_partial, history: History::default() }
         });
         Self { topics: topics.collect(), overview, trouble: None }
@@ -196,6 +208,7 @@ impl PartitionLag {
                 records: backlog.records.min(unfinished.max(0)),
                 time_ms,
                 is_estimate: backlog.is_estimate,
+                is_lower_bound: false,
             });
             partition.backlog = backlog;
         }
@@ -206,6 +219,12 @@ impl PartitionLag {
         self.log
             .zip(self.position.offset)
             .is_some_and(|(log, offset)| !(log.start_offset..=log.end_offset).contains(&offset))
+    }
+
+    /// Whether a member has it and it has records, but nothing is committed.
+    pub fn is_unbegun(&self) -> bool {
+        let has_records = self.log.is_some_and(|log| log.start_offset < log.end_offset);
+        has_records && self.position.owner.is_some() && self.position.offset.is_none()
     }
 
     /// How many offsets were deleted before the group had read them.

@@ -18,13 +18,15 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::config::Mode;
-use crate::record::{Key, RegistryRecord, Value, VersionKey, to_json};
+use crate::record::{Key, RegistryRecord, Value, VersionKey};
 use crate::state::{HighestIds, State, Version};
 use crate::subject::{context_of, qualify};
 use crate::{ApiError, Code, RegistryRequest};
 use RouteKind::{Change, Constant, Lookup, Query, Registration};
 use ottla_base::common::lock;
 use ottla_base::env::Headroom;
+
+const USUAL_BODY_BYTES: usize = 2048;
 
 /// A response's body.
 pub type Answer = Result<Bytes, ApiError>;
@@ -102,7 +104,9 @@ routes! {
 }
 
 fn answer(value: &impl Serialize) -> Answer {
-    Ok(to_json(value))
+    let mut body = Vec::with_capacity(USUAL_BODY_BYTES);
+    serde_json::to_writer(&mut body, value).map_err(|error| Code::Store.with(error))?;
+    Ok(body.into())
 }
 
 /// What bounds a request besides the state.

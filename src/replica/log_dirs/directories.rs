@@ -194,7 +194,8 @@ impl LogDirectories {
     /// Serves DescribeLogDirs for the partitions in `filter`, or for all. Blocks on the disk.
     pub fn describe(&self, filter: Option<&HashSet<TopicPartition>>) -> Vec<LogDirDescription> {
         let mut logs_by_dir = vec![Vec::new(); self.dirs.len()];
-        for partition in self.topics.local_partitions() {
+        let wants_logs = filter.is_none_or(|filter| !filter.is_empty());
+        for partition in wants_logs.then(|| self.topics.local_partitions()).into_iter().flatten() {
             if filter.is_none_or(|filter| filter.contains(&partition.name())) {
                 for (dir_index, log) in partition.describe_logs() {
                     logs_by_dir[dir_index].push(log);
