@@ -32,7 +32,7 @@ impl Escaper for VisibleText {
     }
 }
 
-/// A macro of a template cannot know how many references its arguments have.
+/// Templates wrap the values of loops and macros in references, which `==` would not take.
 pub fn is_same(one: &str, other: &str) -> bool {
     one == other
 }
