@@ -106,7 +106,8 @@ def test_http_is_spoken_as_clients_expect():
     with Broker("--registry") as broker:
         for accepted, expected in [("text/html, image/gif, */*; q=0.2", own_type), ("application/json", "application/json")]:
             expect(broker.send("HEAD", "/subjects", None, {"Accept": accepted}).getheader("Content-Type"), expected)
-        for name, expected in [(f"{own_type}; charset=UTF-8", 1), ("application/octet-stream", 1), ("application/x-www-form-urlencoded", 415)]:
+        answers = {f"{own_type}; charset=UTF-8": 1, "application/octet-stream": 1, "application/x-www-form-urlencoded": 415}
+        for name, expected in answers.items():
             expect(broker.register(1, {"Content-Type": name}), expected)
         expect([broker.register(2, {"Origin": "https://example.com"}), broker.register(2, {"Host": "example.com"})], [40301, 40301])
         expect(broker.call("POST", "/subjects/s1", json.dumps(fixed(1)).encode("utf-8-sig"))["id"], 1)
@@ -180,8 +181,10 @@ def test_the_documented_backup_restores_and_a_deleted_topic_frees_no_id():
     page = (Path(__file__).parents[3] / "docs/registry.md").read_text()
     script = "\n".join(line for line in page.splitlines() if "--topic _schemas" in line).replace("ottla tools", f"'{BINARY}' tools")
     with Broker("--registry") as old, Broker("--registry") as new:
-        expect([old.register(1), old.register(2), old.call("DELETE", "/subjects/s2"), old.call("DELETE", "/subjects/s2?permanent=true")], [1, 2, [1], [1]])
-        subprocess.run(["bash", "-ec", script.replace("OLD", old.ready["bootstrap"]).replace("NEW", new.ready["bootstrap"])], cwd=WORK, check=True)
+        expect([old.register(1), old.register(2)], [1, 2])
+        expect([old.call("DELETE", f"/subjects/s2?permanent={flag}") for flag in (False, True)], [[1], [1]])
+        script = script.replace("server OLD", f"server {old.ready['bootstrap']}").replace("server NEW", f"server {new.ready['bootstrap']}")
+        subprocess.run(["bash", "-ec", script], cwd=WORK, check=True)
         expect([new.call("GET", "/subjects?deleted=true"), new.register(3)], [["s1"], 3])
         old.tool("topics", "--delete", "--topic", "_schemas")
         expect(old.register(4), 3)
