@@ -117,7 +117,11 @@ impl ControllerSoftState {
         self.schedule_wait_warning(image, cx);
         let election = LeaderElection::new(&after, self, cx);
         let count = PARTITION_CHANGES_MAX + 1 - records.len();
-        let changes = ChangeBatch::take_at_most(count, election.pending_changes());
+        let ids = image.brokers().chain(after.brokers()).map(|broker| broker.id);
+        let changed: Vec<_> = ids.filter(|id| image.broker(*id) != after.broker(*id)).collect();
+        // A repeated registration changes no broker, and continues the work that is left.
+        let is_affected = |id: &BrokerId| changed.is_empty() || changed.contains(id);
+        let changes = ChangeBatch::take_at_most(count, election.pending_changes(is_affected));
         self.is_unsettled |= changes.has_more;
         records.extend(changes.records);
         records
@@ -130,10 +134,21 @@ impl ControllerSoftState {
         image: &Image,
         cx: &ControllerContext<'_>,
     ) -> Vec<MetadataRecord> {
+        self.is_unsettled = false;
+        self.settle_brokers(image, |_| true, cx)
+    }
+
+    /// Like [`Self::settle`], for the partitions of some brokers.
+    fn settle_brokers(
+        &mut self,
+        image: &Image,
+        is_affected: impl Fn(&BrokerId) -> bool,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<MetadataRecord> {
         self.schedule_wait_warning(image, cx);
-        let changes =
-            ChangeBatch::take_from(LeaderElection::new(image, self, cx).pending_changes());
-        self.is_unsettled = !changes.records.is_empty();
+        let election = LeaderElection::new(image, self, cx);
+        let changes = ChangeBatch::take_from(election.pending_changes(is_affected));
+        self.is_unsettled |= !changes.records.is_empty();
         changes.records
     }
 
@@ -268,7 +283,7 @@ impl ControllerRequest for BrokerHeartbeatParams {
             (false, false)
                 if !was_heard && self.metadata_offset >= 0 && image.has_replication() =>
             {
-                soft.settle(image, cx)
+                soft.settle_brokers(image, |id| *id == self.id, cx)
             }
             _ => Vec::new(),
         };

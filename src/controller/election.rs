@@ -36,8 +36,17 @@ impl<'a> LeaderElection<'a> {
     /// The changes that bring the partitions in line with the registrations: replicas that are
     /// offline or leaving drop out of the ISRs, and leaderless partitions get a leader if they can.
     /// There is at most one change per partition, computed lazily.
-    pub fn pending_changes(&self) -> impl Iterator<Item = PartitionChangeRecord> {
+    ///
+    /// A partition depends only on the brokers of its replicas, so those without a broker that
+    /// `is_affected` are skipped. When a rack fails, this runs once for each of its brokers.
+    pub fn pending_changes(
+        &self,
+        is_affected: impl Fn(&BrokerId) -> bool,
+    ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
+            if !partition.replicas.iter().any(&is_affected) {
+                return None;
+            }
             let is_offline = |id| !self.is_acceptable_leader(partition, id);
             // A damaged replica counts as repaired at a high watermark that may lag, so it has to
             // earn its eligibility anew, in the ISR.

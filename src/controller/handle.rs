@@ -10,21 +10,26 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::config::ControllerConfig;
 use super::machine::{Controller, ControllerRequest};
-use ottla_base::env::Env;
+use ottla_base::env::{Clock, Env};
 use ottla_base::machine::{Journal, Runtime, SubmitError};
 use ottla_metadata::{Image, Publisher};
+
+/// tokio polls 61 tasks between two looks at its timers, and that many shorter decisions do no harm.
+const LONG_DECISION: Duration = Duration::from_millis(2);
 
 /// Submits requests to the local controller. Clones share the same controller.
 #[derive(Clone)]
 pub struct ControllerHandle {
     runtime: Arc<Runtime<Controller>>,
     publisher: Arc<Publisher>,
+    clock: Clock,
     /// Held by whoever is about to lock the runtime.
     pub(super) turn: Arc<Mutex<()>>,
     /// Lets one client's request at a time compete for the turn.
@@ -49,8 +54,8 @@ pub fn new_runtime(
 }
 
 impl ControllerHandle {
-    pub fn new(runtime: Arc<Runtime<Controller>>, publisher: Arc<Publisher>) -> Self {
-        Self { runtime, publisher, turn: Arc::default(), client_queue: Arc::default() }
+    pub fn new(runtime: Arc<Runtime<Controller>>, publisher: Arc<Publisher>, clock: Clock) -> Self {
+        Self { runtime, publisher, clock, turn: Arc::default(), client_queue: Arc::default() }
     }
 
     /// Returns the runtime's driver, each step of which waits for its turn.
@@ -86,7 +91,14 @@ impl ControllerHandle {
         loop {
             let decided = {
                 let _turn = self.wait_for_turn(R::IS_FROM_NODE).await;
-                self.runtime.submit(&request)
+                let started = self.clock.now();
+                let decided = self.runtime.submit(&request);
+                if R::IS_FROM_NODE && self.clock.now() - started >= LONG_DECISION {
+                    // The brokers of a rack come and go together. Unless the control thread looks
+                    // at its timers and sockets between their requests, the quorum's lease ends.
+                    tokio::task::yield_now().await;
+                }
+                decided
             };
             let (response, end_offset) = decided.await?;
             let mut applied = self.publisher.applied_offset();

@@ -145,7 +145,7 @@ impl PendingController {
             cluster_id: cluster_id.into(),
             env: env.clone(),
             config: context.live_config.clone(),
-            handle: ControllerHandle::new(runtime.clone(), committed.clone()),
+            handle: ControllerHandle::new(runtime.clone(), committed.clone(), env.clock.clone()),
             quotas: client_quotas::for_controller(&context, &committed),
             headroom: context.headroom.clone(),
             committed_metadata: committed,

@@ -1,6 +1,8 @@
 //! The handle over a real runtime and an in-memory journal.
 
 use std::cell::Cell;
+use std::pin::pin;
+use std::task::{self, Waker};
 
 use arc_swap::ArcSwap;
 
@@ -23,7 +25,7 @@ async fn start_controller() -> HandleFixture {
     let publisher = Arc::new(Publisher::new());
     let config = Arc::new(ArcSwap::from_pointee(controller_config()));
     let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), config));
-    let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
+    let handle = ControllerHandle::new(runtime.clone(), publisher.clone(), env.clock.clone());
     env.tasks.spawn_control(handle.run());
     runtime.wait_until_leading().await.unwrap();
     HandleFixture { journal, publisher, runtime, handle }
@@ -130,6 +132,40 @@ fn a_nodes_request_is_decided_before_those_of_waiting_clients() {
             async { drop(turn) },
         );
         assert_eq!([node, first, second], [Ok(0), Ok(1), Ok(2)]);
+    });
+}
+
+/// A node's request that holds its thread for 100 ms.
+struct SlowRequest;
+
+impl ControllerRequest for SlowRequest {
+    const IS_FROM_NODE: bool = true;
+    type Response = ();
+
+    fn plan(
+        &self,
+        _: &Image,
+        _: &mut ControllerSoftState,
+        _: &ControllerContext<'_>,
+    ) -> ControllerResult<()> {
+        // The first poll moves the clock, and fires no timer.
+        let advance = pin!(tokio::time::advance(Duration::from_millis(100)));
+        let _ = advance.poll(&mut task::Context::from_waker(Waker::noop()));
+        ControllerResult::without_records(())
+    }
+}
+
+#[test]
+fn timers_fire_between_the_long_decisions_for_a_rack_of_brokers() {
+    on_virtual_time(async {
+        let (fixture, env) = (start_controller().await, simulated_env(2));
+        for _ in 0..30 {
+            let handle = fixture.handle.clone();
+            env.tasks.spawn_control(async move { handle.submit(SlowRequest).await });
+        }
+        env.clock.sleep(Duration::from_millis(200)).await;
+        let woken_at = env.clock.now().0;
+        assert!(woken_at <= Duration::from_millis(400), "{woken_at:?}");
     });
 }
 
