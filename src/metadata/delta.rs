@@ -2,18 +2,37 @@
 //! the size of the change rather than of the cluster. New records and installed snapshots are both
 //! published as deltas.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 use super::image::{ConfigResource, Image, PartitionRegistration, TopicImage};
-use ottla_base::common::TopicId;
 
 /// The change from one image to a later one.
 #[derive(Debug, Clone)]
 pub struct MetadataDelta {
     pub before: Arc<Image>,
     pub after: Arc<Image>,
+    /// Many subscribers ask for this, so the first one computes it for all.
+    topics: OnceLock<TopicsDiff>,
+}
+
+/// Each list is ordered by topic id.
+#[derive(Debug, Clone, Default)]
+struct TopicsDiff {
+    created: Vec<Arc<TopicImage>>,
+    deleted: Vec<Arc<TopicImage>>,
+    partitions: Vec<PartitionDiff>,
+}
+
+/// What a [`PartitionChange`] borrows from.
+#[derive(Debug, Clone)]
+struct PartitionDiff {
+    topic: Arc<TopicImage>,
+    index: i32,
+    before: Option<Arc<PartitionRegistration>>,
+    after: Arc<PartitionRegistration>,
 }
 
 /// A partition that was created or changed.
@@ -29,35 +48,25 @@ pub struct PartitionChange<'a> {
 
 impl MetadataDelta {
     pub fn between(before: Arc<Image>, after: Arc<Image>) -> Self {
-        Self { before, after }
+        Self { before, after, topics: OnceLock::new() }
     }
 
     /// The topics that exist only in the new image, ordered by id. A topic that was deleted and
     /// recreated with the same name counts as both deleted and created, with different ids.
     pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topic_diffs().filter_map(|item| match item {
-            DiffItem::Add(_, topic) => Some(topic),
-            DiffItem::Update { .. } | DiffItem::Remove(..) => None,
-        })
+        self.topics().created.iter()
     }
 
     /// The topics that exist only in the old image.
     pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topic_diffs().filter_map(|item| match item {
-            DiffItem::Remove(_, topic) => Some(topic),
-            DiffItem::Update { .. } | DiffItem::Add(..) => None,
-        })
+        self.topics().deleted.iter()
     }
 
     /// The new and changed partitions, ordered by topic id and index. Includes the partitions of
     /// created topics but not those of deleted ones.
     pub fn changed_partitions(&self) -> impl Iterator<Item = PartitionChange<'_>> {
-        self.topic_diffs().flat_map(|item| match item {
-            DiffItem::Add(_, topic) => diff_partitions(None, topic),
-            DiffItem::Update { old: (_, before), new: (_, topic) } => {
-                diff_partitions(Some(before), topic)
-            }
-            DiffItem::Remove(..) => Vec::new(),
+        self.topics().partitions.iter().map(|PartitionDiff { topic, index, before, after }| {
+            PartitionChange { topic, index: *index, before: before.as_ref(), after }
         })
     }
 
@@ -74,32 +83,43 @@ impl MetadataDelta {
         self.before.acls() != self.after.acls()
     }
 
-    fn topic_diffs(&self) -> impl Iterator<Item = TopicDiff<'_>> {
-        self.before.topics.by_id.diff(&self.after.topics.by_id)
+    fn topics(&self) -> &TopicsDiff {
+        self.topics.get_or_init(|| TopicsDiff::between(&self.before, &self.after))
     }
 }
 
-type TopicDiff<'a> = DiffItem<'a, 'a, TopicId, Arc<TopicImage>>;
+impl TopicsDiff {
+    fn between(before: &Image, after: &Image) -> Self {
+        let mut diff = Self::default();
+        for item in before.topics.by_id.diff(&after.topics.by_id) {
+            match item {
+                DiffItem::Add(_, topic) => {
+                    diff.created.push(topic.clone());
+                    diff.add_partitions(&OrdMap::new(), topic);
+                }
+                DiffItem::Update { old: (_, old), new: (_, topic) } => {
+                    diff.add_partitions(&old.partitions, topic);
+                }
+                DiffItem::Remove(_, topic) => diff.deleted.push(topic.clone()),
+            }
+        }
+        diff
+    }
 
-fn diff_partitions<'a>(
-    before: Option<&'a Arc<TopicImage>>,
-    topic: &'a Arc<TopicImage>,
-) -> Vec<PartitionChange<'a>> {
-    let as_new = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
-        topic,
-        index: *index,
-        before: None,
-        after,
-    };
-    let Some(before) = before else { return topic.partitions.iter().map(as_new).collect() };
-    let to_change = |item| match item {
-        DiffItem::Add(index, after) => {
-            Some(PartitionChange { topic, index: *index, before: None, after })
+    fn add_partitions(
+        &mut self,
+        old: &OrdMap<i32, Arc<PartitionRegistration>>,
+        topic: &Arc<TopicImage>,
+    ) {
+        for item in old.diff(&topic.partitions) {
+            let (index, before, after) = match item {
+                DiffItem::Add(index, after) => (*index, None, after.clone()),
+                DiffItem::Update { old: (_, before), new: (index, after) } => {
+                    (*index, Some(before.clone()), after.clone())
+                }
+                DiffItem::Remove(..) => continue,
+            };
+            self.partitions.push(PartitionDiff { topic: topic.clone(), index, before, after });
         }
-        DiffItem::Update { old: (_, before), new: (index, after) } => {
-            Some(PartitionChange { topic, index: *index, before: Some(before), after })
-        }
-        DiffItem::Remove(..) => None,
-    };
-    before.partitions.diff(&topic.partitions).filter_map(to_change).collect()
+    }
 }
