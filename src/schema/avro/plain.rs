@@ -71,6 +71,8 @@ impl LogicalType {
                 Some(value.clone())
             }
             (&Self::Decimal { scale }, Json::Number(text) | Json::String(text)) => {
+                // The zeros that are added below would make a number of a blank or a sign.
+                text.parse::<f64>().ok()?;
                 let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
                 let fraction =
                     Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;

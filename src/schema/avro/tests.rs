@@ -191,6 +191,8 @@ fn plain_json_has_decimals_and_times_as_values_and_encodes_back() {
     }
     let price = schema(&holder("R", &logical("bytes", "decimal")));
     assert_eq!(price.encode_plain(r#"{"f":"0.5"}"#, None), Ok(vec![2, 50]));
-    assert_refused(price.encode_plain(r#"{"f":"0.555"}"#, None), "up to 2 places");
+    for text in ["0.555", "", "-", ".-5"] {
+        assert_refused(price.encode_plain(&format!(r#"{{"f":"{text}"}}"#), None), "up to 2 places");
+    }
     assert_refused(schema("'int'").decode_plain(&[2, 2]), "goes on behind");
 }

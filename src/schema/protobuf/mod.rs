@@ -46,12 +46,10 @@ use self::names::Names;
 use self::printer::{Extensions, print};
 use self::records::Codec;
 use self::tree::File;
-use crate::{Import, Origin, SchemaError, TEXT_BYTES_MAX};
+use crate::{Import, Origin, Result, SchemaError, TEXT_BYTES_MAX};
 
 /// What Confluent's registry calls the file in a descriptor.
 const FILE_NAME: &str = "default";
-
-type Result<T, E = SchemaError> = std::result::Result<T, E>;
 
 /// A reason may quote the input, so it is cut.
 fn invalid(reason: impl Display) -> SchemaError {
