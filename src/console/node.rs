@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use crate::page::{PageResult, Route};
 use crate::visit::Visit;
 use crate::{Frame, PageError, Params, Reply};
-use crate::{clients, cluster, groups, records, survey, topics, transactions, visit};
+use crate::{clients, cluster, groups, records, survey, transactions, visit};
 use ottla_broker::cluster::BrokerPeers;
 use ottla_broker::{Broker, Dispatcher};
 use ottla_security::{Authorizer, ClientIdentity, Principal};
@@ -19,14 +19,13 @@ use ottla_security::{Authorizer, ClientIdentity, Principal};
 /// How many pages run at once, and how many queries.
 const TURNS: usize = 8;
 
-const QUERIES: [&[QueryRoute]; 8] = [
+const QUERIES: [&[QueryRoute]; 7] = [
     visit::QUERIES,
     clients::QUERIES,
     cluster::QUERIES,
     groups::QUERIES,
     records::QUERIES,
     survey::QUERIES,
-    topics::QUERIES,
     transactions::QUERIES,
 ];
 

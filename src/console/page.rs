@@ -119,6 +119,12 @@ pub struct PageError {
     pub message: String,
 }
 
+impl From<ottla_registry::ApiError> for PageError {
+    fn from(error: ottla_registry::ApiError) -> Self {
+        Self::invalid(error.message)
+    }
+}
+
 impl PageError {
     pub fn invalid(message: impl Display) -> Self {
         Self { status: 400, message: message.to_string() }

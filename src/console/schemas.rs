@@ -14,6 +14,7 @@ use crate::params::Pager;
 use crate::text::{NumberText, link, url_encode};
 use crate::visit::Visit;
 use crate::{PageError, Params};
+use ottla_registry::referenced_subject;
 use ottla_security::{AclOperation, Resource};
 
 /// After this long, a difference is no longer the shortest one.
@@ -49,7 +50,7 @@ struct Reference {
     version: i32,
 }
 
-fn read<T: DeserializeOwned>(visit: &Visit, target: &str) -> PageResult<T> {
+pub fn read<T: DeserializeOwned>(visit: &Visit, target: &str) -> PageResult<T> {
     serde_json::from_value(visit.read_registry(target, None)?).map_err(PageError::unavailable)
 }
 
@@ -66,16 +67,11 @@ impl Version {
         }
     }
 
-    /// A reference without a context is in that of its schema.
     fn link_to(&self, other: &Reference) -> String {
-        let end = self.subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
-        let context = end
-            .filter(|_| !other.subject.starts_with(":."))
-            .map_or("", |end| &self.subject[..end + 3]);
         link(
             "schema",
             &[
-                ("subject", &format!("{context}{}", other.subject)),
+                ("subject", &referenced_subject(&self.subject, &other.subject)),
                 ("version", &other.version.to_string()),
             ],
         )

@@ -1,9 +1,12 @@
-//! How values become text on a page.
+//! How values become text on a page, and a form's text becomes values.
 
 use std::fmt::{self, Write};
 
 use askama::filters::{Escaper, Html};
+use jiff::tz::TimeZone;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use ottla_protocol::StrBytes;
 
 /// Deeper JSON stays on its line, or a short text could become a huge one.
 const INDENTS_MAX: usize = 16;
@@ -39,6 +42,18 @@ pub fn is_same(one: &str, other: &str) -> bool {
 
 pub fn url_encode(text: &str) -> impl fmt::Display {
     utf8_percent_encode(text, URL_ESCAPES)
+}
+
+/// A text as requests take it.
+pub fn wire(text: &str) -> StrBytes {
+    text.to_owned().into()
+}
+
+/// A time without an offset is in UTC.
+pub fn parse_time_ms(text: &str) -> Option<i64> {
+    let time =
+        text.parse::<jiff::Timestamp>().or_else(|_| TimeZone::UTC.to_timestamp(text.parse()?));
+    Some(time.ok()?.as_millisecond())
 }
 
 /// A relative link. Parameters without a value are left out.

@@ -242,8 +242,7 @@ impl Visit {
     ) -> PageResult<serde_json::Value> {
         self.require(AclOperation::Read, Resource::Topic(SCHEMAS_TOPIC))?;
         let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
-        let request = RegistryRequest::parse(method, target, body.into())
-            .map_err(|it| PageError::invalid(it.message))?;
+        let request = RegistryRequest::parse(method, target, body.into())?;
         let response =
             self.wait(|broker| async move { broker.serve_registry(Arc::new(request)).await })?;
         let answer: serde_json::Value =

@@ -5,7 +5,7 @@
 //!
 //! # Files
 //! - `request.rs`: a request's route and parameters. `error.rs`: the errors with their codes.
-//! - `api/`: the routes.
+//! - `api/`: the routes. `client/`: what their callers share. `imports.rs`: the walk through references.
 //! - `subject.rs`, `content.rs`, `config.rs`: names and contexts; a schema's identity; configs and modes.
 //! - `record.rs`: the records. `state.rs`: what they add up to.
 //! - `store.rs`: the state as a machine on its partition's leader. `fuzz.rs`, `tests/`.
@@ -17,11 +17,13 @@
 //! HTTP, logins, the way to the leader and the meaning of schemas do not belong here.
 
 mod api;
+mod client;
 mod config;
 mod content;
 mod error;
 #[cfg(feature = "testing")]
 pub mod fuzz;
+mod imports;
 mod record;
 mod request;
 mod state;
@@ -31,6 +33,8 @@ mod subject;
 mod tests;
 
 pub use api::{Limits, RouteKind};
+pub use client::definition::{Definition, referenced_subject, subject_route};
+pub use client::framing::{SchemaId, Side, message_path_bytes};
 pub use error::{ApiError, Code};
 pub use request::{RegistryRequest, RegistryResponse};
 pub use state::HighestIds;

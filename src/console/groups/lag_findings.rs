@@ -312,7 +312,7 @@ pub fn notes(
         );
     }
     if let Some((_, place)) =
-        select(topic, |it| !is_share && it.position.offset.is_none() && has_records(it))
+        select(topic, |it| !is_share && it.position.offset.is_none() && it.has_records())
     {
         notes.push(Note.finding(
             format!("It has committed no offset for {place}."),
@@ -336,16 +336,12 @@ pub fn notes(
     notes
 }
 
-fn has_records(partition: &PartitionLag) -> bool {
-    partition.log.is_some_and(|log| log.start_offset < log.end_offset)
-}
-
 pub fn is_at_end(partition: &PartitionLag) -> bool {
     partition.log.is_some_and(|log| match partition.position.offset {
         Some(offset) => {
             (log.start_offset..=log.end_offset).contains(&offset)
                 && partition.lag.is_some_and(|it| it.records == 0)
         }
-        None => !has_records(partition),
+        None => !partition.has_records(),
     })
 }

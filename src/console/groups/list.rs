@@ -11,12 +11,12 @@ use crate::params::Pager;
 use crate::parts::{Chart, Finding};
 use crate::survey::{GroupSurvey, History, Lag, Survey, TopicLag};
 use crate::text::NumberText;
+use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
-use crate::{PageError, Params, clients};
-use ottla_base::common::quoted;
+use crate::{Params, clients};
 use ottla_broker::activity::shorten;
 use ottla_coordinator::group::GroupOverview;
-use ottla_security::{AclOperation, Resource};
+use ottla_security::AclOperation;
 
 #[derive(Template)]
 #[template(path = "groups/list.html")]
@@ -44,14 +44,7 @@ pub fn all_groups(visit: &Visit) -> PageResult {
 }
 
 pub fn groups_of_topic(visit: &Visit) -> PageResult {
-    let topic = visit.params.get("topic");
-    visit.require(AclOperation::Describe, Resource::Topic(topic))?;
-    if visit.image().topic(topic).is_none() {
-        return Err(PageError::not_found(format!(
-            "There is no topic {}. Choose one under Topics.",
-            quoted(topic)
-        )));
-    }
+    let topic = &*find_topic(visit, AclOperation::Describe)?.name;
     list(visit, &format!("Consumers of {topic}"), topic)
 }
 
@@ -102,8 +95,6 @@ fn list(visit: &Visit, title: &str, topic: &str) -> PageResult {
                 .min_by_key(|it| it.severity),
         }
     }));
-    let may_send = !topic.is_empty()
-        && visit.may_change(AclOperation::Write, Resource::Topic(topic))
-        && !ottla_metadata::is_internal_topic(topic);
+    let may_send = !topic.is_empty() && may_change(visit, AclOperation::Write, topic);
     visit.live_page(title, &ListPage { params, topic, may_send, survey: &survey, rows, pager })
 }

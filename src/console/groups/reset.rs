@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
-use kafka_protocol::protocol::StrBytes;
 
 use super::{find_group, may_see_topic, names_text};
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::survey::{LogsQuery, PartitionSurvey};
-use crate::text::{NumberText, link};
+use crate::text::{NumberText, link, parse_time_ms, wire};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{BrokerId, Offset, quoted};
@@ -82,10 +79,7 @@ _ => (!params.get("value").trim().is_empty()).then(|| "The value is ignored. To 
 }
 
 fn parse_time(text: &str) -> Option<i64> {
-    let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
-    text.parse()
-        .ok()
-        .or_else(|| Some(text.parse::<jiff::Timestamp>().ok().or_else(in_utc)?.as_millisecond()))
+    text.parse().ok().or_else(|| parse_time_ms(text))
 }
 
 struct OffsetChange {
@@ -204,10 +198,6 @@ fn plan(visit: &Visit, group: &GroupOverview) -> PageResult<Vec<OffsetChange>> {
     let mut changes = Vec::from_iter(by_leader.into_values().flatten());
     changes.sort_by(|a, b| (&a.topic, a.log.index).cmp(&(&b.topic, b.log.index)));
     Ok(changes)
-}
-
-fn wire(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn look_up_time(

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
 use super::json;
-use super::registry::{CACHE_BYTES_MAX, RegisteredSchema, SchemaId};
+use super::registry::{CACHE_BYTES_MAX, RegisteredSchema};
 use crate::PageError;
 use crate::page::PageResult;
 use crate::visit::Visit;
@@ -17,6 +17,7 @@ use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
 use ottla_protocol::batch::Record;
 use ottla_protocol::records::json::format_message;
 use ottla_protocol::records::{RecordSchemas, group, share_state, txn};
+use ottla_registry::{SchemaId, Side};
 use ottla_schema::SchemaType;
 
 /// Binary data can look like ever new ids. After so many unknown ones, a step asks for no more.
@@ -24,47 +25,18 @@ const MISSES_MAX: usize = 200;
 /// Records are still shown if the registry's leader is frozen.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// More than any page shows.
-const HEX_BYTES_MAX: usize = 1 << 20;
+pub const HEX_BYTES_MAX: usize = 1 << 20;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Side {
-    Key,
-    Value,
+pub fn bytes_of(record: &Record, side: Side) -> Option<&Bytes> {
+    [&record.key, &record.value][side as usize].as_ref()
 }
 
-impl Side {
-    pub const BOTH: [Self; 2] = [Self::Key, Self::Value];
-
-    pub fn name(self) -> &'static str {
-        ["key", "value"][self as usize]
-    }
-
-    pub fn schema_header(self) -> &'static str {
-        ["__key_schema_id", "__value_schema_id"][self as usize]
-    }
-
-    pub fn of(self, record: &Record) -> Option<&Bytes> {
-        [&record.key, &record.value][self as usize].as_ref()
-    }
-
-    /// The id in this side's header, and the path to a Protobuf message behind it.
-    fn id_in_header(self, record: &Record) -> Option<(SchemaId, &[u8])> {
-        SchemaId::split(
-            record.headers.iter().rfind(|it| it.key == self.schema_header())?.value.as_ref()?,
-        )
-    }
-
-    /// The schema that this side seems to name, and the payload for it.
-    pub fn framed(self, record: &Record) -> Option<(SchemaId, Cow<'_, [u8]>)> {
-        let bytes = &self.of(record)?[..];
-        match self.id_in_header(record) {
-            Some((id, path)) => Some((id, [path, bytes].concat().into())),
-            // Small 64-bit numbers begin like the id 0, which registries do not give.
-            None => SchemaId::split(bytes)
-                .filter(|it| it.0 > SchemaId::Number(0))
-                .map(|(id, rest)| (id, rest.into())),
-        }
-    }
+/// The schema that a side seems to name, and the payload for it.
+pub fn framed(record: &Record, side: Side) -> Option<(SchemaId, Cow<'_, [u8]>)> {
+    let header = record.headers.iter().rfind(|it| it.key == side.header());
+    let parts = SchemaId::read(bytes_of(record, side)?, header.and_then(|it| it.value.as_deref()));
+    // Small 64-bit numbers begin like the id 0, which registries do not give.
+    parts.filter(|it| it.0 > SchemaId::Number(0))
 }
 
 /// What the user has asked for.
@@ -180,7 +152,7 @@ impl<'a> Decoder<'a> {
     pub fn new(visit: &'a Visit, topic: &'a str, format: Format) -> Self {
         let lookup = move |id, side: Side| {
             let usual = visit.timeout.replace(REGISTRY_TIMEOUT);
-            let found = RegisteredSchema::by_id(visit, id, &format!("{topic}-{}", side.name()));
+            let found = RegisteredSchema::by_id(visit, id, &side.subject(topic));
             visit.timeout.set(usual);
             found
         };
@@ -205,7 +177,7 @@ impl<'a> Decoder<'a> {
     }
 
     pub fn decode<'r>(&mut self, record: &'r Record, side: Side) -> Decoded<'r> {
-        match (self.format, side.of(record).map(|it| &it[..])) {
+        match (self.format, bytes_of(record, side).map(|it| &it[..])) {
             (Format::Text, Some(bytes)) => {
                 Decoded::new(Encoding::Text, String::from_utf8_lossy(bytes))
             }
@@ -227,7 +199,7 @@ impl<'a> Decoder<'a> {
         side: Side,
         needs_letters: bool,
     ) -> Option<Cow<'r, [u8]>> {
-        let bytes = &side.of(record)?[..];
+        let bytes = &bytes_of(record, side)?[..];
         let text = match self.format {
             Format::Text => None,
             Format::Hex => Some(hex(bytes).into()),
@@ -254,7 +226,7 @@ impl<'a> Decoder<'a> {
         if self.internal_table.is_some() {
             return Some(Ok(Decoded::new(Encoding::Internal, self.internal_json(record, side)?)));
         }
-        let (id, payload) = side.framed(record)?;
+        let (id, payload) = framed(record, side)?;
         Some(self.schema(id, side)?.map_err(|error| error.message).and_then(|found| {
             let text = if found.schema_type == SchemaType::Json {
                 let text = str::from_utf8(&payload).ok().filter(|it| json::check(it).is_ok());
@@ -271,7 +243,7 @@ impl<'a> Decoder<'a> {
 
     fn internal_json(&self, record: &Record, side: Side) -> Option<String> {
         let schemas = self.internal_table?(record.key.as_deref()?.try_get_i16().ok()?)?;
-        let mut bytes = side.of(record)?.clone();
+        let mut bytes = bytes_of(record, side)?.clone();
         let version = bytes.try_get_i16().ok()?;
         if side == Side::Value {
             return format_message(&schemas.value, version, bytes).ok();

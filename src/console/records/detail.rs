@@ -6,17 +6,19 @@ use askama::Template;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 
-use super::decoder::{Decoded, Decoder, Encoding, Format, Side, hex, integer};
+use super::decoder::{Decoded, Decoder, Encoding, Format, bytes_of, hex, integer};
+use super::leader_of;
 use super::scan::Preview;
 use super::source::{Fetched, LocalTopic, Source, Status, size_bytes};
-use super::{leader_of, may_send, topic_for};
 use crate::node::Query;
 use crate::page::PageResult;
 use crate::text::{NumberText, indent_json, link};
+use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{Offset, truncate_chars};
 use ottla_protocol::batch::{self, BatchBuilder, Record, TimestampType};
+use ottla_registry::Side;
 use ottla_security::AclOperation;
 
 const SHOWN_CHARS_MAX: usize = 64 << 10;
@@ -96,7 +98,7 @@ impl Query for RecordQuery {
 
 /// Reads the record that the page's link names.
 pub fn read(visit: &Visit) -> PageResult<(Record, Origin)> {
-    let (params, topic) = (&visit.params, topic_for(visit, AclOperation::Read)?);
+    let (params, topic) = (&visit.params, find_topic(visit, AclOperation::Read)?);
     let Some((partition, offset)) = params.number("partition")?.zip(params.number("offset")?)
     else {
         return Err(PageError::invalid("The link to a record needs a partition and an offset."));
@@ -141,7 +143,7 @@ struct Payload {
 
 impl Payload {
     fn new(record: &Record, side: Side, decoder: &mut Decoder<'_>) -> Self {
-        let bytes = side.of(record).map_or(&[][..], |it| it);
+        let bytes = bytes_of(record, side).map_or(&[][..], |it| it);
         let mut decoded = decoder.decode(record, side);
         let start = truncate_chars(&decoded.text, SHOWN_CHARS_MAX);
         let is_hex = matches!(decoded.encoding, Encoding::Hex);
@@ -199,8 +201,7 @@ pub fn show(visit: &Visit) -> PageResult {
         record: &record,
         size_bytes: size_bytes(&record),
         age_ms: visit.now_ms().saturating_sub(record.timestamp),
-        may_send: !origin.status.is_marker()
-            && visit.image().topic(topic).is_some_and(|it| may_send(visit, it)),
+        may_send: !origin.status.is_marker() && may_change(visit, AclOperation::Write, topic),
         origin,
         payloads: Side::BOTH.map(|side| Payload::new(&record, side, &mut decoder)),
         headers: headers.collect(),
@@ -219,7 +220,7 @@ pub fn download(visit: &Visit) -> PageResult {
     let (record, origin) = read(visit)?;
     let side = if params.get("part") == "key" { Side::Key } else { Side::Value };
     let decoded = Decoder::new(visit, topic, Format::Detected).decode(&record, side);
-    let stored = side.of(&record).cloned().unwrap_or_default();
+    let stored = bytes_of(&record, side).cloned().unwrap_or_default();
     let (bytes, extension) = match decoded.encoding {
         Encoding::Schema(_) if params.has("decoded") => (decoded.text.into_owned().into(), "json"),
         Encoding::Json => (stored, "json"),

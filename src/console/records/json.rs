@@ -75,6 +75,12 @@ fn content(token: &str) -> Cow<'_, str> {
     token.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(token).into()
 }
 
+/// Whether two values differ at most in case.
+pub fn is_alike(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|it| it.chars().flat_map(char::to_uppercase));
+    one.eq(other)
+}
+
 /// Whether a field has this value. `path` has a dot before each name, and passes through arrays.
 pub fn has_field(json: &str, path: &str, value: &str) -> bool {
     // These are the parts of the path that remain at each open bracket, and at the current value.
@@ -96,14 +102,14 @@ pub fn has_field(json: &str, path: &str, value: &str) -> bool {
                     }
                 }
             }
-            _ if rest == Some("") && content(text).eq_ignore_ascii_case(value) => return true,
+            _ if rest == Some("") && is_alike(&content(text), value) => return true,
             _ => {}
         }
     }
     false
 }
 
-/// A text in pieces with their CSS classes, which `templates/records/parts.html` shows.
+/// A text in pieces with their CSS classes, which `templates/records/colored.html` shows.
 pub fn colored(text: &str, is_json: bool) -> Vec<(&'static str, &str)> {
     if !is_json {
         return vec![("", text)];

@@ -4,14 +4,14 @@
 use std::ops::Range;
 
 use askama::Template;
-use jiff::tz::TimeZone;
 
 use super::decoder::Format;
+use super::leader_of;
 use super::search::Search;
 use super::step::{Position, Span, Step, StepQuery};
-use super::{leader_of, may_send, topic_for};
 use crate::page::PageResult;
-use crate::text::{NumberText, link};
+use crate::text::{NumberText, link, parse_time_ms};
+use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
 use crate::{PageError, Params};
 use ottla_base::common::{Offset, quoted};
@@ -59,7 +59,7 @@ impl ListPage<'_> {
 
 pub fn show(visit: &Visit) -> PageResult {
     let (params, name) = (&visit.params, visit.params.get("topic"));
-    let topic = topic_for(visit, AclOperation::Describe)?;
+    let topic = find_topic(visit, AclOperation::Describe)?;
     // The tabs and the form stay, so that the user can go on from an error.
     let listing =
         visit.require(AclOperation::Read, Resource::Topic(name)).and_then(|()| list(visit, &topic));
@@ -67,7 +67,7 @@ pub fn show(visit: &Visit) -> PageResult {
     let page = ListPage {
         params,
         topic: name,
-        may_send: may_send(visit, &topic),
+        may_send: may_change(visit, AclOperation::Write, name),
         is_search: !params.get("q").trim().is_empty(),
         listing,
     };
@@ -185,9 +185,7 @@ impl Bounds {
 }
 
 fn parse_time(text: &str) -> PageResult<i64> {
-    let time =
-        text.parse::<jiff::Timestamp>().or_else(|_| TimeZone::UTC.to_timestamp(text.parse()?));
-    time.map(|it| it.as_millisecond()).map_err(|_| {
+    parse_time_ms(text).ok_or_else(|| {
         PageError::invalid(format!(
             "{} is neither an offset nor a time. Write a time as 2026-01-31 12:00, in UTC.",
             quoted(text)

@@ -25,7 +25,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Semaphore;
 
@@ -33,9 +33,8 @@ use crate::PageError;
 use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::visit::Visit;
-use ottla_base::common::{BrokerId, lock, quoted};
+use ottla_base::common::{BrokerId, lock};
 use ottla_metadata::TopicImage;
-use ottla_security::{AclOperation, Resource};
 
 /// How many steps of searches a node runs at once.
 const SEARCH_TURNS: usize = 2;
@@ -48,7 +47,7 @@ pub const ROUTES: &[Route] = &[
     Route { is_change: false, ..Route::post("records", list::show) },
     Route::get("record", detail::show),
     Route::get("download", detail::download),
-    Route::get("send", send::show),
+    Route { is_change: true, ..Route::get("send", send::show) },
     Route::post("send", send::send),
 ];
 pub const QUERIES: &[QueryRoute] =
@@ -70,18 +69,6 @@ impl Default for RecordsState {
     }
 }
 
-/// The page's topic, if the user has this right on it.
-fn topic_for(visit: &Visit, operation: AclOperation) -> PageResult<Arc<TopicImage>> {
-    let name = visit.params.get("topic");
-    visit.require(operation, Resource::Topic(name))?;
-    visit.image().topic(name).cloned().ok_or_else(|| {
-        PageError::not_found(format!(
-            "There is no topic {}. See Topics for those that exist.",
-            quoted(name)
-        ))
-    })
-}
-
 /// With little memory, reads take turns. Otherwise all would find the same room at once.
 fn take_read_turn(visit: &Visit) -> Option<MutexGuard<'_, ()>> {
     let is_scarce = visit.broker().headroom.is_critical_with(PARALLEL_READS_BYTES);
@@ -98,10 +85,4 @@ fn leader_of(topic: &TopicImage, index: i32) -> PageResult<BrokerId> {
             "Partition {index} has no leader. See Cluster for the nodes that are down."
         ))
     })
-}
-
-fn may_send(visit: &Visit, topic: &TopicImage) -> bool {
-    !topic.is_internal()
-        && *topic.name != *ottla_metadata::SCHEMAS_TOPIC
-        && visit.may_change(AclOperation::Write, Resource::Topic(visit.params.get("topic")))
 }

@@ -5,13 +5,14 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::decoder::{Decoded, Decoder, Encoding, Side};
+use super::decoder::{Decoded, Decoder, Encoding};
 use super::json;
 use super::search::Search;
 use super::source::{Batch, Fetched, Source, Status, size_bytes};
 use crate::page::PageResult;
 use ottla_base::common::{Offset, ProducerId, truncate_chars};
 use ottla_protocol::batch::Record;
+use ottla_registry::Side;
 
 const STEP_BYTES_MAX: usize = 64 << 20;
 const WINDOW_BYTES: usize = 1 << 20;

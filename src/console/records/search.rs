@@ -5,11 +5,12 @@ use std::cell::Cell;
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind};
 
-use super::decoder::{Decoder, Side};
+use super::decoder::Decoder;
 use super::json;
 use crate::PageError;
 use crate::page::PageResult;
 use ottla_protocol::batch::Record;
+use ottla_registry::Side;
 
 const QUERY_CHARS_MAX: usize = 1000;
 /// A thread that serves producers would otherwise wait for the search's time slice to end.
@@ -132,7 +133,7 @@ impl Search {
             let value = header.value.as_deref().unwrap_or_default();
             match &self.field {
                 Some(field) if header.key.eq_ignore_ascii_case(&field.path.as_bytes()[1..]) => {
-                    value.eq_ignore_ascii_case(field.value.as_bytes())
+                    str::from_utf8(value).is_ok_and(|it| json::is_alike(it, &field.value))
                 }
                 _ => self.is_in(&header.key) || self.is_in(value),
             }

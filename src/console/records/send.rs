@@ -3,19 +3,20 @@
 use askama::Template;
 use bytes::Bytes;
 
-use super::decoder::{Decoder, Encoding, Format, Side, as_text, hex};
-use super::registry::{RegisteredSchema, SchemaId};
-use super::{detail, json, leader_of, topic_for};
+use super::decoder::{Decoder, Encoding, Format, as_text, bytes_of, framed, hex};
+use super::registry::RegisteredSchema;
+use super::{detail, json, leader_of};
 use crate::page::PageResult;
-use crate::text::{NumberText, indent_json, link};
+use crate::text::{NumberText, indent_json, link, wire};
+use crate::topics::{find_topic, refuse_internal};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{key_partition, quoted};
-use ottla_protocol::StrBytes;
 use ottla_protocol::batch::{BatchBuilder, Record, RecordHeader};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_registry::{SchemaId, Side};
 use ottla_security::AclOperation;
 
 /// A longer text makes a browser's field sluggish, so it is sent again as it is.
@@ -53,12 +54,11 @@ impl Draft {
             text: with_plain_lines(text),
             message: String::new(),
         };
-        match (&decoded.encoding, side.of(record)) {
+        match (&decoded.encoding, bytes_of(record, side)) {
             (_, None) => new(if side == Side::Key { "" } else { "null" }, ""),
             _ if decoded.text.len() > EDITED_BYTES_MAX => new("original", ""),
             (Encoding::Schema(found), _) => Self {
-                message: side
-                    .framed(record)
+                message: framed(record, side)
                     .and_then(|it| found.schema.message_name(&it.1))
                     .unwrap_or_default(),
                 ..new(&format!("id:{}", found.id), &indent_json(&decoded.text))
@@ -85,11 +85,7 @@ impl Draft {
             ("subject", subject) => RegisteredSchema::latest(visit, subject)?,
             ("id", id) => {
                 let id = SchemaId::Number(id.parse().map_err(PageError::invalid)?);
-                RegisteredSchema::by_id(
-                    visit,
-                    id,
-                    &format!("{}-{}", visit.params.get("topic"), side.name()),
-                )?
+                RegisteredSchema::by_id(visit, id, &side.subject(visit.params.get("topic")))?
             }
             ("original", _) => {
                 return Err(invalid("of the original is gone. Choose another format".to_owned()));
@@ -100,7 +96,7 @@ impl Draft {
             found.schema.encode_plain(&self.text, Some(&*self.message).filter(|it| !it.is_empty()));
         let payload = payload
             .map_err(|error| invalid(format!("does not fit schema {}: {error}", found.id)))?;
-        Ok(Some([&[0], &found.id.to_be_bytes()[..], &payload].concat().into()))
+        Ok(Some(SchemaId::Number(found.id).prepend_to(&payload).into()))
     }
 }
 
@@ -180,10 +176,8 @@ struct SendPage<'a> {
 
 pub fn show(visit: &Visit) -> PageResult {
     let (params, topic) = (&visit.params, visit.params.get("topic"));
-    let count = topic_for(visit, AclOperation::Write)?.partition_count();
-    if visit.frame.is_read_only {
-        return Err(PageError::denied("This console is read-only, because of ottla.console."));
-    }
+    let count = find_topic(visit, AclOperation::Write)?.partition_count();
+    refuse_internal(topic)?;
     let original = params.has("offset").then(|| detail::read(visit)).transpose()?;
     let subjects =
         visit.has_registry().then(|| visit.read_registry("/subjects", None).ok()).flatten();
@@ -192,7 +186,7 @@ pub fn show(visit: &Visit) -> PageResult {
     subjects.sort_by_key(|subject| subject.rsplit_once('-').is_none_or(|it| it.0 != topic));
     subjects.truncate(SUBJECTS_MAX);
     let drafts = Side::BOTH.map(|side| {
-        let subject = format!("{topic}-{}", side.name());
+        let subject = side.subject(topic);
         let format = match &original {
             Some((record, _)) => return (side.name(), Draft::of_record(visit, record, side)),
             None if subjects.contains(&subject) => format!("subject:{subject}"),
@@ -221,16 +215,12 @@ pub fn show(visit: &Visit) -> PageResult {
 
 pub fn send(visit: &Visit) -> PageResult {
     let (params, name) = (&visit.params, visit.params.get("topic"));
-    let topic = topic_for(visit, AclOperation::Write)?;
+    let topic = find_topic(visit, AclOperation::Write)?;
+    refuse_internal(name)?;
     let original = match params.has("offset").then(|| detail::read(visit)).transpose() {
         Err(error) if error.status == 404 => None,
         original => original?.map(|it| it.0),
     };
-    if name == ottla_metadata::SCHEMAS_TOPIC {
-        return Err(PageError::invalid(format!(
-            "The broker keeps its own state in {name}. Send to another topic."
-        )));
-    }
     let mut headers = parse_headers(params.get("headers"))?;
     let [key, value] = Side::BOTH.map(|side| {
         let draft = Draft::of_form(params, side);
@@ -238,11 +228,11 @@ pub fn send(visit: &Visit) -> PageResult {
             .as_ref()
             .filter(|it| draft.format == "original" || draft == Draft::of_record(visit, it, side))
         {
-            return Ok(side.of(record).cloned());
+            return Ok(bytes_of(record, side).cloned());
         }
         if draft.format.contains(':') {
             // The id goes before the payload, and one in a header would win over it.
-            headers.retain(|header| header.key != side.schema_header());
+            headers.retain(|header| header.key != side.header());
         }
         draft.encode(visit, side)
     });
@@ -255,11 +245,8 @@ pub fn send(visit: &Visit) -> PageResult {
     batch.push(visit.now_ms(), key.as_deref(), value.as_deref(), &headers);
     let size = batch.size_bytes().bytes_text();
     let partition_data = vec![PartitionProduceData { index, records: Some(batch.build()) }];
-    let topic_data = vec![TopicProduceData {
-        name: StrBytes::from_string(name.to_owned()),
-        partition_data,
-        ..Default::default()
-    }];
+    let topic_data =
+        vec![TopicProduceData { name: wire(name), partition_data, ..Default::default() }];
     let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 8000, topic_data };
     let response = visit.send_to(leader_of(&topic, index)?, &request, 9)?;
     let answer = response.responses.iter().flat_map(|it| &it.partition_responses).next();

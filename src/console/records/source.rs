@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::PageError;
 use crate::page::PageResult;
+use crate::text::wire;
 use crate::visit::Visit;
 use ottla_base::common::Offset;
-use ottla_protocol::StrBytes;
 use ottla_protocol::batch::{self, BatchError, BatchHeader, EndTxnMarker, Record, RecordHeader};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
@@ -170,7 +170,7 @@ impl Source for LocalTopic<'_> {
             ..Default::default()
         };
         let topics = vec![FetchTopic {
-            topic: self.wire_name(),
+            topic: wire(self.name),
             partitions: vec![wanted],
             ..Default::default()
         }];
@@ -207,10 +207,6 @@ impl Source for LocalTopic<'_> {
 }
 
 impl LocalTopic<'_> {
-    fn wire_name(&self) -> StrBytes {
-        StrBytes::from_string(self.name.to_owned())
-    }
-
     /// Each partition's first offset at or after a time, which is -1 if it has none.
     pub fn offsets_at(
         &self,
@@ -225,7 +221,7 @@ impl LocalTopic<'_> {
                 ..Default::default()
             })
             .collect();
-        let topics = vec![ListOffsetsTopic { name: self.wire_name(), partitions }];
+        let topics = vec![ListOffsetsTopic { name: wire(self.name), partitions }];
         let response = self
             .visit
             .send(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 6)?;

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::decoder::{Decoder, Format, Side};
+use super::decoder::{Decoder, Format, HEX_BYTES_MAX};
 use super::list::Bounds;
-use super::registry::{RegisteredSchema, SchemaId};
+use super::registry::RegisteredSchema;
 use super::scan::{Lane, Scan, Work};
 use super::search::Search;
 use super::send::{header_lines, parse_headers};
@@ -15,6 +15,7 @@ use super::source::{Batch, Fetched, Source, Status};
 use crate::PageError;
 use crate::page::PageResult;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, Record, RecordHeader};
+use ottla_registry::{SchemaId, Side};
 use ottla_schema::{Origin, Schema, SchemaType};
 
 /// Its registry has only schema 7, a record with the number `n`.
@@ -86,7 +87,28 @@ fn each_form_of_search_looks_where_it_says() {
         assert!(!finds(query, &record), "{query}");
     }
     assert!(Search::parse("/(/").is_err());
-    assert!(Search::parse("/(a{100}){100}/").is_err());
+}
+
+#[test]
+fn the_value_of_a_field_is_found_in_any_case() {
+    let record = record(b"", r#"{"name":"Émile"}"#.as_bytes(), "city=Örebro");
+    assert!(finds("name=émile", &record) && finds("city=örebro", &record));
+    assert!(!finds("name=émil", &record));
+}
+
+#[test]
+fn a_regex_is_bounded_by_its_repetitions_and_by_the_size_of_a_record() {
+    assert!(Search::parse("/(a{100}){100}/").is_err_and(|it| it.message.contains("repeats")));
+    let outcome = |query, key_bytes, value_bytes| {
+        let search = Search::parse(query).unwrap().unwrap();
+        let record = record(&b"-".repeat(key_bytes), &b"x".repeat(value_bytes), "");
+        // Each record has the whole bound to itself.
+        let hits = [(); 2].map(|()| search.matches(&record, &mut decoder("t")));
+        (hits, search.has_skipped.get())
+    };
+    assert_eq!(outcome("/x|a{999}/", 0, 60_000), ([true; 2], false));
+    assert_eq!(outcome("/x|a{999}/", 60_000, 60_000), ([false; 2], true));
+    assert_eq!(outcome("/x|a+/", 60_000, 60_000), ([true; 2], false));
 }
 
 #[test]
@@ -98,12 +120,19 @@ fn a_search_sees_decoded_text() {
 
 #[test]
 fn any_header_comes_back_from_the_form_unchanged() {
-    let words = ["", "a", "a=b", " a", "hex:00", "two\nlines", "\0"].map(Bytes::from);
+    let words = ["", "a", "a=b", "a: b", " a", "hex:00", "two\nlines", "\0"].map(Bytes::from);
     let pairs = words.iter().flat_map(|it| {
         [None, Some(it.clone())].map(|value| RecordHeader { key: it.clone(), value })
     });
     let headers = Vec::from_iter(pairs);
     assert_eq!(parse_headers(&header_lines(&headers)).unwrap(), headers);
+}
+
+#[test]
+fn a_header_that_is_too_long_to_show_is_sent_again_whole() {
+    let value = Some(vec![0xff; HEX_BYTES_MAX + 1].into());
+    let headers = parse_headers(&header_lines(&[RecordHeader { key: "a".into(), value }])).unwrap();
+    assert_eq!(headers[0].value.as_ref().map(Bytes::len), Some(HEX_BYTES_MAX + 1));
 }
 
 #[test]

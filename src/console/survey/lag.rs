@@ -221,10 +221,13 @@ impl PartitionLag {
             .is_some_and(|(log, offset)| !(log.start_offset..=log.end_offset).contains(&offset))
     }
 
+    pub fn has_records(&self) -> bool {
+        self.log.is_some_and(|log| log.start_offset < log.end_offset)
+    }
+
     /// Whether a member has it and it has records, but nothing is committed.
     pub fn is_unbegun(&self) -> bool {
-        let has_records = self.log.is_some_and(|log| log.start_offset < log.end_offset);
-        has_records && self.position.owner.is_some() && self.position.offset.is_none()
+        self.has_records() && self.position.owner.is_some() && self.position.offset.is_none()
     }
 
     /// How many offsets were deleted before the group had read them.

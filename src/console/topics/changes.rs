@@ -15,12 +15,11 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 
 use super::{find_topic, is_internal};
 use crate::page::PageResult;
-use crate::text::{NumberText, link};
+use crate::text::{NumberText, link, wire};
 use crate::visit::Visit;
 use crate::{PageError, Reply};
 use ottla_base::common::{BrokerId, NO_OFFSET, quoted};
 use ottla_metadata::{ConfigResourceType, TopicImage};
-use ottla_protocol::StrBytes;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
@@ -34,10 +33,6 @@ const SETTING_LINES_MAX: usize = 1000;
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-
-fn wire(text: &str) -> StrBytes {
-    text.to_owned().into()
-}
 
 #[derive(Template)]
 #[template(path = "topics/create.html")]
@@ -204,7 +199,7 @@ fn find_confirmed_topic(visit: &Visit) -> PageResult<Arc<TopicImage>> {
     Ok(topic)
 }
 
-fn refuse_internal(name: &str) -> PageResult<()> {
+pub fn refuse_internal(name: &str) -> PageResult<()> {
     if is_internal(name) {
         return Err(PageError::invalid(format!(
             "The broker keeps its own state in {name}, so the console changes only its settings."

@@ -12,9 +12,9 @@ mod settings;
 use std::sync::Arc;
 
 use crate::PageError;
-use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::visit::Visit;
+pub use changes::refuse_internal;
 pub use list::Example;
 use ottla_base::common::quoted;
 use ottla_metadata::{SCHEMAS_TOPIC, TopicImage, is_internal_topic};
@@ -32,7 +32,6 @@ pub const ROUTES: &[Route] = &[
     Route::post("empty-topic", changes::empty),
     Route::post("delete-topic", changes::delete),
 ];
-pub const QUERIES: &[QueryRoute] = &[];
 
 /// The topic that the request names, if the user has this right on it.
 pub fn find_topic(visit: &Visit, operation: AclOperation) -> PageResult<Arc<TopicImage>> {
@@ -52,6 +51,6 @@ fn is_internal(name: &str) -> bool {
 }
 
 /// Whether to offer a change that is not for internal topics.
-fn may_change(visit: &Visit, operation: AclOperation, name: &str) -> bool {
+pub fn may_change(visit: &Visit, operation: AclOperation, name: &str) -> bool {
     !is_internal(name) && visit.may_change(operation, Resource::Topic(name))
 }

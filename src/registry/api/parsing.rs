@@ -1,14 +1,12 @@
 //! Parses schemas with the versions that they refer to, within the limits of one request.
 
-use std::collections::BTreeSet;
-
 use super::{Lane, Plan};
 use crate::content::{Content, Reference};
+use crate::imports::collect_imports;
 use crate::state::Version;
 use crate::{ApiError, Code};
-use ottla_schema::{Import, Origin, Schema};
+use ottla_schema::{Origin, Schema};
 
-const IMPORTS_MAX: usize = 10_000;
 /// A transitive level has every version of a subject parsed.
 const PARSED_BYTES_MAX: usize = 128 << 20;
 /// What parsing takes of memory for each byte of text.
@@ -30,7 +28,11 @@ impl<'a> Plan<'a> {
         context: &str,
         origin: Origin,
     ) -> Result<Schema, ApiError> {
-        let imports = self.imports(content, context, origin)?;
+        let imports =
+            collect_imports(self.links(content, context, origin), |version: &'a Version| {
+                let content = version.content();
+                Ok((content.text.clone(), self.links(content, version.context(), origin)))
+            })?;
         let bytes = content.text.len() + imports.iter().map(|it| it.text.len()).sum::<usize>();
         self.charge(bytes).map_err(|error| self.shortage.get_or_init(|| error).clone())?;
         Ok(Schema::parse(content.schema_type, &content.text, &imports, origin)?)
@@ -71,33 +73,15 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Each name comes once, after those that it needs. Imported versions may form a cycle.
-    fn imports(
-        &self,
-        content: &Content,
-        context: &str,
+    fn links<'c>(
+        &'c self,
+        content: &'c Content,
+        context: &'c str,
         origin: Origin,
-    ) -> Result<Vec<Import>, ApiError> {
-        let (mut imports, mut names) = (Vec::new(), BTreeSet::new());
-        let mut path = vec![(content.references.iter(), context, None)];
-        while let Some((references, context, import)) = path.last_mut() {
-            let Some(reference) = references.next() else {
-                imports.extend(import.take());
-                path.pop();
-                continue;
-            };
-            let version = self.resolve(reference, context, origin)?;
+    ) -> impl Iterator<Item = Result<(&'c str, &'a Version), ApiError>> {
+        content.references.iter().map(move |reference| {
             self.parsed_bytes.set(self.parsed_bytes.get() + size_of::<Reference>());
-            if names.len() > IMPORTS_MAX {
-                return Err(ApiError::invalid_schema(format!(
-                    "it has over {IMPORTS_MAX} references"
-                )));
-            } else if names.insert(&reference.name) {
-                let Content { references, text, .. } = version.content();
-                let import = Import { name: reference.name.clone(), text: text.clone() };
-                path.push((references.iter(), version.context(), Some(import)));
-            }
-        }
-        Ok(imports)
+            Ok((reference.name.as_str(), self.resolve(reference, context, origin)?))
+        })
     }
 }

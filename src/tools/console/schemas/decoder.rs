@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use ottla_protocol::batch::RecordHeader;
+use ottla_registry::{SchemaId, Side};
 use ottla_schema::Schema;
 
-use super::definition::Definition;
-use super::framing::{SchemaId, Side};
+use super::definition;
 use crate::ToolResult;
 use crate::client::properties::ClientProperties;
 use crate::client::registry::RegistryClient;
@@ -65,13 +65,20 @@ impl RecordDecoder {
             return Ok(self.with_id(self.null_literal.clone(), &self.null_literal));
         };
         let headers = if self.reads_headers[side as usize] { headers } else { &[] };
-        let (id, payload) = SchemaId::read(side, data, headers)?;
+        let header = headers.iter().rfind(|it| it.key == side.header());
+        let parts = SchemaId::read(data, header.and_then(|it| it.value.as_deref()));
+        let (id, payload) = parts.ok_or_else(|| {
+            serialization_exception(match side {
+                Side::Key => "Unknown magic byte! The key names no schema; set key.deserializer.",
+                Side::Value => "Unknown magic byte! The value names no schema.",
+            })
+        })?;
         if !self.schemas.contains_key(&id) {
             if self.schemas.len() == CACHED_SCHEMAS_MAX {
                 self.schemas.clear();
             }
-            let definition = Definition::fetch(&mut self.client, &id.route(), None)?;
-            self.schemas.insert(id, definition.parse(&mut self.client)?);
+            let definition = definition::fetch(&mut self.client, &id.route(), None)?;
+            self.schemas.insert(id, definition::parse(&mut self.client, &definition)?);
         }
         let json = self.schemas[&id].decode(&payload, self.keeps_field_names).map_err(|error| {
             let side = side.name();

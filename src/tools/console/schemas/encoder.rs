@@ -2,12 +2,12 @@
 
 use ottla_config::decode_text;
 use ottla_protocol::batch::RecordHeader;
+use ottla_registry::{Definition, SchemaId, Side, message_path_bytes, subject_route};
 use ottla_schema::{Schema, SchemaType};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::definition::{Definition, subject_route};
-use super::framing::{SchemaId, Side, message_path_bytes};
+use super::definition;
 use crate::admin::config_exception;
 use crate::client::properties::{ClientProperties, read_file};
 use crate::client::registry::RegistryClient;
@@ -159,7 +159,7 @@ impl SchemaEncoder {
 
 /// Refuses a schema whose records would otherwise be sent unchecked or in the clear.
 fn fetch(client: &mut RegistryClient, route: &str, body: Option<&Value>) -> ToolResult<Definition> {
-    let definition = Definition::fetch(client, route, body)?;
+    let definition = definition::fetch(client, route, body)?;
     let kinds = ["domainRules", "encodingRules"];
     let is_plain = kinds.iter().all(|kind| definition.rule_set[kind][0].is_null());
     ensure(is_plain, format!("The schema has rules. {NO_RULES}")).map(|()| definition)
@@ -241,7 +241,7 @@ impl SchemaChoice<'_> {
         let mismatch =
             format!("The {side} schema is of type {actual:?}, but this tool writes {own:?}.");
         ensure(actual == own, mismatch)?;
-        definition.parse(client)
+        definition::parse(client, definition)
     }
 
     fn subject(&self, record_name: Option<&str>) -> ToolResult<String> {
@@ -249,7 +249,7 @@ impl SchemaChoice<'_> {
         let topic = self.properties.get("topic").unwrap_or_default();
         let strategy = self.properties.choice(&key, &STRATEGIES)?;
         match record_name {
-            _ if strategy == STRATEGIES[0] => Ok(format!("{topic}-{}", self.side.name())),
+            _ if strategy == STRATEGIES[0] => Ok(self.side.subject(topic)),
             Some(name) if strategy == STRATEGIES[1] => Ok(name.to_owned()),
             Some(name) => Ok(format!("{topic}-{name}")),
             None => {

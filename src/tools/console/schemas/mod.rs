@@ -1,13 +1,12 @@
 //! Confluent's console tools for Avro, Protobuf and JSON Schema, which are Kafka's with another
 //! line reader or formatter.
 //!
-//! `encoder` makes records of JSON, and `decoder` JSON of records. They share `definition`, a schema
-//! as the registry has it, and `framing`, the place of its id in a record.
+//! `encoder` makes records of JSON, and `decoder` JSON of records. Both get their schemas from
+//! `definition`.
 
 mod decoder;
 mod definition;
 mod encoder;
-mod framing;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +15,7 @@ use ottla_schema::SchemaType;
 use crate::options::Options;
 pub use decoder::RecordDecoder;
 pub use encoder::RecordEncoder;
-pub use framing::Side;
+pub use ottla_registry::Side;
 
 const TYPES: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf];
 

@@ -2,9 +2,9 @@
 //! does not give.
 
 use ottla_protocol::batch::RecordHeader;
+use ottla_registry::SchemaId;
 use serde_json::json;
 
-use super::framing::{SchemaId, message_path_bytes};
 use super::*;
 use crate::ToolResult;
 use crate::client::registry::RegistryClient;
@@ -84,22 +84,12 @@ fn the_last_header_of_a_side_wins_over_the_prefix() {
     let guid = |number| SchemaId::Guid(uuid::Uuid::from_u128(number));
     let headers = [1, 2].map(|number| RecordHeader {
         key: "__key_schema_id".into(),
-        value: Some(guid(number).prepend_to(&[4]).into()),
+        value: Some(guid(number).prepend_to(&[]).into()),
     });
-    let read = |side| SchemaId::read(side, &[0, 0, 0, 0, 7, 8], &headers).unwrap();
-    assert_eq!(read(Side::Key), (guid(2), vec![4, 0, 0, 0, 0, 7, 8].into()));
-    assert_eq!(read(Side::Value), (SchemaId::Number(7), vec![8].into()));
-}
-
-#[test]
-fn a_record_without_a_whole_id_is_refused() {
-    for data in [&[][..], &[0; 4], &[1; 16], b"plain text of any length"] {
-        assert!(SchemaId::read(Side::Value, data, &[]).is_err());
-    }
-}
-
-#[test]
-fn a_message_path_ends_after_its_indexes() {
-    let payloads = [&[0, 8, 1][..], &[2, 2], &[4, 0x80, 1, 0, 8, 1]];
-    assert_eq!(payloads.map(message_path_bytes), [1, 2, 4]);
+    let registry = FakeRegistry::new(&[r#"200 {"schema":"\"int\""}"#; 2]);
+    let settings = [["print.schema.ids", "true"]];
+    let mut decoder = RecordDecoder::new(&mut properties(&registry.url, &settings)).unwrap();
+    let mut decode = |side| decoder.decode(side, Some(&[0, 0, 0, 0, 7, 8]), &headers).unwrap();
+    assert_eq!(decode(Side::Key), format!("0\t{}", guid(2)));
+    assert_eq!(decode(Side::Value), "4\t7");
 }
