@@ -1,14 +1,11 @@
 //! Reads request fields and writes response frames.
 
-use std::rc::Rc;
+use std::collections::VecDeque;
 
-use rustix::fd::OwnedFd;
+use crate::log::{Log, Slice};
 
-/// A part of a response.
-pub enum Piece {
-    Bytes { bytes: Vec<u8>, sent: usize },
-    File { file: Rc<OwnedFd>, position: u64, remaining_bytes: usize },
-}
+/// Smaller slices are copied, which is cheaper than another packet from a file.
+const SENDFILE_BYTES_MIN: usize = 16 << 10;
 
 pub struct Reader<'a>(pub &'a [u8]);
 
@@ -35,6 +32,11 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
+    /// Reads an `i32` that may not be negative.
+    pub fn usize(&mut self) -> Option<usize> {
+        self.i32()?.try_into().ok()
+    }
+
     /// Reads a string, treating null as empty.
     pub fn string(&mut self) -> Option<&'a [u8]> {
         let size = self.i16()?;
@@ -47,20 +49,64 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A response under construction. `finish` fills in its size prefix.
-pub struct Frame {
-    pieces: Vec<Piece>,
-    /// The bytes written since the last piece.
-    bytes: Vec<u8>,
-    file_bytes: usize,
+/// The frames that a connection has yet to send.
+#[derive(Default)]
+pub struct Outbound {
+    pub bytes: Vec<u8>,
+    pub sent_bytes: usize,
+    pub slices: VecDeque<QueuedSlice>,
+    holds: VecDeque<Hold>,
+    /// Where the last frame begins in `bytes`, and how much of it is in `slices`.
+    frame_index: usize,
+    frame_slice_bytes: usize,
 }
 
-impl Frame {
-    pub fn new(correlation_id: i32) -> Self {
-        let mut frame = Self { pieces: Vec::new(), bytes: Vec::with_capacity(128), file_bytes: 0 };
-        frame.i32(0);
-        frame.i32(correlation_id);
-        frame
+/// A slice that is sent before the byte at `index`.
+pub struct QueuedSlice {
+    pub index: usize,
+    pub slice: Slice,
+}
+
+/// The bytes from `index` on wait until the followers have so many appends.
+struct Hold {
+    index: usize,
+    append_count: usize,
+}
+
+impl Outbound {
+    pub fn begin_frame(&mut self) {
+        (self.frame_index, self.frame_slice_bytes) = (self.bytes.len(), 0);
+        self.i32(0);
+    }
+
+    pub fn end_frame(&mut self) {
+        let frame = &mut self.bytes[self.frame_index..];
+        let size = (frame.len() - 4 + self.frame_slice_bytes) as u32;
+        frame[..4].copy_from_slice(&size.to_be_bytes());
+    }
+
+    /// Takes back a frame without records.
+    pub fn cancel_frame(&mut self) {
+        self.bytes.truncate(self.frame_index);
+    }
+
+    pub fn hold_frame(&mut self, append_count: usize) {
+        self.holds.push_back(Hold { index: self.frame_index, append_count });
+    }
+
+    /// Returns the number of bytes that wait for no follower.
+    pub fn release(&mut self, replicated_count: usize) -> usize {
+        while self.holds.front().is_some_and(|hold| hold.append_count <= replicated_count) {
+            self.holds.pop_front();
+        }
+        self.holds.front().map_or(self.bytes.len(), |hold| hold.index)
+    }
+
+    pub fn clear_if_sent(&mut self) {
+        if self.sent_bytes == self.bytes.len() {
+            self.bytes.clear();
+            self.sent_bytes = 0;
+        }
     }
 
     pub fn bytes(&mut self, bytes: &[u8]) {
@@ -84,37 +130,30 @@ impl Frame {
         self.bytes(text);
     }
 
-    pub fn file(&mut self, file: &Rc<OwnedFd>, position: u64, size: usize) {
-        if size > 0 {
-            let bytes = std::mem::take(&mut self.bytes);
-            self.pieces.push(Piece::Bytes { bytes, sent: 0 });
-            self.pieces.push(Piece::File { file: file.clone(), position, remaining_bytes: size });
-            self.file_bytes += size;
+    pub fn records(&mut self, logs: &[Log], slice: Slice) -> Option<()> {
+        self.i32(slice.size as i32);
+        let index = self.bytes.len();
+        if slice.size >= SENDFILE_BYTES_MIN {
+            self.slices.push_back(QueuedSlice { index, slice });
+            self.frame_slice_bytes += slice.size;
+        } else if slice.size > 0 {
+            self.bytes.resize(index + slice.size, 0);
+            rustix::io::pread(
+                &logs[slice.partition].file,
+                &mut self.bytes[index..],
+                slice.position,
+            )
+            .ok()?;
         }
-    }
-
-    pub fn finish(mut self) -> Vec<Piece> {
-        let bytes = std::mem::take(&mut self.bytes);
-        if !bytes.is_empty() {
-            self.pieces.push(Piece::Bytes { bytes, sent: 0 });
-        }
-        let in_memory = self.pieces.iter().map(|piece| match piece {
-            Piece::Bytes { bytes, .. } => bytes.len(),
-            Piece::File { .. } => 0,
-        });
-        let size = (in_memory.sum::<usize>() + self.file_bytes - 4) as u32;
-        if let Some(Piece::Bytes { bytes, .. }) = self.pieces.first_mut() {
-            bytes[..4].copy_from_slice(&size.to_be_bytes());
-        }
-        self.pieces
+        Some(())
     }
 }
 
 /// Copies the request's topic structure to the response and calls `handle` for each partition.
 pub fn for_each_partition<'a>(
     body: &mut Reader<'a>,
-    out: &mut Frame,
-    mut handle: impl FnMut(&'a [u8], &mut Reader<'a>, &mut Frame) -> Option<()>,
+    out: &mut Outbound,
+    mut handle: impl FnMut(usize, &mut Reader<'a>, &mut Outbound) -> Option<()>,
 ) -> Option<()> {
     let topics = body.i32()?;
     out.i32(topics);
@@ -124,7 +163,9 @@ pub fn for_each_partition<'a>(
         out.string(name);
         out.i32(partitions);
         for _ in 0..partitions {
-            handle(name, body, out)?;
+            let index = body.usize()?;
+            out.i32(index as i32);
+            handle(index, body, out)?;
         }
     }
     Some(())
