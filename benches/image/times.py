@@ -4,7 +4,6 @@ container engine."""
 import os
 import select
 import signal
-import statistics
 import subprocess
 import time
 
@@ -55,8 +54,6 @@ def measure_round() -> dict[str, float]:
 
 
 rounds = [measure_round() for _ in range(ROUNDS)]
-print(f"Archive of {os.path.getsize(os.environ['ARCHIVE']) / 1e6:.1f} MB, data in memory.\n")
-print(f"| ms, {ROUNDS} rounds | median | slowest |\n|---|---|---|")
+print(f"the archive: {os.path.getsize(os.environ['ARCHIVE']) / 1e6:.1f} MB")
 for name in rounds[0]:
-    values = [1000 * times[name] for times in rounds]
-    print(f"| {name} | {statistics.median(values):.1f} | {max(values):.1f} |")
+    print(f"{name}:", *(f"{1000 * times[name]:.2f}" for times in rounds), "ms")

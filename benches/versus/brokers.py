@@ -3,11 +3,13 @@ resource usage."""
 
 import os
 import re
+import select
 import shutil
 import signal
 import socket
 import subprocess
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -41,6 +43,14 @@ def cpu_s(pid):
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def poll(is_done, pause_s=0.0001):
+    start_time = time.monotonic()
+    while not is_done():
+        if (waited_s := time.monotonic() - start_time) > TIMEOUT_S:
+            raise TimeoutError("the brokers did not reach the expected state")
+        time.sleep(max(pause_s, waited_s / 100))
+
+
 @dataclass
 class Membership:
     """A combined node's place in a quorum of static voters."""
@@ -63,7 +73,11 @@ class Membership:
 class Broker:
     """A broker process. After `stop`, `start` restarts it on the same port and data."""
 
-    name = ""
+    name = family = ""
+    # Files are deleted promptly, so that the next run has the disk and reuses their page cache.
+    SETTINGS = {"log.segment.delete.delay.ms": 1000, "group.initial.rebalance.delay.ms": 0}
+    # A broker that several rows share gets these too, because each run waits for that deletion.
+    SHARED_SETTINGS = {"log.segment.delete.delay.ms": 100, "log.initial.task.delay.ms": 0}
     # Tracks every broker, so that none outlives the benchmark.
     instances = []
 
@@ -74,6 +88,8 @@ class Broker:
         self.work_dir = Path(work) / f"{self.name}-{self.port}"
         self.work_dir.mkdir(parents=True)
         self.process = None
+        self.settings = dict(self.SETTINGS)
+        self.nodes = [self]
 
     def command(self):
         raise NotImplementedError
@@ -97,17 +113,24 @@ class Broker:
 
     def stop(self):
         """Stops the broker and returns the milliseconds from SIGTERM to exit."""
-        start_time = time.perf_counter()
-        self.process.send_signal(signal.SIGTERM)
-        self.process.wait(TIMEOUT_S)
+        with open(os.pidfd_open(self.process.pid)) as end:
+            start_time = time.perf_counter()
+            self.process.send_signal(signal.SIGTERM)
+            select.select([end], [], [], TIMEOUT_S)
+        self.process.wait(0)
         return (time.perf_counter() - start_time) * 1e3
+
+    def pause(self):
+        """Keeps the broker from disturbing the runs of others, if it would."""
+
+    def resume(self):
+        pass
+
+    def options(self, flag):
+        return [word for key, value in self.settings.items() for word in (flag, f"{key}={value}")]
 
     def cpu_s(self):
         return cpu_s(self.process.pid)
-
-    def page_faults(self):
-        """The number of minor page faults so far, which counts pages touched for the first time."""
-        return int(Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[7])
 
     def rss_mib(self):
         status = Path(f"/proc/{self.process.pid}/status").read_text()
@@ -143,6 +166,10 @@ class Broker:
 
     def delete_topic(self, name):
         wire.delete_topic(self.port, name)
+        self.wait_for_deletion(name)
+
+    def wait_for_deletion(self, topic):
+        poll(lambda: not any((self.work_dir / "data").glob(f"{topic}-*")), 0.02)
 
     def kill(self):
         if self.process and self.process.poll() is None:
@@ -155,73 +182,82 @@ class Broker:
 
 
 class Ottla(Broker):
-    name = "ottla"
+    name = family = "ottla"
+    binary = os.environ.get("OTTLA_BINARY", "")
 
     def command(self):
-        binary, data = os.environ["OTTLA_BINARY"], str(self.work_dir / "data")
-        # Delete files promptly, as for Kafka, so that the next run reuses page cache memory,
-        # as it does with the null broker.
-        delays = [
-            "--set",
-            "log.segment.delete.delay.ms=1000",
-            "--set",
-            "group.initial.rebalance.delay.ms=0",
-        ]
+        data = str(self.work_dir / "data")
         place = ["--port", str(self.port)]
         if self.membership:
             place = [word for one in self.membership.settings(self.port) for word in ("--set", one)]
-        return [binary, "--data-dir", data, *place, "--http-port", "0", *delays]
+        return [self.binary, "--data-dir", data, *place, "--http-port", "0", *self.options("--set")]
 
 
 class LocalOttla(Ottla):
     """Several nodes in one process, on consecutive ports."""
 
-    def __init__(self, work, nodes):
+    def __init__(self, kind, work, nodes):
+        self.name, self.binary, self.node_count = kind.name, kind.binary, nodes
         super().__init__(work)
-        self.nodes = nodes
         while [free_port() - self.port for _ in range(1, nodes)] != list(range(1, nodes)):
             self.port = free_port()
 
     def command(self):
-        return [*super().command(), "--brokers", str(self.nodes)]
+        return [*super().command(), "--brokers", str(self.node_count)]
 
 
 class Null(Broker):
-    """The null broker has no CreateTopics: every topic exists, with the partition count given at
-    startup."""
+    """The null broker has one topic under every name. Another topic takes a restart."""
 
-    name = "null"
+    name = family = "null"
 
-    def __init__(self, work):
-        super().__init__(work)
-        self.partitions = 1
+    def __init__(self, work, membership=None):
+        super().__init__(work, membership)
+        # It has no controller, so it serves on the ports that all nodes know.
+        self.id = membership.id if membership else 1
+        self.ports = membership.controller_ports if membership else {1: self.port}
+        self.port = self.ports[self.id]
+        self.replace_topic(1)
 
     def command(self):
-        return [os.environ["NULL_BROKER"], str(self.port), str(self.work_dir), str(self.partitions)]
+        ports = ",".join(map(str, self.ports.values()))
+        args = [self.work_dir / "data", self.partitions, str(self.must_flush).lower(), self.id, ports]
+        if hasattr(self.membership, "store"):
+            args += [self.membership.ports["SSL"], self.membership.store]
+        return [os.environ["NULL_BROKER"], *map(str, args)]
 
     def segment_files(self, topic):
-        return [self.work_dir / f"{topic}-0"]
+        return [self.work_dir / "data/0"]
+
+    def replace_topic(self, partitions, flush_messages=None):
+        """Leaves the broker stopped."""
+        self.kill()
+        self.partitions, self.must_flush = partitions, flush_messages == "1"
+        shutil.rmtree(self.work_dir / "data", ignore_errors=True)
+        (self.work_dir / "data").mkdir()
 
     def create_topic(self, name, partitions, **configs):
-        if partitions != self.partitions:
-            self.partitions = partitions
-            self.stop()
-            self.start()
+        self.replace_topic(partitions, **configs)
+        self.start()
 
     def delete_topic(self, name):
-        self.stop()
-        for file in self.work_dir.glob(f"{name}-*"):
-            file.unlink()
-        self.start()
+        self.replace_topic(1)
 
 
 class Kafka(Broker):
     """A combined broker and controller with the JVM options of Kafka's start script."""
 
-    name = "kafka"
+    name = family = "kafka"
+    # No node may give up on another because all were paused.
+    SHARED_SETTINGS = Broker.SHARED_SETTINGS | dict.fromkeys(
+        """broker.session.timeout.ms controller.quorum.fetch.timeout.ms replica.lag.time.max.ms
+        controller.quorum.request.timeout.ms replica.socket.timeout.ms request.timeout.ms""".split(),
+        3_600_000,
+    )
+    # The last option keeps the compilers' threads alive, so that their time can be read.
     JVM = """-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20
         -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent
-        -Djava.awt.headless=true""".split()
+        -Djava.awt.headless=true -XX:-UseDynamicNumberOfCompilerThreads""".split()
 
     def __init__(self, work, membership=None):
         super().__init__(work, membership)
@@ -234,11 +270,9 @@ class Kafka(Broker):
             f"log.dirs={self.work_dir / 'data'}\noffsets.topic.replication.factor=1\n"
             "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
             "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n"
-            # Delete files promptly, so that deleted topics do not share the disk with later runs.
-            "log.segment.delete.delay.ms=1000\ngroup.initial.rebalance.delay.ms=0\n"
         )
         (self.work_dir / "log4j2.properties").write_text("rootLogger.level=WARN\n")
-        self.format_ms = self.format()
+        self.format()
 
     def java(self, *args):
         log4j = f"-Dlog4j2.configurationFile={self.work_dir / 'log4j2.properties'}"
@@ -246,15 +280,33 @@ class Kafka(Broker):
 
     def format(self):
         properties = str(self.work_dir / "server.properties")
-        start_time = time.perf_counter()
         command = self.java(
             "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qk", "-c", properties
         )
         subprocess.run(command, check=True, capture_output=True)
-        return (time.perf_counter() - start_time) * 1e3
 
     def command(self):
-        return self.java("kafka.Kafka", str(self.work_dir / "server.properties"))
+        properties = str(self.work_dir / "server.properties")
+        return self.java("kafka.Kafka", properties, *self.options("--override"))
+
+    def pause(self):
+        self.process.send_signal(signal.SIGSTOP)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    def compiler_cpu_s(self):
+        nanoseconds = 0
+        for task in Path(f"/proc/{self.process.pid}/task").iterdir():
+            with suppress(FileNotFoundError, ProcessLookupError):  # Another thread has ended.
+                if "CompilerThre" in (task / "comm").read_text():
+                    nanoseconds += int((task / "schedstat").read_text().split()[0])
+        return nanoseconds / 1e9
+
+    def cpu_s(self):
+        """Leaves out the JVM's compilers, which fall silent in a broker that runs for days."""
+        compiler_s = self.compiler_cpu_s()
+        return super().cpu_s() - compiler_s
 
     def live_memory_kib(self):
         """The heap in use after a full GC. The heap is preallocated, so resident memory would
@@ -268,4 +320,11 @@ class Kafka(Broker):
         return int(re.search(r"heap\s+total \d+K, used (\d+)K", jcmd("GC.heap_info"))[1])
 
 
-KINDS = {kind.name: kind for kind in (Null, Kafka, Ottla)}
+def kind_of(argument):
+    """Returns the class for an entry of --brokers, or None."""
+    name, _, path = argument.partition("=")
+    if not path:
+        return {kind.name: kind for kind in (Null, Kafka, Ottla)}.get(name)
+    if re.fullmatch(r"[\w.-]+", name) and name not in (Null.name, Kafka.name) and os.path.isfile(path):
+        return type(name, (Ottla,), {"name": name, "binary": os.path.abspath(path)})
+    return None

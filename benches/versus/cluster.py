@@ -5,36 +5,27 @@ import itertools
 import statistics
 import struct
 import time
+from dataclasses import replace
 
 import brokers
+import lifecycle
 import wire
+from brokers import poll
+from rows import OTTLA_ONLY, WITH_KAFKA, Figure, Row
 
 NODES = 3
-STARTS = {"kafka": 1, "ottla": 3}
-LOCAL_STARTS = 10
-IDLE_S = 10
-# The changes before the measured ones give the JVM time to compile.
-WARM_UP_CHANGES, CHANGES = 60, 90
+# How often a cluster is started, or a node killed. Each time takes Kafka half a minute.
+REPEATS = {"kafka": 1, "ottla": 5}
+CHANGES = 30
 TOPICS = 1000
-FAILOVERS = 3
 PARTITIONS, PARTITIONS_PER_TOPIC = 10_000, 1000
 REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, NOT_CONTROLLER = 7, 36, 41
-
-LIFECYCLE_ROWS = {
-    "cluster-start": "three nodes: exec → all registered; fresh, after a stop and after a kill",
-    "cluster-idle": "three nodes: memory and processor when idle",
-    "cluster-create": "three nodes: CreateTopics through any broker, and when the others know",
-    "cluster-failover": "three nodes: kill -9 of the quorum's leader → a topic is created",
-    "cluster-topics": f"three nodes: {TOPICS} topics in one request",
-    "cluster-change": f"three nodes with {PARTITIONS} partitions: one change on every broker",
-}
-ROWS = list(LIFECYCLE_ROWS)
 
 
 class Cluster:
     """Three processes with static voters."""
 
-    name = "three processes"
+    variant = ""
 
     def __init__(self, kind, work):
         controller_ports = {id: brokers.free_port() for id in range(1, NODES + 1)}
@@ -42,6 +33,10 @@ class Cluster:
             kind(work, brokers.Membership(id, controller_ports)) for id in controller_ports
         ]
         self.ports = [node.port for node in self.nodes]
+        self.name, self.family, self.port = kind.name, kind.family, self.ports[0]
+
+    def cpu_s(self):
+        return sum(node.cpu_s() for node in self.nodes)
 
     def start(self):
         """Returns the milliseconds from exec until each broker lists all three."""
@@ -77,99 +72,81 @@ class Cluster:
 class LocalCluster(Cluster):
     """Three nodes in one process."""
 
-    name = f"ottla --brokers {NODES}"
+    variant = f"`--brokers {NODES}`"
 
-    def __init__(self, work):
-        self.nodes = [brokers.LocalOttla(work, NODES)]
+    def __init__(self, kind, work):
+        self.nodes = [brokers.LocalOttla(kind, work, NODES)]
         self.ports = [self.nodes[0].port + index for index in range(NODES)]
 
 
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) for the selected rows. They share one running cluster."""
-    if kind.name == "null" or not set(ROWS) & set(selected):
-        return
-    if kind.name == "ottla" and "cluster-start" in selected:
-        yield from measure_starts(lambda: LocalCluster(work), LOCAL_STARTS)
-    if kind.name == "ottla" and "cluster-idle" in selected:
-        yield from on_running(LocalCluster(work), [measure_idle])
-    if "cluster-start" in selected:
-        yield from measure_starts(lambda: Cluster(kind, work), STARTS[kind.name])
-    steps = {
-        "cluster-idle": measure_idle,
-        "cluster-create": measure_creation,
-        "cluster-failover": measure_failover,
-        "cluster-topics": lambda cluster: measure_topics(cluster, max(1, int(TOPICS * scale))),
-        "cluster-change": lambda cluster: measure_change(cluster, int(PARTITIONS * scale)),
-    }
-    if chosen := [step for row, step in steps.items() if row in selected]:
-        yield from on_running(Cluster(kind, work), chosen)
+def own_cluster_row(description, measure, families, layout=Cluster):
+    """A row whose `measure(cluster, scale)` gets a cluster of its own, with the default timeouts."""
+
+    def run(kind, work, scale):
+        cluster = layout(kind, work)
+        cluster.start()
+        return measure(cluster, scale)
+
+    return Row(description, run, families, runs_max=1)
 
 
-def on_running(cluster, steps):
-    cluster.start()
-    for step in steps:
-        yield from step(cluster)
-    cluster.discard()
+def measure_starts(kind, work, scale):
+    for layout in (Cluster, LocalCluster) if kind.family == "ottla" else (Cluster,):
+        for number in range(REPEATS[kind.family]):
+            cluster = layout(kind, work)
+            figures = [Figure("exec → all registered, on empty directories", "ms", cluster.start())]
+            if number == 0:
+                figures += lifecycle.idle_figures(cluster)
+            for figure in figures:
+                yield replace(figure, name=f"three nodes: {figure.name}", variant=layout.variant)
+            cluster.discard()
 
 
-def measure_starts(new_cluster, count):
-    times = {"fresh": [], "after an orderly stop": [], "after a kill": []}
-    for _ in range(count):
-        cluster = new_cluster()
-        for series, end in zip(times.values(), (cluster.stop, cluster.kill, cluster.discard)):
-            series.append(cluster.start())
+def measure_restarts(cluster, scale):
+    for _ in range(REPEATS[cluster.family]):
+        for occasion, end in ("an orderly stop", cluster.stop), ("a kill", cluster.kill):
             end()
-    for occasion, series in times.items():
-        yield f"{cluster.name}: exec → all registered, {occasion}", "ms, median", summary(series)
+            yield Figure(f"three nodes: exec → all registered, after {occasion}", "ms", cluster.start())
 
 
-def measure_idle(cluster):
-    before = sum(node.cpu_s() for node in cluster.nodes)
-    time.sleep(IDLE_S)
-    used = (sum(node.cpu_s() for node in cluster.nodes) - before) / IDLE_S
-    resident = sum(node.rss_mib() for node in cluster.nodes)
-    yield f"{cluster.name}: resident after {IDLE_S} s idle", "MiB in all", f"{resident:.1f}"
-    yield f"{cluster.name}: processor, idle", "% of a core in all", f"{used * 100:.1f}"
-
-
-def measure_creation(cluster):
-    answered, known = time_changes(cluster, "single")
-    yield "CreateTopics through each broker in turn: answered", "ms, median", summary(answered)
+def measure_creation(cluster, scale, run_id):
+    answered, known = time_changes(cluster, f"single-{run_id}")
+    yield Figure("CreateTopics through each broker in turn", "ms", statistics.median(answered))
     later = [end - answer for answer, end in zip(answered, known)]
-    yield "CreateTopics: from the answer until all brokers know", "ms, median", summary(later)
+    yield Figure("from its response until all brokers know the topic", "ms", statistics.median(later))
 
 
-def measure_change(cluster, partitions):
+def measure_change(cluster, scale):
+    partitions = int(PARTITIONS * scale)
     with Brokers(cluster) as connections:
         for number, first in enumerate(range(0, partitions, PARTITIONS_PER_TOPIC)):
             count = min(PARTITIONS_PER_TOPIC, partitions - first)
             create_everywhere(connections, [f"wide-{number}"], count)
     _, known = time_changes(cluster, "beside")
     row = f"beside {partitions} partitions: CreateTopics sent → all brokers know"
-    yield row, "ms, median", summary(known)
+    yield Figure(row, "ms", statistics.median(known))
 
 
-def measure_topics(cluster, count):
+def measure_topics(cluster, scale):
+    count = max(1, int(TOPICS * scale))
     with Brokers(cluster) as connections:
         start_time = time.perf_counter()
         create_everywhere(connections, [f"many-{number}" for number in range(count)], 1)
         total = elapsed_ms(start_time)
-    yield f"{count} topics in one request: sent → all are served", "ms", f"{total:.0f}"
+    yield Figure(f"{count} topics in one request: sent → all are served", "ms", total)
 
 
-def measure_failover(cluster):
-    times = []
-    for number in range(FAILOVERS):
+def measure_failover(cluster, scale):
+    for number in range(REPEATS[cluster.family]):
         with Brokers(cluster) as connections:
             leader = quorum_leader(connections[0]) - 1
             survivor = connections[leader - 1]
             start_time = time.perf_counter()
             cluster.nodes[leader].kill()
             poll(lambda: try_create(survivor, f"failover-{number}"), pause_s=0.005)
-            times.append(elapsed_ms(start_time))
+            yield Figure("kill -9 of the quorum's leader → a topic is created", "ms", elapsed_ms(start_time))
         cluster.nodes[leader].spawn()
         cluster.wait_until_registered()
-    yield "kill -9 of the quorum's leader → a topic is created", "ms, median", summary(times)
 
 
 def time_changes(cluster, prefix):
@@ -177,7 +154,7 @@ def time_changes(cluster, prefix):
     every broker has the topic in its Metadata."""
     answered, known = [], []
     with Brokers(cluster) as connections:
-        for number, asked in zip(range(WARM_UP_CHANGES + CHANGES), itertools.cycle(connections)):
+        for number, asked in zip(range(CHANGES), itertools.cycle(connections)):
             names = [f"{prefix}-{number}"]
             start_time = time.perf_counter()
             create(asked, names, 1)
@@ -185,7 +162,7 @@ def time_changes(cluster, prefix):
             for connection in connections:
                 poll(lambda: metadata(connection, names)[1] == 0)
             known.append(elapsed_ms(start_time))
-    return answered[WARM_UP_CHANGES:], known[WARM_UP_CHANGES:]
+    return answered, known
 
 
 def create_everywhere(connections, names, partitions):
@@ -253,19 +230,16 @@ def quorum_leader(connection):
     return leader
 
 
-def poll(is_done, pause_s=0.0001):
-    deadline = time.monotonic() + brokers.TIMEOUT_S
-    while not is_done():
-        if time.monotonic() > deadline:
-            raise TimeoutError("the cluster did not reach the expected state")
-        time.sleep(pause_s)
-
-
 def elapsed_ms(start_time):
     return (time.perf_counter() - start_time) * 1e3
 
 
-def summary(times):
-    digits = 0 if statistics.median(times) >= 100 else 1
-    spread = f" of {len(times)} (slowest {max(times):.{digits}f})" if len(times) > 1 else ""
-    return f"{statistics.median(times):.{digits}f}{spread}"
+# Kafka is left out where topics are created: so few changes do not warm its controller.
+ROWS = {
+    "cluster-start": Row("three nodes: exec → all registered, and idling", measure_starts, WITH_KAFKA, runs_max=1),
+    "cluster-restart": own_cluster_row("three nodes: a start after a stop and a kill", measure_restarts, WITH_KAFKA),
+    "cluster-create": Row("three nodes: CreateTopics, and when all know", measure_creation, OTTLA_ONLY, "cluster", 3),
+    "cluster-failover": own_cluster_row("three nodes: kill -9 of the quorum's leader", measure_failover, WITH_KAFKA),
+    "cluster-topics": own_cluster_row(f"three nodes: {TOPICS} topics in one request", measure_topics, OTTLA_ONLY),
+    "cluster-change": own_cluster_row(f"three nodes: a change beside {PARTITIONS} partitions", measure_change, OTTLA_ONLY),
+}

@@ -4,6 +4,7 @@ import os
 import threading
 
 import loads
+from rows import WITH_KAFKA, Row
 
 RECORDS, SIZE = 2_000_000, 1000
 TIMED_RECORDS = 6_000
@@ -12,10 +13,7 @@ DISK_SHARE_MIN = 0.5
 
 
 def run(broker, scale, run_id):
-    """Measures p99 alone, next to a consumer of cached data, and next to a consumer of cold data.
-    Skips the null broker, which forgets all topics when one is deleted."""
-    if broker.name == "null":
-        return
+    """Measures p99 alone, next to a consumer of cached data, and next to a consumer of cold data."""
     topic, records = f"stored-{run_id}", max(100_000, int(RECORDS * scale))
     broker.create_topic(topic, 1)
     loads.client(broker, "-P", topic, SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
@@ -78,3 +76,7 @@ class Reader(threading.Thread):
         if self.failure:
             raise self.failure
         return sum(self.rates) / len(self.rates)
+
+
+# The null broker has no second topic.
+ROWS = {"cold": Row("end-to-end latency beside a consumer of cold data", run, WITH_KAFKA, "node", 3)}

@@ -7,34 +7,22 @@ import re
 import subprocess
 
 import loads
+from rows import WITH_LIMIT, Row
 
 PRODUCERS_MAX = 64
-SECONDS = 5
+SECONDS = 0.7
 # Must match the topic in benches/support/mod.rs.
 TOPIC = "measured"
 
 
 def run(broker, scale, run_id):
-    """Skips the null broker, which never flushes."""
-    if broker.name == "null":
-        return
     broker.create_topic(TOPIC, 1, flush_messages="1")
-    rates = {}
-    for producers in (1, PRODUCERS_MAX):
+    loads.wait_until_quiet(broker)
+    for producers in (PRODUCERS_MAX, 1):
         meter = loads.Meter(broker)
-        rates[producers] = requests_per_s(broker, producers, max(0.5, SECONDS * scale))
-        yield loads.Figure(
-            f"flush.messages=1, producers: {producers}",
-            "requests/s",
-            rates[producers],
-            others=meter.others(),
-        )
-    yield loads.Figure(
-        f"flush.messages=1, producers: {PRODUCERS_MAX} ÷ 1",
-        "ratio",
-        rates[PRODUCERS_MAX] / rates[1],
-        others=meter.others(),
-    )
+        rate = requests_per_s(broker, producers, max(0.2, SECONDS * scale))
+        name = f"flush.messages=1, producers: {producers}"
+        yield loads.Figure(name, "requests/s", rate, others=meter.others())
     broker.delete_topic(TOPIC)
 
 
@@ -44,3 +32,6 @@ def requests_per_s(broker, producers, seconds):
         command, stdout=subprocess.PIPE, text=True, timeout=60, check=True
     ).stdout
     return float(re.search(r"([\d.]+) requests/s", output)[1])
+
+
+ROWS = {"commit": Row(f"flush.messages=1 for {PRODUCERS_MAX} producers and for 1", run, WITH_LIMIT, "node")}

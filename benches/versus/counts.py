@@ -8,13 +8,13 @@ from pathlib import Path
 import loads
 
 # Only this share of a load is run, because programs are about fifty times slower under callgrind.
-RECORD_SHARE = 0.05
+RECORD_SHARE = 0.1
 
 
 def run(load, kind, work, scale):
     """Runs the load once on one broker and twice on another. The difference excludes startup and
     shutdown."""
-    records = max(1000, int(load.records * scale * RECORD_SHARE))
+    records = load.scaled_records(scale * RECORD_SHARE)
     (once, bare), (twice, _) = (
         count_instructions(load, kind(work), records, times) for times in (1, 2)
     )
@@ -26,7 +26,7 @@ def run(load, kind, work, scale):
     figure = loads.Figure(load.name, unit, (twice - once) / amount)
     yield figure
     if bare is not None:
-        yield from loads.split_decompression(figure, kind, bare / amount)
+        yield loads.without_decompression(figure, kind, bare / amount)
 
 
 def count_instructions(load, broker, records, times):

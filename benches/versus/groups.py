@@ -2,12 +2,13 @@
 generates the load."""
 
 import loads
-from members import TOPIC, with_topic, run_workload
+from members import TOPIC, row_with_topic, run_workload
+from rows import WITH_KAFKA, Row
 
 GROUPS, MEMBERS = 1000, 4
 STEADY_S = 30
 REBALANCE_MEMBERS, REBALANCES = 500, 3
-COMMIT_CONNECTIONS, COMMIT_DEPTH, COMMIT_S = 8, 8, 10
+COMMIT_CONNECTIONS, COMMIT_DEPTH, COMMIT_S = 8, 8, 2
 CONSUMERS = 1000
 IDLE_GROUPS = 10_000
 
@@ -35,7 +36,7 @@ def measure_rebalances(broker, scale):
 
 
 def measure_commits(broker, scale):
-    seconds = max(2, int(COMMIT_S * scale))
+    seconds = max(1, int(COMMIT_S * scale))
     for window in run_workload(broker, "commits", COMMIT_CONNECTIONS, COMMIT_DEPTH, seconds):
         name = "commits of 10 offsets"
         yield loads.Figure(name, "offsets/s", window.count / window.seconds, others=window.others)
@@ -60,31 +61,8 @@ def measure_consumer_group(broker, scale):
     )
 
 
-# See versus.LOAD_ROWS.
-LOAD_ROWS = {
-    "group-heartbeats": (
-        f"heartbeats of {GROUPS} classic groups of {MEMBERS}",
-        with_topic(measure_heartbeats, MEMBERS),
-    ),
-    "group-rebalance": (
-        f"rebalance of {REBALANCE_MEMBERS} classic members",
-        with_topic(measure_rebalances, REBALANCE_MEMBERS),
-    ),
-    "group-commits": ("pipelined commits of 10 offsets", with_topic(measure_commits, 10)),
-    "group-consumers": (
-        f"consumer group of {CONSUMERS} members",
-        with_topic(measure_consumer_group, CONSUMERS),
-    ),
-}
-LIFECYCLE_ROWS = {"group-memory": f"memory of {IDLE_GROUPS} groups without members"}
-ROWS = [*LOAD_ROWS, *LIFECYCLE_ROWS]
-
-
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) for the memory of groups without members, each kind on a fresh
-    broker."""
-    if "group-memory" not in selected or kind.name == "null":
-        return
+def measure_memory(kind, work, scale):
+    """Measures groups without members, each kind on a fresh broker."""
     count = max(100, int(IDLE_GROUPS * scale))
     for workload, name in (
         ("empty", "groups with one offset"),
@@ -96,9 +74,18 @@ def rows(kind, work, selected, scale):
         list(run_workload(broker, workload, 1))
         before = broker.rss_mib()
         list(run_workload(broker, workload, count))
-        yield (
+        yield loads.Figure(
             f"{count} {name}: resident",
             "KiB more each",
-            f"{(broker.rss_mib() - before) * 1024 / count:.2f}",
+            (broker.rss_mib() - before) * 1024 / count,
         )
         broker.discard()
+
+
+ROWS = {
+    "group-heartbeats": row_with_topic(f"heartbeats of {GROUPS} classic groups of {MEMBERS}", measure_heartbeats, MEMBERS),
+    "group-rebalance": row_with_topic(f"rebalance of {REBALANCE_MEMBERS} classic members", measure_rebalances, REBALANCE_MEMBERS),
+    "group-commits": row_with_topic("pipelined commits of 10 offsets", measure_commits, 10),
+    "group-consumers": row_with_topic(f"consumer group of {CONSUMERS} members", measure_consumer_group, CONSUMERS),
+    "group-memory": Row(f"memory of {IDLE_GROUPS} groups without members", measure_memory, WITH_KAFKA, runs_max=1),
+}

@@ -1,14 +1,15 @@
-"""Scaling: measures each operation at three sizes, each ten times the last, and reports the growth
-factors. An operation on all items should grow about tenfold, and one on a fixed number of items not
+"""Scaling: measures each operation at three sizes, each ten times the last.
+An operation on all items should grow about tenfold, and one on a fixed number of items not
 at all. A much larger factor points to unintended complexity."""
 
 import resource
 import struct
 import time
 import urllib.request
-from pathlib import Path
+from functools import partial
 
 import wire
+from rows import OTTLA_ONLY, Figure, Row
 from wire import array
 
 STEPS = 3
@@ -29,42 +30,16 @@ OFFSET_COMMIT, DESCRIBE_GROUPS, LIST_GROUPS, DESCRIBE_CONFIGS, DELETE_GROUPS, AL
     44,
 )
 TOPIC_RESOURCE = 2
-LIFECYCLE_ROWS = {
-    "growth": f"cost in steps of ten: up to {TOPICS} topics, {PARTITIONS} partitions, {GROUPS} groups, "
-    f"{CONNECTIONS} connections (Ottla)"
-}
 
 
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) with the cost at each step and the factors between steps."""
-    if "growth" not in selected or kind.name != "ottla":
-        return
-    for name, count_max, measure in (
-        ("topics", TOPICS, measure_topics),
-        ("partitions", PARTITIONS, measure_partitions),
-        ("groups", GROUPS, measure_groups),
-        ("connections", CONNECTIONS, measure_connections),
-    ):
-        figures = {}
-        counts = [
-            max(1, int(count_max * scale) // 10 ** (STEPS - 1 - step)) for step in range(STEPS)
-        ]
-        for count in counts:
-            broker = MeteredBroker(kind, work)
-            for label, cost_ms in measure(broker, count):
-                figures.setdefault(label, []).append(cost_ms)
-            broker.discard()
-        sizes = " → ".join(map(str, counts))
-        for label, costs in figures.items():
-            factors = ", ".join(
-                f"×{after / max(before, 0.1):.1f}" for before, after in zip(costs, costs[1:])
-            )
+def measure_steps(name, count_max, measure, kind, work, scale):
+    counts = [max(1, int(count_max * scale) // 10 ** (STEPS - 1 - step)) for step in range(STEPS)]
+    for step, count in enumerate(counts):
+        broker = MeteredBroker(kind, work)
+        for label, cost_ms in measure(broker, count):
             unit = "ms" if "wall time" in label else "ms CPU"
-            yield (
-                f"{sizes} {name}: {label}",
-                unit,
-                f"{' → '.join(f'{cost:.1f}' for cost in costs)} ({factors})",
-            )
+            yield Figure(f"{counts[0]} {name}: {label}", unit, cost_ms, variant=f"×{10**step}")
+        broker.discard()
 
 
 class MeteredBroker:
@@ -72,31 +47,21 @@ class MeteredBroker:
 
     def __init__(self, kind, work):
         self.broker = kind(work)
-        settings = (
-            f"replica.high.watermark.checkpoint.interval.ms={HOUSEKEEPING_INTERVAL_MS}",
-            "num.partitions=1",
-            f"log.retention.check.interval.ms={HOUSEKEEPING_INTERVAL_MS}",
-            "log.initial.task.delay.ms=0",
-            f"producer.id.expiration.check.interval.ms={HOUSEKEEPING_INTERVAL_MS}",
-        )
-        base_command = self.broker.command
-        self.broker.command = lambda: [
-            *base_command(),
-            *(arg for setting in settings for arg in ("--set", setting)),
-        ]
+        self.broker.settings |= {
+            "replica.high.watermark.checkpoint.interval.ms": HOUSEKEEPING_INTERVAL_MS,
+            "num.partitions": 1,
+            "log.retention.check.interval.ms": HOUSEKEEPING_INTERVAL_MS,
+            "log.initial.task.delay.ms": 0,
+            "producer.id.expiration.check.interval.ms": HOUSEKEEPING_INTERVAL_MS,
+        }
         self.broker.start()
         self.connection = wire.connect(self.broker.port, 600.0)
 
-    def cpu_ms(self):
-        """The CPU time of the broker's live threads, at a finer resolution than /proc/PID/stat."""
-        tasks = Path(f"/proc/{self.broker.process.pid}/task").glob("*/schedstat")
-        return sum(int(task.read_text().split()[0]) for task in tasks) / 1e6
-
     def cost(self, work):
         """The broker's CPU time while `work` runs, including any housekeeping during that time."""
-        before = self.cpu_ms()
+        before = self.broker.cpu_s()
         work()
-        return self.cpu_ms() - before
+        return (self.broker.cpu_s() - before) * 1e3
 
     def call(self, key, version, body):
         return wire.call(self.connection, key, version, body)
@@ -314,3 +279,16 @@ def measure_connections(broker, count):
     yield "a round of housekeeping", broker.housekeeping_cost()
     yield "disconnect", broker.cost(lambda: ([client.close() for client in clients], time.sleep(1)))
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+ROWS = {
+    f"growth-{name}": Row(
+        f"costs in steps of ten, up to {count_max} {name}", partial(measure_steps, name, count_max, measure), OTTLA_ONLY, runs_max=1
+    )
+    for name, count_max, measure in (
+        ("topics", TOPICS, measure_topics),
+        ("partitions", PARTITIONS, measure_partitions),
+        ("groups", GROUPS, measure_groups),
+        ("connections", CONNECTIONS, measure_connections),
+    )
+}

@@ -5,102 +5,65 @@ import os
 import re
 import resource
 import signal
-import subprocess
 import time
+from functools import partial
 from pathlib import Path
 
 import wire
+from rows import OTTLA_ONLY, WITH_KAFKA, WITH_LIMIT, Figure, Row
 
-STARTS = {"kafka": 5, "null": 20, "ottla": 20}
+STARTS = {"kafka": 1, "null": 7, "ottla": 7}
 IDLE_S = 10
 MANY_PARTITIONS = 1000
 MORE_PARTITIONS = 10_000
 CONNECTIONS = 1000
 
 
-def rows(kind, work, selected):
-    """Yields (row, unit, text) for each selected row that applies to this kind of broker."""
-    if "start" in selected or "stop" in selected:
-        yield from measure_starts(kind, work, selected)
-    if "idle" in selected:
-        yield from measure_idle(kind, work)
-    if "connections" in selected:
-        yield from measure_connections(kind, work)
-    if "many" in selected and kind.name != "null":
-        yield from measure_partitions(kind, work, MANY_PARTITIONS)
-    if "more" in selected and kind.name == "ottla":  # Kafka would take minutes
-        yield from measure_partitions(kind, work, MORE_PARTITIONS)
-
-
-def measure_starts(kind, work, selected):
-    """Measures fresh and warm starts, and the shutdown after each."""
-    fresh, warm, stops = [], [], []
-    for _ in range(STARTS[kind.name]):
+def measure_starts(kind, work, scale):
+    os.sync()
+    for _ in range(STARTS[kind.family]):
         broker = kind(work)
-        fresh.append(broker.start())
-        stops.append(broker.stop())
-        warm.append(broker.start())
-        stops.append(broker.stop())
+        yield Figure("exec → first Metadata, on an empty directory", "ms", broker.start())
+        if kind.family != "null":
+            stop_ms = broker.stop()
+            yield Figure("exec → first Metadata, after a stop", "ms", broker.start())
+            yield Figure("SIGTERM → exit", "ms", stop_ms)
         broker.discard()
-    if "start" in selected:
-        if kind.name == "null":
-            yield "exec → first Metadata, fresh", "ms, best", format_best(fresh)
-        else:
-            fsyncs = count_fsyncs(kind, work)
-            extra = f"; format before it {broker.format_ms:.0f}" if kind.name == "kafka" else ""
-            yield (
-                "exec → first Metadata, fresh",
-                "ms, best",
-                f"{format_best(fresh)}; {fsyncs[0]} fsyncs{extra}",
-            )
-            yield (
-                "exec → first Metadata, warm",
-                "ms, best",
-                f"{format_best(warm)}; {fsyncs[1]} fsyncs",
-            )
-    if "stop" in selected and kind.name != "null":
-        stops.sort()
-        yield (
-            "SIGTERM → exit, idle",
-            "ms, median",
-            f"{stops[len(stops) // 2]:.1f} (slowest {stops[-1]:.1f})",
-        )
 
 
-def format_best(times):
-    times = sorted(times)
-    return f"{times[0]:.1f} of {len(times)} (median {times[len(times) // 2]:.1f})"
-
-
-def count_fsyncs(kind, work):
+def count_fsyncs(kind, work, scale):
     """Counts sync calls between exec and the first Metadata response, for a fresh and a warm
     start."""
-    broker, counts = kind(work), []
+    broker = kind(work)
     for trace in (broker.work_dir / "fresh.trace", broker.work_dir / "warm.trace"):
         broker.start(
             ("strace", "-f", "-qq", "-e", "trace=fsync,fdatasync,sync_file_range", "-o", str(trace))
         )
-        counts.append(len(re.findall(r"(?:sync|sync_file_range)\(", trace.read_text())))
+        count = len(re.findall(r"(?:sync|sync_file_range)\(", trace.read_text()))
+        yield Figure(f"a {trace.stem} start", "fsyncs", count)
         tracer = broker.process.pid
         child = Path(f"/proc/{tracer}/task/{tracer}/children").read_text().split()[0]
         os.kill(int(child), signal.SIGTERM)
         broker.process.wait(60)
-    broker.discard()
-    return counts
 
 
-def measure_idle(kind, work):
+def measure_idle(kind, work, scale):
     broker = kind(work)
     broker.start()
+    yield from idle_figures(broker)
+
+
+def idle_figures(broker):
+    """The first half of the time is left to what follows a start."""
+    time.sleep(IDLE_S / 2)
     before = broker.cpu_s()
-    time.sleep(IDLE_S)
-    used = (broker.cpu_s() - before) / IDLE_S
-    yield f"resident after {IDLE_S} s idle", "MiB", f"{broker.rss_mib():.1f}"
-    yield "processor, idle", "% of a core", f"{used * 100:.1f}"
-    broker.discard()
+    time.sleep(IDLE_S / 2)
+    used = (broker.cpu_s() - before) / (IDLE_S / 2)
+    yield Figure(f"resident after {IDLE_S} s idle", "MiB", sum(node.rss_mib() for node in broker.nodes))
+    yield Figure("processor, idle", "% of a core", used * 100)
 
 
-def measure_connections(kind, work):
+def measure_connections(kind, work, scale):
     """Measures the memory of connections that send ApiVersions and then stay silent."""
     broker = kind(work)
     broker.start()
@@ -113,18 +76,13 @@ def measure_connections(kind, work):
         clients.append(wire.connect(broker.port, 60.0))
         wire.api_versions(clients[-1])
     time.sleep(2)
-    yield (
-        f"{CONNECTIONS} idle connections: resident",
-        "MiB more",
-        f"{broker.rss_mib() - before:.1f}",
-    )
+    yield Figure(f"{CONNECTIONS} idle connections: resident", "MiB more", broker.rss_mib() - before)
     for client in clients:
         client.close()
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-    broker.discard()
 
 
-def measure_partitions(kind, work, partitions):
+def measure_partitions(partitions, kind, work, scale):
     """Creates topics of 1,000 partitions and measures memory, descriptors, shutdown and restart."""
     broker = kind(work)
     broker.start()
@@ -132,29 +90,21 @@ def measure_partitions(kind, work, partitions):
         broker.create_topic(f"many-{number}", MANY_PARTITIONS)
     time.sleep(2)
     row = f"{partitions} partitions"
-    yield f"{row}: resident", "MiB", f"{broker.rss_mib():.1f}"
-    times = [(broker.stop(), broker.start()) for _ in range(3)]
-    yield f"{row}: SIGTERM → exit", "ms, median of 3", format_median(time[0] for time in times)
-    yield (
-        f"{row}: exec → first Metadata",
-        "ms, median of 3",
-        format_median(time[1] for time in times),
-    )
+    yield Figure(f"{row}: resident", "MiB", broker.rss_mib())
+    for _ in range(3):
+        yield Figure(f"{row}: SIGTERM → exit", "ms", broker.stop())
+        yield Figure(f"{row}: exec → first Metadata", "ms", broker.start())
     time.sleep(2)
-    yield (
-        f"{row}: after that start",
-        "MiB, descriptors",
-        f"{broker.rss_mib():.1f}, {broker.descriptors()}",
-    )
-    broker.discard()
+    yield Figure(f"{row}: resident after that start", "MiB", broker.rss_mib())
+    yield Figure(f"{row}: open after that start", "descriptors", broker.descriptors())
 
 
-def format_median(times):
-    times = sorted(times)
-    return f"{times[1]:.0f} (slowest {times[2]:.0f})"
-
-
-def describe_machine():
-    names = re.findall(r"model name\s*:\s*(.+)", Path("/proc/cpuinfo").read_text())
-    kernel = subprocess.run(["uname", "-r"], stdout=subprocess.PIPE, text=True).stdout.strip()
-    return f"{len(names)} × {names[0]}, Linux {kernel}"
+ROWS = {
+    "start": Row("exec → first Metadata response, and SIGTERM → exit", measure_starts, WITH_LIMIT, runs_max=3),
+    "fsyncs": Row("the fsyncs of a start (needs strace)", count_fsyncs, WITH_KAFKA, runs_max=1),
+    "idle": Row("memory and processor when idle", measure_idle, WITH_LIMIT, runs_max=1),
+    "connections": Row(f"memory of {CONNECTIONS} idle connections", measure_connections, WITH_KAFKA, runs_max=1),
+    "many": Row(f"{MANY_PARTITIONS} partitions", partial(measure_partitions, MANY_PARTITIONS), WITH_KAFKA, runs_max=1),
+    # Kafka would take minutes.
+    "more": Row(f"{MORE_PARTITIONS} partitions", partial(measure_partitions, MORE_PARTITIONS), OTTLA_ONLY, runs_max=1),
+}

@@ -1,26 +1,29 @@
 """Produce and consume loads and their CPU cost. Every broker is driven by `rdkafka_performance`
-with the same options."""
+or by the Java client, with the same options."""
 
 import os
 import re
 import resource
 import subprocess
+import tempfile
 import time
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 import brokers
+from rows import WITH_LIMIT, Figure, Row
 
 # The Java producer's defaults where librdkafka's differ (1 MB batches, any number in flight).
 PRODUCER = {"batch.size": 16384, "linger.ms": 5, "max.in.flight.requests.per.connection": 5}
+# The program would linger for a second, unlike the library.
+LIBRDKAFKA_DEFAULTS = {"linger.ms": 5}
 ONE_RECORD = {"batch.num.messages": 1, "linger.ms": 0}
 LARGE_BATCHES = {"batch.size": 131_072}
 # Choose a partition per record (by default the client sticks to one for 10 ms), and linger long
 # enough that batches still fill up.
 SPREAD = {"sticky.partitioning.linger.ms": 0, "linger.ms": 200}
-# Consuming is cheap, so the data is read several times to get a measurable CPU time.
-READ_PASSES = 4
-# Likewise, decompression is cheap compared with reading its input files.
+# Decompression is cheap compared with reading its input files, so it is repeated.
 DECOMPRESSION_PASSES = 4
 
 
@@ -32,11 +35,21 @@ class Load:
     size: int
     records: int
     partitions: int = 1
-    consume: bool = False
+    # Consuming is cheap, so the data is read several times to get a steady CPU time.
+    read_passes: int = 0
     per_request: bool = False
     codec: str = "none"
-    report_record_rate: bool = False
+    tls: bool = False
+    # `librdkafka` or `java`, for a producer with the default settings of that client.
+    defaults: str = ""
     properties: dict = field(default_factory=dict)
+    topic_configs: dict = field(default_factory=dict)
+
+    def scaled_records(self, scale):
+        return max(1000, int(self.records * scale))
+
+    def row(self, stage):
+        return Row(self.name, partial(run, self), WITH_LIMIT, stage)
 
     @property
     def unit(self):
@@ -44,13 +57,13 @@ class Load:
 
 
 LOADS = {
-    "produce-100": Load("produce 100 B, 1 partition", 100, 5_000_000, report_record_rate=True),
-    "produce-100x12": Load("produce 100 B, 12 partitions", 100, 5_000_000, partitions=12),
+    "produce-100": Load("produce 100 B, 1 partition", 100, 2_000_000),
+    "produce-100x12": Load("produce 100 B, 12 partitions", 100, 2_000_000, partitions=12),
     "produce-100x256": Load(
-        "produce 100 B, 256 partitions", 100, 5_000_000, partitions=256, properties=SPREAD
+        "produce 100 B, 256 partitions", 100, 2_000_000, partitions=256, properties=SPREAD
     ),
-    "produce-1k": Load("produce 1 KB, 1 partition", 1000, 800_000),
-    "produce-1kx12": Load("produce 1 KB, 12 partitions", 1000, 800_000, partitions=12),
+    "produce-1k": Load("produce 1 KB, 1 partition", 1000, 400_000),
+    "produce-1kx12": Load("produce 1 KB, 12 partitions", 1000, 400_000, partitions=12),
     "produce-1kx256": Load(
         "produce 1 KB, 256 partitions", 1000, 800_000, partitions=256, properties=SPREAD
     ),
@@ -74,11 +87,15 @@ LOADS = {
     "produce-1k-1m": Load(
         "produce 1 KB, 1 MB batches", 1000, 800_000, properties={"batch.size": 1_000_000}
     ),
-    "produce-lz4": Load("produce 100 B, lz4", 100, 5_000_000, codec="lz4"),
-    "produce-snappy": Load("produce 100 B, snappy", 100, 5_000_000, codec="snappy"),
-    "produce-gzip": Load("produce 100 B, gzip", 100, 2_000_000, codec="gzip"),
-    "consume-100": Load("consume 100 B", 100, 4_000_000, consume=True),
-    "consume-1k": Load("consume 1 KB", 1000, 500_000, consume=True),
+    "produce-lz4": Load("produce 100 B, lz4", 100, 2_000_000, codec="lz4"),
+    "produce-snappy": Load("produce 100 B, snappy", 100, 2_000_000, codec="snappy"),
+    "produce-gzip": Load("produce 100 B, gzip", 100, 1_000_000, codec="gzip"),
+    "produce-librdkafka": Load(
+        "produce 1 KB, librdkafka's defaults", 1000, 600_000, partitions=12, defaults="librdkafka"
+    ),
+    "produce-java": Load("produce 1 KB, Java's defaults", 1000, 300_000, partitions=12, defaults="java"),
+    "consume-100": Load("consume 100 B", 100, 3_000_000, read_passes=6),
+    "consume-1k": Load("consume 1 KB", 1000, 300_000, read_passes=12),
     "pipelined": Load(
         "one-record requests, pipelined",
         100,
@@ -94,21 +111,7 @@ LOADS = {
         properties={**ONE_RECORD, "max.in.flight.requests.per.connection": 1},
     ),
 }
-LATENCY = "latency"
-LATENCY_RATE, LATENCY_RECORDS = 1000, 10_000
-
-
-@dataclass
-class Figure:
-    """One run's result for a table row. `rate` is in MB/s of record values. `others` is the share
-    of the machine's CPU used by processes other than the broker and the client."""
-
-    name: str
-    unit: str
-    value: float
-    rate: float | None = None
-    others: float | None = None
-    page_faults: int | None = None
+LATENCY_RATE, LATENCY_RECORDS = 1000, 2000
 
 
 def children_cpu_s():
@@ -131,78 +134,92 @@ class Meter:
             int(ticks) for ticks in Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:9]
         ]
         busy = sum(machine) - machine[3] - machine[4]  # without idle and iowait
-        return self.broker.cpu_s(), clients, busy, sum(machine)
+        nodes = sum(brokers.cpu_s(node.process.pid) for node in self.broker.nodes)
+        return self.broker.cpu_s(), nodes + clients, busy, sum(machine)
 
     def broker_cpu_s(self):
         return self.broker.cpu_s() - self.before[0]
 
     def others(self):
-        broker, clients, busy, total = (now - then for now, then in zip(self.read(), self.before))
-        ours = (broker + clients) * os.sysconf("SC_CLK_TCK")
-        return max(0.0, busy - ours) / max(total, 1)
+        _, ours, busy, total = (now - then for now, then in zip(self.read(), self.before))
+        return max(0.0, busy - ours * os.sysconf("SC_CLK_TCK")) / max(total, 1)
 
 
 def run(load, broker, scale, run_id):
     """Runs one load once against one broker, on a fresh topic."""
-    topic, records = (
-        f"{'read' if load.consume else 'written'}-{run_id}",
-        max(1000, int(load.records * scale)),
-    )
-    broker.create_topic(topic, load.partitions)
+    topic, records = f"load-{run_id}", load.scaled_records(scale)
+    broker.create_topic(topic, load.partitions, **load.topic_configs)
     prepare(load, broker, topic, records)
     os.sync()
-    meter, faults = Meter(broker), broker.page_faults()
-    rates = [drive(load, broker, topic, records) for _ in range(READ_PASSES if load.consume else 1)]
-    used, others, faults = meter.broker_cpu_s(), meter.others(), broker.page_faults() - faults
+    wait_until_quiet(broker)
+    if not load.read_passes:
+        prefault_page_cache(broker.nodes[0].work_dir, int(1.2 * records * load.size * len(broker.nodes)))
+    meter = Meter(broker)
+    rates = [drive(load, broker, topic, records) for _ in range(load.read_passes or 1)]
+    used, others = meter.broker_cpu_s(), meter.others()
     done, rate = records * len(rates), sum(rates) / len(rates)
     amount = done / 1e6 if load.per_request else done * load.size / 1e9
-    figure = Figure(load.name, load.unit, used / amount, rate, others, faults)
+    figure = Figure(load.name, load.unit, used / amount, None if load.per_request else rate, others)
     yield figure
-    if load.report_record_rate:
-        yield Figure(
-            f"{load.name}: acknowledged", "records/s", rate * 1e6 / load.size, others=others
-        )
     if load.codec != "none":
         bare_s = (
             decompress(broker, topic, DECOMPRESSION_PASSES) - decompress(broker, topic, 0)
         ) / DECOMPRESSION_PASSES
-        yield from split_decompression(figure, type(broker), bare_s / amount)
+        yield without_decompression(figure, type(broker), bare_s / amount)
     broker.delete_topic(topic)
+
+
+def wait_until_quiet(broker, step_s=0.05, steps_max=60):
+    """Kafka creates the logs of a topic after it has responded."""
+    for _ in range(steps_max):
+        before = broker.cpu_s()
+        time.sleep(step_s)
+        if broker.cpu_s() - before < 0.2 * step_s:
+            return
 
 
 def prefault_page_cache(work, size):
     """Writes and deletes a large file, so that a VM's host has backed the page cache before the
     measurement."""
-    path = Path(work) / "touched"
-    with open(path, "wb") as file:
+    block = bytes(1 << 20)
+    with tempfile.TemporaryFile(dir=work) as file:
         for _ in range(size >> 20):
-            file.write(bytes(1 << 20))
-    path.unlink()
-    os.sync()
+            file.write(block)
 
 
 def prepare(load, broker, topic, records):
     """Writes the records for a consume load, in large batches as on a busy topic."""
-    if load.consume:
+    if load.read_passes:
         client(broker, "-P", topic, load.size, records, {**PRODUCER, "batch.size": 100_000})
 
 
 def drive(load, broker, topic, records):
     """Produces or consumes the records once and returns the MB/s of record values."""
-    if load.consume:
-        output = client(broker, "-C", topic, load.size, records, {}, "-p", "0", "-o", "beginning")
+    if load.defaults == "java":
+        return produce_with_java(broker, topic, load.size, records)
+    properties = broker.membership.tls_properties() if load.tls else {}
+    if load.read_passes:
+        # Looking up the offset `beginning` would take the client half a second.
+        output = client(broker, "-C", topic, load.size, records, properties, "-p", "0", "-o", "0")
     else:
-        output = client(
-            broker,
-            "-P",
-            topic,
-            load.size,
-            records,
-            {**PRODUCER, **load.properties},
-            "-z",
-            load.codec,
-        )
+        properties |= LIBRDKAFKA_DEFAULTS if load.defaults else PRODUCER | load.properties
+        output = client(broker, "-P", topic, load.size, records, properties, "-z", load.codec)
     return records_per_s(output) * load.size / 1e6
+
+
+def produce_with_java(broker, topic, size, records):
+    """Runs Kafka's producer-perf-test and returns the MB/s. Random values and the JVM's second
+    compiler would take most of the machine in so short a run."""
+    payload = broker.nodes[0].work_dir / "payload"
+    payload.write_text("v" * size)
+    args = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmn64m", "-cp", f"{os.environ['KAFKA_LIBS']}/*"]
+    args += ["org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", f"127.0.0.1:{broker.port}"]
+    args += ["--topic", topic, "--num-records", str(records), "--throughput", "-1", "--payload-file", payload]
+    output = subprocess.check_output(args, stderr=subprocess.STDOUT, text=True, timeout=600)
+    total = re.search(rf"^{records} records sent, ([\d.]+) records/sec.*99th", output, re.M)
+    if not total or "Exception" in output:
+        raise RuntimeError(f"the Java producer on {broker.name}: {output[-500:]}")
+    return float(total[1]) * size / 1e6
 
 
 def decompress(broker, topic, passes, wrapper=()):
@@ -214,13 +231,10 @@ def decompress(broker, topic, passes, wrapper=()):
     return children_cpu_s() - before
 
 
-def split_decompression(figure, kind, bare):
-    """Splits a figure into bare decompression, which the null broker skips, and the rest."""
-    part = replace(figure, rate=None, page_faults=None)
-    if kind is not brokers.Null:
-        yield replace(part, name=f"{figure.name}: the bare decompression", value=bare)
-        part.value -= bare
-    yield replace(part, name=f"{figure.name}: without the bare decompression")
+def without_decompression(figure, kind, bare):
+    """Takes the bare decompression, which the null broker skips, out of a figure."""
+    value = figure.value if kind is brokers.Null else figure.value - bare
+    return replace(figure, name=f"{figure.name}: without the bare decompression", value=value, rate=None)
 
 
 def client(broker, mode, topic, size, records, properties, *extra_args):
@@ -239,10 +253,9 @@ def client(broker, mode, topic, size, records, properties, *extra_args):
 
 
 def command(broker, mode, topic, size, records, properties, *extra_args):
-    args = [os.environ["RDKAFKA_PERFORMANCE"], mode, "-t", topic, "-b", f"127.0.0.1:{broker.port}"]
-    args += ["-c", str(records), *extra_args]
+    args = [os.environ["RDKAFKA_PERFORMANCE"], mode, "-t", topic, "-c", str(records), *extra_args]
     args += ["-s", str(size), "-a", "-1"] if mode == "-P" else []
-    for key, value in {**properties, **getattr(broker, "client_properties", {})}.items():
+    for key, value in {"bootstrap.servers": f"127.0.0.1:{broker.port}", **properties}.items():
         args += ["-X", f"{key}={value}"]
     return args
 
@@ -273,17 +286,27 @@ def end_to_end(broker, topic, records):
     processes."""
     broker.create_topic(topic, 1)
     times = broker.work_dir / topic
+    wait_until_quiet(broker)
     meter = Meter(broker)
     consume = command(
-        broker, "-C", topic, 0, records, {}, "-p", "0", "-o", "beginning", "-l", "-A", str(times)
+        broker, "-C", topic, 0, records, {}, "-p", "0", "-o", "0", "-l", "-A", str(times)
     )
     consumer = subprocess.Popen(consume, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    time.sleep(1.0)  # let the consumer's first fetch reach the broker
-    client(broker, "-P", topic, 100, records, {"linger.ms": 0}, "-l", "-r", str(LATENCY_RATE))
-    consumer.wait(60)
+    try:
+        time.sleep(1.0)  # let the consumer's first fetch reach the broker
+        client(broker, "-P", topic, 100, records, {"linger.ms": 0}, "-l", "-r", str(LATENCY_RATE))
+        consumer.wait(60)
+    finally:
+        consumer.kill()
     others = meter.others()
     broker.delete_topic(topic)
     # Skip the first 100 ms of records, which are dominated by client startup.
     latencies = sorted(int(line) for line in times.read_text().split()[LATENCY_RATE // 10 :])
     times.unlink()
     return latencies[len(latencies) // 2], latencies[len(latencies) * 99 // 100], others
+
+
+ROWS = {
+    **{name: load.row("node") for name, load in LOADS.items()},
+    "latency": Row(f"end to end at {LATENCY_RATE} records/s", measure_latency, WITH_LIMIT, "node"),
+}

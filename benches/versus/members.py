@@ -6,6 +6,7 @@ import subprocess
 from dataclasses import dataclass, field
 
 import loads
+from rows import WITH_KAFKA, Row
 
 # Must match the topic in benches/members/main.rs.
 TOPIC = "measured"
@@ -49,15 +50,12 @@ def run_workload(broker, *args):
         raise RuntimeError(f"{' '.join(command[1:])} on {broker.name} failed")
 
 
-def with_topic(measure, partitions):
-    """Wraps `measure` to run on a fresh topic. Skips the null broker, which has no groups or
-    transactions."""
+def row_with_topic(description, measure, partitions):
+    """A row that runs `measure` on a fresh topic. The null broker has no groups or transactions."""
 
     def run(broker, scale, run_id):
-        if broker.name == "null":
-            return
         broker.create_topic(TOPIC, partitions)
         yield from measure(broker, scale)
         broker.delete_topic(TOPIC)
 
-    return run
+    return Row(description, run, WITH_KAFKA, "node", runs_max=3)

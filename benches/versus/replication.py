@@ -3,23 +3,32 @@ minimum ISR of 2: the cost of producing, its latency, catching up, and failover 
 timeouts."""
 
 import itertools
-import statistics
+import os
 import struct
 import time
-from dataclasses import replace
+from functools import partial
 
 import brokers
 import cluster
 import commit
 import loads
 import wire
+from rows import OTTLA_ONLY, WITH_KAFKA, WITH_LIMIT, Figure, Row
 
-PARTITION_COUNTS = (12, 256, 3000)
-COST = replace(loads.LOADS["produce-1kx12"], records=400_000)
-COST_RUNS = 3
-WARM_UP = loads.Load("warm-up", 100, 1_500_000, partitions=cluster.NODES)
-WARM_UP_REQUESTS = 10_000
-FAILOVERS = 3
+
+def load(name, records, partitions=12, **options):
+    return loads.Load(f"three replicas: {name}", 1000, records, partitions, **options)
+
+
+LOADS = {
+    "replicated-16k": load("batches of 16 KB", 150_000),
+    "replicated-librdkafka": load("librdkafka's defaults", 300_000, defaults="librdkafka"),
+    "replicated-java": load("Java's defaults", 150_000, defaults="java"),
+    "replicated-flush": load("flush.messages=1", 50_000, topic_configs={"flush_messages": "1"}),
+    "replicated-x256": load("256 partitions", 300_000, 256, properties=loads.SPREAD),
+}
+WARM_UP_REQUESTS = 500
+SMALL_REQUESTS_S = 2
 REQUESTS_PER_POLL = 20
 # An hour of records at 300 KB/s.
 BACKLOG = loads.Load("backlog", 1000, 1_080_000, partitions=12, properties=loads.LARGE_BATCHES)
@@ -28,65 +37,39 @@ ONE_RECORD = bytes.fromhex(
     "0000018bcfe56800ffffffffffffffffffffffffffff000000010e00000001027600"
 )
 
-LIFECYCLE_ROWS = {
-    "replicated-cost": "three replicas: produce 1 KB, beside one node",
-    "replicated-small": f"three replicas: one-record requests from {commit.PRODUCERS_MAX} connections",
-    "replicated-latency": f"three replicas: Produce → answer at {loads.LATENCY_RATE} requests/s",
-    "replicated-catch-up": "three replicas: a broker returns to a backlog of 1 GB",
-    "replicated-failover": "three replicas: kill -9 of a leader → a write is acknowledged",
-    "replicated-wide": f"kill -9 of a broker with {cluster.PARTITIONS} replicas (Ottla)",
-}
-ROWS = list(LIFECYCLE_ROWS)
-
 
 class ReplicatedCluster(cluster.Cluster):
     """To `loads`, it is one broker that uses the processor time of all nodes."""
 
-    def __init__(self, kind, work):
-        super().__init__(kind, work)
-        self.name, self.port = kind.name, self.ports[0]
-
-    def cpu_s(self):
-        return sum(node.cpu_s() for node in self.nodes)
-
-    def page_faults(self):
-        return sum(node.page_faults() for node in self.nodes)
-
-    def create_topic(self, name, partitions):
+    def create_topic(self, name, partitions, **configs):
         """Returns once the last partition of each leader has taken a write."""
-        wire.create_topic(self.port, name, partitions, {"min.insync.replicas": "2"}, cluster.NODES)
+        if self.family == "null":
+            for node in self.nodes:
+                node.replace_topic(partitions, **configs)
+            self.start()
+        else:
+            configs = {key.replace("_", "."): value for key, value in configs.items()}
+            wire.create_topic(self.port, name, partitions, {"min.insync.replicas": "2", **configs}, cluster.NODES)
         with cluster.Brokers(self) as connections:
             for id, connection in enumerate(connections, 1):
-                cluster.poll(lambda: len(leaders(connection, name)) == partitions, 0.005)
+                brokers.poll(lambda: len(leaders(connection, name)) == partitions, 0.005)
                 for partition in led_by(connection, name, id)[-1:]:
-                    cluster.poll(lambda: produce(connection, name, partition) == 0, 0.005)
+                    brokers.poll(lambda: produce(connection, name, partition) == 0, 0.005)
 
     def delete_topic(self, name):
-        """Waits for the files to go, so that this is not counted in the next row."""
+        if self.family == "null":
+            return self.delete_null_topic(name)
         wire.delete_topic(self.port, name)
         for node in self.nodes:
-            cluster.poll(lambda: not any((node.work_dir / "data").glob(f"{name}-*")), 0.2)
+            node.wait_for_deletion(name)
 
-
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) for the selected rows. They share one running cluster."""
-    if kind.name == "null" or not set(ROWS) & set(selected):
-        return
-    nodes = ReplicatedCluster(kind, work)
-    nodes.start()
-    list(loads.run(WARM_UP, nodes, scale, "warm-up"))
-    steps = {
-        "replicated-cost": lambda: measure_costs(nodes, kind, work, scale),
-        "replicated-small": lambda: measure_small_requests(nodes, scale),
-        "replicated-latency": lambda: measure_latency(nodes, scale),
-        "replicated-catch-up": lambda: measure_catch_up(nodes, scale),
-        "replicated-failover": lambda: measure_failover(nodes),
-        "replicated-wide": lambda: measure_wide(nodes, scale) if kind.name == "ottla" else [],
-    }
-    for row, step in steps.items():
-        if row in selected:
-            yield from step()
-    nodes.discard()
+    def delete_null_topic(self, name):
+        """A null cluster that skipped work would be no limit, so each node must have all the bytes."""
+        sizes = [{file.name: file.stat().st_size for file in node.work_dir.glob("data/*")} for node in self.nodes]
+        if any(other != sizes[0] for other in sizes):
+            raise RuntimeError(f"the replicas of the null cluster differ: {sizes}")
+        for node in self.nodes:
+            node.delete_topic(name)
 
 
 def partition_states(connection, topic):
@@ -123,44 +106,17 @@ def produce(connection, topic, partition):
     return struct.unpack_from(">h", response, 4 + len(wire.text(topic)) + 8)[0]
 
 
-def measure_costs(nodes, kind, work, scale):
-    """Ottla's runs alternate with those of a single node. The first run creates the segments."""
-    single = [kind(work)] if kind.name == "ottla" else []
-    for node in single:
-        node.start()
-    for partitions in PARTITION_COUNTS:
-        load = replace(COST, properties=loads.SPREAD if partitions > COST.partitions else {})
-        topic, records = f"written-{partitions}x", max(1000, int(load.records * scale))
-        runs = {broker: [] for broker in (nodes, *single)}
-        for broker in runs:
-            broker.create_topic(topic, partitions)
-            loads.drive(load, broker, topic, records // 4)
-        loads.prefault_page_cache(work, COST_RUNS * (cluster.NODES + 1) * records * load.size)
-        for _, broker in itertools.product(range(COST_RUNS), runs):
-            before = broker.cpu_s()
-            rate = loads.drive(load, broker, topic, records)
-            runs[broker].append(((broker.cpu_s() - before) / (records * load.size / 1e9), rate))
-        for broker, name in zip(runs, ("three replicas", "one node")):
-            cost, rate = statistics.median_low(runs[broker])
-            row = f"{name}: produce 1 KB, {partitions} partitions"
-            yield row, "CPU-s/GB in all", f"{cost:.2f}, {rate:.0f} MB/s"
-            broker.delete_topic(topic)
-    for node in single:
-        node.discard()
-
-
-def measure_small_requests(nodes, scale):
+def measure_small_requests(nodes, scale, run_id):
     nodes.create_topic(commit.TOPIC, 1)
     with cluster.Brokers(nodes) as connections:
         leader = nodes.nodes[leaders(connections[0], commit.TOPIC)[0] - 1]
-    seconds = max(0.5, commit.SECONDS * scale)
-    commit.requests_per_s(leader, commit.PRODUCERS_MAX, seconds)
-    before = nodes.cpu_s()
+    seconds, meter = max(0.5, SMALL_REQUESTS_S * scale), loads.Meter(nodes)
     rate = commit.requests_per_s(leader, commit.PRODUCERS_MAX, seconds)
-    cost = (nodes.cpu_s() - before) / (rate * seconds) * 1e6
+    cost = meter.broker_cpu_s() / (rate * seconds) * 1e6
     row = f"three replicas: one-record requests from {commit.PRODUCERS_MAX} connections"
-    yield row, "requests/s", f"{rate:.0f}"
-    yield f"{row}: processor", "µs CPU/request in all", f"{cost:.1f}"
+    yield Figure(f"{row}: processor", "µs CPU/request", cost, others=meter.others())
+    yield Figure(row, "requests/s", rate)
+    loads.wait_until_quiet(nodes)  # The last requests were still in flight.
     nodes.delete_topic(commit.TOPIC)
 
 
@@ -177,27 +133,28 @@ def time_requests(connection, topic, partitions, rate=loads.LATENCY_RATE):
 
 
 def percentile(latencies, percent):
-    return f"{sorted(latencies)[len(latencies) * percent // 100]:.0f}"
+    return sorted(latencies)[len(latencies) * percent // 100]
 
 
 def steady_latencies(connection, topic, scale):
     """Of the partitions that broker 1 leads."""
     partitions = led_by(connection, topic, 1)
     unpaced = time_requests(connection, topic, partitions, rate=float("inf"))
-    list(itertools.islice(unpaced, max(len(partitions), int(WARM_UP_REQUESTS * scale / 3))))
+    list(itertools.islice(unpaced, max(len(partitions), WARM_UP_REQUESTS)))
     count = max(1000, int(loads.LATENCY_RECORDS * scale))
     return list(itertools.islice(time_requests(connection, topic, partitions), count))
 
 
-def measure_latency(nodes, scale):
-    for partitions in PARTITION_COUNTS:
-        topic = f"timed-{partitions}x"
-        nodes.create_topic(topic, partitions)
-        with cluster.Brokers(nodes) as (connection, *_):
-            latencies = steady_latencies(connection, topic, scale)
-        row = f"three replicas: Produce → answer at {loads.LATENCY_RATE}/s, {partitions} partitions"
-        yield row, "µs, p50 and p99", f"{percentile(latencies, 50)}, {percentile(latencies, 99)}"
-        nodes.delete_topic(topic)
+def measure_latency(partitions, nodes, scale, run_id):
+    topic = f"timed-{run_id}"
+    nodes.create_topic(topic, partitions)
+    meter = loads.Meter(nodes, os.getpid())
+    with cluster.Brokers(nodes) as (connection, *_):
+        latencies = steady_latencies(connection, topic, scale)
+    row = f"three replicas: Produce → response at {loads.LATENCY_RATE}/s, {partitions} partitions"
+    for percent in (50, 99):
+        yield Figure(f"{row}, p{percent}", "µs", percentile(latencies, percent), others=meter.others())
+    nodes.delete_topic(topic)
 
 
 def measure_catch_up(nodes, scale):
@@ -210,21 +167,19 @@ def measure_catch_up(nodes, scale):
         before = steady_latencies(connection, "timed", scale)
         partitions = led_by(connection, "timed", 1)
         absent.kill()
-        cluster.poll(lambda: not led_by(observer, "backlog", cluster.NODES), 0.05)
+        brokers.poll(lambda: not led_by(observer, "backlog", cluster.NODES), 0.05)
         loads.drive(BACKLOG, nodes, "backlog", records)
         loads.prefault_page_cache(absent.work_dir, records * BACKLOG.size)
         absent.spawn()
-        cluster.poll(lambda: cluster.metadata(observer, [])[0] == cluster.NODES, 0.005)
+        brokers.poll(lambda: cluster.metadata(observer, [])[0] == cluster.NODES, 0.005)
         start_time = time.perf_counter()
         requests, during = time_requests(connection, "timed", partitions), []
         while not during or not is_in_sync(observer, "backlog"):
             during += itertools.islice(requests, REQUESTS_PER_POLL)
         rate = records * BACKLOG.size / 1e3 / cluster.elapsed_ms(start_time)
-    yield "three replicas: a returning broker catches up", "MB/s", f"{rate:.0f}"
-    text = f"{percentile(before, 99)}, {percentile(during, 99)} ({len(during)} requests)"
-    yield "three replicas: a producer's p99 before and during that", "µs", text
-    nodes.delete_topic("timed")
-    nodes.delete_topic("backlog")
+    yield Figure("three replicas: a returning broker catches up", "MB/s", rate)
+    yield Figure("three replicas: a producer's p99 before that", "µs", percentile(before, 99))
+    yield Figure("three replicas: a producer's p99 during that", "µs", percentile(during, 99))
 
 
 def measure_wide(nodes, scale):
@@ -240,24 +195,25 @@ def measure_wide(nodes, scale):
         start_time = time.perf_counter()
         nodes.nodes[victim - 1].kill()
         for topic, partition in orphans.items():
-            cluster.poll(lambda: any(produce(one, topic, partition) == 0 for one in survivors), 0.005)
+            brokers.poll(lambda: any(produce(one, topic, partition) == 0 for one in survivors), 0.005)
         row = f"kill -9 of a broker with {count * cluster.PARTITIONS_PER_TOPIC} replicas"
-        yield f"{row} → every topic takes writes", "ms", f"{cluster.elapsed_ms(start_time):.0f}"
+        yield Figure(f"{row} → every topic takes writes", "ms", cluster.elapsed_ms(start_time))
         start_time = time.perf_counter()
         nodes.nodes[victim - 1].spawn()
         for topic in topics:
-            cluster.poll(lambda: is_in_sync(survivors[0], topic), 0.05)
-        yield f"{row}: exec → in sync again", "ms", f"{cluster.elapsed_ms(start_time):.0f}"
+            brokers.poll(lambda: is_in_sync(survivors[0], topic), 0.05)
+        yield Figure(f"{row}: exec → in sync again", "ms", cluster.elapsed_ms(start_time))
 
 
-def measure_failover(nodes):
-    for distance, victim in enumerate(["a leader that leads the quorum too", "a leader"]):
-        times = [
-            time_failover(nodes, distance, f"failover-{distance}-{number}")
-            for number in range(FAILOVERS)
-        ]
-        row = f"three replicas: kill -9 of {victim} → a write is acknowledged"
-        yield row, "ms, median", cluster.summary(times)
+def measure_failover(nodes, scale):
+    for distance, victim in (1, "a leader"), (0, "a leader that leads the quorum too"):
+        for number in range(cluster.REPEATS[nodes.family]):
+            for node in nodes.nodes:
+                if node.process.poll() is not None:
+                    node.spawn()
+            nodes.wait_until_registered()
+            elapsed = time_failover(nodes, distance, f"failover-{distance}-{number}")
+            yield Figure(f"kill -9 of {victim} → a write is acknowledged", "ms", elapsed)
 
 
 def time_failover(nodes, distance, topic):
@@ -269,8 +225,17 @@ def time_failover(nodes, distance, topic):
         survivors = [one for one in connections if one is not connections[index]]
         start_time = time.perf_counter()
         nodes.nodes[index].kill()
-        cluster.poll(lambda: any(produce(one, topic, partition) == 0 for one in survivors), 0.005)
-        elapsed = cluster.elapsed_ms(start_time)
-    nodes.nodes[index].spawn()
-    nodes.wait_until_registered()
-    return elapsed
+        brokers.poll(lambda: any(produce(one, topic, partition) == 0 for one in survivors), 0.005)
+        return cluster.elapsed_ms(start_time)
+
+
+own_cluster_row = partial(cluster.own_cluster_row, layout=ReplicatedCluster)
+ROWS = {
+    **{name: load.row("cluster") for name, load in LOADS.items()},
+    "replicated-small": Row("three replicas: one-record requests", measure_small_requests, WITH_LIMIT, "cluster"),
+    "replicated-latency": Row("three replicas: Produce → response", partial(measure_latency, 12), WITH_LIMIT, "cluster"),
+    "replicated-latency-x3000": Row("the same on 3000 partitions", partial(measure_latency, 3000), OTTLA_ONLY, "cluster", 1),
+    "replicated-catch-up": own_cluster_row("three replicas: a broker returns to a backlog of 1 GB", measure_catch_up, OTTLA_ONLY),
+    "replicated-failover": own_cluster_row("three replicas: kill -9 of a leader", measure_failover, WITH_KAFKA),
+    "replicated-wide": own_cluster_row(f"kill -9 of a broker with {cluster.PARTITIONS} replicas", measure_wide, OTTLA_ONLY),
+}

@@ -6,27 +6,21 @@ import hmac
 import os
 import socket
 import ssl
-import statistics
 import struct
 import subprocess
 import time
+from functools import partial
 from pathlib import Path
 
 import brokers
 import loads
 import wire
+from rows import WITH_KAFKA, Figure, Row
 
 SASL_HANDSHAKE, SASL_AUTHENTICATE, ALTER_USER_SCRAM_CREDENTIALS = 17, 36, 51
 USER, PASSWORD, SALT, ITERATIONS = b"bench", b"bench-secret", b"bench-salt", 4096
 SALTED_PASSWORD = hashlib.pbkdf2_hmac("sha256", PASSWORD, SALT, ITERATIONS)
-RUNS = 3
-LOGINS = 4000
-
-LIFECYCLE_ROWS = {
-    "tls": "produce and consume 1 KB over TLS",
-    "logins": "logins with PLAIN and SCRAM, with and without TLS",
-}
-ROWS = list(LIFECYCLE_ROWS)
+LOGINS = 1000
 
 
 class SecuredNode(brokers.Membership):
@@ -36,6 +30,8 @@ class SecuredNode(brokers.Membership):
         super().__init__(1, {1: brokers.free_port()})
         self.ports = {name: brokers.free_port() for name in ("SSL", "SASL_PLAINTEXT", "SASL_SSL")}
         self.certificate, self.store = Path(work) / "certificate.pem", Path(work) / "store.pem"
+        if self.store.exists():
+            return
         request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost".split()
         names = ["-addext", "subjectAltName=IP:127.0.0.1"]
         files = ["-keyout", self.store, "-out", self.certificate]
@@ -65,50 +61,19 @@ class SecuredNode(brokers.Membership):
             f"ssl.keystore.location={self.store}",
         ]
 
-
-class TlsListener:
-    """To `loads`, it is a broker whose clients connect with TLS."""
-
-    def __init__(self, broker, node):
-        self.broker, self.port = broker, node.ports["SSL"]
-        self.client_properties = {"security.protocol": "SSL", "ssl.ca.location": node.certificate}
-
-    def __getattr__(self, name):
-        return getattr(self.broker, name)
+    def tls_properties(self):
+        address = f"127.0.0.1:{self.ports['SSL']}"
+        return {"bootstrap.servers": address, "security.protocol": "SSL", "ssl.ca.location": self.certificate}
 
 
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) for the selected rows. They share one running broker."""
-    if kind.name == "null" or not set(ROWS) & set(selected):
-        return
-    node = SecuredNode(work)
-    broker = kind(work, node)
-    broker.start()
-    if "tls" in selected:
-        yield from measure_records(TlsListener(broker, node), scale)
-    if "logins" in selected:
-        yield from measure_logins(broker, node, scale)
-    broker.discard()
-
-
-def measure_records(listener, scale):
-    """The first run of each load is the warm-up."""
-    for row in ("produce-1k", "consume-1k"):
-        load = loads.LOADS[row]
-        written_bytes = int((RUNS + 1) * load.records * scale * load.size)
-        loads.prefault_page_cache(listener.work_dir, written_bytes)
-        runs = [list(loads.run(load, listener, scale, f"{row}-{n}"))[0] for n in range(RUNS + 1)]
-        cost, rate = statistics.median_low((run.value, run.rate) for run in runs[1:])
-        yield f"TLS: {load.name}", load.unit, f"{cost:.2f}, {rate:.0f} MB/s"
-
-
-def measure_logins(broker, node, scale):
+def measure_logins(protocol, broker, scale, run_id):
     """One client connects, logs in and closes, so its own work bounds the rate too."""
+    node = broker.membership
     create_scram_user(broker)
     context = ssl.create_default_context(cafile=node.certificate)
     count = max(100, int(LOGINS * scale))
 
-    def log_in(protocol, mechanism):
+    def log_in(mechanism):
         with wire.connect(node.ports[protocol], brokers.TIMEOUT_S) as connection:
             # Java's client does the same. Otherwise the first request waits for a delayed ACK.
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -117,15 +82,14 @@ def measure_logins(broker, node, scale):
             with context.wrap_socket(connection, server_hostname="127.0.0.1") as secured:
                 return EXCHANGES[mechanism](secured)
 
-    for protocol in ("SASL_PLAINTEXT", "SASL_SSL"):
-        for mechanism in EXCHANGES:
-            for _ in ("warm-up", "measured"):
-                before, start_time = broker.cpu_s(), time.perf_counter()
-                for _ in range(count):
-                    log_in(protocol, mechanism)
-                seconds, used = time.perf_counter() - start_time, broker.cpu_s() - before
-            text = f"{count / seconds:.0f}, {used / count * 1e6:.0f}"
-            yield f"logins with {mechanism} on {protocol}", "per second, µs CPU each", text
+    for mechanism in EXCHANGES:
+        before, start_time = broker.cpu_s(), time.perf_counter()
+        for _ in range(count):
+            log_in(mechanism)
+        seconds, used = time.perf_counter() - start_time, broker.cpu_s() - before
+        name = f"logins with {mechanism} on {protocol}"
+        yield Figure(f"{name}: processor", "µs CPU/login", used / count * 1e6)
+        yield Figure(name, "logins/s", count / seconds)
 
 
 def create_scram_user(broker):
@@ -167,3 +131,9 @@ def exchange_scram(connection):
 
 
 EXCHANGES = {"PLAIN": exchange_plain, "SCRAM-SHA-256": exchange_scram}
+ROWS = {
+    "tls-produce": loads.Load("produce 1 KB over TLS", 1000, 100_000, tls=True).row("node"),
+    "tls-consume": loads.Load("consume 1 KB over TLS", 1000, 300_000, read_passes=3, tls=True).row("node"),
+    "logins": Row("logins with PLAIN and SCRAM", partial(measure_logins, "SASL_PLAINTEXT"), WITH_KAFKA, "node", 3),
+    "tls-logins": Row("the same over TLS", partial(measure_logins, "SASL_SSL"), WITH_KAFKA, "node", 3),
+}

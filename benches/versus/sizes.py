@@ -9,9 +9,11 @@ import time
 
 import loads
 import wire
+from rows import OTTLA_ONLY, Row
 
 SIZE = 1000
 SMALL_RECORDS, LARGE_RECORDS, TIMED_RECORDS = 100_000, 10_000_000, 400_000
+READ_PASSES = 4
 FILL_PROPERTIES = {**loads.PRODUCER, "batch.size": 1_000_000}
 
 TERABYTE_SEGMENTS = 1000
@@ -19,10 +21,7 @@ SEEKS = 4000
 
 
 def measure_log_growth(broker, scale, run_id):
-    """Produces and consumes at the end of a small log, and again after growing it. Runs only
-    once."""
-    if not run_id.endswith("-0"):
-        return
+    """Produces and consumes at the end of a small log, and again after growing it."""
     topic, end, timed_records = f"grown-{run_id}", 0, int(TIMED_RECORDS * scale)
     broker.create_topic(topic, 1)
     for name, size in (
@@ -37,7 +36,7 @@ def measure_log_growth(broker, scale, run_id):
         meter = loads.Meter(broker)
         output = [
             loads.client(broker, "-C", topic, SIZE, timed_records, {}, "-p", "0", "-o", str(size))
-            for _ in range(loads.READ_PASSES)
+            for _ in range(READ_PASSES)
         ]
         yield figure(f"consume 1 KB from a log of {name}", meter, output, timed_records)
         end = size + timed_records
@@ -50,11 +49,8 @@ def figure(name, meter, output, records):
     return loads.Figure(name, "CPU-s/GB", cost, sum(rates) / len(rates), meter.others())
 
 
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) for the 1 TB log. Ottla only, since the generator imitates its clean
-    shutdown."""
-    if "terabyte" not in selected or kind.name != "ottla":
-        return
+def measure_terabyte(kind, work, scale):
+    """Ottla only, since the generator imitates its clean shutdown."""
     broker, topic, segments = kind(work), "terabyte", max(2, int(TERABYTE_SEGMENTS * scale))
     broker.start()
     broker.create_topic(topic, 1, retention_ms="-1")
@@ -63,26 +59,14 @@ def rows(kind, work, selected, scale):
     output = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
     steps, first_ms = (int(run_id) for run_id in re.findall(r"(\d+) (?:steps|ms)", output))
     row = f"a log of {segments} sparse segments of 1 GiB"
-    starts = sorted(restart(broker) for _ in range(3))
-    yield (
-        f"{row}: exec → first Metadata",
-        "ms, median of 3",
-        f"{starts[1]:.1f} (slowest {starts[2]:.1f})",
-    )
+    for _ in range(3):
+        yield loads.Figure(f"{row}: exec → first Metadata", "ms", restart(broker))
     with wire.connect(broker.port, 60.0) as connection:
-        yield (
-            f"{row}: seek by time",
-            "ms CPU",
-            measure_seeks(
-                broker, steps, lambda step: seek_by_time(connection, topic, step, first_ms)
-            ),
-        )
-        yield (
-            f"{row}: seek by offset",
-            "ms CPU",
-            measure_seeks(broker, steps, lambda step: seek_by_offset(connection, topic, step)),
-        )
-    broker.discard()
+        for key, seek in (
+            ("time", lambda step: seek_by_time(connection, topic, step, first_ms)),
+            ("offset", lambda step: seek_by_offset(connection, topic, step)),
+        ):
+            yield from measure_seeks(f"{row}: seek by {key}", broker, steps, seek)
 
 
 def restart(broker):
@@ -91,7 +75,7 @@ def restart(broker):
     return broker.start()
 
 
-def measure_seeks(broker, steps, seek):
+def measure_seeks(name, broker, steps, seek):
     """Times the first seek, when no segment is open yet, and then the CPU cost of many random
     seeks."""
     rng = random.Random(1)
@@ -102,7 +86,8 @@ def measure_seeks(broker, steps, seek):
     for _ in range(SEEKS):
         seek(rng.randrange(steps))
     used_ms = (broker.cpu_s() - before) / SEEKS * 1e3
-    return f"{used_ms:.3f} of {SEEKS} at random (the first took {first_ms:.1f} ms)"
+    yield loads.Figure(f"{name}, the first", "ms", first_ms)
+    yield loads.Figure(f"{name}, at random", "ms CPU", used_ms)
 
 
 def seek_by_time(connection, topic, step, first_ms):
@@ -116,3 +101,9 @@ def seek_by_offset(connection, topic, step):
     offset = wire.fetch_base_offset(connection, topic, 2 * step, 1)
     if offset != 2 * step:
         raise RuntimeError(f"Fetch from {2 * step} begins at {offset}")
+
+
+ROWS = {
+    "grown": Row("produce and consume at 100 MB and at 10 GB", measure_log_growth, ("null", "ottla"), "node", 1),
+    "terabyte": Row("a log of 1 TB: start, seeks by offset and time", measure_terabyte, OTTLA_ONLY, runs_max=1),
+}

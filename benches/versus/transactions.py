@@ -1,50 +1,29 @@
 """Transaction throughput, CPU cost and commit latency, the memory of transactional ids, and the
 cost of reading transactional data. `benches/members` generates the load."""
 
+from functools import partial
+
 import loads
-from members import TOPIC, with_topic, run_workload
+from members import TOPIC, row_with_topic, run_workload
+from rows import WITH_KAFKA, Row
 
 PRODUCERS, PARTITIONS = 100, 10
 RECORDS = (1, 10, 100)
-THROUGHPUT_S = 4
+THROUGHPUT_S = 2
 # A rate that saturates neither broker.
 PACED_RATE, PACED_S = 100, 6
-WARM_UP_S = 8
 # Each transaction writes one batch per partition, and one in ten is aborted.
 READ_TRANSACTIONS, RECORDS_PER_PARTITION, READ_PASSES = 2000, 10, 100
 UNUSED_IDS = 10_000
 
 
-def warm_up(broker):
-    """Gives the JVM time to compile the transaction code paths."""
-    if broker.name != "null":
-        list(
-            with_topic(
-                lambda *_: run_workload(
-                    broker, "transactions", PRODUCERS, RECORDS[1], 0, WARM_UP_S
-                ),
-                PARTITIONS,
-            )(broker, 1.0, "warm-up")
-        )
-
-
-def measure_throughput(broker, scale):
+def measure_throughput(records, broker, scale):
     """Commits transactions as fast as possible."""
-    seconds = max(2, int(THROUGHPUT_S * scale))
-    for records in RECORDS:
-        name = (
-            f"{PRODUCERS} producers, transactions of {records} record{'s' if records > 1 else ''}"
-        )
-        for window in run_workload(broker, "transactions", PRODUCERS, records, 0, seconds):
-            yield loads.Figure(
-                name, "transactions/s", window.count / window.seconds, others=window.others
-            )
-            yield loads.Figure(
-                f"{name}: processor",
-                "µs CPU/transaction",
-                window.broker_cpu_s / window.count * 1e6,
-                others=window.others,
-            )
+    seconds = max(1, int(THROUGHPUT_S * scale))
+    name = f"transactions of {records} record{'s' if records > 1 else ''}"
+    for window in run_workload(broker, "transactions", PRODUCERS, records, 0, seconds):
+        yield loads.Figure(name, "transactions/s", window.count / window.seconds, others=window.others)
+        yield loads.Figure(f"{name}: processor", "µs CPU/transaction", window.broker_cpu_s / window.count * 1e6)
 
 
 def measure_latency(broker, scale):
@@ -62,7 +41,7 @@ def measure_latency(broker, scale):
 
 def measure_reads(broker, scale):
     """Reads the same bytes at both isolation levels."""
-    transactions = max(100, int(READ_TRANSACTIONS * scale))
+    transactions = max(10 * PRODUCERS, int(READ_TRANSACTIONS * scale))
     results = list(
         run_workload(
             broker, "read", transactions, RECORDS_PER_PARTITION, max(5, int(READ_PASSES * scale))
@@ -85,29 +64,7 @@ def measure_reads(broker, scale):
     )
 
 
-# See versus.LOAD_ROWS.
-LOAD_ROWS = {
-    "txn-commits": (
-        f"{PRODUCERS} transactional producers",
-        with_topic(measure_throughput, PARTITIONS),
-    ),
-    "txn-latency": (
-        f"a commit at {PACED_RATE} transactions/s",
-        with_topic(measure_latency, PARTITIONS),
-    ),
-    "txn-consume": (
-        "a topic full of transactions at both isolation levels",
-        with_topic(measure_reads, PARTITIONS),
-    ),
-}
-LIFECYCLE_ROWS = {"txn-memory": f"memory of {UNUSED_IDS} transactional ids"}
-ROWS = [*LOAD_ROWS, *LIFECYCLE_ROWS]
-
-
-def rows(kind, work, selected, scale):
-    """Yields (row, unit, text) for the memory of transactional ids, on a fresh broker."""
-    if "txn-memory" not in selected or kind.name == "null":
-        return
+def measure_memory(kind, work, scale):
     count = max(100, int(UNUSED_IDS * scale))
     broker = kind(work)
     broker.start()
@@ -115,9 +72,19 @@ def rows(kind, work, selected, scale):
     list(run_workload(broker, "ids", PRODUCERS))
     before = broker.live_memory_kib()
     list(run_workload(broker, "ids", count))
-    yield (
+    yield loads.Figure(
         f"{count} transactional ids after one transaction each",
         "KiB more each",
-        f"{(broker.live_memory_kib() - before) / count:.2f}",
+        (broker.live_memory_kib() - before) / count,
     )
-    broker.discard()
+
+
+ROWS = {
+    **{
+        f"txn-{records}": row_with_topic(f"transactions, records in each: {records}", partial(measure_throughput, records), PARTITIONS)
+        for records in RECORDS
+    },
+    "txn-latency": row_with_topic(f"a commit at {PACED_RATE} transactions/s", measure_latency, PARTITIONS),
+    "txn-consume": row_with_topic("a topic full of transactions at both isolation levels", measure_reads, PARTITIONS),
+    "txn-memory": Row(f"memory of {UNUSED_IDS} transactional ids", measure_memory, WITH_KAFKA, runs_max=1),
+}

@@ -19,12 +19,13 @@ def array(items):
 
 def connect(port, timeout_s, is_alive=lambda: True, pause_s=0.0001):
     """Connects as soon as the port opens, retrying while `is_alive()` holds."""
-    deadline = time.monotonic() + timeout_s
-    while time.monotonic() < deadline and is_alive():
+    start_time = time.monotonic()
+    while (waited_s := time.monotonic() - start_time) < timeout_s and is_alive():
         try:
             connection = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
         except OSError:
-            time.sleep(pause_s)
+            # Asking ever more rarely leaves the cores to a broker that starts slowly.
+            time.sleep(max(pause_s, waited_s / 100))
             continue
         # Connecting to a closed port in the ephemeral range can connect the socket to itself.
         if connection.getsockname() != connection.getpeername():
