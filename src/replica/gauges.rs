@@ -93,12 +93,12 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
         let stats = partition.stats();
         let index = partition.index.to_string();
         let PartitionStats { is_leader, replica_count, isr_size, min_isr, .. } = stats;
-        let labels = [index.as_str(), &*partition.topic];
+        let labels = page.share_labels(ScrapedMetric::LogSize, &[&index, &partition.topic]);
         leaders += usize::from(is_leader);
         offline += usize::from(stats.log.is_none());
         producers += stats.producer_count;
-        page.put_labelled(ScrapedMetric::PartitionReplicas, &labels, replica_count);
-        page.put_labelled(ScrapedMetric::PartitionInSync, &labels, isr_size);
+        page.put_shared(ScrapedMetric::PartitionReplicas, &labels, replica_count as i64);
+        page.put_shared(ScrapedMetric::PartitionInSync, &labels, isr_size as i64);
         for (metric, is_set, sum) in [
             (
                 ScrapedMetric::PartitionUnderReplicated,
@@ -108,7 +108,7 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
             (ScrapedMetric::PartitionUnderMinIsr, isr_size < min_isr, &mut under_min_isr),
             (ScrapedMetric::PartitionAtMinIsr, is_leader && isr_size == min_isr, &mut at_min_isr),
         ] {
-            page.put_labelled(metric, &labels, u8::from(is_set));
+            page.put_shared(metric, &labels, i64::from(is_set));
             *sum += usize::from(is_set);
         }
         for (follower, lag) in &stats.follower_lags {
@@ -116,7 +116,7 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
             *greatest = (*lag).max(*greatest);
         }
         for (metric, number) in stats.log.into_iter().flatten() {
-            page.put_labelled(metric, &labels, number);
+            page.put_shared(metric, &labels, number);
         }
     }
     for (follower, lag) in follower_lags {

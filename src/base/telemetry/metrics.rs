@@ -9,6 +9,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::distribution::Distribution;
 use super::page::{FamilySection, MetricsPage};
+use super::scrape::Scrape;
 use super::table::Metrics;
 use crate::common::lock;
 
@@ -26,7 +27,7 @@ impl Metrics {
         })
     }
 
-    /// Registers a callback that runs on every [`Metrics::render`]. Use it for values that are
+    /// Registers a callback that runs on every [`Metrics::scrape`]. Use it for values that are
     /// cheaper to compute on demand than to maintain, such as log sizes and group counts.
     pub fn on_scrape(&self, callback: impl FnMut(&mut MetricsPage) + Send + 'static) {
         lock(&self.scrape_callbacks).push(Box::new(callback));
@@ -53,10 +54,14 @@ impl Metrics {
 
     /// Renders all metrics in the Prometheus text format, version 0.0.4.
     pub fn render(&self) -> String {
+        self.scrape().render()
+    }
+
+    /// Reads the current values of all metrics.
+    pub fn scrape(&self) -> Scrape {
         let mut page = MetricsPage::new();
         lock(&self.scrape_callbacks).iter_mut().for_each(|callback| callback(&mut page));
-        let families = self.sections().chain(page.sections).map(FamilySection::finish);
-        families.chain(page.other_families).collect()
+        page.finish(self.sections())
     }
 }
 

@@ -3,6 +3,7 @@
 //! - `table`: the declaration of every metric.
 //! - `metrics`, `distribution`: storage for counters, gauges and quantiles.
 //! - `page`, `node_pages`: the Prometheus text format, of one node and of a local cluster.
+//! - `scrape`: a finished page, which is sent in pieces.
 //! - `logging`, `loggers`: the `tracing` subscriber and its run-time levels.
 //! - `rate_limit`: the limit on repeated warnings.
 //!
@@ -13,7 +14,7 @@
 //! the tests with `UPDATE_DOCS=1`.
 //!
 //! Each module takes its own measurements and defines its own events. This one reads no clock
-//! (times are arguments) and knows no HTTP (`node/http/` serves [`Metrics::render`]).
+//! (times are arguments) and knows no HTTP (`node/http/` serves [`Metrics::scrape`]).
 
 mod distribution;
 pub mod loggers;
@@ -22,6 +23,7 @@ mod metrics;
 mod node_pages;
 mod page;
 mod rate_limit;
+mod scrape;
 mod table;
 
 pub use distribution::Distribution;
@@ -30,4 +32,5 @@ pub use metrics::TopicCounter;
 pub use node_pages::merge_node_pages;
 pub use page::{MetricsPage, push_label};
 pub use rate_limit::RateLimit;
+pub use scrape::Scrape;
 pub use table::{Metrics, ScrapedMetric};

@@ -5,6 +5,7 @@
 
 use std::fmt::{Display, Write};
 
+use super::scrape::{Scrape, ScrapePiece, SeriesBlock, SharedLabels};
 use super::table::ScrapedMetric;
 
 /// The description of a metric, from one row of `table.rs`.
@@ -27,11 +28,13 @@ pub(super) struct FamilySection {
     family: &'static MetricFamily,
     lines: String,
     alias_lines: String,
+    /// The series with shared labels, which follow `lines`.
+    blocks: Vec<SeriesBlock>,
 }
 
 impl FamilySection {
     pub fn new(family: &'static MetricFamily) -> Self {
-        Self { family, lines: String::new(), alias_lines: String::new() }
+        Self { family, lines: String::new(), alias_lines: String::new(), blocks: Vec::new() }
     }
 
     /// Adds a series. `labels` has a value for each of the family's labels, or is empty for the
@@ -56,8 +59,16 @@ impl FamilySection {
         }
     }
 
-    pub fn finish(self) -> String {
-        self.lines + &self.alias_lines
+    fn put_shared(&mut self, labels: &SharedLabels, value: i64) {
+        let family = self.family;
+        debug_assert!(family.alias.is_none(), "{}", family.name);
+        if self.blocks.last().is_none_or(SeriesBlock::is_full) {
+            family.write_header(&mut self.lines, family.name, family.kind);
+            self.blocks.push(SeriesBlock::new(family.name));
+        }
+        if let Some(block) = self.blocks.last_mut() {
+            block.push(labels, value);
+        }
     }
 }
 
@@ -72,15 +83,25 @@ impl MetricFamily {
         labels: &[&str],
         value: &dyn Display,
     ) {
+        self.write_header(out, name, kind);
+        out.push_str(name);
+        self.write_labels(out, labels);
+        let _ = writeln!(out, "{value}");
+    }
+
+    fn write_header(&self, out: &mut String, name: &str, kind: &str) {
         if out.is_empty() {
             let _ = writeln!(out, "# HELP {name} {}\n# TYPE {name} {kind}", self.help.trim());
         }
-        out.push_str(name);
+    }
+
+    /// Appends all that stands between the name of a series and its value.
+    fn write_labels(&self, out: &mut String, labels: &[&str]) {
         for (index, (label, text)) in self.labels.iter().zip(labels).enumerate() {
             out.push(if index == 0 { '{' } else { ',' });
             push_label(out, label, text);
         }
-        let _ = writeln!(out, "{} {value}", if labels.is_empty() { "" } else { "}" });
+        out.push_str(if labels.is_empty() { " " } else { "} " });
     }
 }
 
@@ -100,14 +121,15 @@ pub fn push_label(out: &mut String, name: &str, text: &str) {
 /// Collects the scraped metrics of one scrape, in any order. Nothing carries over to the next
 /// scrape.
 pub struct MetricsPage {
-    pub(super) sections: Vec<FamilySection>,
-    pub(super) other_families: Vec<String>,
+    sections: Vec<FamilySection>,
+    other_families: Vec<String>,
+    label_text: String,
 }
 
 impl MetricsPage {
     pub(super) fn new() -> Self {
         let sections = ScrapedMetric::FAMILIES.iter().map(FamilySection::new).collect();
-        Self { sections, other_families: Vec::new() }
+        Self { sections, other_families: Vec::new(), label_text: String::new() }
     }
 
     /// Adds rendered families that are not in the table, each with its header.
@@ -123,5 +145,32 @@ impl MetricsPage {
     /// table.
     pub fn put_labelled(&mut self, metric: ScrapedMetric, labels: &[&str], value: impl Display) {
         self.sections[metric as usize].put(labels, &value);
+    }
+
+    /// Renders `labels` once, for `metric` and all others that have the same label names.
+    pub fn share_labels(&mut self, metric: ScrapedMetric, labels: &[&str]) -> SharedLabels {
+        let start = self.label_text.len() as u32;
+        self.sections[metric as usize].family.write_labels(&mut self.label_text, labels);
+        SharedLabels(start..self.label_text.len() as u32)
+    }
+
+    /// Like [`Self::put_labelled`], for a metric that has very many series and no alias.
+    pub fn put_shared(&mut self, metric: ScrapedMetric, labels: &SharedLabels, value: i64) {
+        self.sections[metric as usize].put_shared(labels, value);
+    }
+
+    /// Completes the scrape, with the `counted` metrics first.
+    pub(super) fn finish(self, counted: impl Iterator<Item = FamilySection>) -> Scrape {
+        let (mut pieces, mut text) = (Vec::new(), String::new());
+        for section in counted.chain(self.sections) {
+            text.extend([section.lines, section.alias_lines]);
+            if !section.blocks.is_empty() {
+                pieces.push(ScrapePiece::Text(std::mem::take(&mut text).into()));
+                pieces.extend(section.blocks.into_iter().map(ScrapePiece::Series));
+            }
+        }
+        text.extend(self.other_families);
+        pieces.push(ScrapePiece::Text(text.into()));
+        Scrape { pieces, label_text: self.label_text }
     }
 }

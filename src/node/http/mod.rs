@@ -45,7 +45,8 @@ pub use login::{HttpLogin, HttpUsers, StoredCredentials};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
 use ottla_base::env::{Env, Listener, Tasks};
-use renderer::MetricsRenderer;
+use ottla_base::telemetry::Scrape;
+use renderer::{MetricsRenderer, stream_page};
 use tls::HttpStream;
 
 /// Parallel tests each have a call that waits for the journal.
@@ -91,8 +92,8 @@ pub enum QuorumHealth {
 pub type QuorumProbe =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = QuorumHealth> + Send>> + Send + Sync>;
 
-/// Renders the metrics page. It is called on the blocking pool.
-pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
+/// Reads the metrics. It is called on the blocking pool.
+pub type MetricsSource = Arc<dyn Fn() -> Scrape + Send + Sync>;
 
 /// What the server answers with.
 pub struct HttpRoutes {
@@ -263,8 +264,7 @@ async fn handle_restart(State(context): State<HttpContext>) -> Response {
 
 async fn handle_metrics(State(context): State<HttpContext>) -> Response {
     match context.renderer.render().await {
-        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
-            .into_response(),
+        Ok(page) => stream_page(page),
         Err(error) => {
             (StatusCode::INTERNAL_SERVER_ERROR, format!("metrics: {error}\n")).into_response()
         }
@@ -330,7 +330,7 @@ mod tests {
     use ottla_base::telemetry::Metrics;
 
     fn context_with(health: Health) -> State<HttpContext> {
-        let metrics = Arc::new(|| Metrics::new().render());
+        let metrics = Arc::new(|| Metrics::new().scrape());
         let renderer = Arc::new(MetricsRenderer::new(metrics, ottla_base::env::Tasks::current()));
         State(HttpContext {
             renderer,

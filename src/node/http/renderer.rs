@@ -3,15 +3,19 @@
 //! With many partitions rendering is slow, and blocking work cannot be cancelled. Scrapers that
 //! time out and retry would otherwise pile up threads.
 
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
 
 use super::MetricsSource;
 use ottla_base::env::Tasks;
+use ottla_base::telemetry::Scrape;
 
 pub struct MetricsRenderer {
     metrics: MetricsSource,
@@ -19,7 +23,7 @@ pub struct MetricsRenderer {
     /// Held until rendering finishes, even if the scraper has disconnected.
     render_lock: Arc<Mutex<()>>,
     /// The page whose rendering has not started yet. All waiting scrapes share it.
-    next_page: ArcSwap<OnceLock<Bytes>>,
+    next_page: ArcSwap<OnceLock<Arc<Scrape>>>,
 }
 
 impl MetricsRenderer {
@@ -30,12 +34,12 @@ impl MetricsRenderer {
     /// Returns a page whose rendering started after this call.
     ///
     /// Rendering runs on the blocking pool. On the control runtime, a scrape of 100 000 partitions
-    /// would stall the controller for a second.
-    pub async fn render(&self) -> Result<Bytes, JoinError> {
+    /// would stall the controller.
+    pub async fn render(&self) -> Result<Arc<Scrape>, JoinError> {
         let page = self.next_page.load_full();
         let guard = self.render_lock.clone().lock_owned().await;
-        if let Some(text) = page.get() {
-            return Ok(text.clone());
+        if let Some(scrape) = page.get() {
+            return Ok(scrape.clone());
         }
         self.next_page.store(Arc::default());
         let metrics = self.metrics.clone();
@@ -45,6 +49,14 @@ impl MetricsRenderer {
         };
         self.tasks.spawn_blocking(work).await
     }
+}
+
+/// Responds with `page`. The text of a piece exists only from when the connection has room for it.
+pub fn stream_page(page: Arc<Scrape>) -> Response {
+    let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    let length = [(header::CONTENT_LENGTH, page.size_bytes())];
+    let pieces = (0..).map_while(move |index| page.render_piece(index)).map(Ok::<_, Infallible>);
+    (content_type, length, Body::from_stream(futures_util::stream::iter(pieces))).into_response()
 }
 
 #[cfg(test)]
@@ -66,7 +78,7 @@ mod tests {
             pages += 1;
             page.put(ScrapedMetric::Leaders, pages);
         });
-        let renderer = MetricsRenderer::new(Arc::new(move || metrics.render()), Tasks::current());
+        let renderer = MetricsRenderer::new(Arc::new(move || metrics.scrape()), Tasks::current());
         let start_scrape = |_| {
             let mut page = Box::pin(renderer.render());
             assert!(page.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
@@ -75,8 +87,7 @@ mod tests {
         (0..20).map(start_scrape).for_each(drop);
         let waiting: Vec<_> = (0..5).map(start_scrape).collect();
         drop(release);
-        let text =
-            |page: Result<Bytes, JoinError>| String::from_utf8(page.unwrap().into()).unwrap();
+        let text = |page: Result<Arc<Scrape>, JoinError>| page.unwrap().render();
         for page in waiting {
             assert!(text(page.await).contains("leadercount 2\n"));
         }

@@ -117,7 +117,7 @@ impl HttpPort {
         let count = |view: &ClusterView| view.metadata.image().topics().under_replicated_count();
         let client = move || asked.get()?.controller.clone();
         let routes = http::HttpRoutes {
-            metrics: Arc::new(move || metrics.render()),
+            metrics: Arc::new(move || metrics.scrape()),
             probe: Arc::new(probe),
             under_replicated: Arc::new(move || counted.get().map_or(0, count)),
             quorum: Arc::new(move || Box::pin(probe_quorum(client()))),

@@ -47,7 +47,7 @@ fn serve_nodes(
 ) -> (http::HttpServer, String) {
     let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
     let routes = http::HttpRoutes {
-        metrics: Arc::new(String::new),
+        metrics: Arc::new(|| String::new().into()),
         probe: Arc::new(|| http::Health::Running),
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),

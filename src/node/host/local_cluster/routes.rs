@@ -16,7 +16,7 @@ pub fn new(nodes: &Arc<LocalNodes>) -> HttpRoutes {
     let (asked, shown) = (nodes.clone(), nodes.clone());
     let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
     HttpRoutes {
-        metrics: Arc::new(render),
+        metrics: Arc::new(move || render().into()),
         probe: Arc::new(move || health(&probed)),
         under_replicated: Arc::new(move || counted.under_replicated_count()),
         quorum: Arc::new(move || Box::pin(probe_quorum(asked.first(Servers::controller_client)))),
