@@ -11,6 +11,7 @@ use super::error::{BrokerRequestError, ControllerError};
 use super::log_reports::LogReports;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::placement::is_active;
+use super::registration::RestartProgress;
 use super::request::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, FenceBrokerParams, UnregisterBrokerParams,
 };
@@ -43,6 +44,7 @@ pub struct ControllerSoftState {
     /// By broker epoch, when the brokers that are still active first asked to shut down.
     shutdown_requests: BTreeMap<i64, Instant>,
     pub(super) tokens: TokenSoftState,
+    pub(super) restart: Option<RestartProgress>,
 }
 
 /// As many partition changes as fit in one decision.

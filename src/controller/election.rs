@@ -10,7 +10,7 @@ use super::config::ConfigRules;
 use super::machine::ControllerContext;
 use super::partition_change::PartitionChangeBuilder;
 use super::placement::is_active;
-use ottla_base::common::{BrokerId, TopicId};
+use ottla_base::common::{BrokerId, TopicId, TopicPartition};
 use ottla_metadata::{Configs, Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::PartitionChangeRecord;
 
@@ -129,13 +129,18 @@ impl<'a> LeaderElection<'a> {
     /// Handles a broker that restarts with `online_dirs` and is unfenced immediately. The
     /// partitions that only it holds get a new leader epoch, as after any return, so that consumers
     /// can detect records lost in an unclean shutdown (KIP-320).
+    /// - `last_done`: the partition up to which this has been done.
     pub fn on_broker_restarted(
         &self,
         broker: BrokerId,
         online_dirs: &[Uuid],
+        last_done: Option<&TopicPartition>,
         is_unclean: impl Fn(TopicId) -> bool,
     ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
+        let remaining = self.image.topics().partitions().skip_while(move |(topic, index, _)| {
+            last_done.is_some_and(|last| (&topic.name, *index) <= (&last.topic, last.partition))
+        });
+        remaining.filter_map(move |(topic, index, partition)| {
             if partition.replicas != [broker] {
                 return self.end_process(topic, index, partition, broker, is_unclean(topic.id));
             }

@@ -15,7 +15,7 @@ use super::request::{
     UnregisterControllerParams,
 };
 use super::update_features::enable_replication;
-use ottla_base::common::{BrokerId, format_uuid};
+use ottla_base::common::{BrokerId, TopicId, TopicPartition, format_uuid};
 use ottla_metadata::{
     BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image, SECURITY_FEATURE,
 };
@@ -37,6 +37,23 @@ const UNREGISTER_CONTROLLER_METADATA_VERSION: i16 = 33;
 /// Whether the metadata version has a record for a controller's registration.
 pub fn supports_controller_registration(image: &Image) -> bool {
     image.feature_level(METADATA_FEATURE) >= REGISTER_CONTROLLER_METADATA_VERSION
+}
+
+/// How far a restart has got with its new leader epochs, which the image does not show. If this is
+/// lost, the restart begins again, and some epochs rise twice.
+#[derive(Debug)]
+pub(super) struct RestartProgress {
+    incarnation_id: Uuid,
+    last_done: TopicPartition,
+}
+
+impl RestartProgress {
+    fn after(changes: &ChangeBatch, image: &Image, incarnation_id: Uuid) -> Option<Self> {
+        let MetadataRecord::PartitionChange(last) = changes.records.last()? else { return None };
+        let topic = image.topics().by_id(TopicId(last.topic_id))?.name.clone();
+        let last_done = TopicPartition { topic, partition: last.partition_id };
+        changes.has_more.then_some(Self { incarnation_id, last_done })
+    }
 }
 
 impl ControllerRequest for RegisterBrokerParams {
@@ -67,8 +84,11 @@ impl ControllerRequest for RegisterBrokerParams {
                 // The image could not tell a later controller that the shutdown was unclean, so the
                 // registration is written with the last of these changes, as in Kafka.
                 ChangeBatch { mut records, has_more: true } => {
-                    records.extend(previous.filter(|it| !it.is_fenced).map(|it| fence_record(it)));
-                    soft.is_unsettled = true;
+                    if !self.restarts_in_place(image) {
+                        records
+                            .extend(previous.filter(|it| !it.is_fenced).map(|it| fence_record(it)));
+                        soft.is_unsettled = true;
+                    }
                     let response = Err(BrokerRequestError::RegistrationInProgress.into());
                     return ControllerResult { records, response };
                 }
@@ -117,6 +137,14 @@ impl RegisterBrokerParams {
         }
     }
 
+    /// Whether a single node returns as it left. Its previous registration can then keep the
+    /// leaderships from batch to batch, which halves the changes, since no election would move them.
+    fn restarts_in_place(&self, image: &Image) -> bool {
+        let is_alone = image.brokers().count() == 1 && !image.has_replication();
+        let previous = image.broker(self.id).filter(|previous| previous.is_active());
+        self.is_caught_up && is_alone && previous.is_some_and(|it| it.log_dirs == self.log_dirs)
+    }
+
     /// Returns the changes that end the leader epochs of the broker's previous process. `has_more`
     /// means that the registration cannot be written with them.
     fn end_previous_incarnation(
@@ -129,16 +157,22 @@ impl RegisterBrokerParams {
             soft.logs.note_departure(self.id, cx.position.0);
             soft.schedule_wait_warning(image, cx);
         }
+        let is_in_place = self.restarts_in_place(image);
+        let progress = soft.restart.take().filter(|it| it.incarnation_id == self.incarnation_id);
+        let last_done = progress.filter(|_| is_in_place).map(|it| it.last_done);
         let election = LeaderElection::new(image, soft, cx);
         let previous_epoch = image.broker(self.id).map(|previous| previous.epoch);
         let has_crashed = previous_epoch != Some(self.previous_broker_epoch);
         let is_unclean = |topic| has_crashed && !self.flushed_topics.contains(&topic);
         if self.is_caught_up {
-            // This shortcut cannot be continued in a second batch: the image does not show which
-            // partitions have their new epoch already.
-            let changes = election.on_broker_restarted(self.id, &self.log_dirs, is_unclean);
-            let changes = ChangeBatch::take_from(changes);
-            if !changes.has_more {
+            let changes = ChangeBatch::take_from(election.on_broker_restarted(
+                self.id,
+                &self.log_dirs,
+                last_done.as_ref(),
+                is_unclean,
+            ));
+            if is_in_place || !changes.has_more {
+                soft.restart = RestartProgress::after(&changes, image, self.incarnation_id);
                 return changes;
             }
         }

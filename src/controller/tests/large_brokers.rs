@@ -76,6 +76,29 @@ fn a_restart_is_registered_only_when_no_partition_is_left_from_the_previous_proc
 }
 
 #[test]
+fn a_single_node_gets_a_new_epoch_for_each_partition_however_its_restart_is_interrupted() {
+    type Interruption = fn(&mut ControllerFixture);
+    let table: [(Interruption, u128, [i32; 2]); 4] = [
+        (|fixture| assert_eq!(fixture.fire_timers(), []), 2, [1, 1]),
+        (|fixture| fixture.replace_controller(), 2, [2, 1]),
+        (|_| {}, 3, [2, 1]),
+        (|fixture| drop(fixture.advance_to(9)), 2, [3, 2]),
+    ];
+    for (interrupt, incarnation, [first, last]) in table {
+        let mut fixture = large_cluster();
+        fixture.submit(UnregisterBrokerParams { id: BrokerId(2) }).unwrap();
+        fixture.set_feature(ottla_metadata::REPLICATION_FEATURE, 0);
+        assert!(RegisterBrokerParams::is_in_progress(&fixture.decide(&registration(1, 2)).0));
+        interrupt(&mut fixture);
+        fixture.submit(registration(1, incarnation)).unwrap();
+        let partitions = fixture.image().topics().partitions();
+        let states = partitions.map(|(_, _, it)| (it.leader, it.leader_epoch.0));
+        let expected = [first, last].map(|epoch| (Some(BrokerId(1)), epoch));
+        assert_eq!(BTreeSet::from_iter(states), BTreeSet::from(expected));
+    }
+}
+
+#[test]
 fn a_controlled_shutdown_ends_when_the_others_know_its_last_batch() {
     let mut fixture = large_cluster();
     fixture.keep_alive(&[2]);
