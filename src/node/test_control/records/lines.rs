@@ -2,6 +2,7 @@
 //! number loses a digit.
 
 use std::borrow::Cow;
+use std::io::BufRead;
 use std::str::FromStr;
 
 use base64::Engine as _;
@@ -51,12 +52,18 @@ impl LineReader {
 }
 
 /// A line ends with LF, with CRs and LF, or with CR alone.
-fn split_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    text.split_inclusive(|byte| *byte == b'\n').flat_map(|line| {
+fn split_lines(mut text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    // `skip_until` and `contains` search many bytes at a time, which `split` does not.
+    let lines = std::iter::from_fn(move || {
+        let start = text;
+        text.skip_until(b'\n').ok().filter(|length| *length > 0).map(|length| &start[..length])
+    });
+    lines.flat_map(|line| {
         // Of a line that is too long, only the start is here.
         let may_split = line.len() <= LINE_BYTES_MAX;
         let line = if may_split { line.trim_ascii_end() } else { line };
-        line.split(move |byte| *byte == b'\r' && may_split)
+        let count_max = if may_split && line.contains(&b'\r') { usize::MAX } else { 1 };
+        line.splitn(count_max, |byte| *byte == b'\r')
     })
 }
 
@@ -139,13 +146,33 @@ fn parse_record(object: &str) -> Result<Record, String> {
 fn items(container: &str) -> impl Iterator<Item = &str> {
     let mut rest = &container[1..container.len() - 1];
     std::iter::from_fn(move || {
-        rest = rest.trim_start_matches([' ', '\t', ',', ':']);
-        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        let item;
-        (item, rest) = rest.split_at(values.byte_offset());
-        Some(item)
+        let (item, tail) = rest.split_at(item_length(rest.as_bytes()));
+        rest = tail.get(1..).unwrap_or_default();
+        Some(item.trim_ascii()).filter(|item| !item.is_empty())
     })
+}
+
+/// How far it is in valid JSON to the first comma or colon outside all strings and brackets.
+fn item_length(text: &[u8]) -> usize {
+    let (mut position, mut depth) = (0, 0_usize);
+    while let Some(byte) = text.get(position) {
+        match byte {
+            b',' | b':' if depth == 0 => break,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            b'"' => loop {
+                position += 1;
+                match text[position] {
+                    b'"' => break,
+                    b'\\' => position += 1,
+                    _ => {}
+                }
+            },
+            _ => {}
+        }
+        position += 1;
+    }
+    position
 }
 
 fn string<'a>(field: &str, text: &'a str) -> Result<Cow<'a, str>, String> {
@@ -230,7 +257,8 @@ mod tests {
     #[test]
     fn a_string_is_stored_as_it_is_and_other_json_as_its_text() {
         #[rustfmt::skip]
-        let table: [(&str, Option<&[u8]>); 13] = [
+        let table: [(&str, Option<&[u8]>); 14] = [
+            (r#""value":["\\","\"]:"] , "headers":[ ]"#,      Some(br#"["\\","\"]:"]"#)),
             (r#""value":"a\"\n\u00e9\ud83d\ude00""#,          Some("a\"\né😀".as_bytes())),
             (r#""value":"""#,                                 Some(b"")),
             (r#""value":"null""#,                             Some(b"null")),
