@@ -127,10 +127,25 @@ impl DiskError {
 /// Adds the operation and the path to an I/O error.
 pub(super) trait IoContext<T> {
     fn context(self, operation: &'static str, path: &Path) -> Result<T, DiskError>;
+
+    /// Like `context`, for a path that is worth building only after a failure.
+    fn with_context(
+        self,
+        operation: &'static str,
+        path: impl FnOnce() -> PathBuf,
+    ) -> Result<T, DiskError>;
 }
 
 impl<T> IoContext<T> for io::Result<T> {
     fn context(self, operation: &'static str, path: &Path) -> Result<T, DiskError> {
-        self.map_err(|source| DiskError { operation, path: path.to_owned(), source })
+        self.with_context(operation, || path.to_owned())
+    }
+
+    fn with_context(
+        self,
+        operation: &'static str,
+        path: impl FnOnce() -> PathBuf,
+    ) -> Result<T, DiskError> {
+        self.map_err(|source| DiskError { operation, path: path(), source })
     }
 }

@@ -69,7 +69,7 @@ impl TestDisk {
         assert_eq!(loaded.logs.len(), 1);
         let entry = loaded.logs.remove(0);
         assert_eq!((entry.partition, entry.topic_id), (partition(), Some(topic_id())));
-        (dir, entry.log)
+        (dir, *entry.log)
     }
 
     /// Shuts down cleanly with broker epoch 7.

@@ -185,21 +185,6 @@ impl Files {
         file.write_all_at(&[content], 0)
     }
 
-    /// Lists the entries of `dir`, sorted by name.
-    pub fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        if let Self::Sim(sim) = self {
-            return sim.list(dir);
-        }
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let name = entry.file_name().to_string_lossy().into_owned();
-            entries.push(DirEntry { name, is_dir: entry.file_type()?.is_dir() });
-        }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
-    }
-
     pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
             Self::Real | Self::Unsynced => fs::create_dir_all(dir),

@@ -5,7 +5,7 @@
 //! `clippy.toml` forbids the underlying std and tokio calls elsewhere.
 //!
 //! - Time and randomness: `clock`, `random`.
-//! - Files: `files`, `files_links`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
+//! - Files: `files`, `files_dir`, `files_links`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
 //!   errors).
 //! - Network: `net`, `net_tls`, `net_wakeups`.
 //! - Tasks and threads: `tasks`, `standby_thread`.
@@ -28,6 +28,7 @@ pub mod descriptors;
 mod faults;
 mod file_cache;
 mod files;
+mod files_dir;
 mod files_links;
 mod files_sim;
 #[cfg(any(test, feature = "testing"))]
@@ -61,6 +62,7 @@ pub use clock::{Clock, Instant};
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
 pub use files::{DirEntry, DiskSpace, File, Files, OpenMode};
+pub use files_dir::Dir;
 pub use files_sim::SimFiles;
 pub use headroom::Headroom;
 pub use lock::FileLock;

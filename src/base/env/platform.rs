@@ -6,13 +6,14 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
-use std::os::fd::BorrowedFd;
+use std::ops::ControlFlow;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
 use rustix::io::Errno;
 
-use super::Files;
+use super::{DirEntry, Files};
 
 /// Whether this build does without what only Linux has.
 pub const IS_PORTABLE: bool = cfg!(any(feature = "portable", not(target_os = "linux")));
@@ -78,6 +79,47 @@ pub(super) fn allocate(file: &fs::File, position: u64, size_bytes: u64) -> io::R
         return Ok(rustix::fs::fallocate(file, flags, position, size_bytes)?);
     }
     Err(ErrorKind::Unsupported.into())
+}
+
+/// Visits the entries of a directory, in any order. Linux needs no `opendir` for that, with its
+/// `fstat` and its large allocation, and can hand back the open directory.
+pub(super) fn scan_dir(
+    path: &Path,
+    visit: &mut dyn FnMut(DirEntry) -> ControlFlow<()>,
+) -> io::Result<Option<OwnedFd>> {
+    #[cfg(target_os = "linux")]
+    if !IS_PORTABLE {
+        use rustix::fs::{AtFlags, FileType, Mode, RawDir, open, statat};
+        let dir = open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let mut buffer = [std::mem::MaybeUninit::uninit(); 8 << 10];
+        let mut entries = RawDir::new(&dir, &mut buffer);
+        while let Some(entry) = entries.next() {
+            let entry = match entry {
+                // As for `readdir`, a directory that is removed meanwhile has no more entries.
+                Err(Errno::NOENT) => break,
+                Ok(entry) if [c".", c".."].contains(&entry.file_name()) => continue,
+                entry => entry?,
+            };
+            let (name, mut kind) = (entry.file_name(), entry.file_type());
+            if kind == FileType::Unknown {
+                kind =
+                    FileType::from_raw_mode(statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode);
+            }
+            let name = name.to_string_lossy().into_owned();
+            if visit(DirEntry { name, is_dir: kind == FileType::Directory }).is_break() {
+                break;
+            }
+        }
+        return Ok(Some(dir));
+    }
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if visit(DirEntry { name, is_dir: entry.file_type()?.is_dir() }).is_break() {
+            break;
+        }
+    }
+    Ok(None)
 }
 
 /// The flags of `open` with which reads go past the page cache.

@@ -323,7 +323,8 @@ pub fn try_map_parallel<T: Send, R: Send, E: Send>(
         }
         Ok(results)
     })?;
-    results.sort_unstable_by_key(|(index, _)| *index);
+    // Each thread's results are in order, and the stable sort only has to merge them.
+    results.sort_by_key(|(index, _)| *index);
     Ok(results.into_iter().map(|(_, value)| value).collect())
 }
 

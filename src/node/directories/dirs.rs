@@ -1,6 +1,7 @@
 //! Opens a node's directories at startup. Everything is locked and validated before the first
 //! write, so a rejected startup changes nothing on disk.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -183,7 +184,11 @@ impl LockedDirs {
             import::read_kafka_metadata(self.identity.node_id, files, parent, dependent)?;
         if let Some(ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
-            import::mark_lost_replicas(records, self.identity.node_id, &summaries);
+            let mut logs = BTreeSet::new();
+            for dir in &self.dirs {
+                logs.extend(dir.list_partitions().map_err(StorageError::from)?);
+            }
+            import::mark_lost_replicas(records, self.identity.node_id, &summaries, &logs);
         }
         Ok(imported)
     }

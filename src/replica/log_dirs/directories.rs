@@ -55,6 +55,8 @@ pub struct LogDirDescription {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnlineDirDescription {
+    /// The free space below which producers are refused.
+    pub reserve_bytes: u64,
     pub space: DiskSpace,
     pub is_cordoned: bool,
     /// Sorted by partition.
@@ -219,9 +221,12 @@ impl LogDirectories {
         let dir = self.get(dir_index).filter(|dir| !dir.is_offline())?;
         logs.sort_by(|a, b| a.partition.cmp(&b.partition));
         match self.env.files.disk_space(dir.storage().path()) {
-            Ok(space) => {
-                Some(OnlineDirDescription { space, is_cordoned: self.is_cordoned(dir), logs })
-            }
+            Ok(space) => Some(OnlineDirDescription {
+                reserve_bytes: dir.storage().reserve_bytes(),
+                space,
+                is_cordoned: self.is_cordoned(dir),
+                logs,
+            }),
             Err(source) => {
                 let path = dir.absolute_path().into();
                 self.handle_dir_error(dir_index, &DiskError { operation: "measure", path, source });

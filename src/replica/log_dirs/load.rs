@@ -68,7 +68,10 @@ pub fn load_directories(
         let dir_index = opened.len();
         let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
         for loaded in loaded.logs {
-            logs.entry(loaded.partition.clone()).or_default().push(to_unclaimed(loaded, dir_index));
+            let namesakes = logs.entry(loaded.partition.clone());
+            namesakes
+                .or_insert_with(|| Vec::with_capacity(1))
+                .push(to_unclaimed(loaded, dir_index));
         }
         for log in loaded.deleted {
             dir.schedule_removal(env.clock.now(), DeletedFiles::Log(log));

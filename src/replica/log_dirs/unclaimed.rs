@@ -11,19 +11,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use uuid::Uuid;
 
 use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
-use crate::partition::{FutureLog, PartitionLogs};
+use crate::partition::{FutureLog, PartitionLogs, SharedLogConfig};
 use ottla_base::common::{Offset, TopicId, TopicPartition};
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
-use ottla_storage::{Log, LogConfig};
+use ottla_storage::Log;
 
 /// A log that was loaded at startup and does not belong to a replica yet.
 pub(super) struct UnclaimedLog {
@@ -31,7 +29,7 @@ pub(super) struct UnclaimedLog {
     pub is_future: bool,
     /// `None` if `partition.metadata` is missing or unreadable.
     pub topic_id: Option<TopicId>,
-    pub log: Log,
+    pub log: Box<Log>,
     /// The checkpointed one, which may be above the log's end.
     pub high_watermark: Offset,
     pub damaged_from: Option<Offset>,
@@ -108,7 +106,11 @@ impl UnclaimedLogs {
     /// The result has no log if creation failed, in which case housekeeping retries it, or if the
     /// log may be in an offline directory, in which case an empty log would hide its records. But a
     /// replicated partition whose directory is no longer configured starts anew, as damaged.
-    pub fn claim_or_create(&mut self, claim: &LogClaim<'_>, config: LogConfig) -> PartitionLogs {
+    pub fn claim_or_create(
+        &mut self,
+        claim: &LogClaim<'_>,
+        log_config: SharedLogConfig,
+    ) -> PartitionLogs {
         let log_dirs = claim.log_dirs;
         let may_be_offline = claim.may_be_offline(self.changes.has_missing_dir);
         let candidates = self.logs.remove(claim.name).unwrap_or_default();
@@ -118,8 +120,7 @@ impl UnclaimedLogs {
                 log.settle_lost_start(claim.is_replicated, log_dirs.now_ms()).or(*damaged_from);
         }
 
-        let log_config = Arc::new(ArcSwap::from_pointee(config));
-        let configure = |mut log: Log| {
+        let configure = |mut log: Box<Log>| {
             log.set_config(log_config.clone());
             log
         };
@@ -141,7 +142,7 @@ impl UnclaimedLogs {
                 let dir_index = log_dirs.select_for_new_log(preferred);
                 let log =
                     log_dirs.create_log(dir_index, claim.name, claim.topic_id, log_config.clone());
-                (dir_index, log)
+                (dir_index, log.map(Box::new))
             }
         };
         let log = log.filter(|_| !log_dirs.is_offline(dir_index));
@@ -240,23 +241,21 @@ impl LogClaim<'_> {
         }
     }
 
-    /// Selects the current and the future log among `candidates`, and discards the others.
+    /// Selects the current and the future log among `logs`, and discards the others.
     ///
     /// This also completes a move that was interrupted between its two renames, because the image
     /// names the target directory before either of them happens.
     fn select_logs(
         &self,
-        candidates: Vec<UnclaimedLog>,
+        mut logs: Vec<UnclaimedLog>,
         may_be_offline: bool,
     ) -> (Option<UnclaimedLog>, Option<UnclaimedLog>) {
         let is_this_topic = |log: &UnclaimedLog| {
             log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
         };
         // The stale logs belong to a topic of the same name that was deleted during downtime.
-        let (matching, stale): (Vec<_>, Vec<_>) = candidates.into_iter().partition(is_this_topic);
-        stale.iter().for_each(|log| self.discard(log, None));
-        let (mut futures, mut logs): (Vec<_>, Vec<_>) =
-            matching.into_iter().partition(|log| log.is_future);
+        logs.extract_if(.., |log| !is_this_topic(log)).for_each(|stale| self.discard(&stale, None));
+        let mut futures = Vec::from_iter(logs.extract_if(.., |log| log.is_future));
         let is_assigned = |log: &UnclaimedLog| self.assigned_index() == Some(log.dir_index);
 
         // A log that never had a record ranks last: it was created while the real log was missing.

@@ -17,13 +17,13 @@ const FINAL_COPY_BYTES_MAX: usize = 1 << 20;
 
 pub struct FutureLog {
     dir_index: usize,
-    log: Log,
+    log: Box<Log>,
     /// The copy has reached the log end once, so its directory may be reported to the controller.
     has_caught_up: bool,
 }
 
 impl FutureLog {
-    pub fn new(dir_index: usize, log: Log) -> Self {
+    pub fn new(dir_index: usize, log: Box<Log>) -> Self {
         Self { dir_index, log, has_caught_up: false }
     }
 
@@ -35,7 +35,7 @@ impl FutureLog {
         &self.log
     }
 
-    pub(super) fn into_parts(self) -> (usize, Log) {
+    pub(super) fn into_parts(self) -> (usize, Box<Log>) {
         (self.dir_index, self.log)
     }
 
@@ -152,7 +152,7 @@ impl Partition {
         self.with_state(|state, _| {
             let start_offset = state.online_log()?.start_offset();
             if self.dir_index() != dir_index && state.future().is_none() {
-                state.set_future(FutureLog::new(dir_index, create_log(start_offset)?));
+                state.set_future(FutureLog::new(dir_index, create_log(start_offset)?.into()));
             }
             Ok(())
         })

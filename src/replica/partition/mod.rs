@@ -110,7 +110,7 @@ struct JournalWatches {
 pub struct PartitionLogs {
     pub dir_index: usize,
     /// `None` if the directory is offline or the log could not be created.
-    pub log: Option<Log>,
+    pub log: Option<Box<Log>>,
     pub log_config: SharedLogConfig,
     /// The checkpointed high watermark. The log may end before it.
     pub high_watermark: Offset,
@@ -131,7 +131,7 @@ pub enum PartitionCloseReason {
 /// The storage that a partition hands back when it is closed.
 pub struct ClosedPartition {
     /// The current log and the future log, if present, each with the index of its directory.
-    pub logs: Vec<(usize, Log)>,
+    pub logs: Vec<(usize, Box<Log>)>,
     pub high_watermark: Offset,
 }
 
@@ -215,8 +215,7 @@ impl Partition {
 
     /// Reacts to a changed topic config. New values of `min.insync.replicas` or `flush.messages`
     /// may allow the high watermark to advance.
-    pub(crate) fn reconfigure(&self, log_config: &Arc<LogConfig>) {
-        self.log_config.store(log_config.clone());
+    pub(crate) fn reconfigure(&self) {
         self.with_state(|state, wakeups| self.advance_high_watermark(state, wakeups));
     }
 

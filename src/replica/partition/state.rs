@@ -18,7 +18,7 @@ use ottla_storage::{DiskError, FlushPlan, Log};
 
 pub(super) struct PartitionState {
     /// `None` if the log is offline, not created yet, or closed.
-    log: Option<Log>,
+    log: Option<Box<Log>>,
     future: Option<FutureLog>,
     role: ReplicaRole,
     /// The log end offset at the time when this broker became the leader.
@@ -60,13 +60,13 @@ pub(super) struct PartitionState {
 /// Lifecycle and leadership.
 impl PartitionState {
     pub fn new(
-        log: Option<Log>,
+        log: Option<Box<Log>>,
         future: Option<FutureLog>,
         high_watermark: Offset,
         damaged_from: Option<Offset>,
     ) -> Self {
-        let start_offset = log.as_ref().map_or(0, Log::start_offset);
-        let end_offset = log.as_ref().map_or(0, Log::end_offset);
+        let start_offset = log.as_deref().map_or(0, Log::start_offset);
+        let end_offset = log.as_deref().map_or(0, Log::end_offset);
         Self {
             needs_log: log.is_none(),
             log,
@@ -127,7 +127,7 @@ impl PartitionState {
             self.damaged_from = None;
         }
         // Metadata from a backup may name an epoch that the log is past, until that is reported.
-        let last_epoch = self.log.as_ref().and_then(Log::last_epoch);
+        let last_epoch = self.log.as_deref().and_then(Log::last_epoch);
         let is_ahead =
             last_epoch.is_some_and(|it| LogReport::is_epoch_ahead(it, role.leader_epoch));
         role.is_leader &= self.damaged_from.is_none() && !is_ahead;
@@ -167,7 +167,7 @@ impl PartitionState {
         }
         self.epoch_start_offset = log.end_offset();
         self.high_watermark = self.high_watermark.clamp(log.start_offset(), log.end_offset());
-        self.log = Some(log);
+        self.log = Some(Box::new(log));
         self.needs_log = false;
     }
 
@@ -175,7 +175,7 @@ impl PartitionState {
     pub fn begin_anew(&mut self, local_id: BrokerId, now: Instant, wakeups: &mut PendingWakeups) {
         let role = self.role.clone();
         self.resign(wakeups);
-        self.high_watermark = self.log.as_ref().map_or(0, Log::end_offset);
+        self.high_watermark = self.log.as_deref().map_or(0, Log::end_offset);
         (self.committed_before_start, self.unflushed_records) = (0, 0);
         (self.lowest_cut, self.copy_source) = (Some(0), None);
         self.apply_role(ReplicaRole::for_broker(&role.partition, local_id), local_id, now, wakeups);
@@ -186,7 +186,7 @@ impl PartitionState {
         &mut self,
         reason: PartitionCloseReason,
         wakeups: &mut PendingWakeups,
-    ) -> Option<Log> {
+    ) -> Option<Box<Log>> {
         self.is_removed |= reason == PartitionCloseReason::Removed;
         self.needs_log = false;
         self.resign(wakeups);
@@ -227,11 +227,11 @@ impl PartitionState {
 /// Access to the current and the future log.
 impl PartitionState {
     pub fn log(&self) -> Option<&Log> {
-        self.log.as_ref()
+        self.log.as_deref()
     }
 
     pub fn log_mut(&mut self) -> Option<&mut Log> {
-        self.log.as_mut()
+        self.log.as_deref_mut()
     }
 
     /// The log, or the error that explains to a client why there is none.
@@ -291,7 +291,7 @@ impl PartitionState {
 
     /// The log, unless it is being moved. A move relies on the segments not being rewritten.
     pub fn cleanable_log(&mut self) -> Option<&mut Log> {
-        self.log.as_mut().filter(|_| self.future.is_none())
+        self.log.as_deref_mut().filter(|_| self.future.is_none())
     }
 
     pub fn record_cut(&mut self, offset: Offset) {
@@ -311,7 +311,7 @@ impl PartitionState {
     }
 
     pub fn log_and_future(&mut self) -> Option<(&mut Log, &mut FutureLog)> {
-        self.log.as_mut().zip(self.future.as_mut())
+        self.log.as_deref_mut().zip(self.future.as_mut())
     }
 
     pub fn set_future(&mut self, future: FutureLog) {
@@ -423,7 +423,7 @@ impl PartitionState {
                 .as_mut()
                 .map_or(high_watermark, |log| last_stable_offset(log, high_watermark)),
             durable: self.acknowledgeable_end_offset(config),
-            log_end: self.log.as_ref().map_or(high_watermark, Log::end_offset),
+            log_end: self.log.as_deref().map_or(high_watermark, Log::end_offset),
         };
         self.waiters.wake_satisfied(&watermarks, wakeups);
     }

@@ -10,7 +10,6 @@ use super::topic::{PartitionSlot, Topic, TopicCounters};
 use crate::error::ReplicaError;
 use crate::log_dirs::{
     CleanShutdown, FlushedTopics, LogClaim, LogDirectories, ReplicaMover, UnclaimedLogs,
-    to_log_config,
 };
 use crate::partition::{
     FlushScope, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
@@ -263,10 +262,9 @@ impl ReplicaLifecycle {
     }
 
     fn reconfigure_topic(&self, topic: &Topic, config: TopicConfig) {
-        let log_config = Arc::new(to_log_config(&config));
         topic.set_config(config);
         for partition in topic.local_partitions() {
-            partition.reconfigure(&log_config);
+            partition.reconfigure();
             self.flush_if_waiting(&partition);
         }
     }
@@ -340,7 +338,7 @@ impl ReplicaLifecycle {
             is_replicated: change.after.replicas.len() > 1,
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         };
-        let logs = unclaimed.claim_or_create(&claim, to_log_config(&topic.config()));
+        let logs = unclaimed.claim_or_create(&claim, topic.log_config.clone());
         if logs.future.is_some() {
             self.log_dirs.notify_placement_changed();
         }

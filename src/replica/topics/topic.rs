@@ -7,7 +7,8 @@ use arc_swap::ArcSwap;
 use prometheus::IntCounter;
 
 use crate::error::{ReplicaError, RetriableReplicaError};
-use crate::partition::Partition;
+use crate::log_dirs::to_log_config;
+use crate::partition::{Partition, SharedLogConfig};
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
 use ottla_base::telemetry::{Metrics, TopicCounter};
 use ottla_config::TopicConfig;
@@ -19,6 +20,8 @@ pub struct Topic {
     pub id: TopicId,
     pub is_internal: bool,
     config: Arc<ArcSwap<TopicConfig>>,
+    /// The part of `config` that the logs of all partitions share.
+    pub(super) log_config: SharedLogConfig,
     pub(crate) counters: TopicCounters,
     slots: ArcSwap<Vec<PartitionSlot>>,
     is_deleted: AtomicBool,
@@ -70,12 +73,14 @@ impl Topic {
         counters: TopicCounters,
     ) -> Self {
         let is_internal = ottla_metadata::is_internal_topic(&name);
+        let log_config = Arc::new(ArcSwap::from_pointee(to_log_config(&config)));
         let config = Arc::new(ArcSwap::from_pointee(config));
         Self {
             name,
             id,
             is_internal,
             config,
+            log_config,
             counters,
             slots: ArcSwap::default(),
             is_deleted: AtomicBool::new(false),
@@ -128,7 +133,9 @@ impl Topic {
     }
 
     pub(super) fn set_config(&self, config: TopicConfig) {
+        let log_config = to_log_config(&config);
         self.config.store(Arc::new(config));
+        self.log_config.store(Arc::new(log_config));
     }
 
     pub(super) fn slots(&self) -> Arc<Vec<PartitionSlot>> {

@@ -202,10 +202,13 @@ impl LogDir {
         // Kafka creates the file empty before it has any rows to write.
         let bytes = read_if_exists(&self.context.files, &path)?.filter(|bytes| !bytes.is_empty());
         let Some(bytes) = bytes else { return Ok(CheckpointOffsets::new()) };
-        match checkpoint::decode_offsets(&bytes) {
-            Ok(offsets) => {
+        match checkpoint::decode_offset_rows(&bytes) {
+            Ok(rows) => {
                 // `has_row` needs sorted rows, and Kafka does not sort them.
-                self.checkpoint_cache().insert(name, checkpoint::encode_offsets(&offsets));
+                let is_sorted = rows.is_sorted_by(|a, b| a.0 < b.0);
+                let offsets = CheckpointOffsets::from_iter(rows);
+                let content = if is_sorted { bytes } else { checkpoint::encode_offsets(&offsets) };
+                self.checkpoint_cache().insert(name, content);
                 Ok(offsets)
             }
             Err(error) => {

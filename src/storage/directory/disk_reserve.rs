@@ -23,7 +23,7 @@ pub(crate) struct DiskReserve {
     files: Files,
     dir: PathBuf,
     /// 0 disables the reserve.
-    reserve_bytes: u64,
+    pub(crate) reserve_bytes: u64,
     /// The bytes that may be appended before free space is queried again.
     budget_bytes: AtomicI64,
     is_full: AtomicBool,

@@ -12,9 +12,9 @@ use crate::formats::clean_shutdown;
 use crate::formats::file_names::DirName;
 use crate::formats::meta_properties::MetaProperties;
 use crate::startup::foreign_records;
-use crate::startup::load_dir::list_partition_dirs;
+use crate::startup::load_dir::{classify_entry, list_partition_dirs};
 use ottla_base::common::TopicPartition;
-use ottla_base::env::{FileLock, Files};
+use ottla_base::env::{DirEntry, FileLock, Files};
 
 pub const LOCK_FILE: &str = ".lock";
 /// The entries, apart from hidden files, that a directory without `meta.properties` may contain.
@@ -29,8 +29,6 @@ pub struct LogDirSummary {
     /// Also `None` if the directory was formatted by Kafka before 3.7.
     pub directory_id: Option<Uuid>,
     pub has_logs: bool,
-    /// The partitions that have a log in this directory.
-    pub partitions: BTreeSet<TopicPartition>,
 }
 
 /// A log directory that is locked and inspected but not yet opened. Dropping it leaves the
@@ -54,12 +52,12 @@ impl LockedDir {
         let files = files.clone();
         let path = path.to_owned();
         let summary = LogDirSummary::default();
-        match files.list(&path) {
+        match files.has_entry(&path, |_| true) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return Ok(Self { files, path, lock: None, meta: None, summary });
             }
             // A failed disk must not be mistaken for a missing directory.
-            listed => drop(listed.context("list", &path)?),
+            listed => _ = listed.context("list", &path)?,
         }
         let lock = Some(lock_dir(&files, &path)?);
         let bytes = read_if_exists(&files, &path.join(META_PROPERTIES))?;
@@ -80,12 +78,11 @@ impl LockedDir {
             }
             return Ok(());
         }
-        for (name, _) in list_partition_dirs(&self.files, &self.path)? {
-            if let DirName::Partition(partition) = name {
-                self.summary.partitions.insert(partition);
-            }
-        }
-        self.summary.has_logs = !self.summary.partitions.is_empty();
+        let Self { files, path, .. } = &*self;
+        let is_log = |entry: &DirEntry| {
+            matches!(classify_entry(files, path, entry), Some(DirName::Partition(_)))
+        };
+        self.summary.has_logs = files.has_entry(path, is_log).context("list", path)?;
         self.summary.cluster_id = self.meta.as_ref().map(|meta| meta.cluster_id.clone());
         self.summary.directory_id = self.meta.as_ref().and_then(|meta| meta.directory_id);
         Ok(())
@@ -99,6 +96,22 @@ impl LockedDir {
         &self.summary
     }
 
+    /// Lists the partitions that have a log in this directory.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the directory cannot be read.
+    pub fn list_partitions(&self) -> Result<BTreeSet<TopicPartition>, DiskError> {
+        let mut partitions = BTreeSet::new();
+        if self.summary.has_logs {
+            for (name, _) in list_partition_dirs(&self.files, &self.path)? {
+                if let DirName::Partition(partition) = name {
+                    partitions.insert(partition);
+                }
+            }
+        }
+        Ok(partitions)
+    }
+
     /// Finds a segment with a message in format 0 or 1 (before Kafka 0.11), which Kafka still
     /// serves but Ottla cannot read. This costs one small read per segment and a scan of the batch
     /// headers in each log's last segment.
@@ -106,7 +119,7 @@ impl LockedDir {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn find_legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
-        for partition in &self.summary.partitions {
+        for partition in self.list_partitions()? {
             let dir = self.path.join(partition.to_string());
             if let Some(segment) = foreign_records::find_legacy_segment(&self.files, &dir)? {
                 return Ok(Some(segment));

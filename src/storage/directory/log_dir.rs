@@ -28,7 +28,7 @@ use crate::startup::load::LogLoader;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
-use ottla_base::env::{FileLock, Files, Random};
+use ottla_base::env::{Dir, FileLock, Files, Random};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
@@ -115,6 +115,11 @@ impl LogDir {
         self.context.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
     }
 
+    /// The free space below which producers are refused.
+    pub fn reserve_bytes(&self) -> u64 {
+        self.context.reserve.reserve_bytes
+    }
+
     pub fn directory_id(&self) -> Uuid {
         self.directory_id
     }
@@ -163,7 +168,8 @@ impl LogDir {
         now_ms: i64,
     ) -> Result<Log, DiskError> {
         self.create_partition_dir(&dir, topic_id, true)?;
-        self.new_loader(dir, config, start_offset, now_ms).load()
+        let entries = self.context.files.list(&dir).context("list", &dir)?;
+        self.new_loader(dir, config, start_offset, now_ms).load(entries)
     }
 
     pub(crate) fn create_partition_dir(
@@ -191,6 +197,7 @@ impl LogDir {
     ) -> LogLoader {
         LogLoader {
             dir: self.context.clone(),
+            partition_dir: self.context.files.dir(dir.clone()),
             location: Arc::new(LogLocation::new(dir)),
             config,
             had_clean_shutdown: false,
@@ -430,6 +437,14 @@ pub(crate) fn read_if_exists(files: &Files, path: &Path) -> Result<Option<Vec<u8
     match files.read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.context("read", path).map(Some),
+    }
+}
+
+/// Like [`read_if_exists`], for the file `name` in `dir`.
+pub(crate) fn read_entry(dir: &Dir, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
+    match dir.read(name) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.with_context("read", || dir.path().join(name)).map(Some),
     }
 }
 

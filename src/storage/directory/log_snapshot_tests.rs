@@ -55,7 +55,7 @@ impl Fixture {
         let dir = disk.open().unwrap();
         let loaded = disk.load(&dir, None).logs.remove(0);
         assert_eq!((loaded.damaged_from, loaded.log.lost_start), (None, None));
-        Self { disk, dir, log: loaded.log, place }
+        Self { disk, dir, log: *loaded.log, place }
     }
 
     fn snapshot_bytes(&self, snapshot: &LogSnapshot) -> Vec<Vec<u8>> {

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{Offset, TopicName, TopicPartition};
 
 pub(crate) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
@@ -73,7 +73,7 @@ pub(crate) fn encode_offsets(offsets: &CheckpointOffsets) -> Vec<u8> {
     encode(offsets.iter().map(|(partition, offset)| OffsetRow(partition, *offset)))
 }
 
-/// Returns whether `encoded`, the output of [`encode_offsets`], has a row for `partition`. This
+/// Returns whether `encoded`, a valid and sorted checkpoint, has a row for `partition`. This
 /// runs for every new log, so it binary-searches the sorted rows instead of decoding them.
 pub(crate) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
     let is_newline = |byte: &u8| *byte == b'\n';
@@ -107,8 +107,17 @@ fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
 /// # Errors
 /// [`MalformedFileError`] with the first invalid line.
 pub(crate) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, MalformedFileError> {
-    let mut offsets = CheckpointOffsets::new();
-    for (number, line) in decode(bytes)? {
+    decode_offset_rows(bytes).map(CheckpointOffsets::from_iter)
+}
+
+/// Like [`decode_offsets`], with the rows in the order of the file.
+pub(crate) fn decode_offset_rows(
+    bytes: &[u8],
+) -> Result<Vec<(TopicPartition, Offset)>, MalformedFileError> {
+    let lines = decode(bytes)?;
+    let mut rows = Vec::with_capacity(lines.len());
+    let mut name = TopicName::default();
+    for (number, line) in lines {
         let invalid = || malformed(number, format!("invalid offset row `{line}`"));
         let mut words = line.split(' ');
         let (Some(topic), Some(partition), Some(offset), None) =
@@ -118,9 +127,12 @@ pub(crate) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, Malforme
         };
         let partition = partition.parse().map_err(|_| invalid())?;
         let offset = offset.parse().map_err(|_| invalid())?;
-        offsets.insert(TopicPartition::new(topic, partition), offset);
+        if *name != *topic {
+            name = topic.into();
+        }
+        rows.push((TopicPartition::new(name.clone(), partition), offset));
     }
-    Ok(offsets)
+    Ok(rows)
 }
 
 #[cfg(test)]

@@ -14,6 +14,9 @@ impl LoadLogsResult {
     /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
     /// which is missing, so they are damaged from their start, unless gaps or a short end show where.
     pub(crate) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
+        if marker.segment_counts.is_empty() {
+            return;
+        }
         for entry in self.logs.iter_mut().filter(|entry| !entry.is_future) {
             let partition = entry.partition.to_string();
             let expected = marker.segment_counts.get(&partition).copied().unwrap_or(0);
@@ -61,8 +64,8 @@ impl LogDir {
         let mut missing = known.clone();
         let mut damaged = CheckpointOffsets::new();
         for entry in loaded.logs.iter_mut().filter(|entry| !entry.is_future) {
-            let end_offset = entry.log.end_offset();
-            let earlier = missing.remove(&entry.partition).map(|offset| offset.min(end_offset));
+            let earlier =
+                missing.remove(&entry.partition).map(|offset| offset.min(entry.log.end_offset()));
             entry.damaged_from = entry.damaged_from.into_iter().chain(earlier).min();
             damaged.extend(entry.damaged_from.map(|offset| (entry.partition.clone(), offset)));
         }

@@ -105,7 +105,7 @@ pub(crate) fn parse_dir(name: &str) -> DirName {
     let parsed = name.rsplit_once('-').and_then(|(topic, digits)| {
         let number: i32 = digits.parse().ok()?;
         // Reject `+1` and `01`: such names are typical of manual copies.
-        let is_number = number >= 0 && number.to_string() == digits;
+        let is_number = digits == "0" || !digits.starts_with(['0', '+']);
         (is_number && !topic.is_empty() && topic != "__cluster_metadata").then_some((topic, number))
     });
     match parsed {

@@ -142,7 +142,7 @@ impl Log {
     ) -> Result<Arc<SealedSegment>, DiskError> {
         let offset = repair.end_offset;
         let path = self.location.segment_path(offset, FileKind::Snapshot);
-        let producers = repair.producers.by_id.iter().map(|(id, producer)| (*id, producer));
+        let producers = repair.producers.iter();
         self.dir
             .files
             .write(&path, &producer_snapshot::encode(producers))

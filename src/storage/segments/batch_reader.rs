@@ -70,7 +70,7 @@ impl HeaderReader {
         if !is_buffered {
             let read_size = (self.end - position).min(HEADER_WINDOW_BYTES as u64) as usize;
             let read = self.file.read_at(&mut self.window[..read_size], position);
-            self.window_size = read.context("read", &self.path())?;
+            self.window_size = read.with_context("read", || self.path())?;
             self.window_position = position;
         }
         let from = (position - self.window_position) as usize;
@@ -299,7 +299,7 @@ pub(crate) fn read_batch(
     let mut bytes = Vec::new();
     let read =
         segment.open_log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
-    read.context("read", &segment.path(FileKind::Log))?;
+    read.with_context("read", || segment.path(FileKind::Log))?;
     if compute_crc(&bytes) != header.crc {
         let reason = format!("the batch at byte {position}: the CRC is wrong");
         let error = DiskError::corrupt(&segment.path(FileKind::Log), reason);

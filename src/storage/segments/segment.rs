@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use super::batch_reader::{BatchLocation, HeaderReader};
 use super::segment_files::SegmentFiles;
-use crate::directory::log_dir::read_if_exists;
+use crate::directory::log_dir::read_entry;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{ActiveIndex, OffsetEntry, TimeEntry};
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::writing::producer_state::CompletedTxn;
 use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
-use ottla_base::env::Files;
+use ottla_base::env::{Dir, Files};
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// Positions in a segment are 31 bits (Kafka's `.index` format).
@@ -48,17 +48,17 @@ pub(crate) struct SegmentIndexes {
 }
 
 impl SegmentIndexes {
-    /// Reads the index files. Returns `None` if one is missing or corrupt; the caller then rebuilds
-    /// all of them.
+    /// Reads the index files of a segment of the log in `dir`. Returns `None` if one is missing or
+    /// corrupt; the caller then rebuilds all of them.
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn read(
-        files: &Files,
+        dir: &Dir,
         file: &SegmentFiles,
         size_bytes: u32,
     ) -> Result<Option<Self>, DiskError> {
-        let read = |kind| read_if_exists(files, &file.path(kind));
+        let read = |kind| read_entry(dir, &file.file_name(kind));
         let report = |kind| move || file.report_corrupt_index(kind);
         let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
         let offset_index = ActiveIndex::<OffsetEntry>::decode(&bytes);

@@ -85,8 +85,12 @@ impl SegmentFiles {
     }
 
     pub(crate) fn path(&self, kind: FileKind) -> PathBuf {
+        self.location.file_path(&self.file_name(kind))
+    }
+
+    pub(crate) fn file_name(&self, kind: FileKind) -> String {
         let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
-        self.path_with_suffix(kind, &suffix)
+        segment_file_name(self.base_offset, kind) + suffix.as_str()
     }
 
     /// The names of the index files, relative to the partition directory. Some may not exist.

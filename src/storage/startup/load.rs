@@ -11,10 +11,10 @@ use arc_swap::ArcSwap;
 use super::producer_replay::rebuild_producers;
 use super::reindex::{ReindexedSegment, rebuild_indexes};
 use super::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
-use crate::directory::log_dir::read_if_exists;
+use crate::directory::log_dir::read_entry;
 use crate::error::{DiskError, IoContext};
 use crate::formats::clean_shutdown::remove_clean_shutdown_marker;
-use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
+use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation, segment_file_name};
 use crate::segments::batch_reader::{HeaderReader, find_batch, for_each_header};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, SegmentIndexes};
@@ -23,12 +23,14 @@ use crate::writing::leader_epochs::LeaderEpochs;
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::producer_state::ProducerTable;
 use ottla_base::common::Offset;
-use ottla_base::env::OpenMode;
+use ottla_base::env::{Dir, DirEntry, OpenMode};
 
 /// The inputs for opening or creating one log.
 pub(crate) struct LogLoader {
     pub dir: Arc<LogDirContext>,
     pub location: Arc<LogLocation>,
+    /// The directory at `location`.
+    pub partition_dir: Dir,
     pub config: Arc<ArcSwap<LogConfig>>,
     /// If set, indexes and snapshots can be trusted.
     pub had_clean_shutdown: bool,
@@ -45,12 +47,12 @@ pub(crate) struct LogLoader {
 }
 
 impl LogLoader {
-    /// Opens the log in an existing directory, creating the first segment if there is none.
+    /// Opens the log in a directory with these `entries`, creating the first segment if there is none.
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
-    pub(crate) fn load(&mut self) -> Result<Log, DiskError> {
-        match self.try_load() {
+    pub(crate) fn load(&mut self, entries: Vec<DirEntry>) -> Result<Log, DiskError> {
+        match self.try_load(entries) {
             Err(error) if error.is_corruption() && self.had_clean_shutdown => {
                 // The files have changed since the clean shutdown, so fall back to recovery.
                 tracing::error!(%error, "log is corrupt despite a clean shutdown, recovering it");
@@ -58,14 +60,15 @@ impl LogLoader {
                     remove_clean_shutdown_marker(&self.dir.files, dir)?;
                 }
                 self.had_clean_shutdown = false;
-                self.try_load()
+                let dir = self.partition_dir.path();
+                self.try_load(self.dir.files.list(dir).context("list", dir)?)
             }
             result => result,
         }
     }
 
-    fn try_load(&self) -> Result<Log, DiskError> {
-        let mut listing = clean_up_and_list(&self.dir.files, &self.location)?;
+    fn try_load(&self, entries: Vec<DirEntry>) -> Result<Log, DiskError> {
+        let mut listing = clean_up_and_list(&self.dir.files, self.partition_dir.path(), entries)?;
         let set_aside = std::mem::take(&mut listing.set_aside);
         let Some(first) = listing.segments.first() else {
             let mut log = self.create_log()?;
@@ -74,7 +77,8 @@ impl LogLoader {
         };
         let mut log = self.empty_log(first.base_offset);
         log.set_aside = set_aside;
-        let epochs = if listing.has_epoch_checkpoint { read_epochs(&log)? } else { None };
+        let epochs =
+            if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
         let has_epochs = epochs.is_some();
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = log.epochs.clone();
@@ -138,7 +142,7 @@ impl LogLoader {
         let is_empty = log.end_offset == 0;
         log.dir_unsynced = is_empty;
         log.metadata_unsynced = is_empty;
-        rebuild_producers(log, &listing.snapshots, self.now_ms)
+        rebuild_producers(log, &self.partition_dir, &listing.snapshots, self.now_ms)
     }
 
     /// Opens the first `count` segments as sealed, without a scan. At least one more must follow.
@@ -202,10 +206,11 @@ impl LogLoader {
         SegmentFiles::new(self.dir.files.clone(), self.location.clone(), base_offset, cache)
     }
 
-    pub(crate) fn segment_size(&self, file: &SegmentFiles) -> Result<u32, DiskError> {
-        let path = file.path(FileKind::Log);
-        let size_bytes = self.dir.files.file_size(&path).context("stat", &path)?;
-        u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path, "larger than a segment"))
+    pub(crate) fn segment_size(&self, base_offset: Offset) -> Result<u32, DiskError> {
+        let name = segment_file_name(base_offset, FileKind::Log);
+        let path = || self.location.file_path(&name);
+        let size_bytes = self.partition_dir.file_size(&name).with_context("stat", path)?;
+        u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path(), "larger than a segment"))
     }
 
     pub(crate) fn index_interval_bytes(&self) -> u32 {
@@ -221,7 +226,7 @@ impl LogLoader {
         snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
         let file = self.segment_files(segment.base_offset);
-        let size_bytes = self.segment_size(&file)?;
+        let size_bytes = self.segment_size(file.base_offset)?;
         if !segment.is_indexed {
             let mut rebuilt = self.reindex(log, &file, size_bytes, snapshots)?.segment;
             rebuilt.size_bytes = size_bytes;
@@ -244,7 +249,7 @@ impl LogLoader {
         snapshots: &BTreeSet<Offset>,
     ) -> Result<ReindexedSegment, DiskError> {
         if log.producers.end_offset != log.end_offset || snapshots.contains(&log.end_offset) {
-            rebuild_producers(log, snapshots, self.now_ms)?;
+            rebuild_producers(log, &self.partition_dir, snapshots, self.now_ms)?;
         }
         let files = &self.dir.files;
         let interval_bytes = self.index_interval_bytes();
@@ -259,14 +264,14 @@ impl LogLoader {
         snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
         let file = self.segment_files(base_offset);
-        let size_bytes = self.segment_size(&file)?;
+        let size_bytes = self.segment_size(file.base_offset)?;
         let jitter_ms = log.random_jitter_ms();
         log.end_offset = base_offset;
         if size_bytes == 0 {
             log.active = ActiveSegment::empty(file, self.now_ms, jitter_ms);
             return Ok(());
         }
-        let indexes = SegmentIndexes::read(&self.dir.files, &file, size_bytes)?;
+        let indexes = SegmentIndexes::read(&self.partition_dir, &file, size_bytes)?;
         let indexes = indexes.filter(|indexes| is_time_index_valid(&file, size_bytes, indexes));
         log.active = match indexes {
             Some(indexes) => ActiveSegment::with_indexes(
@@ -347,10 +352,10 @@ impl LogLoader {
 }
 
 /// Reads the leader epoch checkpoint. Returns `None` if it is missing or corrupt.
-fn read_epochs(log: &Log) -> Result<Option<LeaderEpochs>, DiskError> {
-    let path = log.location.file_path(EPOCH_CHECKPOINT);
-    let Some(bytes) = read_if_exists(&log.dir.files, &path)? else { return Ok(None) };
+fn read_epochs(dir: &Dir) -> Result<Option<LeaderEpochs>, DiskError> {
+    let Some(bytes) = read_entry(dir, EPOCH_CHECKPOINT)? else { return Ok(None) };
     let epochs = LeaderEpochs::decode(&bytes).inspect_err(|error| {
+        let path = dir.path().join(EPOCH_CHECKPOINT);
         tracing::warn!(file = %path.display(), %error, "corrupt leader epochs, rebuilding them");
     });
     Ok(epochs.ok())

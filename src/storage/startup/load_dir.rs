@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
 use super::foreign_records::was_compacted;
 use super::load::LogLoader;
-use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_if_exists};
+use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_entry};
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
     CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, PURGED_FILE,
@@ -28,7 +28,7 @@ use crate::repair::gaps::remove_never_compacted;
 use crate::writing::flush::run_flush_plans;
 use crate::writing::log::{Log, LogConfig};
 use ottla_base::common::{Offset, TopicId, TopicPartition};
-use ottla_base::env::{DirEntry, Files, try_map_parallel};
+use ottla_base::env::{Dir, DirEntry, Files, try_map_parallel};
 
 /// The arguments of [`LogDir::load`].
 pub struct LoadLogsParams<'a> {
@@ -38,6 +38,7 @@ pub struct LoadLogsParams<'a> {
     pub now_ms: i64,
     /// `num.recovery.threads.per.data.dir`; with 1 the logs are opened one after another.
     pub threads: usize,
+    /// The config of a partition's topic. Logs of one topic may share the result of one call.
     pub config: &'a dyn Fn(&TopicPartition) -> Arc<ArcSwap<LogConfig>>,
 }
 
@@ -46,7 +47,8 @@ pub struct LoadedLog {
     pub partition: TopicPartition,
     /// `None` if `partition.metadata` is missing, empty or corrupt.
     pub topic_id: Option<TopicId>,
-    pub log: Log,
+    /// It is boxed because it passes through several collections on the way to its replica.
+    pub log: Box<Log>,
     /// The checkpointed high watermark, clamped to the log's offset range.
     pub high_watermark: Offset,
     /// The checkpointed high watermark itself. A power loss may have left the log shorter.
@@ -55,6 +57,8 @@ pub struct LoadedLog {
     pub is_future: bool,
     /// From here on, records that were durable are missing or have changed.
     pub damaged_from: Option<Offset>,
+    /// The recovery point according to the checkpoints, or `None` if they do not know the log.
+    checkpointed_offset: Option<Offset>,
 }
 
 /// The result of [`LogDir::load`].
@@ -71,11 +75,20 @@ pub struct LoadLogsResult {
 struct PendingLog {
     partition: TopicPartition,
     is_future: bool,
-    loader: LogLoader,
+    path: PathBuf,
+    config: Arc<ArcSwap<LogConfig>>,
+}
+
+/// What a [`PendingLog`] turns out to be.
+enum DirContent {
+    Log(LoadedLog),
+    DeletedLog(DeletedLog),
+    Other,
 }
 
 /// The content of the checkpoint files at startup.
 struct StartupCheckpoints {
+    had_clean_shutdown: bool,
     recovery_points: CheckpointOffsets,
     /// A log without a recovery point was created after the last checkpoint. This does not hold if
     /// the file was lost, or after a clean shutdown, which lists every log that was not copied in.
@@ -83,6 +96,7 @@ struct StartupCheckpoints {
     start_offsets: CheckpointOffsets,
     high_watermarks: CheckpointOffsets,
     cleaner_offsets: CheckpointOffsets,
+    purge_offsets: CheckpointOffsets,
 }
 
 impl StartupCheckpoints {
@@ -93,8 +107,13 @@ impl StartupCheckpoints {
 
     /// The partitions with committed records that are not among `logs`.
     fn vanished(&self, logs: &[LoadedLog]) -> Vec<TopicPartition> {
-        let present: BTreeSet<&TopicPartition> = logs.iter().map(|log| &log.partition).collect();
         let committed = self.high_watermarks.iter().filter(|(_, offset)| **offset > 0);
+        // Each of these logs has a row of its own, so equal counts leave no row without a log.
+        let found = logs.iter().filter(|log| !log.is_future && log.committed_offset > 0);
+        if found.count() == committed.clone().count() {
+            return Vec::new();
+        }
+        let present: BTreeSet<&TopicPartition> = logs.iter().map(|log| &log.partition).collect();
         committed.map(|(name, _)| name).filter(|name| !present.contains(*name)).cloned().collect()
     }
 }
@@ -152,54 +171,37 @@ impl LogDir {
         let had_clean_shutdown = marker.is_some();
         let checkpoints = self.read_startup_checkpoints(had_clean_shutdown)?;
         let mut deleted = Vec::new();
-        let mut pending = Vec::new();
-        let mut imported = BTreeSet::new();
+        let mut pending: Vec<PendingLog> = Vec::new();
         for (name, entry) in list_partition_dirs(&self.context.files, &self.path)? {
-            let dir = self.path.join(entry);
+            let path = self.path.join(entry);
             let (partition, is_future) = match name {
                 DirName::Partition(partition) => (partition, false),
                 DirName::Future(partition) => (partition, true),
                 DirName::Deleted => {
-                    deleted.push(DeletedLog { dir });
+                    deleted.push(DeletedLog { dir: path });
                     continue;
                 }
                 DirName::Stray | DirName::Other => continue,
             };
-            let location = Arc::new(LogLocation::new(dir));
-            if !self.contains_log(&location)? {
-                continue;
-            }
-            let mut recovery_point = checkpoints.recovery_point(&partition);
-            if !had_clean_shutdown && !self.written_by_kafka && recovery_point == Some(0) {
-                if self.was_never_flushed(&location)? {
-                    deleted.extend(self.retire_unidentified_log(&partition, &location)?);
-                    continue;
+            let (topic, config) = match pending.last() {
+                Some(last) if last.partition.topic == partition.topic => {
+                    (last.partition.topic.clone(), last.config.clone())
                 }
-                // The cleaner checkpoints a log before compacting it, so a compacted log without a
-                // row was copied in from elsewhere.
-                let is_listed = checkpoints.recovery_points.contains_key(&partition);
-                if !is_future && !is_listed && was_compacted(&self.context.files, &location.dir())?
-                {
-                    imported.insert(partition.clone());
-                    recovery_point = None;
-                }
-            }
-            let loader = LogLoader {
-                dir: self.context.clone(),
-                location,
-                config: (params.config)(&partition),
-                had_clean_shutdown,
-                recovery_point,
-                start_offset: checkpoints.start_offsets.get(&partition).copied().unwrap_or(0),
-                high_watermark: checkpoints.high_watermarks.get(&partition).copied(),
-                written_by_kafka: self.written_by_kafka,
-                is_never_compacted: false,
-                now_ms: params.now_ms,
+                _ => (partition.topic.clone(), (params.config)(&partition)),
             };
-            pending.push(PendingLog { partition, is_future, loader });
+            let partition = TopicPartition::new(topic, partition.partition);
+            pending.push(PendingLog { partition, is_future, path, config });
         }
-        let logs =
-            try_map_parallel(params.threads, pending, |log| self.load_log(log, &checkpoints))?;
+        let mut logs = Vec::with_capacity(pending.len());
+        let now_ms = params.now_ms;
+        let load = |log| self.load_partition_dir(log, &checkpoints, now_ms);
+        for content in try_map_parallel(params.threads, pending, load)? {
+            match content {
+                DirContent::Log(log) => logs.push(log),
+                DirContent::DeletedLog(log) => deleted.push(log),
+                DirContent::Other => {}
+            }
+        }
         // After a crash, the checkpoints may still list logs that were deleted on purpose.
         let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
         let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
@@ -207,20 +209,9 @@ impl LogDir {
             loaded.note_removed_segments(marker);
         }
         self.merge_damage(&mut loaded)?;
-        self.restore_purges(&mut loaded.logs)?;
-        self.correct_recovery_points(&mut loaded, |partition| {
-            checkpoints.recovery_point(partition).filter(|_| !imported.contains(partition))
-        })?;
+        self.correct_recovery_points(&mut loaded)?;
         remove_clean_shutdown_marker(&self.context.files, &self.path)?;
         Ok(loaded)
-    }
-
-    fn restore_purges(&self, logs: &mut [LoadedLog]) -> Result<(), StorageError> {
-        let offsets = self.read_checkpoint(PURGED_FILE)?;
-        for LoadedLog { partition, log, .. } in logs {
-            log.purged_below = offsets.get(partition).copied().unwrap_or(0);
-        }
-        Ok(())
     }
 
     fn read_startup_checkpoints(
@@ -234,28 +225,76 @@ impl LogDir {
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_FILE)?;
         let is_valid = self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE);
         Ok(StartupCheckpoints {
+            had_clean_shutdown,
             recovery_points,
             unlisted_logs_are_new: !had_clean_shutdown && (is_valid || is_new_dir),
             start_offsets: self.read_checkpoint(LOG_START_FILE)?,
             high_watermarks: self.read_checkpoint(HIGH_WATERMARK_FILE)?,
             cleaner_offsets: self.read_checkpoint(CLEANER_FILE)?,
+            purge_offsets: self.read_checkpoint(PURGED_FILE)?,
         })
+    }
+
+    fn load_partition_dir(
+        &self,
+        pending: PendingLog,
+        checkpoints: &StartupCheckpoints,
+        now_ms: i64,
+    ) -> Result<DirContent, StorageError> {
+        let PendingLog { partition, is_future, path, config } = pending;
+        let files = &self.context.files;
+        let (dir, entries) = files.open_dir(&path).context("list", &path)?;
+        // An unrelated directory may have a name such as `backup-2024`. An empty one counts as a
+        // log, because a crash can leave one.
+        if !entries.is_empty() && !entries.iter().any(|entry| is_log_file(&entry.name)) {
+            tracing::warn!(dir = %path.display(), "ignoring a directory that contains no log");
+            return Ok(DirContent::Other);
+        }
+        let location = Arc::new(LogLocation::new(path));
+        let had_clean_shutdown = checkpoints.had_clean_shutdown;
+        let mut recovery_point = checkpoints.recovery_point(&partition);
+        if !had_clean_shutdown && !self.written_by_kafka && recovery_point == Some(0) {
+            if was_never_flushed(&dir)? {
+                return Ok(self.retire_unidentified_log(&partition, &location)?);
+            }
+            // The cleaner checkpoints a log before compacting it, so a compacted log without a row
+            // was copied in from elsewhere.
+            let is_listed = checkpoints.recovery_points.contains_key(&partition);
+            if !is_future && !is_listed && was_compacted(files, dir.path())? {
+                recovery_point = None;
+            }
+        }
+        let loader = LogLoader {
+            dir: self.context.clone(),
+            location,
+            partition_dir: dir,
+            config,
+            had_clean_shutdown,
+            recovery_point,
+            start_offset: checkpoints.start_offsets.get(&partition).copied().unwrap_or(0),
+            high_watermark: checkpoints.high_watermarks.get(&partition).copied(),
+            written_by_kafka: self.written_by_kafka,
+            is_never_compacted: false,
+            now_ms,
+        };
+        self.load_log(partition, is_future, loader, entries, checkpoints).map(DirContent::Log)
     }
 
     fn load_log(
         &self,
-        pending: PendingLog,
+        partition: TopicPartition,
+        is_future: bool,
+        mut loader: LogLoader,
+        entries: Vec<DirEntry>,
         checkpoints: &StartupCheckpoints,
     ) -> Result<LoadedLog, StorageError> {
-        let PendingLog { partition, is_future, mut loader } = pending;
-        let (files, dir) = (&self.context.files, loader.location.dir());
-        let path = dir.join(PARTITION_METADATA);
-        let metadata = read_if_exists(files, &path)?.unwrap_or_default();
-        let topic_id = decode_topic_id(&path, &metadata);
+        let (files, dir) = (&self.context.files, &loader.partition_dir);
+        let metadata = read_entry(dir, PARTITION_METADATA)?.unwrap_or_default();
+        let topic_id = decode_topic_id(dir, &metadata);
         if metadata.trim_ascii_end().ends_with(NEVER_COMPACTED.as_bytes()) && topic_id.is_some() {
             // Kafka and earlier releases compact a log without taking that line out.
             match self.written_by_kafka || checkpoints.cleaner_offsets.contains_key(&partition) {
-                true => remove_never_compacted(files, &dir)?,
+                true => remove_never_compacted(files, dir.path())?,
                 false => loader.is_never_compacted = true,
             }
         }
@@ -263,7 +302,8 @@ impl LogDir {
         let flushed_high_watermark = if loader.had_clean_shutdown { high_watermark } else { 0 };
         let durable_offset = loader.recovery_point.unwrap_or(0).max(flushed_high_watermark);
         let was_marked_clean = loader.had_clean_shutdown;
-        let log = loader.load()?;
+        let mut log = Box::new(loader.load(entries)?);
+        log.purged_below = checkpoints.purge_offsets.get(&partition).copied().unwrap_or(0);
         let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
             // Where gaps are allowed, recovery may have kept a batch with a wrong offset.
             Some(if log.is_never_compacted { log.end_offset() } else { log.active_base_offset() })
@@ -286,6 +326,7 @@ impl LogDir {
             committed_offset,
             is_future,
             damaged_from,
+            checkpointed_offset: loader.recovery_point,
         })
     }
 
@@ -293,16 +334,11 @@ impl LogDir {
     /// below the recovery point is durable, which is wrong after truncating below it. It also
     /// treats a gap above the recovery point as lost data, which is wrong for a log compacted
     /// elsewhere.
-    fn correct_recovery_points(
-        &self,
-        loaded: &mut LoadLogsResult,
-        checkpointed: impl Fn(&TopicPartition) -> Option<Offset>,
-    ) -> Result<(), DiskError> {
+    fn correct_recovery_points(&self, loaded: &mut LoadLogsResult) -> Result<(), DiskError> {
         let mut is_lowered = false;
         let mut adopted = Vec::new();
         let mut plans = Vec::new();
-        for LoadedLog { partition, log, .. } in &mut loaded.logs {
-            let checkpointed = checkpointed(partition);
+        for LoadedLog { log, checkpointed_offset: checkpointed, .. } in &mut loaded.logs {
             is_lowered |= !loaded.had_clean_shutdown
                 && checkpointed.is_some_and(|offset| offset > log.recovery_point());
             if (self.written_by_kafka || checkpointed.is_none())
@@ -323,47 +359,22 @@ impl LogDir {
         self.write_checkpoints(loaded.logs.iter().map(row))
     }
 
-    /// Distinguishes a log from an unrelated directory with a partition-like name, such as
-    /// `backup-2024`. An empty directory counts as a log, because a crash can leave one.
-    fn contains_log(&self, location: &LogLocation) -> Result<bool, DiskError> {
-        let files = &self.context.files;
-        let dir = location.dir();
-        if files.exists(&location.file_path(PARTITION_METADATA)) {
-            return Ok(true);
-        }
-        let entries = files.list(&dir).context("list", &dir)?;
-        let is_log = entries.is_empty() || entries.iter().any(|entry| is_log_file(&entry.name));
-        if !is_log {
-            tracing::warn!(dir = %dir.display(), "ignoring a directory that contains no log");
-        }
-        Ok(is_log)
-    }
-
-    /// Returns whether a crash lost the log's topic id. The first flush also syncs the id, so such
-    /// a log holds nothing that was promised to be durable. Its topic is unknown: it may belong to
-    /// a deleted topic of the same name.
-    fn was_never_flushed(&self, location: &LogLocation) -> Result<bool, DiskError> {
-        let path = location.file_path(PARTITION_METADATA);
-        let content = read_if_exists(&self.context.files, &path)?;
-        Ok(content.is_none_or(|bytes| is_torn_partition_metadata(&bytes)))
-    }
-
     /// Deletes a log without a topic id if it is empty. Otherwise its contents cannot be attributed
     /// to any current topic, and it is renamed to a stray directory for the operator to inspect.
     fn retire_unidentified_log(
         &self,
         partition: &TopicPartition,
         location: &LogLocation,
-    ) -> Result<Option<DeletedLog>, DiskError> {
+    ) -> Result<DirContent, DiskError> {
         if !self.has_records_or_foreign_files(&location.dir())? {
-            return self.rename_to_deleted(partition, location).map(Some);
+            return self.rename_to_deleted(partition, location).map(DirContent::DeletedLog);
         }
         let to = self.rename_to_stray(partition, location)?;
         tracing::warn!(
             %partition, to = %to.display(),
             "a crash lost the topic id of an unflushed log, renamed it to a stray directory"
         );
-        Ok(None)
+        Ok(DirContent::Other)
     }
 
     pub(crate) fn has_records_or_foreign_files(&self, dir: &Path) -> Result<bool, DiskError> {
@@ -379,29 +390,35 @@ impl LogDir {
     }
 }
 
-fn decode_topic_id(path: &Path, content: &[u8]) -> Option<TopicId> {
+/// Returns whether a crash lost the log's topic id. The first flush also syncs the id, so such a log
+/// holds nothing that was promised to be durable. Its topic is unknown: it may belong to a deleted
+/// topic of the same name.
+fn was_never_flushed(dir: &Dir) -> Result<bool, DiskError> {
+    Ok(read_entry(dir, PARTITION_METADATA)?.is_none_or(|bytes| is_torn_partition_metadata(&bytes)))
+}
+
+fn decode_topic_id(dir: &Dir, content: &[u8]) -> Option<TopicId> {
     decode_partition_metadata(&String::from_utf8_lossy(content)).unwrap_or_else(|error| {
+        let path = dir.path().join(PARTITION_METADATA);
         // The id is rewritten from the metadata of the topic with this name.
         tracing::error!(file = %path.display(), %error, "ignoring a corrupt topic id");
         None
     })
 }
 
-/// Lists the current, future, deleted and stray partition directories. Symlinks to directories
-/// count, because operators use them to put logs on other disks.
+/// Returns `None` unless `entry` is a current, future, deleted or stray partition directory.
+/// Symlinks to directories count, because operators use them to put logs on other disks.
+pub(crate) fn classify_entry(files: &Files, dir: &Path, entry: &DirEntry) -> Option<DirName> {
+    let is_dir = || entry.is_dir || files.list(&dir.join(&entry.name)).is_ok();
+    Some(parse_dir(&entry.name)).filter(|name| *name != DirName::Other && is_dir())
+}
+
 pub(crate) fn list_partition_dirs(
     files: &Files,
     dir: &Path,
-) -> Result<Vec<(DirName, String)>, DiskError> {
-    let is_dir = |entry: &DirEntry| entry.is_dir || files.list(&dir.join(&entry.name)).is_ok();
-    let mut dirs = Vec::new();
-    for entry in files.list(dir).context("list", dir)? {
-        let name = parse_dir(&entry.name);
-        if name != DirName::Other && is_dir(&entry) {
-            dirs.push((name, entry.name));
-        }
-    }
-    Ok(dirs)
+) -> Result<impl Iterator<Item = (DirName, String)>, DiskError> {
+    let entries = files.list(dir).context("list", dir)?.into_iter();
+    Ok(entries.filter_map(move |entry| Some((classify_entry(files, dir, &entry)?, entry.name))))
 }
 
 #[cfg(test)]
@@ -419,7 +436,7 @@ mod tests {
         files.write(&logs.join("orders-1"), b"").unwrap();
         let partition = DirName::Partition(TopicPartition::new("orders", 0));
         assert_eq!(
-            list_partition_dirs(&files, &logs).unwrap(),
+            Vec::from_iter(list_partition_dirs(&files, &logs).unwrap()),
             [(partition, "orders-0".to_owned())]
         );
     }

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::reindex::replay_batch;
-use crate::directory::log_dir::read_if_exists;
+use crate::directory::log_dir::read_entry;
 use crate::error::{DiskError, IoContext};
-use crate::formats::file_names::FileKind;
+use crate::formats::file_names::{FileKind, segment_file_name};
 use crate::formats::producer_snapshot;
 use crate::segments::batch_reader::{HeaderReader, for_each_header};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use crate::writing::producer_state::{BATCHES_RETAINED, ProducerTable};
 use ottla_base::common::{NO_OFFSET, Offset};
+use ottla_base::env::Dir;
 
 /// How many offset index entries before a snapshot are searched for recent batches. They span at
 /// least as many batches, and at least 256 KiB at the default index interval.
@@ -22,15 +23,15 @@ const LOOKBACK_INDEX_ENTRIES: usize = 64;
 /// then replays the batches after it.
 pub(crate) fn rebuild_producers(
     log: &mut Log,
+    dir: &Dir,
     snapshots: &BTreeSet<Offset>,
     now_ms: i64,
 ) -> Result<(), DiskError> {
-    let dir = log.dir.clone();
     log.producers = ProducerTable::new(log.first_base_offset());
     for offset in snapshots.range(..=log.end_offset).rev() {
-        let path = log.location.segment_path(*offset, FileKind::Snapshot);
+        let name = segment_file_name(*offset, FileKind::Snapshot);
         // An earlier call may have removed this snapshot as corrupt.
-        let Some(bytes) = read_if_exists(&dir.files, &path)? else { continue };
+        let Some(bytes) = read_entry(dir, &name)? else { continue };
         if let Some(producers) = producer_snapshot::decode(&bytes) {
             log.producers = ProducerTable::new(*offset);
             producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
@@ -38,14 +39,15 @@ pub(crate) fn rebuild_producers(
             restore_recent_batches(log, *offset)?;
             break;
         }
+        let path = dir.path().join(name);
         tracing::warn!(file = %path.display(), "removing a corrupt producer snapshot");
-        dir.files.remove_file(&path).context("remove", &path)?;
+        log.dir.files.remove_file(&path).context("remove", &path)?;
     }
     let from = log.producers.end_offset;
-    let sealed = log.sealed.iter().filter(|s| s.next_base_offset > from);
-    let mut segments: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
-    segments.push((log.active.file.clone(), log.active.size_bytes));
     if from < log.end_offset {
+        let sealed = log.sealed.iter().filter(|s| s.next_base_offset > from);
+        let mut segments: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
+        segments.push((log.active.file.clone(), log.active.size_bytes));
         segments.iter().try_for_each(|(file, size)| replay_segment(log, file, *size, from))?;
     }
     log.producers.end_offset = log.end_offset;

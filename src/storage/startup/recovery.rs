@@ -75,7 +75,7 @@ impl LogLoader {
             files.remove_file(&path).context("remove", &path)?;
         }
         log.epochs.truncate_from_end(first);
-        rebuild_producers(log, &snapshots, self.now_ms)?;
+        rebuild_producers(log, &self.partition_dir, &snapshots, self.now_ms)?;
         for (index, base_offset) in base_offsets.iter().enumerate() {
             let tail = self.recover_segment(log, *base_offset)?;
             let Some(next) = base_offsets.get(index + 1).copied() else { break };
@@ -174,7 +174,7 @@ impl LogLoader {
             return Ok(true);
         }
         for base_offset in later {
-            if self.segment_size(&self.segment_files(*base_offset))? > 0 {
+            if self.segment_size(*base_offset)? > 0 {
                 return Ok(false);
             }
         }
@@ -192,7 +192,7 @@ impl LogLoader {
         let files = &self.dir.files;
         let segment = self.segment_files(base_offset);
         let path = segment.path(FileKind::Log);
-        if self.segment_size(&segment)? == 0 {
+        if self.segment_size(segment.base_offset)? == 0 {
             return segment.delete_now();
         }
         if let SegmentTail::Torn(label) = tail {

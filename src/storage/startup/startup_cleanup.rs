@@ -4,13 +4,13 @@
 //! `.swap` segment replaces the segments it covers, but only if all its files have that suffix:
 //! they are renamed one by one, so a remaining `.cleaned` file means the swap had not begun.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX,
-    TMP_SUFFIX, parse_segment_file,
+    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX, TMP_SUFFIX,
+    parse_segment_file, segment_file_name,
 };
 use crate::writing::set_aside::SetAsideSegment;
 use ottla_base::common::Offset;
@@ -50,26 +50,23 @@ pub(crate) struct ListedSegment {
     pub is_indexed: bool,
 }
 
-/// Cleans up the directory and lists the remaining files.
+/// Cleans up `dir`, whose entries are `listed` by name, and describes the remaining files.
 ///
 /// # Errors
 /// [`DiskError`] if a file operation fails.
 pub(crate) fn clean_up_and_list(
     files: &Files,
-    location: &LogLocation,
+    dir: &Path,
+    listed: Vec<DirEntry>,
 ) -> Result<PartitionDirListing, DiskError> {
-    let dir = location.dir();
-    let listed = files.list(&dir).context("list", &dir)?;
     let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
     let first_deleted = deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).min();
-    let mut names = remove_obsolete_files(files, &dir, listed)?;
+    let mut names = remove_obsolete_files(files, dir, listed)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
-        finish_swaps(files, &dir, &mut names)?;
+        finish_swaps(files, dir, &mut names)?;
     }
-    let mut kinds: BTreeMap<Offset, Vec<FileKind>> = BTreeMap::new();
-    for (base_offset, kind) in names.iter().filter_map(|name| parse_segment_file(name)) {
-        kinds.entry(base_offset).or_default().push(kind);
-    }
+    // Offsets have a fixed width, so the order of the names is theirs too.
+    let segment_files = Vec::from_iter(names.iter().filter_map(|name| parse_segment_file(name)));
     let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
     let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
     let mut listing = PartitionDirListing {
@@ -78,10 +75,11 @@ pub(crate) fn clean_up_and_list(
         first_deleted,
         ..Default::default()
     };
-    let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
+    let newest_snapshot = segment_files.iter().rfind(|(_, kind)| *kind == FileKind::Snapshot);
     let newest_snapshot = newest_snapshot.map(|(base_offset, _)| *base_offset);
-    for (base_offset, kinds) in kinds {
-        let has = |kind| kinds.contains(&kind);
+    for segment in segment_files.chunk_by(|a, b| a.0 == b.0) {
+        let (base_offset, _) = segment[0];
+        let has = |kind| segment.contains(&(base_offset, kind));
         let has_data = has(FileKind::Log);
         if has(FileKind::Snapshot) && (has_data || newest_snapshot == Some(base_offset)) {
             listing.snapshots.insert(base_offset);
@@ -95,9 +93,9 @@ pub(crate) fn clean_up_and_list(
             listing.first_orphan.get_or_insert(base_offset);
         }
         // Without a data file these are orphans. Only the newest snapshot is still useful.
-        for kind in kinds {
+        for &(_, kind) in segment {
             if kind != FileKind::Snapshot || newest_snapshot != Some(base_offset) {
-                remove_if_exists(files, &location.segment_path(base_offset, kind))?;
+                remove_if_exists(files, &dir.join(segment_file_name(base_offset, kind)))?;
             }
         }
     }
@@ -108,7 +106,7 @@ pub(crate) fn clean_up_and_list(
 fn remove_obsolete_files(
     files: &Files,
     dir: &Path,
-    listed: Vec<DirEntry>,
+    mut listed: Vec<DirEntry>,
 ) -> Result<Vec<String>, DiskError> {
     let base_offset = |name: &str, suffix: &str| {
         name.strip_suffix(suffix).and_then(parse_segment_file).map(|(offset, _)| offset)
@@ -118,11 +116,10 @@ fn remove_obsolete_files(
     let is_incomplete_swap = |name: &str| {
         base_offset(name, SWAP_SUFFIX).zip(first_cleaned).is_some_and(|(swap, first)| swap >= first)
     };
-    let mut names = Vec::new();
+    let mut names = Vec::with_capacity(listed.len());
     // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
-    let (cleaned, listed): (Vec<_>, Vec<_>) =
-        listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
-    for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
+    listed.sort_by_key(|entry| entry.name.ends_with(CLEANED_SUFFIX));
+    for entry in listed.into_iter().filter(|entry| !entry.is_dir) {
         let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
             .iter()
             .any(|suffix| entry.name.ends_with(suffix));

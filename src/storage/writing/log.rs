@@ -475,7 +475,7 @@ impl Log {
         }
         let offset = self.producers.end_offset;
         let path = self.location.segment_path(offset, FileKind::Snapshot);
-        let producers = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
+        let producers = self.producers.iter();
         let content = producer_snapshot::encode(producers);
         let result = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
         result.context("write", &path)?;

@@ -166,7 +166,8 @@ pub struct VerificationEntry {
 /// The producers of one log.
 #[derive(Debug, Default)]
 pub struct ProducerTable {
-    pub(crate) by_id: BTreeMap<ProducerId, ProducerEntry>,
+    /// The map makes room for eleven values at once, and most logs have a single producer.
+    pub(crate) by_id: BTreeMap<ProducerId, Box<ProducerEntry>>,
     /// The open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// The completed transactions whose markers are not below the high watermark, by first offset.
@@ -183,20 +184,19 @@ impl ProducerTable {
         Self { end_offset, snapshot_offset: end_offset, ..Self::default() }
     }
 
-    #[cfg(test)]
-    pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        self.by_id.get(&id)
+    pub(crate) fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
+        self.by_id.get(&id).map(Box::as_ref)
     }
 
     /// Iterates in order of producer id.
-    pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.by_id.iter().map(|(id, producer)| (*id, producer))
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (ProducerId, &ProducerEntry)> {
+        self.by_id.iter().map(|(id, producer)| (*id, &**producer))
     }
 
     /// Returns the original if `header` repeats one of its producer's last five batches (C001), or
     /// one of the last five before the latest change of leader.
     pub(crate) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
-        let producer = self.by_id.get(&header.producer_id)?;
+        let producer = self.get(header.producer_id)?;
         let has_same_sequences = |batch: &&BatchMetadata| {
             batch.base_sequence() == header.base_sequence
                 && batch.last_sequence == header.last_sequence()
@@ -219,7 +219,7 @@ impl ProducerTable {
     ) -> Result<(), LogClientError> {
         let producer_id = header.producer_id;
         let sent_epoch = header.producer_epoch;
-        let entry = self.by_id.get(&producer_id);
+        let entry = self.get(producer_id);
         if let Some(current) = entry.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
             return Err(LogClientError::StaleEpoch { producer_id, sent: sent_epoch, current });
         }
@@ -238,7 +238,7 @@ impl ProducerTable {
 
     /// Whether the producer has a transaction open in this log, in this epoch.
     pub fn has_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
-        let producer = self.by_id.get(&id);
+        let producer = self.get(id);
         producer.is_some_and(|entry| entry.epoch == epoch && entry.txn_first_offset.is_some())
     }
 
@@ -300,7 +300,7 @@ impl ProducerTable {
     ) -> Result<(), LogClientError> {
         let producer_id = header.producer_id;
         let sent_epoch = header.producer_epoch;
-        let Some(entry) = self.by_id.get(&producer_id) else { return Ok(()) };
+        let Some(entry) = self.get(producer_id) else { return Ok(()) };
         let requires_bump = entry.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
         let is_late = transaction_version >= 2 && sent_epoch == entry.epoch && requires_bump;
         if sent_epoch < entry.epoch || is_late {
@@ -327,7 +327,8 @@ impl ProducerTable {
         }
         let producer_id = header.producer_id;
         let epoch = header.producer_epoch;
-        let producer = self.by_id.entry(producer_id).or_insert_with(|| ProducerEntry::new(epoch));
+        let producer =
+            self.by_id.entry(producer_id).or_insert_with(|| Box::new(ProducerEntry::new(epoch)));
         if let Some(marker) = marker {
             producer.update_epoch(header.producer_epoch);
             producer.coordinator_epoch = marker.coordinator_epoch;
@@ -403,7 +404,7 @@ impl ProducerTable {
         if let Some(first_offset) = producer.txn_first_offset {
             self.ongoing.insert(first_offset, id);
         }
-        self.by_id.insert(id, producer);
+        self.by_id.insert(id, Box::new(producer));
     }
 
     /// Copies each producer's recent batches from `tail`, if both tables agree on its last batch.

@@ -226,7 +226,7 @@ impl Log {
         self.epochs.truncate_from_end(self.end_offset);
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
-        rebuild_producers(self, &snapshots, now_ms)?;
+        rebuild_producers(self, &self.dir.files.dir(self.location.dir()), &snapshots, now_ms)?;
         Ok(true)
     }
 
@@ -310,7 +310,8 @@ impl Log {
             self.active = ActiveSegment::empty(last.file.clone(), now_ms, jitter_ms);
             return Ok(());
         }
-        let indexes = SegmentIndexes::read(files, &last.file, last.size_bytes)?;
+        let indexes =
+            SegmentIndexes::read(&files.dir(self.location.dir()), &last.file, last.size_bytes)?;
         self.active = match indexes {
             Some(indexes) => {
                 let file = last.file.clone();

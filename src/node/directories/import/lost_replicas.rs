@@ -2,7 +2,7 @@
 //! directory holds a replica, so a log that cannot be found must be assumed to be on a missing
 //! disk.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 
 use uuid::Uuid;
@@ -13,12 +13,13 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_replica::is_assigned_directory;
 use ottla_storage::LogDirSummary;
 
-/// Assigns the replicas of `node` to the lost directory if their logs are in none of `dirs` and
-/// their directory is unknown. Does nothing if all registered directories are present.
+/// Assigns the replicas of `node` to the lost directory if they are not among the `logs` of `dirs`
+/// and their directory is unknown. Does nothing if all registered directories are present.
 pub fn mark_lost_replicas(
     records: &mut [MetadataRecord],
     node: BrokerId,
     dirs: &[(PathBuf, LogDirSummary)],
+    logs: &BTreeSet<TopicPartition>,
 ) {
     let registered = records.iter().find_map(|record| match record {
         MetadataRecord::RegisterBroker(broker) if broker.broker_id == node.0 => {
@@ -45,9 +46,7 @@ pub fn mark_lost_replicas(
                 let name = TopicPartition::new(&**topic, partition.partition_id);
                 partition.directories.resize(partition.replicas.len(), Uuid::nil());
                 let is_known = is_assigned_directory(partition.directories[index]);
-                if !is_known
-                    && !dirs.iter().any(|(_, inspection)| inspection.partitions.contains(&name))
-                {
+                if !is_known && !logs.contains(&name) {
                     partition.directories[index] = LOST_DIRECTORY_ID;
                 }
             }
@@ -89,10 +88,10 @@ mod tests {
         let mut records = records(log_dirs.iter().copied().map(Uuid::from_u128).collect());
         let inspection = LogDirSummary {
             directory_id: directory_id.map(Uuid::from_u128),
-            partitions: [TopicPartition::new("t", 0)].into(),
             ..LogDirSummary::default()
         };
-        mark_lost_replicas(&mut records, BrokerId(1), &[("/a".into(), inspection)]);
+        let logs = [TopicPartition::new("t", 0)].into();
+        mark_lost_replicas(&mut records, BrokerId(1), &[("/a".into(), inspection)], &logs);
         let directory = |record: &MetadataRecord| match record {
             MetadataRecord::Partition(it) => Some(it.directories.first().map_or(0, Uuid::as_u128)),
             _ => None,

@@ -1,0 +1,130 @@
+//! Directories: their entries, and their files by name.
+//!
+//! A startup reads a few small files in each of very many directories, so its time goes into system
+//! calls and into resolving paths. An open directory needs fewer of the one and none of the other.
+
+use std::fs;
+use std::io::{self, Read};
+use std::ops::ControlFlow;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
+use rustix::io::retry_on_intr;
+
+use super::files::{DirEntry, Files};
+use super::platform;
+
+/// A file up to this size is read without asking for its size first.
+const SMALL_FILE_BYTES: usize = 512;
+
+/// A directory whose files are reached by name.
+pub struct Dir {
+    files: Files,
+    path: PathBuf,
+    /// Without it, each call resolves the whole path.
+    descriptor: Option<OwnedFd>,
+}
+
+impl Files {
+    /// Refers to a directory without opening it.
+    pub fn dir(&self, path: PathBuf) -> Dir {
+        Dir { files: self.clone(), path, descriptor: None }
+    }
+
+    /// Opens a directory, and lists its entries sorted by name.
+    pub fn open_dir(&self, path: &Path) -> io::Result<(Dir, Vec<DirEntry>)> {
+        let mut entries = Vec::new();
+        let descriptor = self.scan_dir(path, &mut |entry| {
+            entries.push(entry);
+            ControlFlow::Continue(())
+        })?;
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok((Dir { descriptor, ..self.dir(path.to_owned()) }, entries))
+    }
+
+    /// Lists the entries of `dir`, sorted by name.
+    pub fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.open_dir(dir).map(|(_, entries)| entries)
+    }
+
+    /// Whether an entry of `dir` matches. This reads no further than to the first that does.
+    pub fn has_entry(&self, dir: &Path, is_match: impl Fn(&DirEntry) -> bool) -> io::Result<bool> {
+        let mut has_match = false;
+        self.scan_dir(dir, &mut |entry| {
+            has_match = is_match(&entry);
+            if has_match { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(has_match)
+    }
+
+    fn scan_dir(
+        &self,
+        path: &Path,
+        visit: &mut dyn FnMut(DirEntry) -> ControlFlow<()>,
+    ) -> io::Result<Option<OwnedFd>> {
+        let Self::Sim(sim) = self else { return platform::scan_dir(path, visit) };
+        let _ = sim.list(path)?.into_iter().try_for_each(visit);
+        Ok(None)
+    }
+}
+
+impl Dir {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads a file completely.
+    pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        let Some(dir) = &self.descriptor else { return self.files.read(&self.path.join(name)) };
+        let open = || openat(dir, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
+        let mut file = fs::File::from(retry_on_intr(open)?);
+        let mut content = Vec::with_capacity(SMALL_FILE_BYTES);
+        if (&file).take(SMALL_FILE_BYTES as u64).read_to_end(&mut content)? == SMALL_FILE_BYTES {
+            file.read_to_end(&mut content)?;
+        }
+        Ok(content)
+    }
+
+    pub fn file_size(&self, name: &str) -> io::Result<u64> {
+        match &self.descriptor {
+            Some(dir) => Ok(statat(dir, name, AtFlags::empty())?.st_size.unsigned_abs()),
+            None => self.files.file_size(&self.path.join(name)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::SimFiles;
+
+    #[test]
+    fn a_directory_shows_all_its_files_whole_whether_or_not_it_is_open() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path();
+        let sizes = 0..SMALL_FILE_BYTES + 9;
+        let name = |size: usize| format!("{size:099}");
+        let content = |size: usize| Vec::from_iter((0..size).map(|it| (it % 251) as u8));
+        for files in [Files::Real, Files::Sim(SimFiles::default())] {
+            files.create_dir_all(&path.join("inner")).unwrap();
+            let mut expected = Vec::new();
+            for size in sizes.clone() {
+                files.write(&path.join(name(size)), &content(size)).unwrap();
+                expected.push(DirEntry { name: name(size), is_dir: false });
+            }
+            expected.push(DirEntry { name: "inner".to_owned(), is_dir: true });
+            let (open, entries) = files.open_dir(path).unwrap();
+            assert_eq!(entries, expected);
+            assert!(files.has_entry(path, |entry| entry.name == name(7)).unwrap());
+            assert!(!files.has_entry(&path.join("inner"), |_| true).unwrap());
+            for dir in [open, files.dir(path.to_owned())] {
+                for size in sizes.clone() {
+                    assert_eq!(dir.read(&name(size)).unwrap(), content(size));
+                    assert_eq!(dir.file_size(&name(size)).unwrap(), size as u64);
+                }
+                assert_eq!(dir.read("other").unwrap_err().kind(), io::ErrorKind::NotFound);
+            }
+        }
+    }
+}
