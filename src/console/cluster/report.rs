@@ -17,8 +17,6 @@ use ottla_security::{AclOperation, Resource};
 const DAY_MS: i64 = 86_400_000;
 /// The same as in the alert `OttlaCertificateExpires`.
 const EXPIRY_WARNING_MS: i64 = 14 * DAY_MS;
-/// The default of `ottla.disk.reserve.bytes`, unless a tenth of the disk is less.
-const RESERVE_BYTES: u64 = 32 << 20;
 /// Lower than in the alert, because the disk of a laptop is often nine tenths full.
 const FREE_PERCENT_MIN: u64 = 5;
 
@@ -41,7 +39,7 @@ impl Query for ReportQuery {
         visit.require(AclOperation::Describe, Resource::Cluster)?;
         let broker = visit.broker();
         let dirs = broker.replicas.log_dirs.describe(Some(&HashSet::new()));
-        let disks = Vec::from_iter(dirs.into_iter().map(|dir| Disk::new(broker, dir)));
+        let disks = Vec::from_iter(dirs.into_iter().map(Disk::new));
         let listeners = visit.node.certificates.get().into_iter().flat_map(|list| list());
         let certificates = Vec::from_iter(listeners.map(|(listener, days)| {
             let left_ms = (days * DAY_MS as f64) as i64;
@@ -89,17 +87,16 @@ pub struct Disk {
 }
 
 impl Disk {
-    fn new(broker: &Broker, dir: LogDirDescription) -> Self {
+    fn new(dir: LogDirDescription) -> Self {
         let Some(online) = dir.online else { return Self { path: dir.path, ..Self::default() } };
-        let (total_bytes, reserve) =
-            (online.space.total_bytes, broker.config.load().ottla.disk_reserve_bytes);
+
         Self {
             path: dir.path,
             is_online: true,
             is_cordoned: online.is_cordoned,
-            total_bytes,
+            total_bytes: online.space.total_bytes,
             free_bytes: online.space.usable_bytes,
-            reserve_bytes: reserve.map_or(RESERVE_BYTES.min(total_bytes / 10), i64::unsigned_abs),
+            reserve_bytes: online.reserve_bytes,
         }
     }
 
@@ -184,7 +181,7 @@ mod tests {
     #[test]
     fn a_disk_is_full_when_only_its_reserve_is_left() {
         let states = [0, 32, 60, 100].map(|free_mib| {
-            let (free_bytes, reserve_bytes) = (free_mib << 20, RESERVE_BYTES);
+            let (free_bytes, reserve_bytes) = (free_mib << 20, 32 << 20);
             let disk = Disk {
                 is_online: true,
                 total_bytes: 1 << 30,
