@@ -6,7 +6,7 @@ import time
 from decimal import Decimal
 
 import fastavro
-from broker import equal, eventually
+from broker import OWN_PAGE, equal, eventually
 from setups import test
 
 # A double would round both.
@@ -127,6 +127,8 @@ def a_record_is_sent_and_sent_again(broker, tab):
     records, text = broker.read("t", 5, int(partition)), f'{{"id":\n{ODD}}}'.encode()
     equal([it.value() for it in records], [text, text, None, prefix + avro(id=ODD, price=Decimal("12.50")), b"as Java"])
     equal([it.headers() for it in records[:2]], [[("a", b"1"), ("b", b"\xff")], [("a", b"2")]])
+    tab.open("consumers?topic=_schemas").lacks("Send a record").open("send?topic=_schemas", 400).has("its own state")
+    equal(tab.page.request.post(tab.root + "send?topic=_schemas", headers=OWN_PAGE, form={"value": "x"}).status, 400)
 
 
 @test(ci="one")
