@@ -68,7 +68,7 @@ pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};
 #[cfg(any(test, feature = "testing"))]
-pub use net_links::{LinkState, SimNetwork};
+pub use net_links::{LinkState, SimNetwork, Traffic};
 #[cfg(any(test, feature = "testing"))]
 pub use net_sim::SimNet;
 pub use net_tls::TlsStream;

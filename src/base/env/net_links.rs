@@ -37,6 +37,14 @@ pub enum LinkState {
     Refusing,
 }
 
+/// What connections have carried, in both directions.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Traffic {
+    /// A message is all that one end writes before the other end writes again.
+    pub messages: u64,
+    pub bytes: u64,
+}
+
 /// The hosts and their links. Clones share the same network.
 #[derive(Clone)]
 pub struct SimNetwork {
@@ -56,12 +64,17 @@ struct NetworkState {
     connection_count: u64,
     started_at: Instant,
     trace: TraceHash,
+    traffic_by_port: BTreeMap<u16, Traffic>,
 }
 
 struct Connection {
     /// The pipes that the connecting and the accepting end write to, in this order.
     pipes: [Pipe; 2],
     is_reset: bool,
+    /// The port of the accepting end.
+    port: u16,
+    /// The index of the pipe with the latest write.
+    last_side: Option<usize>,
 }
 
 /// One direction of a connection.
@@ -107,6 +120,7 @@ impl SimNetwork {
             connection_count: 0,
             started_at: Instant::now(),
             trace: TraceHash::default(),
+            traffic_by_port: BTreeMap::new(),
         };
         Self { state: Arc::new(Mutex::new(state)), link_changes: Arc::default() }
     }
@@ -141,6 +155,11 @@ impl SimNetwork {
     /// A hash of all writes so far, with their times.
     pub fn trace(&self) -> u64 {
         self.state().trace.value()
+    }
+
+    /// The traffic of the connections to `port` of any host, since the last call.
+    pub fn take_traffic(&self, port: u16) -> Traffic {
+        self.state().traffic_by_port.remove(&port).unwrap_or_default()
     }
 
     fn change_links(&self, change: impl FnOnce(&mut NetworkState)) {
@@ -191,6 +210,14 @@ impl NetworkState {
         self.connections.get_mut(&id).expect("a connection lasts as long as one of its ends")
     }
 
+    fn count_write(&mut self, id: u64, side: usize, size_bytes: usize) {
+        let connection = self.connection(id);
+        let (port, last_side) = (connection.port, connection.last_side.replace(side));
+        let traffic = self.traffic_by_port.entry(port).or_default();
+        traffic.messages += u64::from(last_side != Some(side));
+        traffic.bytes += size_bytes as u64;
+    }
+
     fn send(&mut self, id: u64, side: usize, bytes: Bytes) {
         let Pipe { from, to, .. } = self.connection(id).pipes[side];
         let arrival = Instant::now() + self.pick_delay(from, to);
@@ -234,13 +261,14 @@ impl Uplink {
         state.connection_count += 1;
         let id = state.connection_count;
         let pipes = [Pipe::new(from, to), Pipe::new(to, from)];
-        state.connections.insert(id, Connection { pipes, is_reset: false });
+        let port = address.port();
+        state.connections.insert(id, Connection { pipes, is_reset: false, port, last_side: None });
         drop(state);
         let [client, server] = [0, 1].map(|side| {
             let end = LinkStream { network: network.clone(), id, side, arrival: None };
             Stream::Simulated(Box::new(end))
         });
-        host.enqueue_connection(address.port(), server, from)?;
+        host.enqueue_connection(port, server, from)?;
         Ok(client)
     }
 }
@@ -311,6 +339,7 @@ impl AsyncWrite for LinkStream {
         }
         let count = bytes.len().min(STREAM_BUFFER_BYTES - pipe.unread_bytes);
         if count > 0 {
+            state.count_write(self.id, self.side, count);
             state.send(self.id, self.side, Bytes::copy_from_slice(&bytes[..count]));
         }
         Poll::Ready(Ok(count))

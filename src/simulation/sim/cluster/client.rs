@@ -16,6 +16,7 @@ use super::super::connection::{decode_response, read_frame, write_request};
 use super::invariants::SharedObserver;
 use super::topology::{BROKER_PORT, NodeId, Topology, ip};
 use super::{ClusterModel, RECOVERY_TIME};
+use ottla_base::common::TopicId;
 use ottla_base::env::{Env, Instant, Stream};
 
 /// After this long without a response, the client drops the connection.
@@ -148,6 +149,19 @@ impl ClusterClient {
             "key {key} to {destination:?} is not served: {last_code:?}"
         );
         None
+    }
+
+    /// Takes the leaders of the model's topics from the newest image. In a large cluster, asking
+    /// for all metadata once for each partition would be most of the work.
+    pub fn learn_leaders(&mut self) {
+        let image = self.observer.lock().newest_image();
+        let topic_ids = Vec::from_iter(self.model().topics.existing.keys().copied());
+        for topic in topic_ids.into_iter().filter_map(|id| image.topics().by_id(TopicId(id))) {
+            for (index, partition) in &topic.partitions {
+                let destination = Destination::Leader { topic_id: topic.id.0, index: *index };
+                self.routes.extend(partition.leader.map(|leader| (destination, leader.0)));
+            }
+        }
     }
 
     async fn route(&mut self, destination: Destination) -> Option<NodeId> {

@@ -64,6 +64,7 @@ struct History {
     committed_end: Offset,
     /// By end offset.
     images: BTreeMap<Offset, Arc<Image>>,
+    keeps_only_newest_image: bool,
 }
 
 #[derive(Default)]
@@ -224,8 +225,14 @@ impl ClusterObserver {
         self.partitions.forget_history();
     }
 
-    /// Says why the checks cannot begin anew after a loss.
-    fn find_disagreement(&self) -> Option<String> {
+    /// Stops keeping and comparing each image, which costs as much as the cluster is large. The
+    /// test must call [`Self::find_disagreement`] instead.
+    pub fn keep_only_newest_image(&mut self) {
+        self.history.keeps_only_newest_image = true;
+    }
+
+    /// Names a node with other metadata than the newest, or a partition that is not whole.
+    pub fn find_disagreement(&self) -> Option<String> {
         let image = self.newest_image();
         for (node, view) in &self.processes {
             if view.images.iter().any(|side| side.current().as_ref() != Some(&image)) {
@@ -394,6 +401,10 @@ impl History {
             assert!(broker.epoch >= previous, "the epoch fell from {previous}: {broker:?}");
         }
         let first = self.images.entry(end).or_insert_with(|| image.clone());
-        assert_eq!(*first, image, "node {node} has another image");
+        if !self.keeps_only_newest_image {
+            assert_eq!(*first, image, "node {node} has another image");
+        } else if self.images.len() > 1 {
+            self.images.pop_first();
+        }
     }
 }

@@ -14,6 +14,7 @@
 //! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`,
 //!   `capacity_scenarios.rs`, `coordinator_scenarios.rs`, `disk_scenarios.rs`,
 //!   `election_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
+//! - `growth.rs`: how the work of a cluster grows with its size.
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
 //! - `shares.rs`, `registry.rs`: a share group and the schema registry among those faults.
@@ -36,6 +37,7 @@ mod disks;
 mod election_scenarios;
 mod events;
 mod faults;
+mod growth;
 mod history_scenarios;
 mod hosts;
 mod invariants;

@@ -26,6 +26,8 @@ pub struct Topology {
     pub replication: ReplicationSettings,
     /// The file system lets files reserve space.
     pub has_preallocation: bool,
+    /// The nodes are dealt out to this many racks, or have none.
+    pub rack_count: Option<i32>,
     /// Further settings of all nodes.
     pub settings: Vec<(&'static str, &'static str)>,
 }
@@ -80,6 +82,7 @@ impl Topology {
             session_timeout: SESSION_TIMEOUT,
             replication: ReplicationSettings::SINGLE,
             has_preallocation: false,
+            rack_count: None,
             settings: Vec::new(),
         }
     }
@@ -126,6 +129,10 @@ impl Topology {
     pub fn nodes(&self) -> Vec<NodeId> {
         let only_brokers = self.brokers.iter().filter(|id| !self.controllers.contains(id));
         self.controllers.iter().chain(only_brokers).copied().collect()
+    }
+
+    pub fn rack(&self, node: NodeId) -> Option<i32> {
+        self.rack_count.map(|count| node % count)
     }
 
     pub fn heartbeat_interval(&self) -> Duration {
@@ -184,6 +191,8 @@ impl Topology {
             ("replica.fetch.wait.max.ms", &replication.fetch_wait_max.as_millis().to_string()),
             ("leader.imbalance.check.interval.seconds", &imbalance_seconds.to_string()),
         ];
-        node_options(&[settings, &self.settings].concat())
+        let rack = self.rack(node).map(|rack| rack.to_string());
+        let rack = rack.as_deref().map(|rack| ("broker.rack", rack));
+        node_options(&[settings, rack.as_slice(), &self.settings].concat())
     }
 }
