@@ -67,12 +67,7 @@ pub fn load_directories(
         vanished.extend(loaded.vanished);
         let dir_index = opened.len();
         let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
-        for loaded in loaded.logs {
-            let namesakes = logs.entry(loaded.partition.clone());
-            namesakes
-                .or_insert_with(|| Vec::with_capacity(1))
-                .push(to_unclaimed(loaded, dir_index));
-        }
+        loaded.logs.into_iter().for_each(|log| add_unclaimed(&mut logs, log, dir_index));
         for log in loaded.deleted {
             dir.schedule_removal(env.clock.now(), DeletedFiles::Log(log));
         }
@@ -101,10 +96,11 @@ pub fn load_directories(
     Ok((loaded, UnclaimedLogs::new(logs, vanished, changes)))
 }
 
-fn to_unclaimed(loaded: LoadedLog, dir_index: usize) -> UnclaimedLog {
+fn add_unclaimed(logs: &mut LogsByPartition, loaded: LoadedLog, dir_index: usize) {
     let high_watermark = loaded.high_watermark.max(loaded.committed_offset);
-    let LoadedLog { topic_id, log, is_future, damaged_from, .. } = loaded;
-    UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, damaged_from }
+    let LoadedLog { partition, topic_id, log, is_future, damaged_from, .. } = loaded;
+    let log = UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, damaged_from };
+    logs.entry(partition).or_insert_with(|| Vec::with_capacity(1)).push(log);
 }
 
 /// Returns the topics that all `dirs` list as flushed under `last_epoch`, and whether one was used
