@@ -50,10 +50,12 @@ enum Step {
     FullStart,
 }
 
-const STEPS: [Step; 8] = {
+const RACK_STEPS: &[Step] = {
     use Step::*;
-    [EmptyStart, Creation, Idleness, NewTopic, RackLoss, RackReturn, Shutdown, FullStart]
+    &[EmptyStart, Creation, Idleness, NewTopic, RackLoss, RackReturn]
 };
+/// These would double the time that the largest cluster takes.
+const RESTART_STEPS: &[Step] = &[Step::Shutdown, Step::FullStart];
 
 /// What a step has changed, and the work that it took.
 #[derive(Debug)]
@@ -183,8 +185,8 @@ impl SimCluster {
     }
 }
 
-/// Takes all steps, and asserts that they need no election and keep all acknowledged records.
-fn count_steps(size: ClusterSize) -> Vec<StepCounts> {
+/// Takes the steps, and asserts that they need no election and keep all acknowledged records.
+fn count_steps(size: ClusterSize, steps: &[Step]) -> Vec<StepCounts> {
     let brokers = Vec::from_iter((1..=size.brokers).map(|number| CONTROLLERS[2] + number));
     let topology = Topology { rack_count: Some(3), ..Topology::new(&CONTROLLERS, &brokers) };
     let replicas = 3 * size.topics * size.partitions_per_topic as usize;
@@ -197,7 +199,7 @@ fn count_steps(size: ClusterSize) -> Vec<StepCounts> {
         let is_founded = |it: &SimCluster| it.observer().do_all_controllers_vote(&it.topology);
         cluster.wait_until(RECOVERY_TIME, "the quorum is founded", is_founded).await;
         let (term, mut all_counts) = (cluster.term(), Vec::new());
-        for step in STEPS {
+        for &step in steps {
             if matches!(step, Step::RackLoss | Step::RackReturn) {
                 cluster.write_to_modelled_topics(size.partitions_per_topic).await;
             }
@@ -252,8 +254,8 @@ fn assert_proportion(small: &StepCounts, large: &StepCounts) {
 }
 
 /// Compares each size with the one before it.
-fn assert_proportions(sizes: [ClusterSize; 3]) {
-    for pair in sizes.map(count_steps).windows(2) {
+fn assert_proportions(sizes: [ClusterSize; 3], steps: &[Step]) {
+    for pair in sizes.map(|size| count_steps(size, steps)).windows(2) {
         pair[0].iter().zip(&pair[1]).for_each(|(small, large)| assert_proportion(small, large));
     }
 }
@@ -261,12 +263,15 @@ fn assert_proportions(sizes: [ClusterSize; 3]) {
 #[test]
 fn work_grows_no_faster_than_what_a_step_changes() {
     let size = |brokers, topics| ClusterSize { brokers, topics, partitions_per_topic: 12 };
-    assert_proportions([size(3, 2), size(3, 8), size(6, 16)]);
+    assert_proportions(
+        [size(3, 2), size(3, 8), size(6, 16)],
+        &[RACK_STEPS, RESTART_STEPS].concat(),
+    );
 }
 
 #[test]
-#[ignore = "for long runs: it takes minutes, and 10 GB of memory"]
+#[ignore = "for long runs: it takes minutes, and 9 GB of memory"]
 fn a_hundred_brokers_with_300_000_replicas_lose_a_rack_and_recover() {
     let size = |brokers, topics| ClusterSize { brokers, topics, partitions_per_topic: 100 };
-    assert_proportions([size(12, 20), size(12, 100), size(100, 1_000)]);
+    assert_proportions([size(12, 20), size(12, 100), size(100, 1_000)], RACK_STEPS);
 }
