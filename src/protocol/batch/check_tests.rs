@@ -363,7 +363,12 @@ fn compress_in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
 
 #[test]
 fn block_boundaries_do_not_affect_records_or_errors() {
-    let mut builder = three_records(Codec::NONE);
+    let mut builder = BatchBuilder::new(0);
+    builder.push(NOW_MS, None, Some(b"1"), &[]);
+    // Blocks of 3 bytes hold no whole record, so this also compares the way of plain records, here
+    // with numbers of two bytes, with the general one.
+    builder.push(NOW_MS + 8_000, Some(&[0; 64]), Some(&[0; 64]), &[]);
+    builder.push(NOW_MS - 7, Some(b""), None, &[]);
     let header = RecordHeader { key: "name".into(), value: Some("value".into()) };
     builder.push(NOW_MS + 100_000, Some(b"key"), Some(&[7; 70]), &[header]);
     let valid = builder.build();
@@ -376,7 +381,7 @@ fn block_boundaries_do_not_affect_records_or_errors() {
         )
     };
     for index in HEADER_BYTES..valid.len() {
-        for byte in [valid[index], 0, 1, 0xfe] {
+        for byte in [valid[index], 0, 1, 2, 0x80, 0xfe] {
             let plain = patch(&valid, index, &[byte]);
             for block_bytes in [3, index - HEADER_BYTES + 1, valid.len()] {
                 let compressed = compress_in_blocks(&plain, block_bytes);

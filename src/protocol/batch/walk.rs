@@ -65,10 +65,10 @@ struct RecordWalker<'a, V> {
 
 impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
     /// Visits records until the batch ends or one cannot be read from `bytes`. Returns the number
-    /// of bytes after the last visited record. Validation spends nearly all of its time here.
+    /// of bytes after the last visited record.
     #[inline(never)]
     fn walk_slice(&mut self, bytes: &[u8]) -> (usize, Result<(), RecordParseError>) {
-        let mut source = SliceSource { bytes, position: 0 };
+        let mut source = SliceSource { bytes, position: self.walk_plain(bytes) };
         while self.next_index < self.header.records_count {
             let start = source.position;
             if let Err(error) = self.visit_record(&mut source) {
@@ -76,6 +76,29 @@ impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
             }
         }
         (bytes.len() - source.position, Ok(()))
+    }
+
+    /// Visits records for as long as they are [plain](PlainRecord), and returns their size.
+    /// Validation spends nearly all of its time here.
+    #[inline(never)]
+    fn walk_plain(&mut self, bytes: &[u8]) -> usize {
+        let BatchHeader { base_timestamp, records_count, .. } = *self.header;
+        if self.header.timestamp_type() != TimestampType::CreateTime
+            || self.record_bytes_max < PlainRecord::BYTES_MAX
+        {
+            return 0;
+        }
+        let (mut rest, mut index) = (bytes, self.next_index);
+        while index < records_count
+            && let Some(record) = PlainRecord::split_from(&mut rest)
+        {
+            let PlainRecord { timestamp_delta, offset_delta, key_size, value_size } = record;
+            let timestamp = base_timestamp.wrapping_add(timestamp_delta.into());
+            (self.visit)(RecordInfo { index, offset_delta, timestamp, key_size, value_size });
+            index += 1;
+        }
+        self.next_index = index;
+        bytes.len() - rest.len()
     }
 
     /// Walks each decompressed block as a slice. Only a record that spans blocks takes the slower
@@ -127,6 +150,60 @@ impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
         });
         self.next_index += 1;
         Ok(())
+    }
+}
+
+/// A well-formed record with a value and no headers, whose numbers take one or two bytes each and
+/// are not negative. Most small records are such, and take half the instructions this way.
+struct PlainRecord {
+    timestamp_delta: i32,
+    offset_delta: i32,
+    key_size: i32,
+    value_size: i32,
+}
+
+impl PlainRecord {
+    const BYTES_MAX: i32 = (1 << 13) - 1;
+    /// The zig-zag encoding of -1.
+    const NULL: u8 = 1;
+
+    /// Leaves `bytes` as they are unless they start with a plain record.
+    #[inline(always)]
+    fn split_from(bytes: &mut &[u8]) -> Option<Self> {
+        // One check of the bounds covers all fields up to the key.
+        let head = bytes.first_chunk::<10>()?;
+        let mut position = 0;
+        let size = Self::read_number(head, &mut position)?;
+        let (record, rest) = bytes.split_at_checked(position + size as usize)?;
+        position += 1;
+        let timestamp_delta = Self::read_number(head, &mut position)?;
+        let offset_delta = Self::read_number(head, &mut position)?;
+        let mut key_size = -1;
+        if *head.get(position)? == Self::NULL {
+            position += 1;
+        } else {
+            key_size = Self::read_number(head, &mut position)?;
+            position += key_size as usize;
+        }
+        let value_size = Self::read_number(bytes, &mut position)?;
+        if position + value_size as usize + 1 != record.len() || record.last() != Some(&0) {
+            return None;
+        }
+        *bytes = rest;
+        Some(Self { timestamp_delta, offset_delta, key_size, value_size })
+    }
+
+    /// In a zig-zag varint, the lowest bit is the sign, and a byte's highest announces another.
+    #[inline(always)]
+    fn read_number(bytes: &[u8], position: &mut usize) -> Option<i32> {
+        let raw =
+            i32::from(u16::from_le_bytes(bytes.get(*position..*position + 2)?.try_into().ok()?));
+        if raw & 0x81 == 0 {
+            *position += 1;
+            return Some((raw & 0x7f) >> 1);
+        }
+        *position += 2;
+        (raw & 0x8001 == 0).then_some((raw & 0x7f) >> 1 | (raw >> 8) << 6)
     }
 }
 
