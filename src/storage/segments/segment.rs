@@ -16,7 +16,7 @@ use crate::formats::txn_index::{self, AbortedTxn};
 use crate::writing::producer_state::CompletedTxn;
 use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
 use ottla_base::env::{Dir, Files};
-use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
+use ottla_protocol::batch::BatchHeader;
 
 /// Positions in a segment are 31 bits (Kafka's `.index` format).
 pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
@@ -84,13 +84,6 @@ fn report_if_none<T>(index: Option<T>, report: impl FnOnce()) -> Option<T> {
         report();
     }
     index
-}
-
-/// The bytes of a batch, split so that the header can be patched without copying the body.
-#[derive(Clone, Copy)]
-pub(crate) struct BatchParts<'a> {
-    pub header: &'a [u8; HEADER_BYTES],
-    pub body: &'a [u8],
 }
 
 /// The fields of a batch header that the indexes need.
@@ -185,27 +178,22 @@ impl ActiveSegment {
         self.file.base_offset
     }
 
-    /// Appends one batch to the data file and indexes it.
+    /// Writes whole batches at the end of the data file. Each becomes a part of the segment with
+    /// [`ActiveSegment::index_batch`].
     ///
     /// # Errors
     /// [`DiskError`]; nothing is appended then. A partial write is truncated, or else lies past the
     /// segment's size, where it is never read and recovery removes it.
-    pub(crate) fn append(
-        &mut self,
-        parts: BatchParts<'_>,
-        batch: &BatchBounds,
-        index_interval_bytes: u32,
-    ) -> Result<(), DiskError> {
+    pub(crate) fn write(&self, parts: &[&[u8]]) -> Result<(), DiskError> {
         let position = u64::from(self.size_bytes);
-        let size = (HEADER_BYTES + parts.body.len()) as u64;
+        let size = parts.iter().map(|part| part.len() as u64).sum::<u64>();
         ottla_base::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log must roll first");
         let file = self.file.open_log()?;
-        if let Err(source) = file.write_all_at(&[parts.header, parts.body], position) {
+        if let Err(source) = file.write_all_at(parts, position) {
             // If this fails too, the partial bytes still lie past `size_bytes`.
             drop(file.set_len(position));
             return Err(source).context("append to", &self.file.path(FileKind::Log));
         }
-        self.index_batch(batch, size as u32, index_interval_bytes);
         Ok(())
     }
 

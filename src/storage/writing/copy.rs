@@ -1,10 +1,9 @@
 //! Appending the batches of another log as they are, for followers and for future logs.
 
-use super::log::{Log, parse_txn_marker};
+use super::log::{BatchRun, Log, LogConfig, parse_txn_marker};
 use crate::error::DiskError;
-use crate::segments::segment::BatchParts;
 use ottla_base::common::LeaderEpoch;
-use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+use ottla_protocol::batch::{BatchHeader, compute_crc};
 
 impl Log {
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
@@ -77,16 +76,11 @@ impl Log {
         epoch_max: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        let config = self.config.load_full();
-        while let Ok(header) = BatchHeader::parse(batches) {
-            let Some((batch, rest)) = batches.split_at_checked(header.size_bytes()) else { break };
-            let Some((header_bytes, body)) = batch.split_first_chunk::<HEADER_BYTES>() else {
-                break;
-            };
+        let config = self.config.load();
+        while let Some((header, batch)) = whole_batches(batches).next() {
             if header.leader_epoch > epoch_max {
                 break;
             }
-            batches = rest;
             let corrupt = |log: &Self, problem: &str| {
                 let reason = format!("the copied batch at offset {} {problem}", header.base_offset);
                 Err(DiskError::corrupt(&log.location.dir(), reason))
@@ -95,6 +89,7 @@ impl Log {
                 return corrupt(self, "has a wrong CRC");
             }
             if header.last_offset() < self.end_offset {
+                batches = &batches[batch.len()..];
                 continue;
             }
             let overlaps = header.base_offset < self.end_offset;
@@ -107,10 +102,99 @@ impl Log {
             if header.base_offset > self.end_offset {
                 self.allow_gaps()?;
             }
-            let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
-            let parts = BatchParts { header: header_bytes, body };
-            self.write_batch(parts, &header, marker, now_ms, &config)?;
+            self.roll_if_due(&config, &header, now_ms)?;
+            let (run, rest) = batches.split_at(self.run_bytes(header, batches, &config, now_ms)?);
+            self.active.write(&[run])?;
+            for (header, batch) in whole_batches(run) {
+                let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
+                self.record_written(&header, marker, &config);
+            }
+            batches = rest;
         }
         Ok(())
+    }
+
+    /// How much of `batches` one write can take: the `first`, which is checked, and the intact ones
+    /// that follow it in the same epoch and segment. Most of a small write's cost is per call.
+    fn run_bytes(
+        &mut self,
+        first: BatchHeader,
+        batches: &[u8],
+        config: &LogConfig,
+        now_ms: i64,
+    ) -> Result<usize, DiskError> {
+        let mut run = BatchRun { count: 1, size_bytes: first.size_bytes() };
+        // The age of a segment is known only once it has a batch.
+        if self.active.size_bytes == 0 {
+            return Ok(run.size_bytes);
+        }
+        let mut next_offset = first.next_offset();
+        for (header, batch) in whole_batches(&batches[run.size_bytes..]) {
+            if (header.base_offset, header.leader_epoch) != (next_offset, first.leader_epoch)
+                || header.last_offset() < next_offset
+                || self.exceeds_segment(config, run, &header, now_ms)?
+                || compute_crc(batch) != header.crc
+            {
+                break;
+            }
+            run = BatchRun { count: run.count + 1, size_bytes: run.size_bytes + batch.len() };
+            next_offset = header.next_offset();
+        }
+        Ok(run.size_bytes)
+    }
+}
+
+fn whole_batches(mut bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(bytes).ok()?;
+        Some((header, bytes.split_off(..header.size_bytes())?))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{NOW, TestDisk, batch, small_config};
+
+    /// 40 batches of growing sizes and times, in four epochs.
+    fn leader_batches() -> Vec<Vec<u8>> {
+        let stored = |offset: i64| {
+            let batch = batch(&[(NOW + 10 * offset, &"v".repeat(offset as usize))]);
+            let header = batch.patched_header(offset, LeaderEpoch(offset as i32 / 11), None);
+            [&header, &batch.bytes[header.len()..]].concat()
+        };
+        (0..40).map(stored).collect()
+    }
+
+    /// Appends the `responses` of a leader of `epoch`, and reads from each offset to its segment's end.
+    fn follow(config: &LogConfig, responses: &[Vec<u8>], epoch: i32) -> Vec<bytes::Bytes> {
+        let disk = TestDisk::new(config.clone());
+        let mut log = disk.create(&disk.open().unwrap());
+        let _ =
+            responses.iter().try_for_each(|it| log.append_replicated(it, LeaderEpoch(epoch), NOW));
+        let read =
+            |offset| log.read(offset, log.end_offset(), usize::MAX, true).unwrap().read().unwrap();
+        (0..log.end_offset()).map(read).collect()
+    }
+
+    #[test]
+    fn batches_that_come_together_roll_where_single_ones_would() {
+        let batches = leader_batches();
+        let by_age = LogConfig { segment_ms: 55, ..LogConfig::default() };
+        let by_index =
+            LogConfig { segment_bytes: 1 << 20, segment_index_bytes: 48, ..small_config() };
+        for config in [small_config(), by_age, by_index] {
+            let together = follow(&config, &[batches.concat()], 3);
+            assert_eq!(together, follow(&config, &batches, 3));
+            assert!(together.len() == 40 && together[0].len() < batches.concat().len() / 2);
+        }
+    }
+
+    #[test]
+    fn a_bad_crc_or_a_later_epoch_keeps_only_the_batches_before_it() {
+        let (mut batches, config) = (leader_batches(), LogConfig::default());
+        assert_eq!(follow(&config, &[batches.concat()], 1)[0], batches[..22].concat());
+        batches[17][70] ^= 1;
+        assert_eq!(follow(&config, &[batches.concat()], 3)[0], batches[..17].concat());
     }
 }

@@ -20,7 +20,7 @@ use crate::formats::file_names::{FileKind, LogLocation};
 use crate::formats::producer_snapshot;
 use crate::segments::fd_cache::FdCache;
 use crate::segments::sealed_segment::SealedSegment;
-use crate::segments::segment::{ActiveSegment, BatchBounds, BatchParts, SEGMENT_BYTES_MAX};
+use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use ottla_base::env::{Files, OpenMode, Random};
@@ -86,6 +86,13 @@ pub struct LogAppendInfo {
     pub is_duplicate: bool,
     /// A new segment was started. The caller should flush up to its base offset.
     pub rolled: bool,
+}
+
+/// Consecutive batches that are written together.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BatchRun {
+    pub count: usize,
+    pub size_bytes: usize,
 }
 
 /// The log of one partition. Its owner guards it with the partition lock.
@@ -339,8 +346,9 @@ impl Log {
         if size_bytes > segment_bytes {
             return Err(LogClientError::BatchExceedsSegment { size_bytes, segment_bytes }.into());
         }
-        let parts = BatchParts { header: &header_bytes, body: &batch.bytes[HEADER_BYTES..] };
-        let rolled = self.write_batch(parts, &header, marker, now_ms, &config)?;
+        let rolled = self.roll_if_due(&config, &header, now_ms)?;
+        self.active.write(&[&header_bytes, &batch.bytes[HEADER_BYTES..]])?;
+        self.record_written(&header, marker, &config);
         Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
@@ -350,21 +358,33 @@ impl Log {
         })
     }
 
-    /// Writes a batch whose offsets are already assigned. Returns whether the log rolled.
-    pub(crate) fn write_batch(
+    /// Starts a new segment if the batch of `header` needs one, and returns whether it did.
+    pub(super) fn roll_if_due(
         &mut self,
-        parts: BatchParts<'_>,
-        header: &BatchHeader,
-        marker: Option<EndTxnMarker>,
-        now_ms: i64,
         config: &LogConfig,
+        header: &BatchHeader,
+        now_ms: i64,
     ) -> Result<bool, DiskError> {
-        let rolled = self.should_roll(config, HEADER_BYTES + parts.body.len(), header, now_ms)?;
-        if rolled {
+        let is_due = self.active.size_bytes > 0
+            && self.exceeds_segment(config, BatchRun::default(), header, now_ms)?;
+        if is_due {
             self.roll(now_ms)?;
         }
-        let bounds = BatchBounds::from(header);
-        self.active.append(parts, &bounds, config.index_interval_bytes)?;
+        Ok(is_due)
+    }
+
+    /// Makes the next batch in the active segment's file a part of the log.
+    pub(super) fn record_written(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndTxnMarker>,
+        config: &LogConfig,
+    ) {
+        self.active.index_batch(
+            &BatchBounds::from(header),
+            header.size_bytes() as u32,
+            config.index_interval_bytes,
+        );
         self.end_offset = header.next_offset();
         self.epochs.assign(header.leader_epoch, header.base_offset);
         self.active.write_full_index_chunks(&self.dir.files);
@@ -372,27 +392,25 @@ impl Log {
         if let Some((completed, last_stable_offset)) = self.producers.apply(header, marker) {
             self.active.index_completed_txn(&completed, last_stable_offset);
         }
-        Ok(rolled)
     }
 
     /// Applies Kafka's rules: roll when the segment or an index is full, when relative offsets
-    /// would overflow, or when the first record is too old.
-    fn should_roll(
+    /// would overflow, or when the first record is too old. `earlier` precedes the batch in the same
+    /// write, and is taken to need an index entry for each of its batches.
+    pub(super) fn exceeds_segment(
         &mut self,
         config: &LogConfig,
-        size_bytes: usize,
+        earlier: BatchRun,
         header: &BatchHeader,
         now_ms: i64,
     ) -> Result<bool, DiskError> {
         let active = &mut self.active;
-        if active.size_bytes == 0 {
-            return Ok(false);
-        }
-        let new_size_bytes = u64::from(active.size_bytes) + size_bytes as u64;
+        let new_size_bytes =
+            u64::from(active.size_bytes) + (earlier.size_bytes + header.size_bytes()) as u64;
         let index_bytes = config.segment_index_bytes as usize;
         let is_full = new_size_bytes > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
-            || active.offset_index.entries().len() >= index_bytes / 8
-            || active.time_index.entries().len() + 1 >= index_bytes / 12
+            || active.offset_index.entries().len() + earlier.count >= index_bytes / 8
+            || active.time_index.entries().len() + earlier.count + 1 >= index_bytes / 12
             || header.last_offset() - active.base_offset() > i64::from(i32::MAX);
         if is_full {
             return Ok(true);
