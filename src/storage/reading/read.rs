@@ -320,7 +320,7 @@ impl LogSlices {
         let read = |slice: &LogSlice| {
             let mut bytes = Vec::new();
             let read = handle.read_append(&mut bytes, slice.position, slice.size_bytes);
-            let read = read.context("read", &slice.file.path(FileKind::Log));
+            let read = read.with_context("read", || slice.file.path(FileKind::Log));
             read.map(|()| Bytes::from(bytes)).map_err(|error| slice.classify_error(error))
         };
         if slice.unverified.is_none() {
