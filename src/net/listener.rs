@@ -23,8 +23,6 @@ const HELD_CONNECTIONS_MAX: usize = 16;
 /// Signals connections to close, and tracks how many are still open.
 #[derive(Clone, Default)]
 pub struct ShutdownSignal {
-    /// Connections poll this between requests. Each poll of a `CancellationToken` would take a lock
-    /// that all of them share.
     is_triggered: watch::Sender<bool>,
     open_connections: TaskTracker,
 }
@@ -157,18 +155,19 @@ impl Acceptor {
     }
 }
 
-/// Fills in the advertised host for this client, if the listener chooses it per client.
+/// Fills in the advertised host for this client, if the listener chooses it per client. Each
+/// connection has its own copy, because every request counts a reference to it.
 fn listener_info_for_client(
-    info: &Arc<ListenerInfo>,
+    info: &ListenerInfo,
     stream: &Stream,
     peer: IpAddr,
     files: &Files,
 ) -> Arc<ListenerInfo> {
+    let mut info = info.clone();
     if info.host == AdvertisedHost::PerClient
         && let Some(local) = stream.local_ip()
     {
-        let host = AdvertisedHost::Chosen(choose_host(peer, local, files));
-        return Arc::new(ListenerInfo { host, ..ListenerInfo::clone(info) });
+        info.host = AdvertisedHost::Chosen(choose_host(peer, local, files));
     }
-    info.clone()
+    Arc::new(info)
 }

@@ -2,8 +2,11 @@
 //! completely received request is processed, even if the peer has disconnected since.
 //!
 //! This file starts the requests, and `polling.rs` waits for the socket and for acknowledgements.
-//! On a secured listener `login.rs` comes first. `runtime.rs` chooses the runtime.
+//! On a secured listener `login.rs` comes first. `runtime.rs` chooses the runtime, `charges.rs`
+//! accounts for the memory of a request, and `alarm.rs` watches for rare events.
 
+mod alarm;
+mod charges;
 mod login;
 mod polling;
 mod runtime;
@@ -35,12 +38,14 @@ use super::{
     CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply, RequestProgress,
     Service, ShutdownSignal,
 };
+use alarm::Alarm;
+use charges::RequestCharges;
 use ottla_base::env::{Env, Instant, Stream};
 use ottla_base::telemetry::Metrics;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::wire::ResponseChunk;
 use ottla_security::{Authorizer, Session};
-use polling::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
+use polling::{ConnectionEvent, FrameReservation, timer_at};
 
 pub use login::ListenerSecurity;
 
@@ -61,12 +66,6 @@ struct PendingReply {
     reply: Pin<Box<dyn Future<Output = Reply> + Send>>,
     /// The frame is gone, but its charge is kept so that a slow disk stops the reading.
     _frame_charge: Option<MemoryCharge>,
-}
-
-/// The memory that a running request is charged for.
-struct RequestCharges {
-    frame: MemoryCharge,
-    _decoded: MemoryCharge,
 }
 
 /// The settings and resources that connections share.
@@ -143,8 +142,8 @@ pub struct Connection<S> {
     reservation: Option<FrameReservation>,
     last_active: Instant,
     throttled_until: Option<Instant>,
-    timer: BoxedTimer,
-    shutdown_signal: BoxedTimer,
+    timer: Alarm,
+    shutdown_signal: Alarm,
     is_shutting_down: bool,
     /// The reason to report once all received requests are processed.
     disconnect_reason: DisconnectReason,
@@ -167,9 +166,9 @@ impl<S: Service> Connection<S> {
         let now = context.env.clock.now();
         let shutdown = context.shutdown.clone();
         let shutdown = async move { shutdown.triggered().await };
-        let shutdown_signal: BoxedTimer = match service.disconnection(&listener) {
-            Some(other) => Box::pin(select(Box::pin(shutdown), other).map(drop)),
-            None => Box::pin(shutdown),
+        let shutdown_signal = match service.disconnection(&listener) {
+            Some(other) => Alarm::new(select(Box::pin(shutdown), other).map(drop)),
+            None => Alarm::new(shutdown),
         };
         Self {
             observer: service.observer(&listener, peer, &stream),
@@ -245,11 +244,12 @@ impl<S: Service> Connection<S> {
             // Boxed, so that the task of every other connection does not grow by a timer.
             Box::pin(self.wait_on_probation()).await?;
         }
+        let service = self.service.clone();
         loop {
             if self.input == InputState::Draining {
                 self.drain_socket().await;
             }
-            if self.run_turn().await? {
+            if self.run_turn(&service).await? {
                 self.flush().await?;
                 self.yield_turn().await?;
                 continue;
@@ -275,24 +275,6 @@ impl<S: Service> Connection<S> {
 
     fn may_act_as_node(&self) -> bool {
         self.session.may_act_as_node(self.peer, self.context.authorizer.as_deref())
-    }
-
-    /// The part of `pool` that a large request waits for. Guests cannot fill the main one: on a
-    /// controller listener all but the nodes, and elsewhere clients without any right.
-    fn budget_in(&self, pool: &MemoryPool, key: Option<i16>, bytes: usize) -> MemoryPool {
-        let is_guest = match &self.context.authorizer {
-            None => false,
-            Some(_) if self.listener.is_controller => !self.may_act_as_node(),
-            Some(authorizer) => !authorizer.may_allow_anything(&self.session.identity(self.peer)),
-        };
-        let budget = if is_guest { pool.for_guests() } else { pool.for_request(key, bytes) };
-        let principal = self.session.principal();
-        // A share would only slow down the quorum, or clients that nothing tells apart.
-        let has_share = match self.listener.is_controller {
-            true => is_guest,
-            false => self.context.authorizer.is_some() || !principal.is_anonymous(),
-        };
-        if has_share { budget.for_principal(principal) } else { budget }
     }
 
     /// Waits for the first request, which decides whether the connection may stay.
@@ -322,7 +304,7 @@ impl<S: Service> Connection<S> {
 
     /// Starts the complete requests in the buffer. Returns true if it stopped at a limit and may
     /// have more work.
-    async fn run_turn(&mut self) -> Result<bool, DisconnectReason> {
+    async fn run_turn(&mut self, service: &S) -> Result<bool, DisconnectReason> {
         // A turn starts right after an event, so `last_active` saves a clock read.
         let turn_start = self.last_active;
         let mut started_bytes = 0;
@@ -333,7 +315,10 @@ impl<S: Service> Connection<S> {
             if started_bytes > BYTES_PER_TURN || self.has_response_backlog() {
                 return Ok(true);
             }
-            if started_bytes > 0 && self.context.env.clock.now() - turn_start >= TIME_PER_TURN {
+            if started_bytes > 0
+                && !self.inbound.is_empty()
+                && self.context.env.clock.now() - turn_start >= TIME_PER_TURN
+            {
                 return Ok(true);
             }
             let frame = match self.inbound.next_frame(self.context.limits.frame_bytes_max) {
@@ -343,15 +328,14 @@ impl<S: Service> Connection<S> {
             };
             started_bytes += frame.len();
             let reserved = self.reservation.take().and_then(FrameReservation::into_charge);
-            let charge =
-                reserved.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
+            let charges = RequestCharges::new(frame.len(), reserved);
             if self.authenticator.is_some() && self.is_reauthentication(&frame)? {
                 Box::pin(self.reauthenticate(frame)).await?;
                 continue;
             }
             let request = validate_frame(frame, self.context.limits.decoded_bytes_max)
                 .map_err(|invalid| self.reject_frame(&invalid))?;
-            self.start_request(request, charge).await?;
+            self.start_request(service, request, charges).await?;
         }
         Ok(true)
     }
@@ -393,8 +377,9 @@ impl<S: Service> Connection<S> {
 
     async fn start_request(
         &mut self,
+        service: &S,
         request: ValidatedRequest,
-        frame: MemoryCharge,
+        mut charges: RequestCharges,
     ) -> Result<(), DisconnectReason> {
         if std::mem::take(&mut self.is_first_request) {
             if request.header.client_id.as_deref().is_some_and(is_node_client_id)
@@ -413,16 +398,19 @@ impl<S: Service> Connection<S> {
         if !self.pending_acks.is_empty()
             && (!is_produce || self.pending_acks.len() >= PENDING_ACKS_MAX)
         {
+            charges.settle_frame(&self.context);
             self.finish_acks().await?;
         }
-        let decoded = self.charge_decoded(key, request.decoded_bytes).await?;
+        charges.decoded_bytes = request.decoded_bytes;
+        if request.decoded_bytes > SMALL_BYTES {
+            Box::pin(self.wait_to_decode(key, &mut charges)).await?;
+        }
         if let Some(observer) = &mut self.observer {
             observer.note_request(&request, &self.session);
         }
         let incoming = self.to_incoming(request);
-        let mut charges = Some(RequestCharges { frame, _decoded: decoded });
-        let progress = self.call_service(incoming, &mut charges).await?;
-        let frame = charges.map(|charges| charges.frame);
+        let mut charges = Some(charges);
+        let progress = self.call_service(service, incoming, &mut charges).await?;
         match progress {
             Ok(RequestProgress::Done(reply)) if self.pending_acks.is_empty() => {
                 self.enqueue_reply(reply)
@@ -435,7 +423,9 @@ impl<S: Service> Connection<S> {
                 Ok(())
             }
             Ok(RequestProgress::Deferred { reply, holds_frame_charge }) => {
-                let _frame_charge = frame.filter(|_| holds_frame_charge);
+                let _frame_charge = charges
+                    .filter(|_| holds_frame_charge)
+                    .map(|charges| charges.into_frame(&self.context));
                 self.pending_acks.push_back(PendingReply { reply, _frame_charge });
                 Ok(())
             }
@@ -460,30 +450,6 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Waits for the memory to decode a request. Earlier requests keep making progress meanwhile,
-    /// because other connections may be waiting for their memory or their disk access.
-    async fn charge_decoded(
-        &mut self,
-        key: ApiKey,
-        bytes: usize,
-    ) -> Result<MemoryCharge, DisconnectReason> {
-        if bytes <= SMALL_BYTES {
-            return Ok(self.context.decoded_memory.force_charge(bytes));
-        }
-        let memory = self.budget_in(&self.context.decoded_memory, Some(key as i16), bytes);
-        let mut charging = pin!(memory.charge(bytes));
-        loop {
-            let event = poll_fn(|cx| match charging.as_mut().poll(cx) {
-                Poll::Ready(charge) => Poll::Ready(Ok(charge)),
-                Poll::Pending => self.poll_event(cx).map(Err),
-            });
-            match event.await {
-                Ok(charge) => return Ok(charge),
-                Err(event) => self.handle_event_while_busy(event)?,
-            }
-        }
-    }
-
     /// Runs the service call while sending earlier responses and watching the socket. `charges` is
     /// released early if the request waits for other clients.
     ///
@@ -491,12 +457,12 @@ impl<S: Service> Connection<S> {
     /// poisoned partition or machine lock stops the process.
     async fn call_service(
         &mut self,
+        service: &S,
         incoming: IncomingRequest,
         charges: &mut Option<RequestCharges>,
     ) -> Result<thread::Result<RequestProgress>, DisconnectReason> {
         let key = incoming.header.key;
         self.has_sent_share_fetch |= key == ApiKey::ShareFetch;
-        let service = self.service.clone();
         let call = pin!(service.call(incoming));
         let mut call = AssertUnwindSafe(call).catch_unwind();
         loop {
@@ -511,6 +477,8 @@ impl<S: Service> Connection<S> {
                     if self.discards_responses || self.is_shutting_down || has_left {
                         return Poll::Ready(ConnectionEvent::CallAbandoned);
                     }
+                } else if let Some(charges) = charges {
+                    charges.settle(&self.context);
                 }
                 self.poll_event(cx)
             });

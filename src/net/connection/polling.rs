@@ -6,6 +6,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use super::alarm::Alarm;
 use super::{Connection, DisconnectReason, InputState, NetworkContext};
 use crate::frames::FrameBuffer;
 use crate::memory::MemoryCharge;
@@ -25,11 +26,9 @@ const ARRIVAL_GRACE: Duration = Duration::from_secs(15);
 /// How often the rate is checked after the grace period.
 const ARRIVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub type BoxedTimer = Pin<Box<dyn Future<Output = ()> + Send>>;
-
-pub fn timer_at(context: &NetworkContext, deadline: Instant) -> BoxedTimer {
+pub fn timer_at(context: &NetworkContext, deadline: Instant) -> Alarm {
     let clock = context.env.clock.clone();
-    Box::pin(async move { clock.sleep_until(deadline).await })
+    Alarm::new(async move { clock.sleep_until(deadline).await })
 }
 
 /// An event that wakes a connection.
@@ -134,7 +133,7 @@ impl<S: Service> Connection<S> {
                 if let Poll::Ready(result) = self.outbound.poll_write(&mut self.stream, cx) {
                     return Poll::Ready(ConnectionEvent::Wrote(result));
                 }
-                self.timer.as_mut().poll(cx).map(|()| ConnectionEvent::Timer)
+                self.timer.poll(cx).map(|()| ConnectionEvent::Timer)
             });
             match event.await {
                 ConnectionEvent::Timer => self.handle_timer()?,
@@ -191,10 +190,10 @@ impl<S: Service> Connection<S> {
         {
             return Poll::Ready(ConnectionEvent::Read(read));
         }
-        if self.timer.as_mut().poll(cx).is_ready() {
+        if self.timer.poll(cx).is_ready() {
             return Poll::Ready(ConnectionEvent::Timer);
         }
-        if !self.is_shutting_down && self.shutdown_signal.as_mut().poll(cx).is_ready() {
+        if !self.is_shutting_down && self.shutdown_signal.poll(cx).is_ready() {
             return Poll::Ready(ConnectionEvent::Shutdown);
         }
         Poll::Pending
