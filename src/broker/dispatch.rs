@@ -11,13 +11,14 @@ use tracing::error;
 
 use super::activity::ClientObserver;
 use super::authorization::{
-    AccessContext, AccessDecision, Authorize, InjectedError, NoRestrictions, authorize_fetch,
-    authorize_fetch_session,
+    AccessContext, AccessDecision, Authority, Authorize, InjectedError, NoRestrictions,
+    authorize_fetch, authorize_fetch_session,
 };
 use super::handlers::{self, AnyCall, Call, Handler, Serving, api_versions, fetch, produce};
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
+use ottla_base::common::ShardedArc;
 use ottla_base::env::{Instant, Stream};
 use ottla_net::{
     Acceptor, CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply,
@@ -35,20 +36,27 @@ use ottla_security::Authorizer;
 /// Serves the requests of all listeners of one role.
 pub struct Dispatcher<S = Broker> {
     pub(super) role: Arc<S>,
-    authorizer: Option<Arc<dyn Authorizer>>,
+    /// The same, for requests that keep a reference while they wait.
+    role_references: ShardedArc<S>,
+    authority: Option<ShardedArc<Authority>>,
     injected: Option<Arc<InjectedError>>,
 }
 
 impl<S: Role> Dispatcher<S> {
     /// Without an `authorizer` every request is allowed.
     pub fn new(role: Arc<S>, authorizer: Option<Arc<dyn Authorizer>>) -> Self {
-        Self { role, authorizer, injected: None }
+        let authority = authorizer.map(|authorizer| Authority::shared(role.clone(), authorizer));
+        Self { role_references: ShardedArc::new(role.clone()), role, authority, injected: None }
+    }
+
+    fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
+        self.authority.as_ref().map(|authority| &authority.authorizer)
     }
 
     /// A dispatcher for one request, whose authorization step also injects `error`.
     pub(super) fn with_injected_error(&self, error: InjectedError) -> Self {
-        let authorizer = self.authorizer.clone().or_else(|| Some(Arc::new(NoRestrictions)));
-        Self { role: self.role.clone(), authorizer, injected: Some(Arc::new(error)) }
+        let authorizer = self.authorizer().cloned().or_else(|| Some(Arc::new(NoRestrictions)));
+        Self { injected: Some(Arc::new(error)), ..Self::new(self.role.clone(), authorizer) }
     }
 
     /// The authorization step of every API: applies the API's `rule` to the request.
@@ -58,8 +66,8 @@ impl<S: Role> Dispatcher<S> {
         call: &mut Call<R>,
         rule: impl FnOnce(&mut R, AccessContext) -> AccessDecision<T>,
     ) -> AccessDecision<T> {
-        let Some(authorizer) = &self.authorizer else { return AccessDecision::allow() };
-        let access = AccessContext::new(self.role.clone(), authorizer, self.injected.clone(), call);
+        let Some(authority) = &self.authority else { return AccessDecision::allow() };
+        let access = AccessContext::new(authority.local(), self.injected.clone(), call);
         rule(&mut call.request, access)
     }
 
@@ -84,7 +92,7 @@ impl<S: Role> Dispatcher<S> {
         let Call { session, peer, .. } = call;
         session.precedes_login()
             || is_request_of_nodes(call)
-                && session.may_act_as_node(*peer, self.authorizer.as_deref())
+                && session.may_act_as_node(*peer, self.authorizer().map(Arc::as_ref))
     }
 
     /// Serves an API that has a [`Handler`].
@@ -227,7 +235,8 @@ impl Dispatcher {
         let quota = meter.charge_produce(&call, body_bytes);
         match self.authorize(&mut call, Authorize::authorize) {
             AccessDecision::Proceed(denied) => {
-                let handling = pin!(produce::handle(&self.role, &mut call, denied, quota));
+                let handling =
+                    pin!(produce::handle(&self.role_references, &mut call, denied, quota));
                 meter.excluding_waits(handling).await
             }
             AccessDecision::Deny(response) => {

@@ -2,11 +2,11 @@
 //! sampled, because reading the clock costs more than all the counting together.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
-use ottla_base::common::lock;
+use ottla_base::common::{Sharded, ShardedCounter, lock};
 use ottla_base::env::{Clock, Instant};
 use ottla_base::telemetry::{Distribution, MetricsPage, ScrapedMetric};
 use ottla_protocol::api::{self, ApiKey};
@@ -26,9 +26,9 @@ pub struct RequestCounters(Vec<ApiCounters>);
 
 #[derive(Default)]
 struct ApiCounters {
-    /// Indexed by API version.
-    versions: Vec<VersionCounters>,
-    successes: AtomicU64,
+    /// Indexed by API version. Each thread counts and samples its own requests.
+    versions: Vec<OnceLock<Sharded<VersionCounters>>>,
+    successes: ShardedCounter,
     /// The count per error code, excluding NONE.
     errors: Mutex<BTreeMap<i16, u64>>,
     samples: Mutex<RequestDistributions>,
@@ -79,7 +79,7 @@ impl Default for RequestCounters {
         let mut keys = Vec::new();
         for spec in api::supported_apis() {
             keys.resize_with(spec.key as usize, ApiCounters::default);
-            let versions = (0..=spec.max_version).map(|_| VersionCounters::default()).collect();
+            let versions = (0..=spec.max_version).map(|_| OnceLock::new()).collect();
             keys.push(ApiCounters { versions, ..ApiCounters::default() });
         }
         Self(keys)
@@ -90,7 +90,8 @@ impl RequestCounters {
     /// Counts a request of a supported version. Returns a sample if the request should be timed.
     #[inline]
     pub fn count(&self, key: ApiKey, version: i16, clock: &Clock) -> Option<RequestSample> {
-        let counters = self.0.get(key as usize)?.versions.get(version as usize)?;
+        let shards = self.0.get(key as usize)?.versions.get(version as usize)?;
+        let counters = shards.get_or_init(Sharded::default).local();
         let number = counters.requests.fetch_add(1, Relaxed) + 1;
         if number < counters.next_sample.load(Relaxed) {
             return None;
@@ -109,7 +110,7 @@ impl RequestCounters {
                 counters.count_error(code);
             }
         });
-        counters.successes.fetch_add(successes, Relaxed);
+        counters.successes.inc_by(successes);
         has_error
     }
 
@@ -171,7 +172,7 @@ impl ApiCounters {
 
     fn report_errors(&self, page: &mut MetricsPage, request: &str) {
         let errors = lock(&self.errors).clone();
-        for (code, count) in errors.into_iter().chain([(0, self.successes.load(Relaxed))]) {
+        for (code, count) in errors.into_iter().chain([(0, self.successes.get())]) {
             if let Ok(code) = ErrorCode::try_from(code) {
                 page.put_labelled(ScrapedMetric::Errors, &[code.name(), request], count);
             }
@@ -180,8 +181,9 @@ impl ApiCounters {
 
     fn report_requests(&self, page: &mut MetricsPage, request: &str, first_version: i16) {
         let mut requests = 0;
-        for (version, counters) in self.versions.iter().enumerate().skip(first_version as usize) {
-            let count = counters.requests.load(Relaxed);
+        for (version, shards) in self.versions.iter().enumerate().skip(first_version as usize) {
+            let shards = shards.get().into_iter().flat_map(Sharded::iter);
+            let count: u64 = shards.map(|counters| counters.requests.load(Relaxed)).sum();
             page.put_labelled(ScrapedMetric::Requests, &[request, &version.to_string()], count);
             requests += count;
         }

@@ -4,31 +4,41 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use prometheus::IntGauge;
-
 use super::log_dirs::LogDirectories;
 use super::partition::PartitionStats;
 use super::replicas::Replicas;
 use super::topics::TopicTable;
-use ottla_base::common::{BrokerId, Offset};
+use ottla_base::common::{BrokerId, LocalArc, Offset, ShardedArc};
 use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// How long a transaction may exceed the maximum timeout before it counts as hanging (KIP-664).
 const LATE_TRANSACTION_PADDING_MS: i64 = 5 * 60 * 1_000;
 
-/// Increments a gauge, and decrements it again when dropped.
-pub(super) struct GaugeGuard(IntGauge);
-
-impl GaugeGuard {
-    pub fn new(gauge: &IntGauge) -> Self {
-        gauge.inc();
-        Self(gauge.clone())
-    }
+/// Counts the waiting requests of one API.
+pub(super) struct DelayedRequests {
+    api: &'static str,
+    guards: ShardedArc<()>,
 }
 
-impl Drop for GaugeGuard {
-    fn drop(&mut self) {
-        self.0.dec();
+/// A request counts as waiting for as long as it holds this.
+pub(super) type GaugeGuard = LocalArc<()>;
+
+impl DelayedRequests {
+    pub fn new(api: &'static str) -> Self {
+        Self { api, guards: ShardedArc::new(Arc::new(())) }
+    }
+
+    pub fn enter(&self) -> GaugeGuard {
+        self.guards.local()
+    }
+
+    pub fn count(&self) -> usize {
+        self.guards.local_count()
+    }
+
+    pub fn report(&self, page: &mut MetricsPage) {
+        page.put_labelled(ScrapedMetric::DelayedOperations, &[self.api], self.count());
+        page.put_labelled(ScrapedMetric::PurgatorySize, &[self.api], self.count());
     }
 }
 
@@ -54,8 +64,8 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>) {
         report_partitions(topics, page);
         page.put(ScrapedMetric::FetchSessions, fetch_sessions.count());
         page.put(ScrapedMetric::FetchSessionPartitions, fetch_sessions.partition_count());
-        page.put_labelled(ScrapedMetric::PurgatorySize, &["Fetch"], reader.delayed_count());
-        page.put_labelled(ScrapedMetric::PurgatorySize, &["Produce"], writer.delayed_count());
+        reader.delayed_requests.report(page);
+        writer.delayed_requests.report(page);
         report_directories(log_dirs, page);
         replicas.shares.report(page);
     });

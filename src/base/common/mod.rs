@@ -9,6 +9,7 @@
 //! - `lock`: a mutex without poisoning.
 //! - `millis`: a duration from Kafka's milliseconds.
 //! - `secret`: values that must not be printed. `redaction`: secrets within other text.
+//! - `sharded`: counters and references that threads write without disturbing each other.
 //! - `text`: a client's text in the log.
 //! - `token_bucket`: rate limiting.
 //! - `txn_end`, `verification_guard`: transaction types that coordinators and partitions share.
@@ -26,6 +27,7 @@ mod lock;
 mod millis;
 mod redaction;
 mod secret;
+mod sharded;
 mod text;
 mod token_bucket;
 mod txn_end;
@@ -48,6 +50,7 @@ pub use lock::lock;
 pub use millis::millis;
 pub use redaction::{hide_after_name, hide_argument, hide_in_value, hide_secrets};
 pub use secret::{Secret, is_same_secret};
+pub use sharded::{LocalArc, Sharded, ShardedArc, ShardedCounter};
 pub use text::{format_java_float, quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;

@@ -13,8 +13,9 @@ use tokio::sync::Semaphore;
 
 use super::{File, Tasks, platform};
 
-/// The distance between two probes of [`File::is_cached`]; smaller than the kernel's readahead.
-const PROBE_INTERVAL_BYTES: usize = 64 << 10;
+/// The distance between two probes of [`File::is_cached`]. Each is a system call, and the kernel
+/// evicts a log in long runs, in the order in which it was written or read.
+const PROBE_INTERVAL_BYTES: usize = 512 << 10;
 /// The size of the stack buffer for prefetching. Plain reads trigger readahead in large pages;
 /// prefetching with `fadvise` uses smaller pages and costs three times the CPU.
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
@@ -118,6 +119,12 @@ impl DiskReaders {
     /// Reads `slices` into the page cache, stopping at the first I/O error.
     pub async fn prefetch(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
         self.run(move || read_into_page_cache(&slices)).await.unwrap_or(Ok(()))
+    }
+
+    /// How much a response may copy without a reservation, whose counter all threads write. Like
+    /// any other small response, that is bounded by its connection.
+    pub fn unreserved_bytes_max(&self) -> usize {
+        self.copied_bytes_max >> 10
     }
 
     /// Reserves memory for records that are copied into a response. Returns `None` if that would

@@ -1,6 +1,7 @@
 //! Storage for the counted metrics of `table.rs`, and the rendering of a scrape.
 
-use std::sync::Mutex;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prometheus::core::Collector;
@@ -11,7 +12,7 @@ use super::distribution::Distribution;
 use super::page::{FamilySection, MetricsPage};
 use super::scrape::Scrape;
 use super::table::Metrics;
-use crate::common::lock;
+use crate::common::{ShardedCounter, lock};
 
 pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
@@ -135,39 +136,47 @@ fn values_by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
 }
 
 /// A counter per topic. The broker's total, a series without a label, is summed at scrape time.
-pub struct TopicCounter {
-    by_topic: IntCounterVec,
-    /// The sum of the counts of deleted topics. A scrape holds this lock, so that it counts a topic
-    /// that is being removed exactly once.
-    removed_total: Mutex<u64>,
+#[derive(Default)]
+pub struct TopicCounter(Mutex<TopicCounts>);
+
+#[derive(Default)]
+struct TopicCounts {
+    by_topic: BTreeMap<Box<str>, Arc<ShardedCounter>>,
+    /// The sum of the counts of deleted topics.
+    removed_total: u64,
 }
 
 impl TopicCounter {
-    pub fn for_topic(&self, topic: &str) -> IntCounter {
-        self.by_topic.with_label_values(&[topic])
+    pub fn for_topic(&self, topic: &str) -> Arc<ShardedCounter> {
+        lock(&self.0).by_topic.entry(topic.into()).or_default().clone()
     }
 
     pub fn remove(&self, topic: &str) {
-        let mut removed_total = lock(&self.removed_total);
-        let counter = self.for_topic(topic);
-        if self.by_topic.remove_label_values(&[topic]).is_ok() {
-            *removed_total += counter.get();
-        }
+        let counts = &mut *lock(&self.0);
+        counts.removed_total += counts.by_topic.remove(topic).map_or(0, |counter| counter.get());
     }
 }
 
 impl MetricHandle for TopicCounter {
     fn zeroed() -> prometheus::Result<Self> {
-        Ok(Self { by_topic: MetricHandle::zeroed()?, removed_total: Mutex::default() })
+        Ok(Self::default())
     }
 
     fn render_into(&self, section: &mut FamilySection) {
-        let removed_total = lock(&self.removed_total);
-        let topics = values_by_label(&self.by_topic);
-        let total = *removed_total + topics.iter().map(|(_, count)| *count as u64).sum::<u64>();
-        drop(removed_total);
-        section.put(&[], &total);
-        topics.iter().for_each(|(topic, count)| section.put(&[topic], count));
+        let TopicCounts { by_topic, removed_total } = &*lock(&self.0);
+        let counts: Vec<u64> = by_topic.values().map(|counter| counter.get()).collect();
+        section.put(&[], &(removed_total + counts.iter().sum::<u64>()));
+        by_topic.keys().zip(&counts).for_each(|(topic, count)| section.put(&[topic], count));
+    }
+}
+
+impl MetricHandle for ShardedCounter {
+    fn zeroed() -> prometheus::Result<Self> {
+        Ok(Self::default())
+    }
+
+    fn render_into(&self, section: &mut FamilySection) {
+        section.put(&[], &self.get());
     }
 }
 

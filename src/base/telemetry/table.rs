@@ -9,6 +9,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::metrics::{LatencyHistogram, MetricHandle, ScrapeCallbacks, TopicCounter};
 use super::page::{FamilySection, MetricFamily};
+use crate::common::ShardedCounter;
 
 macro_rules! family {
     ($help:literal $kind:ident [$($label:literal)*] $name:literal) => {
@@ -160,16 +161,14 @@ counted! {
     counter fetch_sessions_evicted in IntCounter: "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total";
     /// Log directories taken offline by an I/O error.
     gauge log_dirs_offline in IntGauge: "kafka_log_logmanager_offlinelogdirectorycount";
-    /// Delayed requests: Produce waiting for acknowledgements, Fetch and ShareFetch waiting for data.
-    gauge delayed["delayedOperation"] in IntGaugeVec: "kafka_server_delayedoperationpurgatory_numdelayedoperations";
     /// Duration of log flushes, in milliseconds.
     gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
     /// Log flushes.
     counter flushes in IntCounter: "kafka_log_logflushstats_logflushrateandtimems_count_total";
     /// Bytes of record batches that this broker's followers have fetched.
-    counter replication_bytes_in in IntCounter: "kafka_server_brokertopicmetrics_replicationbytesin_total";
+    counter replication_bytes_in in ShardedCounter: "kafka_server_brokertopicmetrics_replicationbytesin_total";
     /// Bytes of record batches sent to followers.
-    counter replication_bytes_out in IntCounter: "kafka_server_brokertopicmetrics_replicationbytesout_total";
+    counter replication_bytes_out in ShardedCounter: "kafka_server_brokertopicmetrics_replicationbytesout_total";
     /// Changes of an ISR that the controller rejected or did not answer.
     counter failed_isr_updates in IntCounter: "kafka_server_replicamanager_failedisrupdates_total";
     /// Elections of a leader from the eligible leader replicas.
@@ -312,6 +311,8 @@ scraped! {
     gauge FetchSessions: "kafka_server_fetchsessioncache_numincrementalfetchsessions";
     /// Partitions in cached fetch sessions.
     gauge FetchSessionPartitions: "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached";
+    /// Delayed requests: Produce waiting for acknowledgements, Fetch and ShareFetch waiting for data.
+    gauge DelayedOperations["delayedOperation"]: "kafka_server_delayedoperationpurgatory_numdelayedoperations";
     /// Delayed requests; unlike in Kafka, completed requests are never included.
     gauge PurgatorySize["delayedOperation"]: "kafka_server_delayedoperationpurgatory_purgatorysize";
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::{AccessContext, AccessDecision};
+use super::{AccessContext, AccessDecision, Authority};
 use crate::duplicates::merge_topics;
 use ottla_base::common::TopicName;
 use ottla_protocol::StrBytes;
@@ -78,7 +78,9 @@ impl AccessContext {
         if !self.allows(operation, Resource::Cluster) {
             return Some(self);
         }
-        self.injected.is_some().then(|| Self { authorizer: Arc::new(NoRestrictions), ..self })
+        self.injected.as_ref()?;
+        let authority = Authority::shared(self.authority.role.clone(), Arc::new(NoRestrictions));
+        Some(Self { authority: authority.local(), ..self })
     }
 
     /// The context for the topics of the group `id`, in a request for several groups.

@@ -43,7 +43,7 @@ use super::Role;
 use super::activity::{Failure, RequestId};
 use super::convert::AUTHORIZED_OPERATIONS_OMITTED;
 use super::handlers::AnyCall;
-use ottla_base::common::{TopicId, TopicName};
+use ottla_base::common::{LocalArc, ShardedArc, TopicId, TopicName};
 use ottla_net::{ListenerInfo, is_node_client_id};
 use ottla_protocol::StrBytes;
 use ottla_protocol::api::ApiKey;
@@ -143,11 +143,22 @@ impl<R> Amendment<R> {
     }
 }
 
+/// What decides on the requests of one role.
+pub struct Authority {
+    role: Arc<dyn Role>,
+    pub authorizer: Arc<dyn Authorizer>,
+}
+
+impl Authority {
+    pub fn shared(role: Arc<dyn Role>, authorizer: Arc<dyn Authorizer>) -> ShardedArc<Self> {
+        ShardedArc::new(Arc::new(Self { role, authorizer }))
+    }
+}
+
 /// Checks the permissions of the client that sent one request.
 #[derive(Clone)]
 pub struct AccessContext {
-    role: Arc<dyn Role>,
-    authorizer: Arc<dyn Authorizer>,
+    authority: LocalArc<Authority>,
     injected: Option<Arc<InjectedError>>,
     client: ClientIdentity,
     request_id: RequestId,
@@ -160,14 +171,12 @@ pub struct AccessContext {
 
 impl AccessContext {
     pub fn new(
-        role: Arc<dyn Role>,
-        authorizer: &Arc<dyn Authorizer>,
+        authority: LocalArc<Authority>,
         injected: Option<Arc<InjectedError>>,
         call: &AnyCall,
     ) -> Self {
         Self {
-            role,
-            authorizer: authorizer.clone(),
+            authority,
             injected,
             client: call.session.identity(call.peer),
             request_id: RequestId::of(call),
@@ -182,7 +191,7 @@ impl AccessContext {
 
     /// Checks without logging, for a listing or for one of several permissions that suffice.
     fn allows(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
-        self.authorizer.allows(&self.client, operation, resource)
+        self.authority.authorizer.allows(&self.client, operation, resource)
     }
 
     /// The error code to respond with, or `None` if the operation is allowed. A denial is logged.
@@ -196,8 +205,9 @@ impl AccessContext {
                 ErrorCode::DelegationTokenAuthorizationFailed
             }
         };
-        let is_allowed = self.authorizer.authorize(&self.client, operation, resource, self.api);
-        if !is_allowed && let Some(activity) = self.role.activity() {
+        let is_allowed =
+            self.authority.authorizer.authorize(&self.client, operation, resource, self.api);
+        if !is_allowed && let Some(activity) = self.authority.role.activity() {
             activity.explain(self.request_id, &|| Failure::of_denial(code, operation, resource));
         }
         if is_allowed { self.injected_code(resource) } else { Some(code as i16) }
@@ -223,7 +233,7 @@ impl AccessContext {
     }
 
     fn resolve_topic_id(&self, id: Uuid) -> Option<TopicName> {
-        self.role.image().topics().by_id(TopicId(id)).map(|topic| topic.name.clone())
+        self.authority.role.image().topics().by_id(TopicId(id)).map(|topic| topic.name.clone())
     }
 
     /// Clears the bits of denied operations in an `authorized_operations` field (KIP-430). A client

@@ -103,7 +103,7 @@ pub fn authorize_fetch(
     params.partitions.retain(|FetchPartition { topic, partition, .. }| {
         position += 1;
         let error = check.error_for(topic).or_else(|| {
-            let code = check.access.injected_partition_code(|| topic.name(), *partition)?;
+            let code = check.access.injected_partition_code(|| topic.name().into(), *partition)?;
             params.max_wait = Duration::ZERO;
             Some(ReplicaClientError::Injected(code))
         });
@@ -161,9 +161,7 @@ impl FetchCheck {
                 Some(name) => self.access.denial(Read, Topic(&name)),
                 None => return Some(ReplicaClientError::UnknownTopicId),
             },
-            TopicRef::Known(_) | TopicRef::Name(_) => {
-                self.access.denial(Read, Topic(&topic.name()))
-            }
+            TopicRef::Known(_) | TopicRef::Name(_) => self.access.denial(Read, Topic(topic.name())),
         };
         denial.map(|_| ReplicaClientError::TopicAuthorizationFailed)
     }

@@ -121,7 +121,7 @@ impl Authorize for CreateDelegationTokenRequest {
 /// A listed token includes its HMAC, so whoever sees it can log in as its owner.
 impl Authorize for TokenQuery {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
-        let (image, client) = (access.role.image(), &access.client.principal);
+        let (image, client) = (access.authority.role.image(), &access.client.principal);
         let visible = image.tokens().filter(|token| {
             [&token.owner, &token.requester].contains(&client)
                 || token.renewers.contains(client)

@@ -107,7 +107,7 @@ impl Authorize for AlterShareGroupOffsetsRequest {
         }
         let denied = take_denied(&mut self.topics, |topic| {
             let error = default_error(access.denial(Read, Topic(&topic.topic_name))?);
-            let id = access.role.image().topics().id(&topic.topic_name);
+            let id = access.authority.role.image().topics().id(&topic.topic_name);
             let id = id.filter(|_| access.allows(Describe, Topic(&topic.topic_name)));
             Some(topic_result(topic, |_| error.clone()).with_topic_id(id.unwrap_or_default().0))
         });

@@ -31,7 +31,7 @@ impl Authorize for MetadataRequest {
             let topics = self.topics.as_deref().unwrap_or_default();
             return AccessDecision::Deny(metadata::invalid_request_response(topics));
         }
-        let image = access.role.image();
+        let image = access.authority.role.image();
         let denied = take_denied_metadata_topics(self, &image, &access);
         let described = take_uncreatable_topics(self, &image, &access);
         let is_all_denied = !denied.is_empty() && self.topics.as_ref().is_some_and(Vec::is_empty);
@@ -71,8 +71,8 @@ fn take_denied_metadata_topics(
             Some(error(code).with_name(None).with_topic_id(topic.topic_id))
         });
     }
-    let is_creation_enabled =
-        request.allow_auto_topic_creation && access.role.config().topics.auto_create_topics_enable;
+    let is_creation_enabled = request.allow_auto_topic_creation
+        && access.authority.role.config().topics.auto_create_topics_enable;
     let mut seen = HashSet::new();
     topics.retain(|topic| seen.insert(topic.name.clone()));
     let mut creates_topics = false;
@@ -138,7 +138,7 @@ impl Authorize for DescribeTopicPartitionsRequest {
         if lists_all {
             let to_request =
                 |name: &str| TopicRequest::default().with_name(TopicName(wire_str(name)));
-            let image = access.role.image();
+            let image = access.authority.role.image();
             let visible =
                 image.topics().names().filter(|name| access.allows(Describe, Topic(name)));
             self.topics = visible.map(|name| to_request(name)).collect();
@@ -227,7 +227,7 @@ impl Authorize for DeleteTopicsRequest {
 fn deny_deletion_by_name(name: &TopicName, access: &AccessContext) -> Option<DeletableTopicResult> {
     let code = access.denial(Describe, Topic(name)).or_else(|| {
         let code = access.denial(Delete, Topic(name))?;
-        let exists = access.role.image().topic(name).is_some();
+        let exists = access.authority.role.image().topic(name).is_some();
         Some(if exists { code } else { ErrorCode::UnknownTopicOrPartition as i16 })
     })?;
     Some(deletion_error(code).with_name(Some(name.clone())))

@@ -18,7 +18,7 @@ impl Authorize for InitProducerIdRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         let code = match &self.transactional_id {
             Some(id) => access.denial(Write, TransactionalId(id)),
-            None if access.authorizer.allows_writing_any_topic(&access.client) => {
+            None if access.authority.authorizer.allows_writing_any_topic(&access.client) => {
                 access.injected_code(Cluster)
             }
             None => access.denial(IdempotentWrite, Cluster),
@@ -51,7 +51,7 @@ impl Authorize for AddPartitionsToTxnRequest {
         if denied.is_empty() {
             return AccessDecision::allow();
         }
-        let image = access.role.image();
+        let image = access.authority.role.image();
         let results = add_partitions_to_txn::topic_results(topics, |partition| {
             if let Some(code) = denied.get(&*partition.topic) {
                 return code_from_number(*code);

@@ -139,7 +139,7 @@ fn to_reader(broker: &Broker, request: &FetchRequest, version: i16) -> FetchRead
             return FetchReader::Repair;
         }
         let id = BrokerId(request.replica_id.max(request.replica_state.replica_id));
-        let registration = broker.image().broker(id).cloned();
+        let registration = broker.applied_metadata.borrow_image().broker(id).cloned();
         let registration =
             registration.filter(|it| it.epoch == request.replica_state.replica_epoch);
         let now = broker.env.clock.now();
@@ -264,7 +264,7 @@ fn to_response(
         let FetchedPartition { topic, partition, result } = fetched;
         if !last.as_ref().is_some_and(|last| last.is_same(&topic)) {
             responses.push(FetchableTopicResponse {
-                topic: wire_str(&topic.name()),
+                topic: wire_str(topic.name()),
                 topic_id: topic.id().0,
                 partitions: Vec::new(),
             });

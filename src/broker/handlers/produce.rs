@@ -18,7 +18,7 @@ use crate::throttling::mute_after;
 use crate::transactions::enrollment::{
     EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
 };
-use ottla_base::common::{NO_OFFSET, TopicId, VerificationGuard, millis};
+use ottla_base::common::{LocalArc, NO_OFFSET, ShardedArc, TopicId, VerificationGuard, millis};
 use ottla_coordinator::txn::ProducerIdAndEpoch;
 use ottla_net::{CloseReason, Reply, RequestProgress};
 use ottla_protocol::StrBytes;
@@ -50,7 +50,7 @@ pub struct ProduceQuota {
 /// Appends the request's batches. `denied` adds the errors of the topics that authorization
 /// removed, and is empty if there are none.
 pub async fn handle(
-    broker: &Arc<Broker>,
+    broker: &ShardedArc<Broker>,
     call: &mut Call<ProduceRequest>,
     denied: Amendment<ProduceResponse>,
     quota: ProduceQuota,
@@ -80,7 +80,7 @@ pub async fn handle(
             RequestProgress::Done(reply)
         }
         ProduceResult::Delayed(delayed) => {
-            let broker = broker.clone();
+            let broker = broker.local();
             let mut call = call.detach();
             let holds_frame_charge = delayed.is_waiting_for_flush();
             release_frame(&mut call);
@@ -218,7 +218,7 @@ fn find_topic(
     broker: &Broker,
     data: &TopicProduceData,
     version: i16,
-) -> Result<Arc<ottla_replica::Topic>, ReplicaError> {
+) -> Result<LocalArc<ottla_replica::Topic>, ReplicaError> {
     if version >= 13 {
         let topic = broker.replicas.topics.by_id(TopicId(data.topic_id));
         topic.ok_or_else(|| ReplicaClientError::UnknownTopicId.into())

@@ -90,8 +90,8 @@ impl ObservedCall {
         let cached = broker.replicas.fetch_sessions.partitions_of(fetch.session_id);
         let implied = cached.into_iter().filter_map(|cached| {
             let name = cached.topic.name();
-            (!excluded.contains(&(&*name, cached.partition))).then(|| Item {
-                topic: Some(name).filter(|name| !name.is_empty()),
+            (!excluded.contains(&(name, cached.partition))).then(|| Item {
+                topic: (!name.is_empty()).then(|| name.into()),
                 partition: Some(cached.partition),
                 offset: Some(cached.fetch_offset),
                 ..Item::default()

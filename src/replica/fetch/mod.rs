@@ -22,9 +22,8 @@ mod session;
 
 use std::sync::Arc;
 
-use prometheus::IntGauge;
-
 use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::gauges::DelayedRequests;
 use crate::log_dirs::LogDirectories;
 use crate::memory::ReplicaMemoryLimits;
 use crate::partition::Partition;
@@ -53,7 +52,7 @@ pub struct ReplicaReader {
     disk_readers: Arc<DiskReaders>,
     /// `fetch.max.bytes`
     fetch_bytes_max: i32,
-    delayed_requests: IntGauge,
+    pub(super) delayed_requests: DelayedRequests,
     isr_manager: Arc<IsrManager>,
     pub leader_throttle: ReplicationThrottle,
 }
@@ -80,15 +79,10 @@ impl ReplicaReader {
             log_dirs: log_dirs.clone(),
             disk_readers: DiskReaders::new(env.tasks.clone(), memory.copied_bytes),
             fetch_bytes_max,
-            delayed_requests: metrics.delayed.with_label_values(&["Fetch"]),
+            delayed_requests: DelayedRequests::new("Fetch"),
             isr_manager: isr_manager.clone(),
             leader_throttle: ReplicationThrottle::new(&env.clock),
         }
-    }
-
-    /// The number of fetches that are waiting for records.
-    pub(super) fn delayed_count(&self) -> i64 {
-        self.delayed_requests.get()
     }
 
     /// Handles a failure to read records that [`ReplicaReader::fetch`] had located.
@@ -98,7 +92,7 @@ impl ReplicaReader {
         if matches!(&fetched.topic, TopicRef::Known(topic) if topic.is_deleted()) {
             return ReplicaError::unknown_partition();
         }
-        match self.topics.partition(&fetched.topic.name(), fetched.partition) {
+        match self.topics.partition(fetched.topic.name(), fetched.partition) {
             Some(partition) => self.handle_read_error(&partition, error),
             None => ReplicaError::from_read_error(&error),
         }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::ReplicaReader;
 use super::parking::ParkedPartitions;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::gauges::GaugeGuard;
 use crate::partition::{
     FetchReader, FetchWaiter, FollowerFetch, IsolationLevel, LogReadInfo, Partition,
     PartitionReadParams, retry_if_segment_deleted,
@@ -194,7 +193,7 @@ impl ReplicaReader {
     }
 
     async fn wait_for_data(&self, params: &mut FetchParams, deadline: Instant) -> FetchResult {
-        let _gauge_guard = GaugeGuard::new(&self.delayed_requests);
+        let _gauge_guard = self.delayed_requests.enter();
         let mut waiter =
             params.parked.as_ref().map_or_else(FetchWaiter::default, ParkedPartitions::waiter);
         // Plan again to register the waiter. Records may have arrived since the first pass.

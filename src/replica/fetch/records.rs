@@ -121,10 +121,15 @@ fn copy_if_small(
     if size_bytes < SENDFILE_BYTES_MIN
         && size_bytes <= *copy_budget
         && (!is_cold || slice.is_cached() == Some(true))
-        && let Some(reservation) = readers.try_reserve(size_bytes)
     {
-        *copy_budget -= size_bytes;
-        return Ok(ResponseRecords::InMemory(reservation.attach(slices.read()?)));
+        if COPIED_BYTES_MAX - *copy_budget + size_bytes <= readers.unreserved_bytes_max() {
+            *copy_budget -= size_bytes;
+            return slices.read().map(ResponseRecords::InMemory);
+        }
+        if let Some(reservation) = readers.try_reserve(size_bytes) {
+            *copy_budget -= size_bytes;
+            return Ok(ResponseRecords::InMemory(reservation.attach(slices.read()?)));
+        }
     }
     Ok(ResponseRecords::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
 }

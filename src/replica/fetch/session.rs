@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
@@ -105,7 +106,7 @@ type PartitionKey = (TopicKey, i32);
 fn partition_key(topic: &TopicRef, partition: i32, by_topic_id: bool) -> PartitionKey {
     match by_topic_id {
         true => (TopicKey::Id(topic.id()), partition),
-        false => (TopicKey::Name(topic.name()), partition),
+        false => (TopicKey::Name(topic.name().into()), partition),
     }
 }
 
@@ -236,7 +237,10 @@ pub struct FetchSessionCache {
     random: Random,
     hasher: ahash::RandomState,
     evicted: IntCounter,
-    by_id: Mutex<HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>>,
+    /// A fetch in an existing session finds it without a lock.
+    by_id: ArcSwap<SessionsById>,
+    /// Held while `by_id` is changed. It is taken before the lock of any session.
+    change_lock: Mutex<()>,
 }
 
 impl FetchSessionCache {
@@ -244,8 +248,8 @@ impl FetchSessionCache {
     pub fn new(slots: usize, random: Random, evicted: IntCounter) -> Self {
         let seeds = [random.next_u64(), random.next_u64(), random.next_u64(), random.next_u64()];
         let hasher = ahash::RandomState::with_seeds(seeds[0], seeds[1], seeds[2], seeds[3]);
-        let by_id = Mutex::new(HashMap::with_hasher(hasher.clone()));
-        Self { slots, partitions_max: None, random, hasher, evicted, by_id }
+        let (by_id, change_lock) = Default::default();
+        Self { slots, partitions_max: None, random, hasher, evicted, by_id, change_lock }
     }
 
     /// Limits the total number of cached partitions. Beyond it, clients fetch without a session.
@@ -254,34 +258,46 @@ impl FetchSessionCache {
         Self { partitions_max, ..self }
     }
 
+    fn change<R>(&self, edit: impl FnOnce(&mut SessionsById) -> R) -> R {
+        let _guard = lock(&self.change_lock);
+        let mut by_id = SessionsById::clone(&self.by_id.load());
+        let result = edit(&mut by_id);
+        self.by_id.store(Arc::new(by_id));
+        result
+    }
+
+    fn find(&self, id: i32) -> Option<Arc<Mutex<FetchSession>>> {
+        self.by_id.load().get(&id).cloned()
+    }
+
     /// Returns whether `count` more partitions fit, after evicting stale sessions if necessary.
     fn reserve_partitions(&self, by_id: &mut SessionsById, count: usize, now: Instant) -> bool {
         let Some(max) = self.partitions_max else { return true };
         if count_partitions(by_id) + count <= max {
             return true;
         }
-        let stale = by_id.extract_if(|_, session| lock(session).last_used + EVICTION_AGE < now);
-        self.evicted.inc_by(stale.count() as u64);
+        let stale_count = remove_if(by_id, |session| session.last_used + EVICTION_AGE < now);
+        self.evicted.inc_by(stale_count as u64);
         count_partitions(by_id) + count <= max
     }
 
     pub(crate) fn drop_consumer_sessions(&self) {
-        lock(&self.by_id).retain(|_, session| lock(session).privileged);
+        self.change(|by_id| remove_if(by_id, |session| !session.privileged));
     }
 
     /// The number of sessions.
     pub fn count(&self) -> usize {
-        lock(&self.by_id).len()
+        self.by_id.load().len()
     }
 
     /// The number of partitions in all sessions.
     pub fn partition_count(&self) -> usize {
-        count_partitions(&lock(&self.by_id))
+        count_partitions(&self.by_id.load())
     }
 
     /// The partitions of a consumer's session, which are none if it does not exist.
     pub fn partitions_of(&self, id: i32) -> Vec<FetchPartition> {
-        let Some(session) = lock(&self.by_id).get(&id).cloned() else { return Vec::new() };
+        let Some(session) = self.find(id) else { return Vec::new() };
         lock(&session).partitions.values().map(|cached| cached.request.clone()).collect()
     }
 
@@ -314,8 +330,7 @@ impl FetchSessionCache {
             let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
             return Ok(FetchContext { partitions, parked: None, ticket: SessionTicket(kind) });
         }
-        let mut by_id = lock(&self.by_id);
-        let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
+        let shared = self.find(id).ok_or(FetchSessionError::NotFound { id })?;
         let mut session = lock(&shared);
         if session.owner != *owner {
             return Err(FetchSessionError::NotFound { id });
@@ -333,8 +348,8 @@ impl FetchSessionCache {
             session.forget(&partition_key(topic, *partition, by_topic_id));
         }
         if session.size() == 0 {
-            by_id.remove(&id);
             drop(session);
+            self.close(id, owner);
             // As in Kafka, partitions that one request both adds and forgets are still served.
             let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
             let ticket = SessionTicket(FetchKind::Sessionless);
@@ -348,8 +363,8 @@ impl FetchSessionCache {
         let partitions: Vec<_> =
             session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
-        if has_grown && !self.reserve_partitions(&mut by_id, 0, now) {
-            by_id.remove(&id);
+        if has_grown && !self.change(|by_id| self.reserve_partitions(by_id, 0, now)) {
+            self.close(id, owner);
             self.evicted.inc();
             return Err(FetchSessionError::NotFound { id });
         }
@@ -372,7 +387,9 @@ impl FetchSessionCache {
     ) -> Result<i32, FetchSessionError> {
         match ticket.0 {
             FetchKind::Sessionless => Ok(NO_SESSION),
-            FetchKind::Full(new) => Ok(self.create(new, requested, &result.partitions, now)),
+            FetchKind::Full(new) => {
+                Ok(self.change(|by_id| self.create(by_id, new, requested, &result.partitions, now)))
+            }
             FetchKind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
@@ -387,28 +404,27 @@ impl FetchSessionCache {
     }
 
     fn close(&self, id: i32, owner: &Arc<str>) {
-        let mut by_id = lock(&self.by_id);
-        if by_id.get(&id).is_some_and(|session| lock(session).owner == *owner) {
-            by_id.remove(&id);
+        if self.find(id).is_some_and(|session| lock(&session).owner == *owner) {
+            self.change(|by_id| by_id.remove(&id));
         }
     }
 
     fn create(
         &self,
+        by_id: &mut SessionsById,
         new: NewSession,
         requested: Vec<FetchPartition>,
         fetched: &[FetchedPartition],
         now: Instant,
     ) -> i32 {
         let NewSession { owner, by_topic_id, privileged } = new;
-        let mut by_id = lock(&self.by_id);
-        if !self.reserve_partitions(&mut by_id, requested.len(), now) {
+        if !self.reserve_partitions(by_id, requested.len(), now) {
             return NO_SESSION;
         }
         if by_id.len() >= self.slots {
             // Anybody can name partitions, so only those that the client may read give weight.
             let size = fetched.iter().filter(|it| !is_denied(it)).count();
-            if !evict(&mut by_id, privileged, size, now) {
+            if !evict(by_id, privileged, size, now) {
                 return NO_SESSION;
             }
             self.evicted.inc();
@@ -493,7 +509,14 @@ fn retain_changed(session: &mut FetchSession, partitions: &mut Vec<FetchedPartit
     with_records.into_iter().for_each(|position| session.move_to_back(position));
 }
 
-type SessionsById = HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>;
+type SessionsById = imbl::OrdMap<i32, Arc<Mutex<FetchSession>>>;
+
+/// Returns how many sessions were removed.
+fn remove_if(by_id: &mut SessionsById, is_unwanted: impl Fn(&FetchSession) -> bool) -> usize {
+    let unwanted = by_id.iter().filter(|(_, session)| is_unwanted(&lock(session)));
+    let ids: Vec<i32> = unwanted.map(|(id, _)| *id).collect();
+    ids.iter().filter_map(|id| by_id.remove(id)).count()
+}
 
 fn count_partitions(by_id: &SessionsById) -> usize {
     by_id.values().map(|session| lock(session).size()).sum()

@@ -133,7 +133,7 @@ impl AckTracker {
             replication_deadline: clock.deadline_in(timeout),
             flush_deadline: clock.deadline_in(timeout.max(FLUSH_TIMEOUT_MIN)),
             clock,
-            _gauge_guard: GaugeGuard::new(&writer.delayed_requests),
+            _gauge_guard: writer.delayed_requests.enter(),
         })
     }
 }

@@ -15,7 +15,7 @@ use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::memory::ReplicaMemoryLimits;
 use crate::partition::{AppendParams, AppendSource, Partition, RequiredAcks};
 use crate::topics::Topic;
-use ottla_base::common::{NO_OFFSET, VerificationGuard, lock};
+use ottla_base::common::{LocalArc, NO_OFFSET, VerificationGuard, lock};
 use ottla_config::{CompressionType, TimestampType, TopicConfig};
 use ottla_protocol::batch::{
     self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
@@ -40,7 +40,7 @@ pub struct ProduceParams {
 /// The records that a Produce request carries for one partition.
 pub struct PartitionAppend {
     /// The resolved topic, or the error to return for this partition.
-    pub topic: Result<Arc<Topic>, ReplicaError>,
+    pub topic: Result<LocalArc<Topic>, ReplicaError>,
     pub partition: i32,
     /// The unvalidated records. A null field on the wire is empty here.
     pub records: Bytes,

@@ -17,9 +17,9 @@ mod transactions;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use prometheus::IntGauge;
 use tokio::sync::{Notify, Semaphore};
 
+use crate::gauges::DelayedRequests;
 use crate::log_dirs::LogDirectories;
 use crate::memory::ReplicaMemoryLimits;
 use crate::partition::{AppendError, AppendParams, AppendSource, AppendedBatch, Partition};
@@ -41,7 +41,7 @@ pub struct ReplicaWriter {
     memory: ReplicaMemoryLimits,
     /// Limits how many batches are validated on the blocking pool at once.
     heavy_check_permits: Semaphore,
-    delayed_requests: IntGauge,
+    pub(super) delayed_requests: DelayedRequests,
     /// The last verification guard that was issued. Every verification gets a new one.
     last_guard: AtomicU64,
 }
@@ -61,14 +61,9 @@ impl ReplicaWriter {
             log_dirs: log_dirs.clone(),
             memory,
             heavy_check_permits: Semaphore::new(memory.heavy_checks),
-            delayed_requests: metrics.delayed.with_label_values(&["Produce"]),
+            delayed_requests: DelayedRequests::new("Produce"),
             last_guard: AtomicU64::default(),
         }
-    }
-
-    /// The number of requests that are waiting for acknowledgements.
-    pub(super) fn delayed_count(&self) -> i64 {
-        self.delayed_requests.get()
     }
 
     /// Calls [`Partition::append`], then does the work that must not run under the lock: it

@@ -13,9 +13,8 @@ use super::partition::{RoundPurpose, SharePartition};
 use super::states::{AcquireLimit, AcquiredRange};
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::fetch::{BatchReadParams, COPIED_BYTES_MAX, LocatedBatches};
-use crate::gauges::GaugeGuard;
 use crate::topics::Topic;
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{LocalArc, Offset, lock};
 use ottla_base::env::Instant;
 use ottla_protocol::wire::ResponseRecords;
 
@@ -42,7 +41,7 @@ pub struct ShareDelivery {
 /// A partition that a fetch reads.
 struct FetchSource {
     id: TopicIdPartition,
-    topic: Arc<Topic>,
+    topic: LocalArc<Topic>,
     share: Arc<SharePartition>,
     /// From the next offset to the end of what the group may read. `None` if too many are in flight.
     backlog: Option<Range<Offset>>,
@@ -195,7 +194,7 @@ impl ShareManager {
                 for source in sources.iter().filter(|source| source.has_backlog()) {
                     source.backlog.iter().for_each(|backlog| source.share.decline(backlog.end));
                 }
-                let _gauge_guard = GaugeGuard::new(&self.delayed_requests);
+                let _gauge_guard = self.delayed_requests.enter();
                 clock.timeout_at(deadline, wait_for_wakeup(call, sources)).await;
             }
         }

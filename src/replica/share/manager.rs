@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use prometheus::{IntCounter, IntGauge};
+use prometheus::IntCounter;
 use tokio::sync::Notify;
 
 use super::context::{ShareContext, ShareHost};
@@ -15,9 +15,10 @@ use super::partition::{PartitionLease, RoundPurpose};
 use super::states::LockParams;
 use super::table::SharePartitionTable;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use crate::gauges::DelayedRequests;
 use crate::partition::IsolationLevel;
 use crate::topics::{Topic, TopicTable};
-use ottla_base::common::{TopicId, lock};
+use ottla_base::common::{LocalArc, TopicId, lock};
 use ottla_base::env::Env;
 use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric, TopicCounter};
 use ottla_config::ShareSettings;
@@ -133,7 +134,7 @@ impl ShareCall {
 pub struct ShareManager {
     pub(super) context: Arc<ShareContext>,
     pub(super) table: Arc<SharePartitionTable>,
-    pub(super) delayed_requests: IntGauge,
+    pub(super) delayed_requests: DelayedRequests,
     /// For the types of acknowledgement from 1 on.
     pub(super) acknowledged_records: [IntCounter; 4],
     topics: Arc<TopicTable>,
@@ -146,7 +147,7 @@ impl ShareManager {
         Self {
             table: Arc::new(SharePartitionTable::new(context.clone())),
             context,
-            delayed_requests: metrics.delayed.with_label_values(&["ShareFetch"]),
+            delayed_requests: DelayedRequests::new("ShareFetch"),
             acknowledged_records: ["Accept", "Release", "Reject", "Renew"]
                 .map(|kind| metrics.acknowledged_records.with_label_values(&[kind])),
             topics: topics.clone(),
@@ -318,11 +319,7 @@ impl ShareManager {
         let partition_count: usize = sessions.iter().map(|it| it.partition_count()).sum();
         page.put(ScrapedMetric::ShareSessions, sessions.len());
         page.put(ScrapedMetric::ShareSessionPartitions, partition_count);
-        page.put_labelled(
-            ScrapedMetric::PurgatorySize,
-            &["ShareFetch"],
-            self.delayed_requests.get(),
-        );
+        self.delayed_requests.report(page);
         self.table.report(page);
     }
 
@@ -331,7 +328,7 @@ impl ShareManager {
         LockParams { member_id: &call.session.key.member_id, now, settings: &call.settings }
     }
 
-    pub(super) fn topic(&self, id: TopicId) -> Result<Arc<Topic>, ShareError> {
+    pub(super) fn topic(&self, id: TopicId) -> Result<LocalArc<Topic>, ShareError> {
         Ok(self.topics.by_id(id).ok_or(ReplicaError::from(ReplicaClientError::UnknownTopicId))?)
     }
 

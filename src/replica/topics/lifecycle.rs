@@ -118,7 +118,9 @@ impl ReplicaLifecycle {
 
     fn list_flushed_topics(&self, delta: &MetadataDelta, reconfigured: Vec<Arc<Topic>>) {
         let mut flushed = lock(&self.flushed_topics);
-        let created = delta.created_topics().filter_map(|topic| self.topics.by_id(topic.id));
+        let created = delta
+            .created_topics()
+            .filter_map(|topic| self.topics.by_id(topic.id).as_deref().cloned());
         for topic in created.chain(reconfigured).filter(|it| flushes_every_append(&it.config())) {
             flushed.add(&self.log_dirs, topic.id, &topic.local_partitions());
         }
@@ -222,7 +224,7 @@ impl ReplicaLifecycle {
         } else {
             for resource in delta.changed_configs() {
                 if matches!(resource.kind, ConfigResourceType::Topic) {
-                    topics.extend(self.topics.by_name(&resource.name));
+                    topics.extend(self.topics.by_name(&resource.name).as_deref().cloned());
                 }
             }
         }

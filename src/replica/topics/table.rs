@@ -6,12 +6,16 @@ use arc_swap::ArcSwap;
 
 use super::topic::{Topic, TopicRef};
 use crate::partition::Partition;
-use ottla_base::common::{TopicId, TopicName};
+use ottla_base::common::{LocalArc, ShardedArc, TopicId, TopicName};
 use ottla_base::env::Random;
 use ottla_config::TopicConfig;
 
-type TopicsByKey<K> =
-    imbl::GenericHashMap<K, Arc<Topic>, ahash::RandomState, imbl::shared_ptr::DefaultSharedPtr>;
+type TopicsByKey<K> = imbl::GenericHashMap<
+    K,
+    Arc<ShardedArc<Topic>>,
+    ahash::RandomState,
+    imbl::shared_ptr::DefaultSharedPtr,
+>;
 
 /// One version of the table. The maps are persistent, so it is cheap to clone and modify.
 #[derive(Clone)]
@@ -22,14 +26,15 @@ pub(super) struct TopicTableSnapshot {
 
 impl TopicTableSnapshot {
     pub fn get(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.by_id.get(&id)
+        self.by_id.get(&id).map(|topic| &***topic)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.by_id.values()
+        self.by_id.values().map(|topic| &***topic)
     }
 
     pub fn insert(&mut self, topic: Arc<Topic>) {
+        let topic = Arc::new(ShardedArc::new(topic));
         self.by_name.insert(topic.name.clone(), topic.clone());
         self.by_id.insert(topic.id, topic);
     }
@@ -40,7 +45,7 @@ impl TopicTableSnapshot {
         if self.by_name.get(&topic.name).is_some_and(|current| current.id == id) {
             self.by_name.remove(&topic.name);
         }
-        Some(topic)
+        Some(Arc::clone(&**topic))
     }
 }
 
@@ -61,12 +66,12 @@ impl TopicTable {
         Self { current: ArcSwap::from_pointee(empty), defaults: ArcSwap::from_pointee(defaults) }
     }
 
-    pub fn by_name(&self, name: &str) -> Option<Arc<Topic>> {
-        self.current.load().by_name.get(name).cloned()
+    pub fn by_name(&self, name: &str) -> Option<LocalArc<Topic>> {
+        self.current.load().by_name.get(name).map(|topic| topic.local())
     }
 
-    pub fn by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
-        self.current.load().get(id).cloned()
+    pub fn by_id(&self, id: TopicId) -> Option<LocalArc<Topic>> {
+        self.current.load().by_id.get(&id).map(|topic| topic.local())
     }
 
     /// Resolves a topic name from a request. An unknown name is retained for the response.

@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
-use prometheus::IntCounter;
 
 use crate::error::{ReplicaError, RetriableReplicaError};
 use crate::log_dirs::to_log_config;
 use crate::partition::{Partition, SharedLogConfig};
-use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
+use ottla_base::common::{BrokerId, LeaderEpoch, LocalArc, ShardedCounter, TopicId, TopicName};
 use ottla_base::telemetry::{Metrics, TopicCounter};
 use ottla_config::TopicConfig;
 use ottla_protocol::batch::CheckedBatch;
@@ -40,11 +39,11 @@ pub(super) enum PartitionSlot {
 
 /// The counters that every request updates, cached to avoid a label lookup per request.
 pub(crate) struct TopicCounters {
-    pub messages_in: IntCounter,
-    pub bytes_in: IntCounter,
-    pub bytes_out: IntCounter,
-    pub produce_requests: IntCounter,
-    pub fetch_requests: IntCounter,
+    pub messages_in: Arc<ShardedCounter>,
+    pub bytes_in: Arc<ShardedCounter>,
+    pub bytes_out: Arc<ShardedCounter>,
+    pub produce_requests: Arc<ShardedCounter>,
+    pub fetch_requests: Arc<ShardedCounter>,
 }
 
 impl TopicCounters {
@@ -164,7 +163,7 @@ impl std::fmt::Debug for Topic {
 /// A topic named in a request, which may not exist.
 #[derive(Debug, Clone)]
 pub enum TopicRef {
-    Known(Arc<Topic>),
+    Known(LocalArc<Topic>),
     /// No topic had this name at the last lookup.
     Name(TopicName),
     /// No topic had this id at the last lookup.
@@ -173,11 +172,11 @@ pub enum TopicRef {
 
 impl TopicRef {
     /// The topic's name, or the empty string for an unresolved id.
-    pub fn name(&self) -> TopicName {
+    pub fn name(&self) -> &str {
         match self {
-            Self::Known(topic) => topic.name.clone(),
-            Self::Name(name) => name.clone(),
-            Self::Id(_) => "".into(),
+            Self::Known(topic) => &topic.name,
+            Self::Name(name) => name,
+            Self::Id(_) => "",
         }
     }
 

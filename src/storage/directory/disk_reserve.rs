@@ -9,9 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use crate::error::DiskError;
+use ottla_base::common::Sharded;
 use ottla_base::env::Files;
 
 const DEFAULT_RESERVE_BYTES: u64 = 32 << 20;
+/// A thread takes this part of the reserve from the budget at a time, at most that of the default.
+const ADVANCE_DIVISOR: u64 = 128;
 
 /// Returns the default, capped at a tenth of the disk so that a small disk still accepts records.
 fn default_reserve_bytes(total_bytes: u64) -> u64 {
@@ -26,6 +29,8 @@ pub(crate) struct DiskReserve {
     pub(crate) reserve_bytes: u64,
     /// The bytes that may be appended before free space is queried again.
     budget_bytes: AtomicI64,
+    /// What each thread has taken from the budget ahead of its appends.
+    advance_bytes: Sharded<AtomicI64>,
     is_full: AtomicBool,
 }
 
@@ -36,7 +41,8 @@ impl DiskReserve {
         let reserve_bytes = reserve_bytes.unwrap_or_else(|| default_reserve_bytes(total_bytes()));
         let files = files.clone();
         let dir = dir.to_owned();
-        Self { files, dir, reserve_bytes, budget_bytes: AtomicI64::new(0), is_full: false.into() }
+        let (budget_bytes, advance_bytes, is_full) = Default::default();
+        Self { files, dir, reserve_bytes, budget_bytes, advance_bytes, is_full }
     }
 
     /// Accounts for a client's batch that is about to be appended to `path()`. This costs one
@@ -71,7 +77,28 @@ impl DiskReserve {
 
     /// Accounts for a batch that is appended whatever the free space is.
     pub(crate) fn debit(&self, size_bytes: usize) {
-        self.budget_bytes.fetch_sub(size_bytes as i64, Ordering::Relaxed);
+        self.take_from_budget(size_bytes as i64);
+    }
+
+    /// Returns whether the budget had `size` left.
+    #[inline]
+    fn take_from_budget(&self, size: i64) -> bool {
+        let advance = self.advance_bytes.local();
+        if advance.fetch_sub(size, Ordering::Relaxed) >= size {
+            return true;
+        }
+        let next_advance = (self.reserve_bytes.min(DEFAULT_RESERVE_BYTES) / ADVANCE_DIVISOR) as i64;
+        let rest = self
+            .budget_bytes
+            .fetch_sub(size + next_advance, Ordering::Relaxed)
+            .saturating_sub(size);
+        advance.store(rest.clamp(0, next_advance), Ordering::Relaxed);
+        rest >= 0
+    }
+
+    fn set_budget(&self, budget_bytes: i64) {
+        self.budget_bytes.store(budget_bytes, Ordering::Relaxed);
+        self.advance_bytes.iter().for_each(|advance| advance.store(0, Ordering::Relaxed));
     }
 
     /// Like [`Self::charge_replicated`], for a copy of a coordinator's batches.
@@ -97,7 +124,7 @@ impl DiskReserve {
         path: impl FnOnce() -> PathBuf,
     ) -> Result<(), DiskError> {
         let size = size_bytes as i64;
-        if self.reserve_bytes == 0 || self.budget_bytes.fetch_sub(size, Ordering::Relaxed) >= size {
+        if self.reserve_bytes == 0 || self.take_from_budget(size) {
             return Ok(());
         }
         // If the query fails, let the write proceed and report the real problem.
@@ -112,7 +139,7 @@ impl DiskReserve {
         }
         let budget = free_bytes.saturating_sub(self.reserve_bytes).min(self.reserve_bytes / 2);
         let budget = i64::try_from(budget).unwrap_or(i64::MAX);
-        self.budget_bytes.store(budget.saturating_sub(size), Ordering::Relaxed);
+        self.set_budget(budget.saturating_sub(size));
         self.report_if_recovered();
         Ok(())
     }
@@ -133,7 +160,7 @@ impl DiskReserve {
         if !error.is_full() {
             return;
         }
-        self.budget_bytes.store(0, Ordering::Relaxed);
+        self.set_budget(0);
         if !self.is_full.swap(true, Ordering::Relaxed) {
             let dir = self.dir.display();
             tracing::error!(%dir, %error, "log directory is full, free space to resume appends");

@@ -1,0 +1,155 @@
+//! State that every request writes, split so that threads do not take cache lines from each other.
+//!
+//! Threads take the shards in turn. Two may share one, which costs only time.
+
+use std::fmt;
+use std::ops::Deref;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+const SHARDS: usize = 16;
+
+#[inline]
+fn shard_index() -> usize {
+    static THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
+    thread_local!(static INDEX: usize = THREAD_COUNT.fetch_add(1, Relaxed));
+    INDEX.with(|index| index % SHARDS)
+}
+
+#[derive(Default)]
+#[repr(align(64))]
+struct CacheLine<T>(T);
+
+/// A value for each thread.
+#[derive(Default)]
+pub struct Sharded<T>(Box<[CacheLine<T>; SHARDS]>);
+
+impl<T> Sharded<T> {
+    #[inline]
+    pub fn local(&self) -> &T {
+        &self.0[shard_index()].0
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().map(|line| &line.0)
+    }
+}
+
+/// A counter that takes the memory for shards only once two threads have collided on it.
+#[derive(Default)]
+pub struct ShardedCounter {
+    base: AtomicU64,
+    shards: OnceLock<Sharded<AtomicU64>>,
+}
+
+impl ShardedCounter {
+    #[inline]
+    pub fn inc(&self) {
+        self.inc_by(1);
+    }
+
+    #[inline]
+    pub fn inc_by(&self, amount: u64) {
+        if self.shards.get().is_none() {
+            let base = self.base.load(Relaxed);
+            if self.base.compare_exchange(base, base + amount, Relaxed, Relaxed).is_ok() {
+                return;
+            }
+        }
+        self.shards.get_or_init(Sharded::default).local().fetch_add(amount, Relaxed);
+    }
+
+    pub fn get(&self) -> u64 {
+        let shards = self.shards.get().into_iter().flat_map(Sharded::iter);
+        shards.chain([&self.base]).map(|count| count.load(Relaxed)).sum()
+    }
+}
+
+/// An `Arc` that hands out references with a separate count for each thread.
+pub struct ShardedArc<T> {
+    value: Arc<T>,
+    shards: [OnceLock<LocalArc<T>>; SHARDS],
+}
+
+impl<T> ShardedArc<T> {
+    pub fn new(value: Arc<T>) -> Self {
+        Self { value, shards: Default::default() }
+    }
+
+    #[inline]
+    pub fn local(&self) -> LocalArc<T> {
+        let create = || LocalArc(Arc::new(CacheLine(self.value.clone())));
+        self.shards[shard_index()].get_or_init(create).clone()
+    }
+
+    /// How many results of [`Self::local`] are alive, with their clones.
+    pub fn local_count(&self) -> usize {
+        self.shards.iter().filter_map(OnceLock::get).map(|it| Arc::strong_count(&it.0) - 1).sum()
+    }
+}
+
+impl<T> Deref for ShardedArc<T> {
+    type Target = Arc<T>;
+
+    fn deref(&self) -> &Arc<T> {
+        &self.value
+    }
+}
+
+/// A reference from a [`ShardedArc`]. It may move to another thread.
+pub struct LocalArc<T>(Arc<CacheLine<Arc<T>>>);
+
+impl<T> Clone for LocalArc<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> Deref for LocalArc<T> {
+    type Target = Arc<T>;
+
+    fn deref(&self) -> &Arc<T> {
+        &self.0.0
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for LocalArc<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.0.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::try_map_parallel;
+
+    fn on_many_threads<R: Send>(work: impl Fn() -> R + Sync) -> Vec<R> {
+        try_map_parallel(40, vec![(); 40], |()| Ok::<_, ()>(work())).unwrap()
+    }
+
+    #[test]
+    fn a_counter_keeps_what_was_counted_before_and_after_it_got_shards() {
+        let counter = ShardedCounter::default();
+        counter.inc();
+        assert!(counter.shards.get().is_none());
+        on_many_threads(|| (0..1_000).for_each(|_| counter.inc()));
+        counter.shards.get_or_init(Sharded::default);
+        on_many_threads(|| (0..1_000).for_each(|_| counter.inc_by(2)));
+        assert_eq!(counter.get(), 120_001);
+    }
+
+    #[test]
+    fn references_of_all_threads_are_counted_and_keep_the_value_alive() {
+        let sharded = ShardedArc::new(Arc::new(7));
+        let weak = Arc::downgrade(&sharded);
+        let mut references = on_many_threads(|| sharded.local());
+        assert_eq!(sharded.local_count(), 40);
+        references.truncate(1);
+        assert_eq!(sharded.local_count(), 1);
+        drop(sharded);
+        assert_eq!(**references[0], 7);
+        drop(references);
+        assert!(weak.upgrade().is_none());
+    }
+}
