@@ -40,7 +40,7 @@ fn uncompressed_batch() -> Bytes {
 
 fn bench_requests(criterion: &mut Criterion) {
     let records = uncompressed_batch();
-    let frame = produce_frame(&records);
+    let frame = produce_frame(0, &records);
     let mut group = criterion.benchmark_group("produce 16 KB");
     group.throughput(Throughput::Bytes(records.len() as u64));
     group.bench_function("guard and decode", |bench| {

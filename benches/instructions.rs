@@ -4,7 +4,11 @@
 //! An in-process node serves the same request repeatedly under callgrind. The difference between a
 //! short and a long run gives the cost of one request. The counts barely depend on the machine, so
 //! CI checks them against `instructions.budget`. A commit that raises a budget must say why.
+//!
+//! With the argument `cores`, it runs `cores.rs` instead, which needs a node in the process too.
 
+mod cores;
+mod node;
 mod rights;
 mod support;
 
@@ -13,14 +17,12 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
+use ottla_base::env::Net;
 use ottla_broker::Dispatcher;
-use ottla_config::StartupSources;
 use ottla_net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
-use ottla_node::{Node, NodeOptions};
 use ottla_protocol::batch::{Codec, Compression};
 use ottla_security::Session;
-use support::{TOPIC, batch, fetch_frame, parse_and_guard, produce_frame};
+use support::{batch, fetch_frame, parse_and_guard, produce_frame};
 
 const BUDGET: &str = include_str!("instructions.budget");
 /// A count this far below its budget prints a hint to lower the budget.
@@ -36,6 +38,9 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().collect();
     let result = match args.iter().position(|arg| arg == "--case") {
         Some(index) => run_case(&args[index + 1..]),
+        None if args.get(1).is_some_and(|arg| arg == "cores") => {
+            cores::run(&args[2..]).map(|()| ExitCode::SUCCESS)
+        }
         None => measure_all(),
     };
     result.unwrap_or_else(|reason| {
@@ -92,21 +97,22 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
     let runtime = runtime.map_err(|error| error.to_string())?;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     runtime.block_on(async {
-        let node = start_node(&dir.path().display().to_string()).await?;
+        let node = node::start_node(dir.path(), 1, Net::default()).await?;
         let dispatch = Dispatcher::new(node.broker().clone(), None);
-        let full = produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::NONE));
-        let compressed =
-            |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)));
+        let full = produce_frame(0, &batch(RECORDS, RECORD_BYTES, Codec::NONE));
+        let compressed = |codec| {
+            produce_frame(0, &batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)))
+        };
         let frame = match case.as_str() {
             "produce-16k" => full,
             "produce-gzip" => compressed(Compression::Gzip),
             "produce-snappy" => compressed(Compression::Snappy),
             "produce-lz4" => compressed(Compression::Lz4),
             "produce-zstd" => compressed(Compression::Zstd),
-            "produce-1" => produce_frame(&batch(1, RECORD_BYTES, Codec::NONE)),
+            "produce-1" => produce_frame(0, &batch(1, RECORD_BYTES, Codec::NONE)),
             "fetch-16k" => {
                 serve(&dispatch, full.clone()).await?;
-                fetch_frame(0, full.len() as i32)
+                fetch_frame(0, 0, full.len() as i32)
             }
             other => return Err(format!("unknown case `{other}`")),
         };
@@ -115,23 +121,6 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
         }
         Ok(ExitCode::SUCCESS)
     })
-}
-
-async fn start_node(dir: &str) -> Result<Node, String> {
-    let settings = [("log.dirs", dir), ("ottla.http.port", "-1")];
-    let arguments = settings.map(|(key, value)| (key.into(), key.into(), value.into())).into();
-    let sources = StartupSources { arguments, port: Some(0), ..StartupSources::default() };
-    let (config, notices) = ottla_config::load(&sources).map_err(|error| error.to_string())?;
-    let topics = vec![format!("{TOPIC}:1").parse()?];
-    let options = NodeOptions { topics, ..NodeOptions::new(config, notices) };
-    let env = Env {
-        clock: Clock::real(),
-        random: Random::seeded(1),
-        files: Files::Real,
-        net: Net::default(),
-        tasks: Tasks::current(),
-    };
-    Node::start(options, env).await.map_err(|error| error.to_string())
 }
 
 /// Serves one request, which must produce its response without waiting.

@@ -18,28 +18,28 @@ pub fn batch(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
     builder.build()
 }
 
-/// Produce v9, acks=all, one batch to partition 0; without the size field.
-pub fn produce_frame(records: &[u8]) -> Bytes {
+/// Produce v9, acks=all, one batch; without the size field.
+pub fn produce_frame(partition: i32, records: &[u8]) -> Bytes {
     let mut out = request_header(0, 9);
     out.put_u8(0); // no transactional id
     out.put_i16(-1);
     out.put_i32(30_000);
-    put_topic(&mut out);
+    put_topic(&mut out, partition);
     put_compact_length(&mut out, records.len());
     out.put_slice(records);
     out.put_slice(&[0, 0, 0]); // no tagged fields
     out.freeze()
 }
 
-/// Fetch v12 from `offset` of partition 0, outside a session; without the size field.
-pub fn fetch_frame(offset: i64, bytes_max: i32) -> Bytes {
+/// Fetch v12 from `offset` of `partition`, outside a session; without the size field.
+pub fn fetch_frame(partition: i32, offset: i64, bytes_max: i32) -> Bytes {
     let mut out = request_header(1, 12);
     // replica id, max wait, min bytes, max bytes
     [-1, 500, 1, bytes_max].iter().for_each(|field| out.put_i32(*field));
     out.put_u8(0); // read uncommitted
     out.put_i32(0); // session
     out.put_i32(-1);
-    put_topic(&mut out);
+    put_topic(&mut out, partition);
     out.put_i32(-1); // current leader epoch
     out.put_i64(offset);
     out.put_i32(-1); // last fetched epoch
@@ -71,12 +71,12 @@ fn request_header(key: i16, version: i16) -> BytesMut {
 }
 
 /// Writes an array of one topic with one partition, up to and including the partition index.
-fn put_topic(out: &mut BytesMut) {
+fn put_topic(out: &mut BytesMut, partition: i32) {
     out.put_u8(2);
     put_compact_length(out, TOPIC.len());
     out.put_slice(TOPIC.as_bytes());
     out.put_u8(2);
-    out.put_i32(0);
+    out.put_i32(partition);
 }
 
 /// Writes the length plus one as an unsigned varint.
