@@ -18,10 +18,7 @@ FOLDER = TARGET / "cross"
 
 def cross_binary(platform: Platform) -> Path:
     """Returns a stripped release build. The first call installs the tools, and Rust's library for the platform."""
-    tools = FOLDER / "tools/bin"
-    if not (tools / "pip").exists():
-        run(sys.executable, "-m", "venv", tools.parent)
-    run(tools / "pip", "install", "--quiet", "--disable-pip-version-check", *TOOLS)
+    tools = install_tools(FOLDER, TOOLS)
     run("rustup", "--quiet", "target", "add", platform.rust_target)
     options = ["--release", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
     if platform.system == "macos":
@@ -30,6 +27,15 @@ def cross_binary(platform: Platform) -> Path:
         options.append(f"--target={platform.rust_target}.{OLDEST_GLIBC}")
     run("env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", "zigbuild", *options)
     return FOLDER / platform.rust_target / "release/ottla"
+
+
+def install_tools(folder: Path, packages: tuple[str, ...]) -> Path:
+    """Returns the programs' directory of a Python environment in `folder`."""
+    tools = folder / "tools/bin"
+    if not (tools / "pip").exists():
+        run(sys.executable, "-m", "venv", tools.parent)
+    run(tools / "pip", "install", "--quiet", "--disable-pip-version-check", *packages)
+    return tools
 
 
 def run(*command: str | Path) -> None:
