@@ -50,6 +50,7 @@ pub use lock::lock;
 pub use millis::millis;
 pub use redaction::{hide_after_name, hide_argument, hide_in_value, hide_secrets};
 pub use secret::{Secret, is_same_secret};
+pub(crate) use sharded::SHARDS;
 pub use sharded::{LocalArc, Sharded, ShardedArc, ShardedCounter};
 pub use text::{format_java_float, quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};

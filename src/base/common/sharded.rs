@@ -7,7 +7,7 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-const SHARDS: usize = 16;
+pub(crate) const SHARDS: usize = 16;
 
 #[inline]
 fn shard_index() -> usize {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::{File, Tasks, platform};
+use crate::common::{SHARDS, Sharded};
 
 /// The distance between two probes of [`File::is_cached`]. Each is a system call, and the kernel
 /// evicts a log in long runs, in the order in which it was written or read.
@@ -21,6 +22,9 @@ const PROBE_INTERVAL_BYTES: usize = 512 << 10;
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
 /// The number of threads that may read from disk for clients at once. This bounds their memory use.
 const CONCURRENT_READS_MAX: usize = 16;
+
+/// An eighth of the memory for copies is divided among the threads, which mostly need no more.
+const LOCAL_COPIES_DIVISOR: usize = 8;
 
 impl File {
     /// Whether the range appears to be in the page cache, judged by sampling. Returns `None` if the
@@ -90,7 +94,8 @@ impl std::fmt::Debug for FileSlice {
 pub struct DiskReaders {
     tasks: Tasks,
     permits: Arc<Semaphore>,
-    copied_bytes: AtomicUsize,
+    common_copies: Arc<CopyAccount>,
+    local_copies: Sharded<Arc<CopyAccount>>,
     copied_bytes_max: usize,
 }
 
@@ -98,7 +103,8 @@ impl DiskReaders {
     /// `copied_bytes_max` limits the total size of the records copied into unsent responses.
     pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
         let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
-        Arc::new(Self { tasks, permits, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
+        let (common_copies, local_copies) = Default::default();
+        Arc::new(Self { tasks, permits, common_copies, local_copies, copied_bytes_max })
     }
 
     /// Runs `work` on the blocking pool once a permit is free. Returns `None` if it panicked or the
@@ -121,32 +127,45 @@ impl DiskReaders {
         self.run(move || read_into_page_cache(&slices)).await.unwrap_or(Ok(()))
     }
 
-    /// How much a response may copy without a reservation, whose counter all threads write. Like
-    /// any other small response, that is bounded by its connection.
-    pub fn unreserved_bytes_max(&self) -> usize {
-        self.copied_bytes_max >> 10
-    }
-
     /// Reserves memory for records that are copied into a response. Returns `None` if that would
     /// exceed the limit.
-    pub fn try_reserve(self: &Arc<Self>, size_bytes: usize) -> Option<CopyReservation> {
-        let add_if_fits = |reserved: usize| {
-            Some(reserved + size_bytes).filter(|reserved| *reserved <= self.copied_bytes_max)
-        };
-        self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).ok()?;
-        Some(CopyReservation { readers: self.clone(), size_bytes })
+    pub fn try_reserve(&self, size_bytes: usize) -> Option<CopyReservation> {
+        let common_bytes_max = self.copied_bytes_max - self.local_bytes_max() * SHARDS;
+        self.try_reserve_locally(size_bytes)
+            .or_else(|| self.common_copies.try_reserve(size_bytes, common_bytes_max))
     }
 
-    /// The number of bytes that are currently reserved.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn copied_bytes(&self) -> usize {
-        self.copied_bytes.load(Ordering::Relaxed)
+    /// Like [`Self::try_reserve`], but only from the small part of the limit that is this thread's.
+    pub fn try_reserve_locally(&self, size_bytes: usize) -> Option<CopyReservation> {
+        self.local_copies.local().try_reserve(size_bytes, self.local_bytes_max())
+    }
+
+    fn local_bytes_max(&self) -> usize {
+        self.copied_bytes_max / LOCAL_COPIES_DIVISOR / SHARDS
+    }
+}
+
+/// The reserved bytes of one part of the limit, on a cache line of their own.
+#[derive(Default)]
+#[repr(align(64))]
+struct CopyAccount(AtomicUsize);
+
+impl CopyAccount {
+    fn try_reserve(
+        self: &Arc<Self>,
+        size_bytes: usize,
+        bytes_max: usize,
+    ) -> Option<CopyReservation> {
+        let add_if_fits =
+            |reserved: usize| Some(reserved + size_bytes).filter(|it| *it <= bytes_max);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).ok()?;
+        Some(CopyReservation { account: self.clone(), size_bytes })
     }
 }
 
 /// Memory reserved for copied records. Dropping the reservation releases it.
 pub struct CopyReservation {
-    readers: Arc<DiskReaders>,
+    account: Arc<CopyAccount>,
     size_bytes: usize,
 }
 
@@ -159,7 +178,7 @@ impl CopyReservation {
 
 impl Drop for CopyReservation {
     fn drop(&mut self) {
-        self.readers.copied_bytes.fetch_sub(self.size_bytes, Ordering::Relaxed);
+        self.account.0.fetch_sub(self.size_bytes, Ordering::Relaxed);
     }
 }
 
@@ -233,16 +252,18 @@ mod tests {
     #[tokio::test]
     async fn copies_are_counted_until_their_last_clone_is_dropped() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        let copy =
-            readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
-        assert!(readers.try_reserve(11).is_none());
-        let small = readers.try_reserve(10);
+        let common_bytes = COPIED_BYTES_MAX - COPIED_BYTES_MAX / LOCAL_COPIES_DIVISOR;
+        let copy = readers.try_reserve(common_bytes).unwrap().attach(Bytes::from_static(b"kept"));
+        assert!(readers.try_reserve(readers.local_bytes_max() + 1).is_none());
+        let small = readers.try_reserve(readers.local_bytes_max());
         let part = copy.slice(1..2);
         assert!(small.is_some() && readers.try_reserve(1).is_none());
         drop(copy);
         assert_eq!((&part[..], readers.try_reserve(1).is_none()), (&b"e"[..], true));
         drop((part, small));
-        assert_eq!(readers.copied_bytes(), 0);
+        assert!(
+            readers.try_reserve(common_bytes).is_some() && readers.try_reserve_locally(1).is_some()
+        );
     }
 
     #[tokio::test]

@@ -15,6 +15,10 @@ use ottla_storage::{DiskError, LogSlices};
 
 /// Smaller slices are copied, which is cheaper than sending another chunk from a file.
 const SENDFILE_BYTES_MIN: usize = 16 << 10;
+
+/// So are all slices of a response up to this size, such as a follower's with a few batches. A slice
+/// that is sent from its file ends a packet, which wakes the peer for half a response.
+const SMALL_RESPONSE_BYTES: usize = 96 << 10;
 /// The limit on the bytes copied into memory for one response.
 pub(crate) const COPIED_BYTES_MAX: usize = 1 << 20;
 /// How much a fetch verifies before it yields the disk reader to other fetches.
@@ -118,18 +122,18 @@ fn copy_if_small(
     copy_budget: &mut usize,
 ) -> Result<ResponseRecords, DiskError> {
     let (size_bytes, is_cold) = (slice.size_bytes, slices.is_cold());
-    if size_bytes < SENDFILE_BYTES_MIN
-        && size_bytes <= *copy_budget
+    let reservation = if size_bytes < SENDFILE_BYTES_MIN && size_bytes <= *copy_budget {
+        readers.try_reserve(size_bytes)
+    } else if COPIED_BYTES_MAX - *copy_budget + size_bytes <= SMALL_RESPONSE_BYTES {
+        readers.try_reserve_locally(size_bytes)
+    } else {
+        None
+    };
+    if let Some(reservation) = reservation
         && (!is_cold || slice.is_cached() == Some(true))
     {
-        if COPIED_BYTES_MAX - *copy_budget + size_bytes <= readers.unreserved_bytes_max() {
-            *copy_budget -= size_bytes;
-            return slices.read().map(ResponseRecords::InMemory);
-        }
-        if let Some(reservation) = readers.try_reserve(size_bytes) {
-            *copy_budget -= size_bytes;
-            return Ok(ResponseRecords::InMemory(reservation.attach(slices.read()?)));
-        }
+        *copy_budget -= size_bytes;
+        return Ok(ResponseRecords::InMemory(reservation.attach(slices.read()?)));
     }
     Ok(ResponseRecords::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
 }

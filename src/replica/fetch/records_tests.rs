@@ -117,6 +117,17 @@ async fn small_responses_are_copied_up_to_the_node_wide_limit() {
 }
 
 #[tokio::test]
+async fn a_few_batches_are_copied_but_unread_ones_do_not_use_up_the_limit() {
+    let node = node_with_records(2, 16_000).await;
+    let mut responses = Vec::new();
+    for _ in 0..100 {
+        responses.push(fetch_records(&node, &[(0, 0, 1 << 20)]).await);
+    }
+    assert!(bytes_in_memory(&responses[..1]) > 32_000);
+    assert!(bytes_in_memory(&responses) < HELD_BYTES_MAX / 100);
+}
+
+#[tokio::test]
 async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
     let node = node_with_records(20, 1000).await;
     let mut response = node.replicas.reader.fetch(node.fetch_params(&[(0, 0, 10_000)])).await;
