@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::Guard;
+
 use super::RequestCounters;
 use super::activity::Activity;
 use ottla_base::common::BrokerId;
@@ -22,6 +24,8 @@ pub trait Role: Send + Sync + 'static {
     fn config(&self) -> Arc<BrokerConfig>;
     /// The latest cluster metadata that this role has applied.
     fn image(&self) -> Arc<Image>;
+    /// The same for a moment, without counting a reference.
+    fn borrow_image(&self) -> Guard<Arc<Image>>;
     fn request_counters(&self) -> &RequestCounters;
     fn quotas(&self) -> &ClientQuotas;
 
@@ -78,6 +82,10 @@ macro_rules! impl_role {
 
             fn image(&self) -> Arc<Image> {
                 self.$metadata.image()
+            }
+
+            fn borrow_image(&self) -> Guard<Arc<Image>> {
+                self.$metadata.borrow_image()
             }
 
             #[inline]

@@ -225,10 +225,10 @@ impl AccessContext {
     /// Like [`Self::denial`] for a topic. If the request identifies it by `id`, `name` is ignored,
     /// and an id that cannot be resolved is denied with UNKNOWN_TOPIC_ID.
     fn topic_denial(&self, operation: AclOperation, name: &str, id: Option<Uuid>) -> Option<i16> {
-        match id.map(|id| self.resolve_topic_id(id)) {
-            None => self.denial(operation, Resource::Topic(name)),
-            Some(Some(name)) => self.denial(operation, Resource::Topic(&name)),
-            Some(None) => Some(ErrorCode::UnknownTopicId as i16),
+        let Some(id) = id else { return self.denial(operation, Resource::Topic(name)) };
+        match self.authority.role.borrow_image().topics().by_id(TopicId(id)) {
+            Some(topic) => self.denial(operation, Resource::Topic(&topic.name)),
+            None => Some(ErrorCode::UnknownTopicId as i16),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::fetch_memory::FetchPermit;
 use crate::leader_hints::LeaderHints;
 use crate::{Broker, FetchMemoryLimit};
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, millis};
+use ottla_base::env::Instant;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchTopic, FetchableTopicResponse, LeaderIdAndEpoch,
@@ -33,8 +34,9 @@ const PARTITION_BYTES_MIN: usize = 26;
 /// The state that a Fetch holds while its partitions are read.
 pub struct PendingFetch<'a> {
     ticket: SessionTicket,
-    /// All partitions of the fetch, including those that authorization removes from the read.
+    /// The partitions of a new session, including those that authorization removes from the read.
     requested: Vec<FetchPartition>,
+    begun_at: Instant,
     _permit: Option<FetchPermit<'a>>,
 }
 
@@ -59,19 +61,21 @@ pub async fn begin<'a>(
         ),
         _ => None,
     };
+    let begun_at = clock.now();
     let context = broker
         .replicas
         .fetch_sessions
-        .begin_fetch(session_params(broker, call), clock.now())
+        .begin_fetch(session_params(broker, call), begun_at)
         .map_err(|error| error_response(error_mapping::fetch_session_code(&error)))?;
-    let requested = context.partitions.clone();
+    let requested =
+        if context.ticket.creates_session() { context.partitions.clone() } else { Vec::new() };
     let reader = to_reader(broker, request, version);
     let mut params = fetch_params(request, version, reader, isolation, context.partitions);
     params.parked = context.parked;
     if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
         params.max_wait = Duration::ZERO;
     }
-    Ok((params, PendingFetch { ticket: context.ticket, requested, _permit: permit }))
+    Ok((params, PendingFetch { ticket: context.ticket, requested, begun_at, _permit: permit }))
 }
 
 /// Updates the session and builds the response. `result` must have one entry for each partition
@@ -83,8 +87,7 @@ pub async fn finish(
     mut result: FetchResult,
 ) -> FetchResponse {
     let sessions = &broker.replicas.fetch_sessions;
-    let now = broker.env.clock.now();
-    match sessions.finish_fetch(pending.ticket, &mut result, pending.requested, now) {
+    match sessions.finish_fetch(pending.ticket, &mut result, pending.requested, pending.begun_at) {
         Ok(session_id) => {
             let records = broker.replicas.reader.prepare_records(&mut result).await;
             if !is_follower(&call.request) {
@@ -162,11 +165,13 @@ fn to_reader(broker: &Broker, request: &FetchRequest, version: i16) -> FetchRead
 /// The brokers that a consumer in `rack` should prefer to this one (KIP-392).
 #[cold]
 fn other_brokers_in_rack(broker: &Broker, rack: &str) -> Vec<BrokerId> {
-    let image = broker.image();
+    if !broker.config.load().replication.is_rack_aware() {
+        return Vec::new();
+    }
+    let image = broker.applied_metadata.borrow_image();
     let in_rack = image.alive_brokers().filter(|node| node.rack.as_deref() == Some(rack));
     let ids: Vec<BrokerId> = in_rack.map(|node| node.id).collect();
-    let is_enabled = broker.config.load().replication.is_rack_aware();
-    if is_enabled && !ids.contains(&broker.id) { ids } else { Vec::new() }
+    if ids.contains(&broker.id) { Vec::new() } else { ids }
 }
 
 fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSessionParams<'a> {

@@ -15,7 +15,6 @@ use crate::partition::{
 };
 use crate::topics::TopicRef;
 use ottla_base::common::{LeaderEpoch, Offset};
-use ottla_base::env::Instant;
 
 /// The parameters of a Fetch request, including the partitions implied by its session.
 pub struct FetchParams {
@@ -135,7 +134,6 @@ impl ReplicaReader {
         }
         params.max_bytes = params.max_bytes.min(self.fetch_bytes_max);
         params.min_bytes = params.min_bytes.min(params.max_bytes);
-        let deadline = self.clock.deadline_in(params.max_wait);
         if let FetchReader::Follower(follower) = &mut params.reader {
             follower.is_over_quota = !self.leader_throttle.delay().is_zero();
         }
@@ -153,7 +151,7 @@ impl ReplicaReader {
             true => plan.result,
             false => {
                 drop(plan);
-                self.wait_for_data(&mut params, deadline).await
+                self.wait_for_data(&mut params).await
             }
         };
         match params.reader {
@@ -192,7 +190,8 @@ impl ReplicaReader {
         }
     }
 
-    async fn wait_for_data(&self, params: &mut FetchParams, deadline: Instant) -> FetchResult {
+    async fn wait_for_data(&self, params: &mut FetchParams) -> FetchResult {
+        let deadline = self.clock.deadline_in(params.max_wait);
         let _gauge_guard = self.delayed_requests.enter();
         let mut waiter =
             params.parked.as_ref().map_or_else(FetchWaiter::default, ParkedPartitions::waiter);

@@ -71,6 +71,11 @@ pub struct FetchContext {
 pub struct SessionTicket(FetchKind);
 
 impl SessionTicket {
+    #[inline]
+    pub fn creates_session(&self) -> bool {
+        matches!(self.0, FetchKind::Full(_))
+    }
+
     /// Ends the fetch without a result, and returns the session id for its empty response. The
     /// session remembers nothing as sent, so the next fetch tells all that this one would have. A
     /// full fetch creates no session.
