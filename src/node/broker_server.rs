@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
 use super::metadata_publisher::BrokerMetadataPublisher;
-use super::{NodeContext, NodeError, client_quotas, dir_reports, gauges, settings};
+use super::{NodeContext, NodeError, client_quotas, descriptors, dir_reports, gauges, settings};
 use crate::directories::dirs::{self, LogDirs};
 use crate::directories::{membership, metadata_dir};
 use crate::http::registry::{RegistryAccess, RegistryBackend};
@@ -375,7 +375,7 @@ fn open_replicas(
         broker_id: *id,
         topic_defaults: config.topic_defaults.clone(),
         recovery_threads: match env.tasks.has_threads() {
-            true => usize::try_from(config.log.recovery_threads).unwrap_or(1),
+            true => descriptors::recovery_threads(config),
             false => 1,
         },
         fetch_bytes_max: config.network.fetch_max_bytes,

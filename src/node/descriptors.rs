@@ -39,6 +39,12 @@ pub fn segments_max(config: &BrokerConfig, is_embedded: bool) -> usize {
     segments_within(node_shared_count(config), config.log.directories().len(), is_embedded)
 }
 
+/// The threads that open the logs of each directory. Each holds the partition's directory and two
+/// files, which it borrows from the connections' three quarters.
+pub fn recovery_threads(config: &BrokerConfig) -> usize {
+    usize::try_from(config.log.recovery_threads).unwrap_or(1).min(segments_max(config, false))
+}
+
 fn segments_within(shared: usize, dirs: usize, is_embedded: bool) -> usize {
     let nodes = if is_embedded { EMBEDDED_NODES } else { 1 };
     ((shared / nodes).max(SHARED_MIN) / 4 / dirs.max(1)).max(1)
