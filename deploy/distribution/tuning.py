@@ -29,7 +29,9 @@ def tuned_binary() -> Path:
     run(tools / "python", Path(__file__).with_name("training.py"), counting, counts)
     run(profdata, "merge", f"--output={profile}", counts)
     # Code that never ran gets a section of its own, which an idle broker does not page in.
-    return build([f"-Cprofile-use={profile}"], ["-Copt-level=3", "-Clink-arg=-Wl,-z,keep-text-section-prefix"])
+    layout = "-Clink-arg=-Wl,-z,keep-text-section-prefix"
+    # The link's options also apply to the three lines of main.rs, which therefore differ from their profile.
+    return build([f"-Cprofile-use={profile}"], ["-Copt-level=3", layout, "-Cllvm-args=-no-pgo-warn-mismatch"])
 
 
 def build(crate_flags: list[str], link_flags: list[str]) -> Path:
