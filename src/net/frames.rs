@@ -209,8 +209,12 @@ impl FrameBuffer {
                 // The remaining bytes would otherwise keep this frame's allocation alive.
                 self.bytes = BytesMut::from(&self.bytes[..]);
             }
-        } else if self.bytes.is_empty() && self.bytes.capacity() > self.small_bytes {
-            self.bytes = BytesMut::new();
+        } else {
+            // The next frame is probably as large. One read should take it, with what TLS adds.
+            self.step_bytes = self.step_bytes.max(frame_bytes + frame_bytes / 2);
+            if self.bytes.is_empty() && self.bytes.capacity() > self.small_bytes {
+                self.bytes = BytesMut::new();
+            }
         }
         Ok(Some(frame))
     }

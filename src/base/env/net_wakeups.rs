@@ -25,6 +25,8 @@ const THRESHOLD_BYTES_MAX: usize = 32 << 10;
 const DELAY_MAX: Duration = Duration::from_millis(3);
 /// After a sender has missed the deadline, this many waits have no threshold.
 const PLAIN_WAITS: u16 = 256;
+/// That is, unless it has met this many deadlines in a row. It has then only lost its core for a while.
+const TRUSTED_STREAK: u16 = 16;
 
 /// The number of bytes below which a socket does not count as readable (`SO_RCVLOWAT`).
 #[derive(Default)]
@@ -32,6 +34,7 @@ pub struct ReadThreshold {
     /// Set while the threshold is raised.
     deadline: Option<Pin<Box<Sleep>>>,
     plain_waits_left: u16,
+    punctual_streak: u16,
 }
 
 impl ReadThreshold {
@@ -56,7 +59,11 @@ impl ReadThreshold {
         let Some(deadline) = &mut self.deadline else { return Poll::Ready(Ok(())) };
         if socket.poll_read_ready(cx).is_pending() {
             ready!(deadline.as_mut().poll(cx));
-            self.plain_waits_left = PLAIN_WAITS;
+            if std::mem::take(&mut self.punctual_streak) < TRUSTED_STREAK {
+                self.plain_waits_left = PLAIN_WAITS;
+            }
+        } else {
+            self.punctual_streak = self.punctual_streak.saturating_add(1);
         }
         self.deadline = None;
         Poll::Ready(set_low_watermark(socket, 1))
@@ -110,10 +117,21 @@ mod tests {
         receiver.readable().await.unwrap();
         poll_fn(|cx| threshold.poll_lower(&receiver, cx)).await.unwrap();
         receiver.read_exact(&mut [0; 4000]).await.unwrap();
-        assert_eq!(threshold.plain_waits_left, 0);
+        assert_eq!((threshold.plain_waits_left, threshold.punctual_streak), (0, 1));
 
         sender.write_all(&[8]).await.unwrap();
         assert_eq!(receiver.read_u8().await.unwrap(), 8);
+    }
+
+    #[tokio::test]
+    async fn a_punctual_sender_may_miss_one_deadline_but_not_two() {
+        let (_sender, receiver, mut threshold) = raised_pair().await;
+        threshold.punctual_streak = TRUSTED_STREAK;
+        for is_raised_again in [true, false] {
+            poll_fn(|cx| threshold.poll_lower(&receiver, cx)).await.unwrap();
+            threshold.raise(&receiver, 4000, &mut Context::from_waker(Waker::noop()));
+            assert_eq!(threshold.deadline.is_some(), is_raised_again);
+        }
     }
 
     #[tokio::test]
