@@ -9,6 +9,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +22,8 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 Settings = dict[str, str | int]
 
 TIMEOUT_S = 120
+# An idle broker has run its frequent timers by then.
+IDLE_S = 6
 ONE_RECORD: Settings = {"batch.num.messages": 1, "linger.ms": 0, "max.in.flight": 1}
 LIKE_JAVA: Settings = {"batch.size": 16_384, "enable.idempotence": True}
 SECURITY = ["--sasl=admin:training", "--tls=auto", "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"]
@@ -50,7 +53,7 @@ LOADS = [
 @contextmanager
 def broker(binary: str, counts: str, *arguments: str) -> Iterator[dict[str, str]]:
     """Yields the ready line. Without the caller's variables, it uses no directory or address of theirs."""
-    environment = {"LLVM_PROFILE_FILE": f"{counts}/%p.profraw", "OTTLA_LOG_FILTER": "warn"}
+    environment = {"LLVM_PROFILE_FILE": counts, "OTTLA_LOG_FILTER": "warn"}
     command = [binary, "--port=0", "--http-port=0", "--set=group.initial.rebalance.delay.ms=0", *arguments]
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -119,7 +122,11 @@ def run_tools(binary: str, ready: dict[str, str]) -> None:
         subprocess.run(command, input=b"record\n" * 4_000, env=environment, stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT_S)
 
 
-def main(binary: str, counts: str) -> None:
+def main(binary: str, folder: str) -> None:
+    with tempfile.TemporaryDirectory() as data, broker(binary, f"{folder}/start.profraw", f"--data-dir={data}") as ready:
+        Producer({"bootstrap.servers": ready["bootstrap"], "log_level": 2}).list_topics(timeout=TIMEOUT_S)
+        time.sleep(IDLE_S)
+    counts = f"{folder}/%p.profraw"
     for replicas, arguments in ((1, []), (1, SECURITY), (3, ["--brokers=3"])):
         topics = [f"--topic={load.topic}:{2 * replicas}:{replicas}" for load in LOADS]
         with tempfile.TemporaryDirectory() as data:

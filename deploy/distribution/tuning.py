@@ -11,6 +11,7 @@ from pathlib import Path
 from image.checkout import REPOSITORY, TARGET
 
 from .cross import install_tools, run
+from .platforms import LINUX_X86_64
 
 CLIENT = "confluent-kafka==2.16.1"
 FOLDER = TARGET / "tuning"
@@ -28,10 +29,22 @@ def tuned_binary() -> Path:
     shutil.rmtree(counts, ignore_errors=True)
     run(tools / "python", Path(__file__).with_name("training.py"), counting, counts)
     run(profdata, "merge", f"--output={profile}", counts)
-    # Code that never ran gets a section of its own, which an idle broker does not page in.
-    layout = "-Clink-arg=-Wl,-z,keep-text-section-prefix"
     # The link's options also apply to the three lines of main.rs, which therefore differ from their profile.
-    return build([f"-Cprofile-use={profile}"], ["-Copt-level=3", layout, "-Cllvm-args=-no-pgo-warn-mismatch"])
+    link_flags = ["-Copt-level=3", "-Cllvm-args=-no-pgo-warn-mismatch"]
+    # These need LLD, with which Rust links only here.
+    if rustc_fact("host-tuple") == LINUX_X86_64.rust_target:
+        order = list_functions(profdata, counts / "start.profraw")
+        link_flags.append(f"-Clink-arg=-Wl,-z,keep-text-section-prefix,--no-warn-symbol-ordering,--symbol-ordering-file={order}")
+    return build([f"-Cprofile-use={profile}"], link_flags)
+
+
+def list_functions(profdata: Path, counts: Path) -> Path:
+    """Returns a file of the functions that ran. If those of a start lie together, an idle broker pages in little else."""
+    names = subprocess.check_output([profdata, "show", "--covered", counts], text=True).splitlines()
+    order = FOLDER / "order.txt"
+    # The name of a private function begins with that of its crate.
+    order.write_text("".join(name.rpartition(";")[2] + "\n" for name in names))
+    return order
 
 
 def build(crate_flags: list[str], link_flags: list[str]) -> Path:
