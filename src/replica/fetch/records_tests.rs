@@ -118,7 +118,7 @@ async fn small_responses_are_copied_up_to_the_node_wide_limit() {
 
 #[tokio::test]
 async fn a_few_batches_are_copied_but_unread_ones_do_not_use_up_the_limit() {
-    let node = node_with_records(2, 16_000).await;
+    let node = node_with_records(4, 16_000).await;
     let mut responses = Vec::new();
     for _ in 0..100 {
         responses.push(fetch_records(&node, &[(0, 0, 1 << 20)]).await);
@@ -194,10 +194,10 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
 
 #[tokio::test]
 async fn a_compacted_topic_is_also_served_from_its_files() {
-    let configs = [("cleanup.policy", "compact"), ("internal.segment.bytes", "100000")];
+    let configs = [("cleanup.policy", "compact"), ("internal.segment.bytes", "250000")];
     let node = TestNode::with_topic(&configs);
     for _ in 0..10 {
-        node.append(batch(&[&"v".repeat(40_000)])).await;
+        node.append(batch(&[&"v".repeat(100_000)])).await;
     }
     for partition in node.replicas.topics.local_partitions() {
         partition.with_log_mut(|log| log.flush().unwrap());

@@ -20,7 +20,7 @@ async fn one_mode_rounds_up_to_a_stored_batch_and_the_other_stops_inside_it() {
 
 #[tokio::test(start_paused = true)]
 async fn large_batches_are_sent_from_their_file() {
-    let (queue, large) = (Queue::new(&[], &[]).await, batch(&[&"v".repeat(20_000)]));
+    let (queue, large) = (Queue::new(&[], &[]).await, batch(&[&"v".repeat(100_000)]));
     for _ in 0..3 {
         queue.node.append(large.clone()).await;
     }
