@@ -122,10 +122,11 @@ impl<T: fmt::Debug> fmt::Debug for LocalArc<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::try_map_parallel;
 
     fn on_many_threads<R: Send>(work: impl Fn() -> R + Sync) -> Vec<R> {
-        try_map_parallel(40, vec![(); 40], |()| Ok::<_, ()>(work())).unwrap()
+        std::thread::scope(|scope| {
+            [(); 40].map(|()| scope.spawn(&work)).map(|thread| thread.join().unwrap()).into()
+        })
     }
 
     #[test]
