@@ -1,10 +1,5 @@
 #!/bin/bash
 # setup.sh : the jars of Kafka Streams, in the cache
 set -eu
-room=$OTTLA_CACHE/streams-$KAFKA_STREAMS
-[ -f "$room/complete" ] && exit 0
-rm -rf "$room"; mkdir -p "$room"
-mvn -q -B -f "$(dirname "$(readlink -f "$0")")/pom.xml" -Dstreams="$KAFKA_STREAMS" -Dslf4j="$SLF4J" \
-  "org.apache.maven.plugins:maven-dependency-plugin:$MAVEN_DEPENDENCY_PLUGIN:copy-dependencies" \
-  -DincludeScope=runtime -DoutputDirectory="$room/libs"
-touch "$room/complete"
+exec "$SUPPORT/maven-jars" "streams-$KAFKA_STREAMS" "$(dirname "$(readlink -f "$0")")/pom.xml" \
+  -Dstreams="$KAFKA_STREAMS" -Dslf4j="$SLF4J"

@@ -1,10 +1,5 @@
 #!/bin/bash
 # setup.sh : the jars of Flink with its Kafka connector, in the cache
 set -eu
-room=$OTTLA_CACHE/flink-$FLINK-$FLINK_CONNECTOR_KAFKA
-[ -f "$room/complete" ] && exit 0
-rm -rf "$room"; mkdir -p "$room"
-mvn -q -B -f "$(dirname "$(readlink -f "$0")")/pom.xml" -Dflink="$FLINK" -Dconnector="$FLINK_CONNECTOR_KAFKA" -Dslf4j="$SLF4J" \
-  "org.apache.maven.plugins:maven-dependency-plugin:$MAVEN_DEPENDENCY_PLUGIN:copy-dependencies" \
-  -DincludeScope=runtime -DoutputDirectory="$room/libs"
-touch "$room/complete"
+exec "$SUPPORT/maven-jars" "flink-$FLINK-$FLINK_CONNECTOR_KAFKA" "$(dirname "$(readlink -f "$0")")/pom.xml" \
+  -Dflink="$FLINK" -Dconnector="$FLINK_CONNECTOR_KAFKA" -Dslf4j="$SLF4J"
