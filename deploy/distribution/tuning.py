@@ -5,10 +5,10 @@ code that they touch. The profile lets the compiler lay that code out straight a
 """
 
 import shutil
-import subprocess
 from pathlib import Path
 
 from image.checkout import REPOSITORY, TARGET
+from image.debian import output_of
 
 from .cross import install_tools, run
 from .platforms import LINUX_X86_64
@@ -40,7 +40,7 @@ def tuned_binary() -> Path:
 
 def list_functions(profdata: Path, counts: Path) -> Path:
     """Returns a file of the functions that ran. If those of a start lie together, an idle broker pages in little else."""
-    names = subprocess.check_output([profdata, "show", "--covered", counts], text=True).splitlines()
+    names = output_of(profdata, "show", "--covered", counts).splitlines()
     order = FOLDER / "order.txt"
     # The name of a private function begins with that of its crate.
     order.write_text("".join(name.rpartition(";")[2] + "\n" for name in names))
@@ -56,4 +56,4 @@ def build(crate_flags: list[str], link_flags: list[str]) -> Path:
 
 
 def rustc_fact(name: str) -> str:
-    return subprocess.check_output(["rustc", f"--print={name}"], cwd=REPOSITORY, text=True).strip()
+    return output_of("rustc", f"--print={name}", cwd=REPOSITORY).strip()
