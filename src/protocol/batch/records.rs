@@ -55,7 +55,9 @@ pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> RecordIter {
 ///
 /// # Errors
 /// Yields the error of [`BatchHeader::parse`] for an invalid header, and then ends.
-pub fn batches(bytes: &Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes), BatchError>> {
+pub fn batches(
+    bytes: &Bytes,
+) -> impl Iterator<Item = Result<(BatchHeader, Bytes), BatchError>> + use<> {
     let mut rest = bytes.clone();
     std::iter::from_fn(move || {
         if rest.len() < HEADER_BYTES {

@@ -12,6 +12,7 @@ use super::Partition;
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
+use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_metadata::is_internal_topic;
 use ottla_storage::{CutReason, DeletedSegments, DiskError, Log};
@@ -48,7 +49,7 @@ pub enum FollowerStep {
 
 /// What the leader has sent for a [`FetchPosition`].
 pub struct LeaderRecords<'a> {
-    pub batches: &'a [u8],
+    pub batches: &'a Bytes,
     pub high_watermark: Offset,
     pub start_offset: Offset,
 }

@@ -22,7 +22,8 @@ fn follower() -> TestNode {
 
 fn emptied_follower() -> TestNode {
     let node = follower();
-    let records = LeaderRecords { batches: &[], high_watermark: 4, start_offset: 4 };
+    let records =
+        LeaderRecords { batches: &bytes::Bytes::new(), high_watermark: 4, start_offset: 4 };
     assert!(node.replicas.follower.append(&node.partition(0), position(&node), &records));
     node
 }

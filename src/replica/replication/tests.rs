@@ -212,7 +212,8 @@ pub(super) fn replicate(
     batches: &[Bytes],
     high_watermark: Offset,
 ) -> bool {
-    let records = LeaderRecords { batches: &batches.concat(), high_watermark, start_offset: 0 };
+    let records =
+        LeaderRecords { batches: &batches.concat().into(), high_watermark, start_offset: 0 };
     node.replicas.follower.append(&node.partition(0), position, &records)
 }
 
@@ -512,7 +513,7 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
     for (offset, inside, outside) in table {
         for (isr, expected) in [(&[1, 2][..], inside), (&[2][..], outside)] {
             let node = node(2, isr, &[]);
-            let batches = &[stored(0, 0), stored(1, 0), stored(2, 0)].concat();
+            let batches = &[stored(0, 0), stored(1, 0), stored(2, 0)].concat().into();
             let records = LeaderRecords { batches, high_watermark: 2, start_offset: 1 };
             node.replicas.follower.append(&node.partition(0), position(&node), &records);
             let reader = FetchReader::Consumer { rack_brokers: vec![BrokerId(3)] };
@@ -531,7 +532,7 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
 #[tokio::test(start_paused = true)]
 async fn a_damaged_follower_serves_no_consumer_and_names_the_leader() {
     let mut node = node(2, &[1, 2], &[]);
-    let batches = &[stored(0, 0), stored(1, 0)].concat();
+    let batches = &[stored(0, 0), stored(1, 0)].concat().into();
     let records = LeaderRecords { batches, high_watermark: 2, start_offset: 0 };
     node.replicas.follower.append(&node.partition(0), position(&node), &records);
     assert!(node.partition(0).give_up_corrupt_records(0));

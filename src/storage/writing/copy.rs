@@ -2,8 +2,9 @@
 
 use super::log::{BatchRun, Log, LogConfig, parse_txn_marker};
 use crate::error::DiskError;
+use bytes::{Buf, Bytes};
 use ottla_base::common::LeaderEpoch;
-use ottla_protocol::batch::{BatchHeader, compute_crc};
+use ottla_protocol::batch::{self, BatchHeader, compute_crc};
 
 impl Log {
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
@@ -11,14 +12,14 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
-    pub fn append_copied(&mut self, batches: &[u8], now_ms: i64) -> Result<(), DiskError> {
+    pub fn append_copied(&mut self, batches: &Bytes, now_ms: i64) -> Result<(), DiskError> {
         if let Ok(first) = BatchHeader::parse(batches)
             && self.size_bytes() == 0
             && first.base_offset > self.end_offset
         {
             self.truncate_fully(first.base_offset, now_ms)?;
         }
-        self.append_batches(batches, LeaderEpoch(i32::MAX), now_ms)
+        self.append_batches(batches.clone(), LeaderEpoch(i32::MAX), now_ms)
     }
 
     /// Accounts for `batches` that a follower is about to append. `is_journal` says that they are a
@@ -58,11 +59,11 @@ impl Log {
     /// The same as [`Log::append_copied`].
     pub fn append_replicated(
         &mut self,
-        batches: &[u8],
+        batches: &Bytes,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        let result = self.append_batches(batches, leader_epoch, now_ms);
+        let result = self.append_batches(batches.clone(), leader_epoch, now_ms);
         match &result {
             Ok(()) => self.dir.reserve.report_if_recovered(),
             Err(error) => self.dir.reserve.report_if_full(error),
@@ -72,12 +73,12 @@ impl Log {
 
     fn append_batches(
         &mut self,
-        mut batches: &[u8],
+        mut batches: Bytes,
         epoch_max: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), DiskError> {
         let config = self.config.load();
-        while let Some((header, batch)) = whole_batches(batches).next() {
+        while let Some(Ok((header, batch))) = batch::batches(&batches).next() {
             if header.leader_epoch > epoch_max {
                 break;
             }
@@ -85,11 +86,11 @@ impl Log {
                 let reason = format!("the copied batch at offset {} {problem}", header.base_offset);
                 Err(DiskError::corrupt(&log.location.dir(), reason))
             };
-            if compute_crc(batch) != header.crc {
+            if compute_crc(&batch) != header.crc {
                 return corrupt(self, "has a wrong CRC");
             }
             if header.last_offset() < self.end_offset {
-                batches = &batches[batch.len()..];
+                batches.advance(batch.len());
                 continue;
             }
             let overlaps = header.base_offset < self.end_offset;
@@ -103,13 +104,12 @@ impl Log {
                 self.allow_gaps()?;
             }
             self.roll_if_due(&config, &header, now_ms)?;
-            let (run, rest) = batches.split_at(self.run_bytes(header, batches, &config, now_ms)?);
-            self.active.write(&[run])?;
-            for (header, batch) in whole_batches(run) {
-                let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
+            let run = batches.split_to(self.run_bytes(header, &batches, &config, now_ms)?);
+            self.active.write(&[&run])?;
+            for (header, batch) in batch::batches(&run).flatten() {
+                let marker = parse_txn_marker(&header, || batch);
                 self.record_written(&header, marker, &config);
             }
-            batches = rest;
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl Log {
     fn run_bytes(
         &mut self,
         first: BatchHeader,
-        batches: &[u8],
+        batches: &Bytes,
         config: &LogConfig,
         now_ms: i64,
     ) -> Result<usize, DiskError> {
@@ -129,11 +129,11 @@ impl Log {
             return Ok(run.size_bytes);
         }
         let mut next_offset = first.next_offset();
-        for (header, batch) in whole_batches(&batches[run.size_bytes..]) {
+        for (header, batch) in batch::batches(&batches.slice(run.size_bytes..)).flatten() {
             if (header.base_offset, header.leader_epoch) != (next_offset, first.leader_epoch)
                 || header.last_offset() < next_offset
                 || self.exceeds_segment(config, run, &header, now_ms)?
-                || compute_crc(batch) != header.crc
+                || compute_crc(&batch) != header.crc
             {
                 break;
             }
@@ -142,13 +142,6 @@ impl Log {
         }
         Ok(run.size_bytes)
     }
-}
-
-fn whole_batches(mut bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
-    std::iter::from_fn(move || {
-        let header = BatchHeader::parse(bytes).ok()?;
-        Some((header, bytes.split_off(..header.size_bytes())?))
-    })
 }
 
 #[cfg(test)]
@@ -167,11 +160,12 @@ mod tests {
     }
 
     /// Appends the `responses` of a leader of `epoch`, and reads from each offset to its segment's end.
-    fn follow(config: &LogConfig, responses: &[Vec<u8>], epoch: i32) -> Vec<bytes::Bytes> {
+    fn follow(config: &LogConfig, responses: &[Vec<u8>], epoch: i32) -> Vec<Bytes> {
         let disk = TestDisk::new(config.clone());
         let mut log = disk.create(&disk.open().unwrap());
-        let _ =
-            responses.iter().try_for_each(|it| log.append_replicated(it, LeaderEpoch(epoch), NOW));
+        let _ = responses
+            .iter()
+            .try_for_each(|it| log.append_replicated(&it.clone().into(), LeaderEpoch(epoch), NOW));
         let read =
             |offset| log.read(offset, log.end_offset(), usize::MAX, true).unwrap().read().unwrap();
         (0..log.end_offset()).map(read).collect()

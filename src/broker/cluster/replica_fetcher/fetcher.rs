@@ -15,6 +15,7 @@ use super::pacing::CatchUpPacer;
 use super::session::FetchSession;
 use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
 use crate::cluster::{BrokerPeers, describe_code};
+use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId, millis};
 use ottla_base::env::Instant;
 use ottla_protocol::batch::BatchHeader;
@@ -336,8 +337,8 @@ impl Fetcher {
                 };
                 self.stale.insert(key);
                 let batches = match &data.records {
-                    Some(ResponseRecords::InMemory(batches)) => &batches[..],
-                    _ => &[],
+                    Some(ResponseRecords::InMemory(batches)) => batches,
+                    _ => &Bytes::new(),
                 };
                 if !self.apply_partition(key, position, &data, batches) {
                     self.pause(key);
@@ -369,7 +370,7 @@ impl Fetcher {
         key: PartitionKey,
         position: FetchPosition,
         data: &PartitionData,
-        batches: &[u8],
+        batches: &Bytes,
     ) -> bool {
         let Some(followed) = self.partitions.get_mut(&key) else { return true };
         let partition = followed.partition.clone();
