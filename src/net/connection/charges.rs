@@ -37,8 +37,9 @@ impl RequestCharges {
         self.frame.get_or_insert_with(|| context.frame_memory.force_charge(self.frame_bytes));
     }
 
-    pub fn into_frame(self, context: &NetworkContext) -> MemoryCharge {
-        self.frame.unwrap_or_else(|| context.frame_memory.force_charge(self.frame_bytes))
+    pub fn into_frame(mut self, context: &NetworkContext) -> Option<MemoryCharge> {
+        self.settle_frame(context);
+        self.frame
     }
 }
 

@@ -425,7 +425,7 @@ impl<S: Service> Connection<S> {
             Ok(RequestProgress::Deferred { reply, holds_frame_charge }) => {
                 let _frame_charge = charges
                     .filter(|_| holds_frame_charge)
-                    .map(|charges| charges.into_frame(&self.context));
+                    .and_then(|charges| charges.into_frame(&self.context));
                 self.pending_acks.push_back(PendingReply { reply, _frame_charge });
                 Ok(())
             }
