@@ -16,6 +16,8 @@ from pathlib import Path
 import wire
 
 TIMEOUT_S = 300
+# These leave the environment, because Ottla would take them as settings and Kafka would not.
+KAFKA_VARIABLES = {name: os.environ.pop(name) for name in list(os.environ) if name.startswith("KAFKA_")}
 
 
 def free_port():
@@ -176,6 +178,10 @@ class Broker:
             self.process.kill()
             self.process.wait()
 
+    def log_tail(self):
+        path = self.work_dir / "log"
+        return path.read_text(errors="replace")[-1000:] if path.exists() else ""
+
     def discard(self):
         self.kill()
         shutil.rmtree(self.work_dir, ignore_errors=True)
@@ -271,12 +277,14 @@ class Kafka(Broker):
             "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
             "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n"
         )
-        (self.work_dir / "log4j2.properties").write_text("rootLogger.level=WARN\n")
+        (self.work_dir / "log4j2.properties").write_text(
+            "rootLogger.level=WARN\nrootLogger.appenderRef.out.ref=out\nappender.out.type=Console\nappender.out.name=out\n"
+        )
         self.format()
 
     def java(self, *args):
         log4j = f"-Dlog4j2.configurationFile={self.work_dir / 'log4j2.properties'}"
-        return ["java", *self.JVM, log4j, "-cp", f"{os.environ['KAFKA_LIBS']}/*", *args]
+        return ["java", *self.JVM, log4j, "-cp", f"{KAFKA_VARIABLES['KAFKA_LIBS']}/*", *args]
 
     def format(self):
         properties = str(self.work_dir / "server.properties")

@@ -190,6 +190,8 @@ def prefault_page_cache(work, size):
 def prepare(load, broker, topic, records):
     """Writes the records for a consume load, in large batches as on a busy topic."""
     if load.read_passes:
+        # On too small a disk this fails at once, whereas the client would retry for minutes.
+        prefault_page_cache(broker.work_dir, int(1.2 * records * load.size))
         client(broker, "-P", topic, load.size, records, {**PRODUCER, "batch.size": 100_000})
 
 
@@ -212,7 +214,7 @@ def produce_with_java(broker, topic, size, records):
     compiler would take most of the machine in so short a run."""
     payload = broker.nodes[0].work_dir / "payload"
     payload.write_text("v" * size)
-    args = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmn64m", "-cp", f"{os.environ['KAFKA_LIBS']}/*"]
+    args = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmn64m", "-cp", f"{brokers.KAFKA_VARIABLES['KAFKA_LIBS']}/*"]
     args += ["org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", f"127.0.0.1:{broker.port}"]
     args += ["--topic", topic, "--num-records", str(records), "--throughput", "-1", "--payload-file", payload]
     output = subprocess.check_output(args, stderr=subprocess.STDOUT, text=True, timeout=600)

@@ -2,10 +2,12 @@
 reports."""
 
 import os
+import signal
 import subprocess
 from dataclasses import dataclass, field
 
 import loads
+from brokers import TIMEOUT_S
 from rows import WITH_KAFKA, Row
 
 # Must match the topic in benches/members/main.rs.
@@ -31,8 +33,9 @@ def run_workload(broker, *args):
     """Yields a workload's windows. The program pauses at both ends of each until the counters have
     been read."""
     command = [os.environ["MEMBERS"], str(broker.port), *map(str, args)]
+    # The program retries forever, so an alarm ends it if the broker never recovers.
     with subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, preexec_fn=lambda: signal.alarm(TIMEOUT_S)
     ) as members:
         for line in members.stdout:
             kind, *figures = line.split()

@@ -5,6 +5,7 @@ The file has a line of JSON with the run's conditions, and gains another as each
 import json
 import math
 import statistics
+import sys
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -64,8 +65,11 @@ class Results:
 
     @classmethod
     def load(cls, path: Path) -> "Results":
-        conditions, *rows = map(json.loads, path.read_text().splitlines())
-        return cls(path, conditions, {name: RowResult(**row) for name, row in rows})
+        try:
+            conditions, *rows = map(json.loads, path.read_text().splitlines())
+            return cls(path, {**conditions}, {name: RowResult(**row) for name, row in rows})
+        except (OSError, TypeError, ValueError) as error:
+            sys.exit(f"error: cannot read the results in {path}: {error}")
 
     def save(self) -> None:
         entries = [self.conditions, *([name, asdict(row)] for name, row in self.rows.items())]

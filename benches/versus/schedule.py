@@ -139,6 +139,8 @@ class Schedule:
             self.running.pop(kind.name, None)
             for broker in brokers.Broker.instances:
                 if broker.name == kind.name:
+                    if tail := broker.log_tail():
+                        log(f"The log of {broker.work_dir.name} ends with:\n{tail}")
                     broker.discard()
 
     def discard_brokers(self) -> None:

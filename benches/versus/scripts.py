@@ -12,15 +12,19 @@ from rows import OTTLA_ONLY, Figure, Row
 BENCHES = Path(__file__).resolve().parents[1]
 # With this exit code, a program has measured everything and found a figure beyond its bound.
 BOUND_MISSED = 3
+TIMEOUT_S = 900
+
+
+def output_lines(command: list[str], work: str) -> list[str]:
+    process = subprocess.run(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "TMPDIR": work}, timeout=TIMEOUT_S)
+    if process.returncode != BOUND_MISSED:
+        process.check_returncode()
+    return process.stdout.splitlines()
 
 
 def row(description: str, program: str, arguments: Callable[[float], list[float]] = lambda _: [], variant: str = "") -> Row:
     def measure(kind: type[Ottla], work: str, scale: float) -> Iterator[Figure]:
-        command = [str(BENCHES / program), kind.binary, *map(str, arguments(scale))]
-        process = subprocess.run(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "TMPDIR": work})
-        if process.returncode != BOUND_MISSED:
-            process.check_returncode()
-        for line in process.stdout.splitlines():
+        for line in output_lines([str(BENCHES / program), kind.binary, *map(str, arguments(scale))], work):
             match = re.fullmatch(r"(.+): ((?:-?[\d.]+ )+)(\D+)", line)
             if not match:
                 raise RuntimeError(f"{program} printed no figure: {line}")
@@ -31,8 +35,7 @@ def row(description: str, program: str, arguments: Callable[[float], list[float]
 
 def measure_cores(kind: type[Ottla], work: str, scale: float) -> Iterator[Figure]:
     """This program has a node of its own, and prints a Markdown table of its medians."""
-    table = subprocess.check_output([os.environ["INSTRUCTIONS"], "cores"], text=True, env={**os.environ, "TMPDIR": work})
-    for line in table.splitlines()[2:]:
+    for line in output_lines([os.environ["INSTRUCTIONS"], "cores"], work)[2:]:
         transport, records, rate, together, apart = line.strip("| ").split(" | ")
         name = f"{transport}, batches of {records}"
         yield Figure(f"{name}: one core", "requests/s", float(rate))

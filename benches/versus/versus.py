@@ -97,7 +97,13 @@ def parse_options():
         "that produce or consume, without Kafka (needs valgrind)",
     )
     parser.add_argument("--list", action="store_true", help="lists the rows")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if not (options.runs > 0 and options.scale > 0):
+        parser.error("--runs and --scale must be above 0")
+    names = [entry.partition("=")[0] for entry in options.brokers.split(",")]
+    if len(set(names)) < len(names):
+        parser.error("each of --brokers needs a name of its own")
+    return options
 
 
 def main():
@@ -114,10 +120,12 @@ def main():
         return 2
     names = [name for name in known if name in (requested or publish.ROWS)]
     names.sort(key=lambda name: STAGES.index(known[name].stage))
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # run the cleanup below
+    for number in signal.SIGHUP, signal.SIGINT, signal.SIGTERM:
+        if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
+            signal.signal(number, lambda number, _: sys.exit(128 + number))  # run the cleanup below
     with tempfile.TemporaryDirectory(prefix="ottla-versus-", dir=options.dir) as work:
         results = open_results(options, describe_conditions(options, kinds.values(), work))
-        schedule = Schedule(work, options.runs, options.scale, options.warm_up)
+        schedule = Schedule(os.path.abspath(work), options.runs, options.scale, options.warm_up)
         try:
             for name in names:
                 earlier, row = results.rows.get(name), known[name]
@@ -141,6 +149,8 @@ def main():
 
 def open_results(options, conditions):
     if not options.resume:
+        if options.results.exists():
+            sys.exit(f"error: {options.results} exists\n hint: continue it with --resume, or name another file")
         options.results.parent.mkdir(parents=True, exist_ok=True)
         results = Results(options.results, conditions)
         results.save()
@@ -148,7 +158,7 @@ def open_results(options, conditions):
     if not options.results.is_file():
         sys.exit("error: --resume needs the --results of an earlier run")
     results = Results.load(options.results)
-    if changed := [key for key in conditions if conditions[key] != results.conditions[key]]:
+    if changed := [key for key in conditions if key != "date" and conditions[key] != results.conditions.get(key)]:
         sys.exit(f"error: the run in {results.path} differs in: {', '.join(changed)}")
     return results
 
@@ -167,7 +177,7 @@ def describe_conditions(options, kinds, work):
     return {
         "date": str(datetime.date.today()),
         "machine": f"{len(cores)} cores of an {cores[0]} with {memory_gib:.0f} GiB, Linux {kernel} and {file_system}",
-        "kafka": os.environ["KAFKA_VERSION"],
+        "kafka": brokers.KAFKA_VARIABLES["KAFKA_VERSION"],
         "java": " ".join(lines_of("java", "--version")[0].split()[:2]),
         "librdkafka": os.environ["RDKAFKA_VERSION"],
         "brokers": [kind.name for kind in kinds],
@@ -178,4 +188,7 @@ def describe_conditions(options, kinds, work):
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(f"error: {error}")
