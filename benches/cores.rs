@@ -12,7 +12,7 @@ use ottla_protocol::batch::Codec;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::node::start_node;
-use crate::support::{batch, fetch_frame, produce_frame};
+use crate::support::{PRODUCE_VERSION, batch, fetch_frame, produce_frame};
 use crate::{RECORD_BYTES, RECORDS};
 
 const PARTITIONS: i32 = 32;
@@ -96,7 +96,7 @@ async fn drive(
     clock: Clock,
 ) -> Outcome<usize> {
     let batch = batch(records, RECORD_BYTES, Codec::NONE);
-    let produce = produce_frame(partition, &batch);
+    let produce = produce_frame(PRODUCE_VERSION, partition, &batch);
     let (mut response, mut rounds) = (Vec::new(), 0);
     while clock.now().0 < RUN_TIME {
         for frame in [&produce, &fetch_frame(partition, (rounds * records) as i64, 1 << 20)] {

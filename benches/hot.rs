@@ -23,7 +23,7 @@ use ottla_protocol::batch::{
 use ottla_protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse, fetch, produce};
 use ottla_protocol::wire::{ResponseChunks, ResponseRecords, WireRequest, WireResponse};
 use ottla_storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
-use support::{NOW_MS, TOPIC, batch, produce_frame};
+use support::{NOW_MS, PRODUCE_VERSION, TOPIC, batch, produce_frame};
 
 /// The number of 100-byte records in a Java producer's default batch.
 const RECORDS: usize = 150;
@@ -40,7 +40,7 @@ fn uncompressed_batch() -> Bytes {
 
 fn bench_requests(criterion: &mut Criterion) {
     let records = uncompressed_batch();
-    let frame = produce_frame(0, &records);
+    let frame = produce_frame(PRODUCE_VERSION, 0, &records);
     let mut group = criterion.benchmark_group("produce 16 KB");
     group.throughput(Throughput::Bytes(records.len() as u64));
     group.bench_function("guard and decode", |bench| {

@@ -22,7 +22,7 @@ use ottla_broker::Dispatcher;
 use ottla_net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
 use ottla_protocol::batch::{Codec, Compression};
 use ottla_security::Session;
-use support::{batch, fetch_frame, parse_and_guard, produce_frame};
+use support::{PRODUCE_VERSION, batch, fetch_frame, parse_and_guard, produce_frame};
 
 const BUDGET: &str = include_str!("instructions.budget");
 /// A count this far below its budget prints a hint to lower the budget.
@@ -99,9 +99,13 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
     runtime.block_on(async {
         let node = node::start_node(dir.path(), 1, Net::default()).await?;
         let dispatch = Dispatcher::new(node.broker().clone(), None);
-        let full = produce_frame(0, &batch(RECORDS, RECORD_BYTES, Codec::NONE));
+        let full = produce_frame(PRODUCE_VERSION, 0, &batch(RECORDS, RECORD_BYTES, Codec::NONE));
         let compressed = |codec| {
-            produce_frame(0, &batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)))
+            produce_frame(
+                PRODUCE_VERSION,
+                0,
+                &batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)),
+            )
         };
         let frame = match case.as_str() {
             "produce-16k" => full,
@@ -109,7 +113,7 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
             "produce-snappy" => compressed(Compression::Snappy),
             "produce-lz4" => compressed(Compression::Lz4),
             "produce-zstd" => compressed(Compression::Zstd),
-            "produce-1" => produce_frame(0, &batch(1, RECORD_BYTES, Codec::NONE)),
+            "produce-1" => produce_frame(PRODUCE_VERSION, 0, &batch(1, RECORD_BYTES, Codec::NONE)),
             "fetch-16k" => {
                 serve(&dispatch, full.clone()).await?;
                 fetch_frame(0, 0, full.len() as i32)

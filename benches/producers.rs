@@ -12,7 +12,6 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use bytes::BufMut;
 use ottla_base::env::Clock;
 use ottla_protocol::batch::Codec;
 use rustix::buffer::spare_capacity;
@@ -20,6 +19,8 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::fd::OwnedFd;
 use rustix::net::{self, AddressFamily, SendFlags, SocketType};
 
+/// The newest Produce that the null broker understands.
+const VERSION: i16 = 7;
 const RECORD_BYTES: usize = 100;
 /// The position in a response for one partition, after ids, lengths and the topic name.
 const ERROR_CODE_POSITION: usize = 4 + 4 + 4 + 2 + support::TOPIC.len() + 4 + 4;
@@ -47,7 +48,8 @@ fn main() -> ExitCode {
 
 /// Returns acknowledged requests per second, after a warm-up of one response per connection.
 fn drive(port: u16, connections: u32, duration: Duration) -> Result<f64, String> {
-    let frame = produce_frame(&support::batch(1, RECORD_BYTES, Codec::NONE));
+    let frame = support::produce_frame(VERSION, 0, &support::batch(1, RECORD_BYTES, Codec::NONE));
+    let frame = [&(frame.len() as u32).to_be_bytes()[..], &frame].concat();
     let poll = epoll::create(CreateFlags::CLOEXEC).map_err(|error| error.to_string())?;
     let mut producers = Vec::new();
     for id in 0..connections {
@@ -83,19 +85,6 @@ fn drive(port: u16, connections: u32, duration: Duration) -> Result<f64, String>
             return Ok(measured_count as f64 / (now - start).as_secs_f64());
         }
     }
-}
-
-/// Produce v7, which the null broker understands too.
-fn produce_frame(batch: &[u8]) -> Vec<u8> {
-    let mut frame = Vec::new();
-    // API key, version, two halves of the correlation id, no client id, no transactional id, acks
-    [0, 7, 0, 0, -1, -1, -1].iter().for_each(|field| frame.put_i16(*field));
-    [30_000, 1].iter().for_each(|field| frame.put_i32(*field)); // timeout, one topic
-    frame.put_i16(support::TOPIC.len() as i16);
-    frame.put_slice(support::TOPIC.as_bytes());
-    [1, 0, batch.len() as i32].iter().for_each(|field| frame.put_i32(*field)); // partition 0
-    frame.put_slice(batch);
-    [&(frame.len() as u32).to_be_bytes()[..], &frame].concat()
 }
 
 struct Producer {

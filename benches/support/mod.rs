@@ -1,6 +1,10 @@
 //! Builds the batches and request frames that the benches share.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{FetchRequest, ProduceRequest, TopicName};
+use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use ottla_protocol::batch::{BatchBuilder, Codec};
 use ottla_protocol::guard;
 use ottla_protocol::header::RequestHeader;
@@ -8,7 +12,9 @@ use ottla_protocol::header::RequestHeader;
 /// A fixed timestamp, so that batches are identical in every run.
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const TOPIC: &str = "measured";
-const CLIENT_ID: &str = "bench";
+const TOPIC_NAME: TopicName = TopicName(StrBytes::from_static_str(TOPIC));
+/// The first version with compact fields, as today's clients send them.
+pub const PRODUCE_VERSION: i16 = 9;
 
 /// A batch of `records` keyless records of `value_bytes` each.
 pub fn batch(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
@@ -18,36 +24,24 @@ pub fn batch(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
     builder.build()
 }
 
-/// Produce v9, acks=all, one batch; without the size field.
-pub fn produce_frame(partition: i32, records: &[u8]) -> Bytes {
-    let mut out = request_header(0, 9);
-    out.put_u8(0); // no transactional id
-    out.put_i16(-1);
-    out.put_i32(30_000);
-    put_topic(&mut out, partition);
-    put_compact_length(&mut out, records.len());
-    out.put_slice(records);
-    out.put_slice(&[0, 0, 0]); // no tagged fields
-    out.freeze()
+/// Produce with acks=all and one batch; without the size field.
+pub fn produce_frame(version: i16, partition: i32, records: &Bytes) -> Bytes {
+    let data =
+        PartitionProduceData::default().with_index(partition).with_records(Some(records.clone()));
+    let topic = TopicProduceData::default().with_name(TOPIC_NAME).with_partition_data(vec![data]);
+    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000);
+    frame(&request.with_topic_data(vec![topic]), version)
 }
 
 /// Fetch v12 from `offset` of `partition`, outside a session; without the size field.
 pub fn fetch_frame(partition: i32, offset: i64, bytes_max: i32) -> Bytes {
-    let mut out = request_header(1, 12);
-    // replica id, max wait, min bytes, max bytes
-    [-1, 500, 1, bytes_max].iter().for_each(|field| out.put_i32(*field));
-    out.put_u8(0); // read uncommitted
-    out.put_i32(0); // session
-    out.put_i32(-1);
-    put_topic(&mut out, partition);
-    out.put_i32(-1); // current leader epoch
-    out.put_i64(offset);
-    out.put_i32(-1); // last fetched epoch
-    out.put_i64(-1); // log start
-    out.put_i32(bytes_max);
-    out.put_slice(&[0, 0]); // no tagged fields of partition and topic
-    out.put_slice(&[1, 1, 0]); // no forgotten topics, rack or tagged fields
-    out.freeze()
+    let wanted = FetchPartition::default()
+        .with_partition(partition)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(bytes_max);
+    let topic = FetchTopic::default().with_topic(TOPIC_NAME).with_partitions(vec![wanted]);
+    let request = FetchRequest::default().with_max_wait_ms(500).with_min_bytes(1);
+    frame(&request.with_max_bytes(bytes_max).with_topics(vec![topic]), 12)
 }
 
 /// Runs the steps that precede dispatch: header parsing and the wire guard. Panics on an invalid
@@ -59,32 +53,13 @@ pub fn parse_and_guard(mut frame: Bytes) -> (RequestHeader, Bytes) {
     (header, frame)
 }
 
-fn request_header(key: i16, version: i16) -> BytesMut {
-    let mut out = BytesMut::new();
-    out.put_i16(key);
-    out.put_i16(version);
-    out.put_i32(7); // correlation id
-    out.put_i16(CLIENT_ID.len() as i16);
-    out.put_slice(CLIENT_ID.as_bytes());
-    out.put_u8(0);
-    out
-}
-
-/// Writes an array of one topic with one partition, up to and including the partition index.
-fn put_topic(out: &mut BytesMut, partition: i32) {
-    out.put_u8(2);
-    put_compact_length(out, TOPIC.len());
-    out.put_slice(TOPIC.as_bytes());
-    out.put_u8(2);
-    out.put_i32(partition);
-}
-
-/// Writes the length plus one as an unsigned varint.
-fn put_compact_length(out: &mut BytesMut, length: usize) {
-    let mut rest = length + 1;
-    while rest >= 0x80 {
-        out.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
+fn frame<R: Request>(request: &R, version: i16) -> Bytes {
+    let header = kafka_protocol::messages::RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_client_id(Some(StrBytes::from_static_str("bench")));
+    let mut out = BytesMut::with_capacity(128);
+    header.encode(&mut out, R::header_version(version)).expect("a header");
+    request.encode(&mut out, version).expect("a supported version");
+    out.freeze()
 }
