@@ -35,7 +35,8 @@ def tuned_binary() -> Path:
     if rustc_fact("host-tuple") == LINUX_X86_64.rust_target:
         order = list_functions(profdata, counts / "start.profraw")
         link_flags.append(f"-Clink-arg=-Wl,-z,keep-text-section-prefix,--no-warn-symbol-ordering,--symbol-ordering-file={order}")
-    return build([f"-Cprofile-use={profile}"], link_flags)
+    # LLVM's threshold of 3000 inlines more, and the image has little room.
+    return build([f"-Cprofile-use={profile}", "-Cllvm-args=-hot-callsite-threshold=500"], link_flags)
 
 
 def list_functions(profdata: Path, counts: Path) -> Path:

@@ -1,6 +1,5 @@
 """Layers, and the archive that holds them: an OCI layout with Docker's `manifest.json` beside it."""
 
-import gzip
 import hashlib
 import io
 import json
@@ -8,6 +7,7 @@ import os
 import platform
 import tarfile
 import time
+from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 
 # With SOURCE_DATE_EPOCH the same binary and packages give the same archive.
@@ -62,7 +62,7 @@ def encode(value: object) -> bytes:
     return json.dumps(value).encode()
 
 
-def write(output: Path, layers: list[Tree], settings: dict[str, object], names: list[str]) -> None:
+def write(output: Path, layers: list[Tree], settings: dict[str, object], names: list[str], gzip: Callable[[bytes], bytes]) -> None:
     layout = Tree()
 
     def add_blob(content: bytes, kind: str) -> dict[str, object]:
@@ -70,7 +70,7 @@ def write(output: Path, layers: list[Tree], settings: dict[str, object], names: 
         return {"mediaType": MEDIA_TYPE + kind, "digest": digest(content), "size": len(content)}
 
     tars = [layer.tar() for layer in layers]
-    packed = [gzip.compress(tar, compresslevel=6, mtime=0) for tar in tars]
+    packed = [gzip(tar) for tar in tars]
     created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(BUILD_TIME))
     config = encode({
         "created": created,

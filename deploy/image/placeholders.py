@@ -1,6 +1,6 @@
 """Libraries that the image replaces, because curl links them for protocols that no container of Kafka needs.
 
-They would bring GnuTLS and seven more packages: a tenth of the image, and more for vulnerability scanners to find.
+They would bring GnuTLS and a dozen more packages: an eighth of the image, and more for vulnerability scanners to find.
 """
 
 import re
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from debian import output_of
 
-PROTOCOLS = {"libldap": "LDAP", "librtmp": "RTMP"}
+PROTOCOLS = {"libgssapi_krb5": "Kerberos", "libldap": "LDAP", "librtmp": "RTMP"}
 SOURCE = """
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,8 +26,8 @@ def protocol_of(library_name: str) -> str | None:
 
 
 def placeholder_for(library: Path) -> bytes:
-    """A library with the same functions, each of which ends the program with a message."""
-    symbols = re.findall(r" T (\w+)(?:@@(\S+))?$", output_of("nm", "--dynamic", library), re.MULTILINE)
+    """A library with the same symbols, each a function that ends the program with a message."""
+    symbols = re.findall(r" [BDT] (\w+)(?:@@(\S+))?$", output_of("nm", "--dynamic", library), re.MULTILINE)
     names = sorted({name for name, _ in symbols} - {"ldap_get_option"})
     aliases = "".join(f'void {name}(void) __attribute__((alias("refuse")));\n' for name in names)
     with tempfile.TemporaryDirectory(prefix="ottla-image-") as name:

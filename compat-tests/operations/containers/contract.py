@@ -105,6 +105,7 @@ def scripts_find_their_commands_and_folders() -> None:
         curl -f localhost:9664/health
         curl --version
         {{ curl ldap://localhost/ || true; }} 2>&1 | grep 'has no LDAP'
+        {{ curl --negotiate -u : localhost:9664/health || true; }} 2>&1 | grep 'has no Kerberos'
         wget -O- localhost:9664/health
         grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt""")
 
