@@ -17,6 +17,7 @@ import (
 const (
 	workerCount   = 4
 	shareFetchKey = 78
+	flushTimeout  = 15 * time.Second
 )
 
 type worker struct {
@@ -129,8 +130,12 @@ func (w *worker) acknowledge(records []*kgo.Record) {
 		}
 		record.Ack(verdict(record))
 	}
-	if err := w.client.FlushAcks(ctx); err != nil {
-		panic(err)
+	// After a retriable error, franz-go before 1.22.4 sends an acknowledgement again only with a fetch, which waits for a poll.
+	flushing, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := w.client.FlushAcks(flushing); err != nil {
+		say("error", w.name, "flushing:", err)
+		return
 	}
 	hasSucceeded := w.takeResults()
 	for _, record := range finishing {
