@@ -1,13 +1,15 @@
 #!/usr/bin/env -S python3 -B
-"""publish.py [RESULTS] : writes a run's figures into docs/performance.md, its charts and README.md.
+"""publish.py [RESULTS] : writes a run's figures into docs/performance.md, its charts, docs/sizing.md and README.md.
 
 The results are kept as docs/performance/results.jsonl, which is also the default."""
 
 import re
 import sys
+from functools import partial
 from pathlib import Path
 
 import charts
+import sizing
 from results import Results, markdown, number
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -57,13 +59,16 @@ def headlines(results: Results) -> str:
     return markdown(table)
 
 
+def first_figure(results: Results, broker: str, row_name: str) -> float:
+    row = results.rows[row_name]
+    return row.median(next(iter(row.lines)), broker) or sys.exit(f"the row {row_name} lacks the broker {broker}")
+
+
 def opening_figures(results: Results) -> dict[str, str]:
     """The figures of README's first sentences."""
     figures = {}
     for broker in "ottla", "kafka":
-        start_ms, mib = (row.median(next(iter(row.lines)), broker) for row in (results.rows["start"], results.rows["idle"]))
-        if start_ms is None or mib is None:
-            sys.exit(f"the run lacks the broker {broker}")
+        start_ms, mib = first_figure(results, broker, "start"), first_figure(results, broker, "idle")
         figures[f"{broker}-start"] = f"{start_ms:.0f} ms" if start_ms < 1000 else f"{start_ms / 1000:.1f} s"
         figures[f"{broker}-idle"] = f"{mib:.0f} MiB"
     return figures
@@ -92,9 +97,10 @@ def main(source: str = str(FOLDER / "results.jsonl")) -> None:
     results = Results.load(Path(source))
     if missing := [row for row in ROWS if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
         sys.exit(f"these rows failed or were not run: {', '.join(missing)}\nrepeat the run's command with --resume")
-    page, readme = ROOT / "docs/performance.md", ROOT / "README.md"
+    page, sizes, readme = ROOT / "docs/performance.md", ROOT / "docs/sizing.md", ROOT / "README.md"
     files = {
         page: filled(page, {"conditions": results.describe(), **{name: results.table(rows) for name, rows in TABLES.items()}}),
+        sizes: filled(sizes, {"sizes": sizing.table(partial(first_figure, results, "ottla"))}),
         readme: filled(readme, {"figures": headlines(results), **opening_figures(results)}),
         FOLDER / "results.jsonl": results.path.read_text(),
         **{FOLDER / f"{name}.svg": chart(results, heading, tables) for name, (heading, tables) in CHARTS.items()},

@@ -71,7 +71,7 @@ def parse_options():
     )
     parser.add_argument("--runs", type=int, default=5, help="runs of each load, interleaved (5)")
     parser.add_argument(
-        "--warm-up", type=float, default=90, help="seconds a node for Kafka to settle in a row (90)"
+        "--warm-up", type=float, default=240, help="seconds a node for Kafka to settle in a row (240)"
     )
     parser.add_argument(
         "--results",
