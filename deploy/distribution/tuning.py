@@ -5,6 +5,7 @@ code that they touch. The profile lets the compiler lay that code out straight a
 """
 
 import shutil
+import sys
 from pathlib import Path
 
 from image.checkout import REPOSITORY, TARGET
@@ -15,28 +16,46 @@ from .platforms import LINUX_X86_64
 
 CLIENT = "confluent-kafka==2.16.1"
 FOLDER = TARGET / "tuning"
+# From Rust 1.90 on, x86-64 Linux links with LLD.
+RUST_MINOR_MIN = 90
 
 
 def tuned_binary() -> Path:
     """The first call installs the client of the training, and LLVM's tools."""
+    if int(output_of("rustc", "--version", cwd=REPOSITORY).split(".")[1]) < RUST_MINOR_MIN:
+        sys.exit(f"error: the tuned binary needs Rust 1.{RUST_MINOR_MIN} or later")
     tools = install_tools(FOLDER, (CLIENT,))
     profdata = Path(rustc_fact("target-libdir")).parent / "bin/llvm-profdata"
     if not profdata.exists():
         run("rustup", "--quiet", "component", "add", "llvm-tools")
     # The counters are in place before the link, which would take most of the time to optimize.
     counting = build(["-Cprofile-generate"], ["-Copt-level=0"])
-    counts, profile = FOLDER / "counts", FOLDER / "ottla.profdata"
-    shutil.rmtree(counts, ignore_errors=True)
-    run(tools / "python", Path(__file__).with_name("training.py"), counting, counts)
+    counts, profile = train(tools / "python", counting), FOLDER / "ottla.profdata"
     run(profdata, "merge", f"--output={profile}", counts)
     # The link's options also apply to the three lines of main.rs, which therefore differ from their profile.
     link_flags = ["-Copt-level=3", "-Cllvm-args=-no-pgo-warn-mismatch"]
     # These need LLD, with which Rust links only here.
     if rustc_fact("host-tuple") == LINUX_X86_64.rust_target:
         order = list_functions(profdata, counts / "start.profraw")
-        link_flags.append(f"-Clink-arg=-Wl,-z,keep-text-section-prefix,--no-warn-symbol-ordering,--symbol-ordering-file={order}")
+        link_flags.append("-Clink-arg=-Wl,-z,keep-text-section-prefix,--no-warn-symbol-ordering")
+        # -Wl would split the path at a comma.
+        link_flags += ["-Clink-arg=-Xlinker", f"-Clink-arg=--symbol-ordering-file={order}"]
     # LLVM's threshold of 3000 inlines more, and the image has little room.
     return build([f"-Cprofile-use={profile}", "-Cllvm-args=-hot-callsite-threshold=500"], link_flags)
+
+
+def train(python: Path, counting: Path) -> Path:
+    """Returns the folder of the counts."""
+    scratch = FOLDER / "training"
+    shutil.rmtree(scratch, ignore_errors=True)
+    scratch.mkdir()
+    # Both builds have one path, where this binary would pass for the tuned one after a failure.
+    binary, counts = counting.replace(scratch / "ottla"), scratch / "counts"
+    run(python, Path(__file__).with_name("training.py"), binary, counts)
+    # A broker that cannot write its counts still exits with 0, and llvm-profdata skips an empty file.
+    if any(file.stat().st_size == 0 for file in counts.iterdir()):
+        sys.exit(f"error: {counts} has empty files; was the disk full?")
+    return counts
 
 
 def list_functions(profdata: Path, counts: Path) -> Path:
