@@ -59,7 +59,11 @@ fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
 
 /// Returns one result per target and the total number of executions.
 fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<TestResult>, u64) {
-    let listing = Command::new(binary).env_remove("OTTLA_FUZZ_TARGET").output();
+    // libFuzzer takes the exit after the list for a crash, and would leave a file in the checkout.
+    let listing = Command::new(binary)
+        .arg("-exact_artifact_path=/dev/null")
+        .env_remove("OTTLA_FUZZ_TARGET")
+        .output();
     let listing = listing.map(|output| output.stdout).unwrap_or_default();
     let names: Vec<_> = str::from_utf8(&listing).unwrap_or_default().lines().collect();
     if names.is_empty() {
