@@ -98,17 +98,20 @@ pub struct HostileFixture<'a> {
     pub broker: Broker,
     bystander: Connection,
     idle_kib: u64,
+    idle_code_kib: u64,
 }
 
 impl<'a> HostileFixture<'a> {
     fn new(schemas: &'a Schemas, broker: Broker) -> Result<HostileFixture<'a>, String> {
         let bystander = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;
-        let mut fixture = HostileFixture { schemas, broker, bystander, idle_kib: 0 };
+        let mut fixture =
+            HostileFixture { schemas, broker, bystander, idle_kib: 0, idle_code_kib: 0 };
         let topic =
             json!({ "topics": [{ "name": TOPIC, "numPartitions": 1, "replicationFactor": 1 }] });
         fixture.bystander.call(schemas, "CreateTopics", 5, &topic)?;
         fixture.check_bystander()?;
         fixture.idle_kib = fixture.broker.memory_kib("VmRSS")?;
+        fixture.idle_code_kib = fixture.broker.memory_kib("RssFile")?;
         Ok(fixture)
     }
 
@@ -178,7 +181,9 @@ impl<'a> HostileFixture<'a> {
     }
 
     fn check_peak_memory(&self, above_idle_kib: u64) -> Result<(), String> {
-        let peak = self.broker.memory_kib("VmHWM")?;
+        // The tuned binary pages in most of its code only when the attacks reach it.
+        let new_code_kib = self.broker.memory_kib("RssFile")?.saturating_sub(self.idle_code_kib);
+        let peak = self.broker.memory_kib("VmHWM")? - new_code_kib;
         if peak <= self.idle_kib + above_idle_kib {
             return Ok(());
         }
