@@ -4,7 +4,12 @@ set -u
 here=$(dirname "$(readlink -f "$0")")
 cd "$OTTLA_CACHE/node-rdkafka-$NODE_RDKAFKA/package" || exit 2
 export KAFKA_HOST=$1
-specs() { timeout 200 npx mocha --exit --timeout 30000 --reporter json "$@" 'e2e/*.spec.js'; }
+specs() { # specs SECONDS OPTION...
+  local report
+  report=$(mktemp "$WORK/report-XXXX.json")
+  timeout "$1" npx mocha --exit --timeout 30000 --reporter json "${@:2}" 'e2e/*.spec.js' > "$report" 2>> "$WORK/mocha.log"
+  node "$here/verdicts.js" "$report"
+}
 # the specs take this topic for granted
 node -e '
   const admin = require("./").AdminClient.create({ "metadata.broker.list": process.env.KAFKA_HOST });
@@ -12,5 +17,8 @@ node -e '
     if (error) throw error;
     admin.disconnect();
   });' 2> "$WORK/mocha.log" || exit 2
-specs --grep 'consumeLoop|consumeOnce' --invert > "$WORK/report.json" 2>> "$WORK/mocha.log"
-exec node "$here/verdicts.js" "$WORK/report.json"
+# These use the consume loop too. Each gets a process, so that a consumer which does not disconnect ends no other spec.
+looping=('messages: empty buffer key' 'messages: empty key' 'messages: null key' 'offset_commit_cb true' 'offset_commit_cb function'
+  'Producer Cooperative sticky')
+specs 200 --grep "consumeLoop|consumeOnce$(printf '|%s' "${looping[@]}")" --invert
+for name in "${looping[@]}"; do specs 70 --grep "$name"; done
