@@ -19,7 +19,9 @@ def a_wrong_advertised_address_is_named(broker, tab):
     port, wrong_port = reserve_port(broker), reserve_port(broker)
     listeners = [f"--set=listeners=PLAINTEXT://127.0.0.1:{port}", f"--set=advertised.listeners=PLAINTEXT://127.0.0.1:{wrong_port}"]
     misled = broker.enter_context(Broker("--topic=t", "--http-port=0", *listeners))
-    misled.producer(client_id="lost", bootstrap_servers=f"127.0.0.1:{port}").produce("t", "x")
+    # librdkafka never asks again if it is refused before it has closed its first connection, so one producer would be a gamble.
+    for number in range(8):
+        misled.producer(client_id=f"lost-{number}", bootstrap_servers=f"127.0.0.1:{port}").produce("t", "x")
     tab.attach(misled)
     tab.finds("", f"lost…was told that node 1 is at 127.0.0.1:{wrong_port}, and never came there.", "advertised.listeners", f"port {port}")
 
