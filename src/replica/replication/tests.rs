@@ -312,6 +312,19 @@ async fn a_follower_acknowledges_only_flushed_records_if_the_topic_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_is_killed_after_skipping_to_its_leaders_start_fetches_again() {
+    let configs = [("flush.messages", "1")];
+    let node = node(2, &[2], &configs);
+    truncate(&node, position(&node), Truncation::RestartAt(5)).await;
+
+    let node = node_with(node.stop().await, 2, &[2], &configs);
+    node.use_manual_flusher();
+    assert_eq!(node.replicas.follower.next_step(&node.partition(0)), FollowerStep::Flush);
+    node.run_flusher();
+    assert_eq!(position(&node).end_offset, 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_log_that_has_lost_durable_records_does_not_lead_until_it_has_caught_up() {
     let node = node(2, &[1, 2], &[]);
     replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 2);

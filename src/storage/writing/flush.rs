@@ -146,8 +146,10 @@ impl Log {
             plan.files.extend(segment.file.index_file_names());
             plan.synced_until = segment.next_base_offset;
         }
-        let includes_active = until > self.active.base_offset() && until > self.durable_until;
-        if includes_active {
+        // If the unflushed records have been deleted, only the active segment stands for their
+        // offsets. Nobody would complete an empty plan.
+        let needs_active = until > self.active.base_offset() || plan.segments.is_empty();
+        if needs_active && until > self.durable_until {
             plan.segments.push(self.active.file.clone());
         }
         if plan.segments.is_empty() && self.snapshots_unsynced.is_empty() {
