@@ -28,13 +28,15 @@ pub struct FlushRound {
 
 /// Flushing. A flush is planned and completed under the lock, and runs without it.
 impl Partition {
-    /// Whether the leader has records that cannot be committed until they are flushed.
+    /// Whether the leader has records that cannot be committed until they are flushed. A sole
+    /// replica counts as the leader, which it becomes only after its broker's ports are open.
     pub(crate) fn is_waiting_for_flush(&self) -> bool {
         let config = self.config();
         self.with_state(|state, _| {
             let has_unflushed =
                 state.log().is_some_and(|log| log.durable_until() < log.end_offset());
-            flushes_every_append(&config) && state.role().is_leader && has_unflushed
+            let commits = state.role().is_leader || !state.role().is_replicated();
+            flushes_every_append(&config) && commits && has_unflushed
         })
     }
 

@@ -232,6 +232,15 @@ async fn recovered_records_are_flushed_before_the_ports_open() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sole_replica_flushes_its_recovered_records_before_it_is_elected() {
+    let mut node = restart_with_unflushed_records().await;
+    node.apply([partition_change(1, 0, -1, None)]);
+    node.replicas.log_dirs.flush_recovered_logs().await;
+    node.apply([partition_change(1, 0, 1, None)]);
+    assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_flush_on_a_full_disk_is_retried_and_takes_nothing_offline() {
     let node = TestNode::with_topic(&[("flush.messages", "1")]);
     node.use_manual_flusher();
