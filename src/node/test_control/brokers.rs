@@ -1,6 +1,8 @@
 //! The brokers that a call works on, and the ways to have them do something and to wait for them.
 
+use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
@@ -34,11 +36,25 @@ impl TestControl {
             let reason = format!("broker {} runs in another process; use `--brokers`", other.id);
             return Err(TestError::Conflict(reason));
         }
-        Ok(RunningBrokers { control: self, brokers, _turn })
+        let running = RunningBrokers { control: self, brokers, _turn };
+        if running.has_majority() {
+            running.catch_up().await.map_err(TestError::Conflict)?;
+        }
+        Ok(running)
     }
 }
 
 impl RunningBrokers<'_> {
+    /// A broker may have told a client of a change, and have stopped before the others knew of it.
+    async fn catch_up(&self) -> Result<(), String> {
+        let end_offset = self.control.stopped_metadata_end.swap(0, Ordering::Relaxed);
+        let attempt = || match self.image().end_offset >= end_offset {
+            true => ready(Ok(())),
+            false => ready(Err("the nodes lack metadata that a stopped one had".to_owned())),
+        };
+        self.retry(attempt).await
+    }
+
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {
         self.brokers.iter().find(|broker| broker.id == id)
     }

@@ -29,6 +29,7 @@ mod snapshot_store;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::{NodeError, TopicSpec, topics};
@@ -78,6 +79,8 @@ pub struct TestControl {
     /// The topics of `--topic` that wait for [`Self::prepare`], because those of `--from` come first.
     late_topics: Vec<TopicSpec>,
     brokers: Mutex<BTreeMap<BrokerId, Arc<Broker>>>,
+    /// The end of the newest metadata that a broker had when it stopped, until a call waits for it.
+    stopped_metadata_end: AtomicI64,
     /// The ids that restores have taken out of the registry. One that fails halfway must not lose them.
     highest_schema_ids: Mutex<ottla_registry::HighestIds>,
     turn: tokio::sync::Mutex<()>,
@@ -95,7 +98,8 @@ pub(crate) struct Attachment(Arc<TestControl>, BrokerId);
 impl Drop for Attachment {
     fn drop(&mut self) {
         let broker = lock(&self.0.brokers).remove(&self.1);
-        drop(broker);
+        let end_offset = broker.map_or(0, |broker| broker.image().end_offset);
+        self.0.stopped_metadata_end.fetch_max(end_offset, Ordering::Relaxed);
     }
 }
 
@@ -133,6 +137,7 @@ impl TestControl {
             deleted_topics: Arc::default(),
             late_topics: if is_fork { std::mem::take(topics) } else { Vec::new() },
             brokers: Mutex::default(),
+            stopped_metadata_end: AtomicI64::default(),
             highest_schema_ids: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })))

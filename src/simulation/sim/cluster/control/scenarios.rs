@@ -24,7 +24,7 @@ use super::super::topology::Topology;
 use super::actions::{Actor, GROUP};
 use super::named;
 use ottla_base::common::ProducerEpoch;
-use ottla_base::env::{FileOp, seeds};
+use ottla_base::env::{FileOp, LinkState, seeds};
 use ottla_node::{AdvanceParams, Record, TestError};
 use ottla_protocol::batch::BatchProducer;
 use ottla_protocol::error::ErrorCode;
@@ -316,6 +316,19 @@ fn only_a_topic_that_a_restore_has_deleted_is_created_with_its_old_id() {
         topics::delete(&mut actor.0, Destination::AnyBroker, id).await;
         assert_ne!(actor.create("t", 1).await, id);
         cluster.assert_no_damage();
+    });
+}
+
+#[test]
+fn a_reset_knows_a_topic_that_only_a_killed_node_has_applied() {
+    run_on(&three_nodes(), &async |cluster: &mut SimCluster| {
+        let leader = cluster.active_controller();
+        cluster.set_links_from(leader, LinkState::Slow(SECOND / 20));
+        let request = topics::create_request("new", 1, 3);
+        let via = Destination::Broker(leader);
+        cluster.actor().ask(via, &request, 7, |it| it.topics[0].error_code).await;
+        cluster.kill(&[leader]).await;
+        cluster.reset(&["new"]).await.expect("reset");
     });
 }
 
