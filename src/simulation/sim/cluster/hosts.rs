@@ -389,6 +389,8 @@ impl SimCluster {
         client.insist_until(self.clock.deadline_in(limit));
         self.wait_until_complete(limit).await;
         topics::change_metadata_through_each_broker(&mut client).await;
+        // A fencing from the time of the faults may have been committed only with these changes.
+        self.wait_until_complete(limit).await;
     }
 }
 

@@ -41,6 +41,7 @@ impl RegistryUser {
             response.split_once("\r\n\r\n")?.1.parse::<Value>().ok()
         };
         let answer = env.clock.timeout_at(env.clock.deadline_in(PATIENCE), exchange).await??;
+        tracing::debug!(address, %answer, "response");
         answer["error_code"].as_i64().is_none_or(|code| code < 50_000).then_some(answer)
     }
 

@@ -102,6 +102,8 @@ fn the_checks_catch_a_lost_record() {
         let topic_id = topics::create(&mut client, Destination::AnyBroker, "t", 1).await;
         topics::produce(&mut client, topic_id.expect("created"), 0).await;
         cluster.kill(&[2]).await;
+        // Otherwise the client would fail only by waiting in vain for the old high watermark.
+        cluster.excuse_lost_records();
         let segment = format!("{DATA_DIR}/t-0/00000000000000000000.log");
         Files::Sim(cluster.disk(2).clone()).write(segment.as_ref(), &[]).expect("emptied");
         cluster.start(2).await;

@@ -228,10 +228,7 @@ pub async fn fetch(
 ) -> Option<PartitionData> {
     let request = fetch_request(topic_id, index, 0, isolation_level);
     let leader = Destination::Leader { topic_id, index };
-    let committed_end = match client.factor {
-        1 => 0,
-        _ => client.observer.lock().partitions.committed_end(TopicId(topic_id), index),
-    };
+    let committed_end = client.observer.lock().partitions.committed_end(TopicId(topic_id), index);
     let response = client.request(leader, &request, 13, |response| {
         let partition = &response.responses[0].partitions[0];
         match partition.error_code {
