@@ -313,12 +313,12 @@ async fn a_follower_acknowledges_only_flushed_records_if_the_topic_says_so() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_is_killed_after_skipping_to_its_leaders_start_fetches_again() {
-    let configs = [("flush.messages", "1")];
-    let node = node(2, &[2], &configs);
+    let node = node(2, &[2], &[]);
     truncate(&node, position(&node), Truncation::RestartAt(5)).await;
 
-    let node = node_with(node.stop().await, 2, &[2], &configs);
+    let node = TestNode::with_files(node.stop().await);
     node.use_manual_flusher();
+    let node = add_replica(node, 2, &[2], &[("flush.messages", "1")]);
     assert_eq!(node.replicas.follower.next_step(&node.partition(0)), FollowerStep::Flush);
     node.run_flusher();
     assert_eq!(position(&node).end_offset, 5);
