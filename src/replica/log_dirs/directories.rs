@@ -3,7 +3,7 @@
 //! Any method that handles an error may lock every partition, so the caller must not hold a
 //! partition's lock.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ use tokio::sync::futures::Notified;
 use uuid::Uuid;
 
 use super::directory::{DeletedFiles, ManagedLogDir};
-use super::flusher::{FlushFailureCallback, FlushTimer, Flusher, PendingFlush, flush_together};
+use super::flusher::{FlushFailureCallback, FlushTimer, Flusher};
 use super::load::LoadedDirectories;
 use crate::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
 use crate::topics::TopicTable;
@@ -448,33 +448,21 @@ impl LogDirectories {
         dir.flusher_or_init(start).schedule(partition, scope);
     }
 
-    /// Flushes the records that a crash left unflushed in topics with `flush.messages=1`. Call it
-    /// before the ports open, so that no client sees a high watermark below an acknowledged offset.
+    /// Completes the flushes that a crash has made necessary in topics with `flush.messages=1`.
+    /// Call it once the roles are applied, which queues them, and before the ports open, so that no
+    /// client sees a high watermark below an acknowledged offset.
     pub async fn flush_recovered_logs(self: &Arc<Self>) {
-        let mut partitions = self.topics.local_partitions();
-        partitions.retain(|partition| partition.is_waiting_for_flush());
-        if partitions.is_empty() {
+        if !self.topics.local_partitions().iter().any(|it| it.is_waiting_for_flush()) {
             return;
         }
-        let log_dirs = self.clone();
-        let result = self.env.tasks.spawn_blocking(move || log_dirs.flush_now(partitions)).await;
-        if let Err(error) = result {
-            tracing::error!(%error, "failed to flush the logs recovered after a crash");
-        }
-    }
-
-    fn flush_now(self: &Arc<Self>, partitions: Vec<Arc<Partition>>) {
-        let mut by_dir: BTreeMap<usize, Vec<PendingFlush>> = BTreeMap::new();
-        for partition in partitions {
-            let flushes = by_dir.entry(partition.dir_index()).or_default();
-            flushes.push(PendingFlush { partition, scope: FlushScope::WholeLog });
-        }
-        let timer = self.flush_timer();
-        let on_failure = self.flush_failure_callback();
-        for flushes in by_dir.values() {
-            for deferred in flush_together(&self.env.files, flushes, &on_failure, Some(&timer)) {
-                self.schedule_flush(&deferred.partition, deferred.scope);
+        let (log_dirs, on_failure) = (self.clone(), self.flush_failure_callback());
+        let flushing = self.env.tasks.spawn_blocking(move || {
+            for flusher in log_dirs.opened().iter().filter_map(|dir| dir.flusher()) {
+                flusher.run_once(&log_dirs.env.files, &on_failure);
             }
+        });
+        if let Err(error) = flushing.await {
+            tracing::error!(%error, "failed to flush the logs recovered after a crash");
         }
     }
 

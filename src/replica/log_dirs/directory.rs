@@ -90,6 +90,10 @@ impl ManagedLogDir {
         self.flusher.get_or_init(start)
     }
 
+    pub(super) fn flusher(&self) -> Option<&Flusher> {
+        self.flusher.get()
+    }
+
     pub(super) fn schedule_removal(&self, deadline: Instant, files: DeletedFiles) {
         lock(&self.pending_removals).push((deadline, files));
     }

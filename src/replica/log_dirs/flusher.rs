@@ -23,9 +23,9 @@ pub type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send +
 
 /// A partition that is queued for flushing.
 #[derive(Clone)]
-pub(super) struct PendingFlush {
-    pub partition: Arc<Partition>,
-    pub scope: FlushScope,
+struct PendingFlush {
+    partition: Arc<Partition>,
+    scope: FlushScope,
 }
 
 /// The handle to one directory's flusher. Dropping it stops the thread.
@@ -34,6 +34,8 @@ pub struct Flusher(Arc<FlusherInner>);
 #[derive(Default)]
 struct FlusherInner {
     queue: Mutex<FlushQueue>,
+    /// Held during a flush. A log's second plan would leave out what its first has yet to sync.
+    turn: Mutex<()>,
     wake_thread: Condvar,
     wake_task: Notify,
     timer: Option<FlushTimer>,
@@ -111,12 +113,11 @@ impl Flusher {
         Self(Arc::new(FlusherInner::default()))
     }
 
-    #[cfg(test)]
+    /// Waits for a flush that is under way, and then flushes what is queued. Blocks on the disk.
     pub fn run_once(&self, files: &Files, on_failure: &FlushFailureCallback) {
-        let pending = std::mem::take(&mut lock(&self.0.queue).pending);
-        let deferred =
-            flush_together(files, &pending.into_values().collect::<Vec<_>>(), on_failure, None);
-        lock(&self.0.queue).requeue(deferred);
+        if !self.0.flush_queued(files, on_failure) {
+            self.0.wake();
+        }
     }
 
     /// Queues a flush. It also covers records that are appended before the flush begins.
@@ -138,26 +139,32 @@ impl FlusherInner {
         self.wake_thread.notify_one();
         self.wake_task.notify_one();
     }
+
+    /// Returns `false` if some flushes are back in the queue, to be tried again.
+    fn flush_queued(&self, files: &Files, on_failure: &FlushFailureCallback) -> bool {
+        let _turn = lock(&self.turn);
+        let batch = Vec::from_iter(std::mem::take(&mut lock(&self.queue).pending).into_values());
+        let deferred = flush_together(files, &batch, on_failure, self.timer.as_ref());
+        let is_done = deferred.is_empty();
+        lock(&self.queue).requeue(deferred);
+        is_done
+    }
 }
 
 fn run_as_thread(inner: &FlusherInner, files: &Files, on_failure: &FlushFailureCallback) {
     loop {
-        let batch: Vec<PendingFlush> = {
-            let mut queue = lock(&inner.queue);
-            while queue.pending.is_empty() {
-                if queue.is_closed {
-                    return;
-                }
-                queue = inner.wake_thread.wait(queue).unwrap_or_else(PoisonError::into_inner);
+        let mut queue = lock(&inner.queue);
+        while queue.pending.is_empty() {
+            if queue.is_closed {
+                return;
             }
-            std::mem::take(&mut queue.pending).into_values().collect()
-        };
-        let deferred = flush_together(files, &batch, on_failure, inner.timer.as_ref());
-        if deferred.is_empty() {
+            queue = inner.wake_thread.wait(queue).unwrap_or_else(PoisonError::into_inner);
+        }
+        drop(queue);
+        if inner.flush_queued(files, on_failure) {
             continue;
         }
-        let mut queue = lock(&inner.queue);
-        queue.requeue(deferred);
+        let queue = lock(&inner.queue);
         if queue.is_closed {
             return;
         }
@@ -169,24 +176,17 @@ fn run_as_thread(inner: &FlusherInner, files: &Files, on_failure: &FlushFailureC
 async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFailureCallback>) {
     loop {
         inner.wake_task.notified().await;
-        let (pending, is_closed) = {
-            let mut queue = lock(&inner.queue);
-            (std::mem::take(&mut queue.pending), queue.is_closed)
-        };
-        let files = env.files.clone();
-        let on_failure = on_failure.clone();
-        let batch = pending.into_values().collect::<Vec<_>>();
-        let flusher = inner.clone();
-        let work = move || flush_together(&files, &batch, &on_failure, flusher.timer.as_ref());
-        let deferred = match env.tasks.has_threads() {
-            true => env.tasks.spawn_blocking(work).await.unwrap_or_default(),
+        let is_closed = lock(&inner.queue).is_closed;
+        let (flusher, files, on_failure) = (inner.clone(), env.files.clone(), on_failure.clone());
+        let work = move || flusher.flush_queued(&files, &on_failure);
+        let is_done = match env.tasks.has_threads() {
+            true => env.tasks.spawn_blocking(work).await.unwrap_or(true),
             false => work(),
         };
         if is_closed {
             return;
         }
-        if !deferred.is_empty() {
-            lock(&inner.queue).requeue(deferred);
+        if !is_done {
             env.clock.sleep(RETRY_BACKOFF).await;
             inner.wake_task.notify_one();
         }
@@ -197,7 +197,7 @@ async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFa
 ///
 /// Returns the flushes to retry because of a full disk or another resource shortage. A failed fsync
 /// is never retried.
-pub(super) fn flush_together(
+fn flush_together(
     files: &Files,
     pending: &[PendingFlush],
     on_failure: &FlushFailureCallback,
