@@ -46,13 +46,19 @@ impl TestControl {
 
 impl RunningBrokers<'_> {
     /// A broker may have told a client of a change, and have stopped before the others knew of it.
+    pub fn is_caught_up(&self) -> bool {
+        self.image().end_offset >= self.control.stopped_metadata_end.load(Ordering::Relaxed)
+    }
+
     async fn catch_up(&self) -> Result<(), String> {
-        let end_offset = self.control.stopped_metadata_end.swap(0, Ordering::Relaxed);
-        let attempt = || match self.image().end_offset >= end_offset {
+        let attempt = || match self.is_caught_up() {
             true => ready(Ok(())),
             false => ready(Err("the nodes lack metadata that a stopped one had".to_owned())),
         };
-        self.retry(attempt).await
+        let result = self.retry(attempt).await;
+        // If the nodes were wiped meanwhile, it never comes, and later calls must not fail too.
+        self.control.stopped_metadata_end.store(0, Ordering::Relaxed);
+        result
     }
 
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {

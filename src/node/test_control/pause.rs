@@ -52,6 +52,7 @@ impl RunningBrokers<'_> {
 
     /// Returns an obstacle that lasts as `Ok`, and one that may pass as `Err`.
     fn check_partitions(&self, scope: ReplicaScope) -> Result<Option<String>, String> {
+        let is_final = !self.has_majority() && self.is_caught_up();
         let image = self.image();
         let is_running = |id: &BrokerId| self.broker(*id).is_some();
         let mut passing = Ok(None);
@@ -60,7 +61,7 @@ impl RunningBrokers<'_> {
             let name = || format!("{}-{index}", topic.name);
             for id in replicas.iter().filter(|id| !is_running(id)) {
                 let reason = || format!("node {id} is stopped, and {} needs it; start it", name());
-                if elr.contains(id) || !isr.iter().any(is_running) {
+                if isr.contains(id) && is_final || elr.contains(id) || !isr.iter().any(is_running) {
                     return Ok(Some(reason()));
                 } else if isr.contains(id) {
                     passing = Err(reason());

@@ -328,6 +328,8 @@ fn a_reset_knows_a_topic_that_only_a_killed_node_has_applied() {
         let via = Destination::Broker(leader);
         cluster.actor().ask(via, &request, 7, |it| it.topics[0].error_code).await;
         cluster.kill(&[leader]).await;
+        let id = cluster.image().topics().id("new").expect("created");
+        assert!((1..=3).all(|node| cluster.observer().partitions.replica(node, id, 0).is_none()));
         cluster.reset(&["new"]).await.expect("reset");
     });
 }
@@ -350,6 +352,18 @@ fn a_wrong_call_names_its_cause_and_changes_nothing() {
             );
         }
         assert_eq!(cluster.actor().read("t", 0).await, values);
+    });
+}
+
+#[test]
+fn a_reset_that_needs_a_stopped_majority_fails_at_once() {
+    run_on(&three_nodes(), &async |cluster: &mut SimCluster| {
+        cluster.start_complete().await;
+        cluster.kill(&[2, 3]).await;
+        let deadline = cluster.clock.deadline_in(SECOND);
+        let error = cluster.reset(&[]).await.expect_err("refused");
+        assert!(error.to_string().ends_with("is stopped, and t-0 needs it; start it"), "{error}");
+        assert!(cluster.clock.now() < deadline);
     });
 }
 
