@@ -132,6 +132,7 @@ impl Log {
             return Ok(DeletedSegments::default());
         }
         self.sync_snapshots(count)?;
+        let had_start_row = self.start_offset > self.first_base_offset();
         let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..count).collect();
         let first = self.first_base_offset();
         if self.start_offset < first {
@@ -145,6 +146,12 @@ impl Log {
             if self.producers.snapshot_offset != segment.base_offset() {
                 segment.file.mark_snapshot_deleted()?;
             }
+        }
+        // The next checkpoint drops the row that would hide these records if a crash put them back.
+        if had_start_row && self.start_offset == first {
+            // A full disk must not prevent the deletion that frees it.
+            self.sync_dir()
+                .or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
         Ok(DeletedSegments::new(&deleted))
     }
