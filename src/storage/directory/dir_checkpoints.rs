@@ -2,6 +2,7 @@
 //! log start offsets, cleaner offsets and purges. One lock serializes all writers.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use super::log_dir::{LogDir, read_if_exists};
 use crate::error::{DiskError, IoContext, StorageError};
@@ -9,14 +10,14 @@ use crate::formats::checkpoint::{
     self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
     PURGED_FILE, RECOVERY_POINT_FILE,
 };
-use crate::formats::file_names::{DirName, parse_dir};
-use crate::writing::flush::FlushPlan;
+use crate::formats::file_names::{DirName, LogLocation, parse_dir};
+use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::Log;
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_base::env::DirEntry;
 
 /// The checkpointed offsets of one log.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct CheckpointRow {
     pub partition: TopicPartition,
     pub recovery_point: Offset,
@@ -27,6 +28,7 @@ pub struct CheckpointRow {
     pub purged_below: Option<Offset>,
     /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
     pub segment_count: Option<usize>,
+    pub(crate) location: Arc<LogLocation>,
 }
 
 impl Log {
@@ -44,6 +46,7 @@ impl Log {
             high_watermark,
             purged_below: (self.purged_below > 0).then_some(self.purged_below),
             segment_count: (!self.sealed.is_empty()).then(|| self.filled_segment_count()),
+            location: self.location.clone(),
         }
     }
 
@@ -153,6 +156,7 @@ impl LogDir {
         rows: &[CheckpointRow],
         plan: &mut FlushPlan,
     ) -> Result<Vec<(&'static str, Vec<u8>)>, DiskError> {
+        self.sync_deletions(rows)?;
         let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
         let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
             let rows =
@@ -175,6 +179,18 @@ impl LogDir {
             self.plan_replacement(name, content, plan)?;
         }
         Ok(contents)
+    }
+
+    /// Makes the deletion of segments durable before the start offset that hid them is dropped.
+    fn sync_deletions(&self, rows: &[CheckpointRow]) -> Result<(), DiskError> {
+        let unsynced: Vec<_> = rows
+            .iter()
+            .filter(|row| row.start_offset.is_none() && row.location.take_deletion_unsynced())
+            .map(|row| &row.location)
+            .collect();
+        let plans: Vec<_> = unsynced.iter().copied().map(FlushPlan::for_partition_dir).collect();
+        run_flush_plans(&self.context.files, &plans)
+            .inspect_err(|_| unsynced.iter().for_each(|location| location.set_deletion_unsynced()))
     }
 
     /// Writes `content` to a temporary file and adds its sync and rename to `plan`.

@@ -1,7 +1,7 @@
 //! The names of segment files and partition directories, and the current location of a log.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{PoisonError, RwLock};
 
 use uuid::Uuid;
@@ -147,12 +147,14 @@ pub(crate) fn future_dir_name(partition: &TopicPartition, id: Uuid) -> Option<St
 }
 
 /// What can change about a log's files while readers still use them: the partition directory can be
-/// renamed, and the end of the log can be cut.
+/// renamed, and either end of the log can be cut.
 #[derive(Debug)]
 pub(crate) struct LogLocation {
     state: RwLock<LocationState>,
     /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
     truncation_count: AtomicU32,
+    /// A power loss could bring back segments that only the start offset's checkpoint hides.
+    deletion_unsynced: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -164,7 +166,11 @@ struct LocationState {
 impl LogLocation {
     pub(crate) fn new(dir: PathBuf) -> Self {
         let state = RwLock::new(LocationState { dir, is_deleted: false });
-        Self { state, truncation_count: AtomicU32::new(0) }
+        Self {
+            state,
+            truncation_count: AtomicU32::new(0),
+            deletion_unsynced: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn truncation_count(&self) -> u32 {
@@ -174,6 +180,16 @@ impl LogLocation {
     /// Call this before any file is cut.
     pub(crate) fn count_truncation(&self) {
         self.truncation_count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Call this after the segments were renamed.
+    pub(crate) fn set_deletion_unsynced(&self) {
+        self.deletion_unsynced.store(true, Ordering::SeqCst);
+    }
+
+    /// Call this before the directory is synced.
+    pub(crate) fn take_deletion_unsynced(&self) -> bool {
+        self.deletion_unsynced.swap(false, Ordering::SeqCst)
     }
 
     /// Voids the work that was planned on `previous`, whose place this log takes.

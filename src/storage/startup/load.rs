@@ -344,6 +344,10 @@ impl LogLoader {
             log.lost_start = None;
             return log.truncate_fully(start_offset, self.now_ms);
         }
+        // The process that deleted the segments below the checkpointed start may have been killed.
+        if (1..=log.first_base_offset()).contains(&self.start_offset) {
+            log.location.set_deletion_unsynced();
+        }
         log.start_offset = start_offset;
         log.epochs.truncate_from_end(log.end_offset);
         log.epochs.truncate_from_start(log.lost_start.unwrap_or(start_offset));

@@ -1,11 +1,13 @@
-//! Tests of checkpoint rows for recreated logs, and of the fsyncs that removing them costs.
+//! Tests of checkpoint rows that are dropped, and of the fsyncs that this costs.
 
 use crate::directory::log_dir::LogDir;
 use crate::formats::checkpoint::{CheckpointOffsets, LOG_START_FILE};
-use crate::testing::{NOW, TestDisk, fill, small_config, topic_id};
+use crate::testing::{NOW, TestDisk, fill, row, small_config, topic_id};
 use crate::writing::log::Log;
 use ottla_base::common::TopicPartition;
+use ottla_base::env::FileOp;
 
+const EMFILE: i32 = 24;
 const TOPICS: usize = 40;
 /// One fsync for each of the three checkpoints, and one for the directory.
 const SYNCS_PER_REWRITE: u64 = 4;
@@ -90,4 +92,57 @@ fn stale_rows_are_found_in_an_unsorted_checkpoint() {
         [1, 5, 9].into_iter().map(|topic| create_log(&disk, &dir, topic)).collect();
     assert!(created.iter().all(|log| log.start_offset() == 0));
     assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
+}
+
+/// Deletes the segments below a checkpointed start, and loses power after `then` and a checkpoint.
+fn assert_deletion_survives_power_loss(then: impl Fn(&TestDisk, LogDir, Log) -> (LogDir, Log)) {
+    for seed in 0..20 {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        // Recovery would flush a log that was never compacted.
+        log.allow_gaps().unwrap();
+        fill(&mut log, 30);
+        log.roll(NOW).unwrap();
+        let start = log.end_offset();
+        log.advance_start_offset(start).unwrap();
+        log.flush().unwrap();
+        dir.write_checkpoints([row(&log)]).unwrap();
+        assert!(!log.delete_segments_below(start).unwrap().is_empty());
+        let (dir, log) = then(&disk, dir, log);
+        dir.write_checkpoints([row(&log)]).unwrap();
+        drop((dir, log));
+        disk.sim.crash(seed);
+        assert_eq!(disk.reopen(None).1.start_offset(), start, "seed {seed}");
+    }
+}
+
+#[test]
+fn deleted_segments_are_synced_once_before_their_start_row_goes() {
+    assert_deletion_survives_power_loss(|disk, dir, log| {
+        dir.write_checkpoints([row(&log)]).unwrap();
+        let before = disk.sim.counts().syncs;
+        dir.write_checkpoints([row(&log)]).unwrap();
+        assert_eq!(disk.sim.counts().syncs, before);
+        (dir, log)
+    });
+}
+
+#[test]
+fn a_failed_sync_of_deleted_segments_is_repeated() {
+    assert_deletion_survives_power_loss(|disk, dir, log| {
+        // `Files::sync_dir` tries six times.
+        (0..6).for_each(|skip| disk.sim.inject_fault(FileOp::Open, skip, EMFILE));
+        assert!(dir.write_checkpoints([row(&log)]).unwrap_err().is_transient());
+        (dir, log)
+    });
+}
+
+#[test]
+fn segments_that_a_killed_broker_deleted_are_synced_by_the_next() {
+    assert_deletion_survives_power_loss(|disk, dir, log| {
+        drop((dir, log));
+        disk.sim.kill();
+        disk.reopen(None)
+    });
 }

@@ -344,25 +344,6 @@ fn a_recreated_log_does_not_inherit_old_checkpoints() {
 }
 
 #[test]
-fn records_below_the_start_stay_deleted_through_a_power_loss_after_their_segments_went() {
-    for seed in 0..20 {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        fill(&mut log, 30);
-        log.flush().unwrap();
-        let start = log.active_base_offset();
-        log.advance_start_offset(start).unwrap();
-        dir.write_checkpoints([row(&log)]).unwrap();
-        assert!(!log.delete_segments_below(start).unwrap().is_empty());
-        dir.write_checkpoints([row(&log)]).unwrap();
-        drop((dir, log));
-        disk.sim.crash(seed);
-        assert_eq!(disk.reopen(None).1.start_offset(), start, "seed {seed}");
-    }
-}
-
-#[test]
 fn a_changed_config_reaches_running_logs() {
     let disk = TestDisk::new(LogConfig::default());
     let dir = disk.open().unwrap();

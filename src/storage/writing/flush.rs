@@ -50,6 +50,10 @@ impl FlushPlan {
         Self { location: Some(location.clone()), ..Self::default() }
     }
 
+    pub(crate) fn for_partition_dir(location: &Arc<LogLocation>) -> Self {
+        Self { syncs_partition_dir: true, ..Self::for_log(location) }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.segments.is_empty()
             && self.files.is_empty()

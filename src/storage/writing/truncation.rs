@@ -147,11 +147,8 @@ impl Log {
                 segment.file.mark_snapshot_deleted()?;
             }
         }
-        // The next checkpoint drops the row that would hide these records if a crash put them back.
-        if had_start_row && self.start_offset == first {
-            // A full disk must not prevent the deletion that frees it.
-            self.sync_dir()
-                .or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
+        if had_start_row {
+            self.location.set_deletion_unsynced();
         }
         Ok(DeletedSegments::new(&deleted))
     }
