@@ -153,7 +153,7 @@ pub(crate) struct LogLocation {
     state: RwLock<LocationState>,
     /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
     truncation_count: AtomicU32,
-    /// A power loss could bring back segments that only the start offset's checkpoint hides.
+    /// A power loss could bring back the segments before the first.
     deletion_unsynced: AtomicBool,
 }
 

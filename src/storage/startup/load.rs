@@ -344,8 +344,8 @@ impl LogLoader {
             log.lost_start = None;
             return log.truncate_fully(start_offset, self.now_ms);
         }
-        // The process that deleted the segments below the checkpointed start may have been killed.
-        if (1..=log.first_base_offset()).contains(&self.start_offset) {
+        // The broker may have been killed right after it deleted the segments before the first.
+        if !self.had_clean_shutdown && log.first_base_offset() > 0 {
             log.location.set_deletion_unsynced();
         }
         log.start_offset = start_offset;

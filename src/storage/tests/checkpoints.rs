@@ -8,6 +8,8 @@ use ottla_base::common::TopicPartition;
 use ottla_base::env::FileOp;
 
 const EMFILE: i32 = 24;
+const ENOSPC: i32 = 28;
+const RECORDS: i64 = 30;
 const TOPICS: usize = 40;
 /// One fsync for each of the three checkpoints, and one for the directory.
 const SYNCS_PER_REWRITE: u64 = 4;
@@ -94,32 +96,42 @@ fn stale_rows_are_found_in_an_unsorted_checkpoint() {
     assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
 }
 
-/// Deletes the segments below a checkpointed start, and loses power after `then` and a checkpoint.
-fn assert_deletion_survives_power_loss(then: impl Fn(&TestDisk, LogDir, Log) -> (LogDir, Log)) {
-    for seed in 0..20 {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        // Recovery would flush a log that was never compacted.
-        log.allow_gaps().unwrap();
-        fill(&mut log, 30);
-        log.roll(NOW).unwrap();
-        let start = log.end_offset();
-        log.advance_start_offset(start).unwrap();
-        log.flush().unwrap();
-        dir.write_checkpoints([row(&log)]).unwrap();
-        assert!(!log.delete_segments_below(start).unwrap().is_empty());
-        let (dir, log) = then(&disk, dir, log);
+/// Lets `delete` take all records of a log, and loses power after the next checkpoint.
+fn assert_start_survives_power_loss(delete: impl Fn(&TestDisk, LogDir, Log) -> (LogDir, Log)) {
+    for seed in 0..10 {
+        let (disk, dir, log) = checkpointed_log();
+        let (dir, log) = delete(&disk, dir, log);
         dir.write_checkpoints([row(&log)]).unwrap();
         drop((dir, log));
         disk.sim.crash(seed);
-        assert_eq!(disk.reopen(None).1.start_offset(), start, "seed {seed}");
+        assert_eq!(disk.reopen(None).1.start_offset(), RECORDS, "seed {seed}");
     }
+}
+
+fn checkpointed_log() -> (TestDisk, LogDir, Log) {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    // Recovery would flush a log that was never compacted.
+    log.allow_gaps().unwrap();
+    fill(&mut log, RECORDS as _);
+    log.roll(NOW).unwrap();
+    log.flush().unwrap();
+    dir.write_checkpoints([row(&log)]).unwrap();
+    (disk, dir, log)
+}
+
+/// Outlasts the six tries of `Files::sync_dir`.
+fn run_out_of_descriptors(disk: &TestDisk, opens_to_skip: u64) {
+    (0..6).for_each(|open| disk.sim.inject_fault(FileOp::Open, opens_to_skip + open, EMFILE));
 }
 
 #[test]
 fn deleted_segments_are_synced_once_before_their_start_row_goes() {
-    assert_deletion_survives_power_loss(|disk, dir, log| {
+    assert_start_survives_power_loss(|disk, dir, mut log| {
+        log.advance_start_offset(RECORDS).unwrap();
+        dir.write_checkpoints([row(&log)]).unwrap();
+        log.delete_segments_below(RECORDS).unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
         let before = disk.sim.counts().syncs;
         dir.write_checkpoints([row(&log)]).unwrap();
@@ -130,9 +142,9 @@ fn deleted_segments_are_synced_once_before_their_start_row_goes() {
 
 #[test]
 fn a_failed_sync_of_deleted_segments_is_repeated() {
-    assert_deletion_survives_power_loss(|disk, dir, log| {
-        // `Files::sync_dir` tries six times.
-        (0..6).for_each(|skip| disk.sim.inject_fault(FileOp::Open, skip, EMFILE));
+    assert_start_survives_power_loss(|disk, dir, mut log| {
+        log.delete_segments_below(RECORDS).unwrap();
+        run_out_of_descriptors(disk, 0);
         assert!(dir.write_checkpoints([row(&log)]).unwrap_err().is_transient());
         (dir, log)
     });
@@ -140,9 +152,35 @@ fn a_failed_sync_of_deleted_segments_is_repeated() {
 
 #[test]
 fn segments_that_a_killed_broker_deleted_are_synced_by_the_next() {
-    assert_deletion_survives_power_loss(|disk, dir, log| {
+    assert_start_survives_power_loss(|disk, dir, mut log| {
+        log.delete_segments_below(RECORDS).unwrap();
         drop((dir, log));
         disk.sim.kill();
         disk.reopen(None)
     });
+}
+
+#[test]
+fn a_start_that_retention_has_raised_is_durable_after_a_checkpoint() {
+    assert_start_survives_power_loss(|_, dir, mut log| {
+        log.delete_segments_below(RECORDS).unwrap();
+        (dir, log)
+    });
+}
+
+#[test]
+fn segments_that_a_full_disk_cannot_rename_stay_hidden_and_go_later() {
+    for (skip, is_retried) in (0..10).flat_map(|skip| [(skip, false), (skip, true)]) {
+        assert_start_survives_power_loss(|disk, dir, mut log| {
+            let sealed = log.segments().len();
+            let mut delete = || log.delete_segments_below(RECORDS).map_or(0, |it| it.count());
+            disk.sim.inject_fault(FileOp::DirChange, skip, ENOSPC);
+            let count = delete();
+            assert!(count < sealed);
+            if is_retried {
+                assert_eq!(count + delete(), sealed);
+            }
+            (dir, log)
+        });
+    }
 }

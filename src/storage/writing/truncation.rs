@@ -66,13 +66,16 @@ impl Log {
         if offset > end {
             return Err(LogClientError::OffsetOutOfRange { offset, start, end }.into());
         }
-        if offset <= start {
-            return Ok(false);
+        self.raise_start_offset(offset);
+        Ok(offset > start)
+    }
+
+    fn raise_start_offset(&mut self, offset: Offset) {
+        if offset > self.start_offset {
+            self.start_offset = offset;
+            self.epochs.truncate_from_start(offset);
+            self.producers.remove_txns_below(offset);
         }
-        self.start_offset = offset;
-        self.epochs.truncate_from_start(offset);
-        self.producers.remove_txns_below(offset);
-        Ok(true)
     }
 
     /// Lists the segments, oldest first. An empty active segment is omitted.
@@ -124,33 +127,30 @@ impl Log {
     /// first, or a crash would lose the producer state.
     ///
     /// # Errors
-    /// [`DiskError`]. A segment whose rename failed has still left the log, and the next load finds
-    /// it below the log start offset.
+    /// [`DiskError`]. Segments that were not renamed stay below the log start offset, for the next
+    /// call. A transient error is not returned if some were, since their removal frees the disk.
     pub fn delete_segments_below(&mut self, offset: Offset) -> Result<DeletedSegments, DiskError> {
         let count = self.sealed.partition_point(|segment| segment.next_base_offset <= offset);
         if count == 0 {
             return Ok(DeletedSegments::default());
         }
         self.sync_snapshots(count)?;
-        let had_start_row = self.start_offset > self.first_base_offset();
-        let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..count).collect();
-        let first = self.first_base_offset();
-        if self.start_offset < first {
-            self.start_offset = first;
-            self.epochs.truncate_from_start(first);
-            self.producers.remove_txns_below(first);
-        }
-        self.dir_unsynced = true;
-        for segment in &deleted {
+        let first = self.sealed.get(count).map_or(self.active.base_offset(), |it| it.base_offset());
+        self.raise_start_offset(first);
+        let mut renamed = 0;
+        let result = self.sealed[..count].iter().try_for_each(|segment| {
             segment.file.mark_deleted()?;
-            if self.producers.snapshot_offset != segment.base_offset() {
-                segment.file.mark_snapshot_deleted()?;
-            }
+            renamed += 1;
+            let is_needed = self.producers.snapshot_offset == segment.base_offset();
+            if is_needed { Ok(()) } else { segment.file.mark_snapshot_deleted() }
+        });
+        let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..renamed).collect();
+        self.dir_unsynced = true;
+        self.location.set_deletion_unsynced();
+        match result {
+            Err(error) if deleted.is_empty() || !error.is_transient() => Err(error),
+            _ => Ok(DeletedSegments::new(&deleted)),
         }
-        if had_start_row {
-            self.location.set_deletion_unsynced();
-        }
-        Ok(DeletedSegments::new(&deleted))
     }
 
     /// Lowers the recovery point to where a truncation to `offset` can cut at the earliest. It also
