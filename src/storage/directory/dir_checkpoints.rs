@@ -31,6 +31,26 @@ pub struct CheckpointRow {
     pub(crate) location: Arc<LogLocation>,
 }
 
+/// What a checkpoint file holds.
+pub(crate) struct CachedCheckpoint {
+    content: Vec<u8>,
+    /// A replacement has failed, perhaps after its rename, so the file may hold something else.
+    is_in_doubt: bool,
+}
+
+impl CachedCheckpoint {
+    fn new(content: Vec<u8>) -> Self {
+        Self { content, is_in_doubt: false }
+    }
+
+    fn holds(&self, content: &[u8]) -> bool {
+        !self.is_in_doubt && self.content == content
+    }
+}
+
+/// The names of checkpoint files with their new contents, in the order of their replacement.
+type Replacements = Vec<(&'static str, Vec<u8>)>;
+
 impl Log {
     /// Returns the offsets to checkpoint for this log.
     pub fn checkpoint_row(
@@ -65,25 +85,22 @@ impl LogDir {
         partition: &TopicPartition,
     ) -> Result<(), DiskError> {
         let is_closed = self.lock_checkpoints();
-        let has_row = |content: &Vec<u8>| checkpoint::has_row(content, partition);
-        if *is_closed || !self.checkpoint_cache().values().any(has_row) {
+        let may_have_row = |file: &CachedCheckpoint| {
+            file.is_in_doubt || checkpoint::has_row(&file.content, partition)
+        };
+        if *is_closed || !self.checkpoint_cache().values().any(may_have_row) {
             return Ok(());
         }
         let existing = self.list_partitions()?;
-        let without_stale = |(name, content): (&&'static str, &Vec<u8>)| {
-            let mut offsets = checkpoint::decode_offsets(content).ok()?;
+        let without_stale = |(name, file): (&&'static str, &CachedCheckpoint)| {
+            let mut offsets = checkpoint::decode_offsets(&file.content).ok()?;
             let before = offsets.len();
             offsets.retain(|row, _| row != partition && existing.contains(row));
-            (offsets.len() < before).then(|| (*name, checkpoint::encode_offsets(&offsets)))
+            (file.is_in_doubt || offsets.len() < before)
+                .then(|| (*name, checkpoint::encode_offsets(&offsets)))
         };
         let contents: Vec<_> = self.checkpoint_cache().iter().filter_map(without_stale).collect();
-        let mut plan = FlushPlan::default();
-        for (name, content) in &contents {
-            self.plan_replacement(name, content, &mut plan)?;
-        }
-        plan.run(&self.context.files)?;
-        self.checkpoint_cache().extend(contents);
-        Ok(())
+        self.replace_checkpoints(contents)
     }
 
     /// Lists the partitions that have a current or future log in this directory.
@@ -113,11 +130,7 @@ impl LogDir {
             return Ok(());
         }
         let rows: Vec<CheckpointRow> = rows.into_iter().collect();
-        let mut plan = FlushPlan::default();
-        let contents = self.plan_checkpoints(&rows, &mut plan)?;
-        plan.run(&self.context.files)?;
-        self.checkpoint_cache().extend(contents);
-        Ok(())
+        self.replace_checkpoints(self.prepare_checkpoints(&rows)?)
     }
 
     /// Reads the offset up to which each log has been compacted.
@@ -133,29 +146,26 @@ impl LogDir {
     /// Stores the offset up to which each log has been compacted.
     ///
     /// # Errors
-    /// [`DiskError`]; the previous file then remains in place.
+    /// [`DiskError`]; the file then has its previous content or the new one.
     pub fn write_cleaner_checkpoint(
         &self,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), DiskError> {
         let content = checkpoint::encode_offsets(offsets);
         let is_closed = self.lock_checkpoints();
-        if *is_closed || self.checkpoint_cache().get(CLEANER_FILE) == Some(&content) {
+        if *is_closed
+            || self.checkpoint_cache().get(CLEANER_FILE).is_some_and(|it| it.holds(&content))
+        {
             return Ok(());
         }
-        let mut plan = FlushPlan::default();
-        self.plan_replacement(CLEANER_FILE, &content, &mut plan)?;
-        plan.run(&self.context.files)?;
-        self.checkpoint_cache().insert(CLEANER_FILE, content);
-        Ok(())
+        self.replace_checkpoints(vec![(CLEANER_FILE, content)])
     }
 
-    /// Adds the changed checkpoint files to `plan`, and returns their names and new contents.
-    pub(crate) fn plan_checkpoints(
+    /// Returns the checkpoint files that `rows` change, once it is safe to replace them.
+    pub(crate) fn prepare_checkpoints(
         &self,
         rows: &[CheckpointRow],
-        plan: &mut FlushPlan,
-    ) -> Result<Vec<(&'static str, Vec<u8>)>, DiskError> {
+    ) -> Result<Replacements, DiskError> {
         self.sync_deletions(rows)?;
         let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
         let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
@@ -173,11 +183,7 @@ impl LogDir {
         if cache.contains_key(PURGED_FILE) || rows.values().any(|row| row.purged_below.is_some()) {
             contents.push((PURGED_FILE, offsets(|row| row.purged_below)));
         }
-        contents.retain(|(name, content)| cache.get(name) != Some(content));
-        drop(cache);
-        for (name, content) in &contents {
-            self.plan_replacement(name, content, plan)?;
-        }
+        contents.retain(|(name, content)| !cache.get(name).is_some_and(|it| it.holds(content)));
         Ok(contents)
     }
 
@@ -191,6 +197,25 @@ impl LogDir {
         let plans: Vec<_> = unsynced.iter().copied().map(FlushPlan::for_partition_dir).collect();
         run_flush_plans(&self.context.files, &plans)
             .inspect_err(|_| unsynced.iter().for_each(|location| location.set_deletion_unsynced()))
+    }
+
+    /// The caller holds the checkpoint lock.
+    fn replace_checkpoints(&self, contents: Replacements) -> Result<(), DiskError> {
+        let mut plan = FlushPlan::default();
+        for (name, content) in &contents {
+            self.plan_replacement(name, content, &mut plan)?;
+        }
+        let result = plan.run(&self.context.files);
+        let mut cache = self.checkpoint_cache();
+        for (name, content) in contents {
+            let file = CachedCheckpoint::new(content);
+            if result.is_ok() {
+                cache.insert(name, file);
+            } else {
+                cache.entry(name).or_insert(file).is_in_doubt = true;
+            }
+        }
+        result
     }
 
     /// Writes `content` to a temporary file and adds its sync and rename to `plan`.
@@ -224,7 +249,7 @@ impl LogDir {
                 let is_sorted = rows.is_sorted_by(|a, b| a.0 < b.0);
                 let offsets = CheckpointOffsets::from_iter(rows);
                 let content = if is_sorted { bytes } else { checkpoint::encode_offsets(&offsets) };
-                self.checkpoint_cache().insert(name, content);
+                self.checkpoint_cache().insert(name, CachedCheckpoint::new(content));
                 Ok(offsets)
             }
             Err(error) => {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
-use super::dir_checkpoints::CheckpointRow;
+use super::dir_checkpoints::{CachedCheckpoint, CheckpointRow};
 use super::disk_reserve::DiskReserve;
 use super::locked_dir::{self, LockedDir};
 use crate::error::{DiskError, IoContext, LogDirError, StorageError};
@@ -81,7 +81,7 @@ pub struct LogDir {
     /// Partition directories were created or renamed since the last sync.
     pub(crate) unsynced: AtomicBool,
     /// The current content of each checkpoint file, used to skip unchanged ones.
-    checkpoint_cache: Mutex<BTreeMap<&'static str, Vec<u8>>>,
+    checkpoint_cache: Mutex<BTreeMap<&'static str, CachedCheckpoint>>,
     /// Serializes checkpoint writers, and stops them after a clean shutdown.
     is_closed: Mutex<bool>,
     _lock: FileLock,
@@ -337,7 +337,9 @@ impl LogDir {
     ) -> Result<(), DiskError> {
         run_flush_plans(&self.context.files, plans)?;
         let mut plan = FlushPlan::default();
-        self.plan_checkpoints(rows, &mut plan)?;
+        for (name, content) in self.prepare_checkpoints(rows)? {
+            self.plan_replacement(name, &content, &mut plan)?;
+        }
         // The marker is renamed last, so that it never exists without the checkpoints.
         let mut marker = CleanShutdownMarker::new(broker_epoch);
         let count = |row: &CheckpointRow| Some((row.partition.to_string(), row.segment_count?));
@@ -363,7 +365,7 @@ impl LogDir {
 
     pub(crate) fn checkpoint_cache(
         &self,
-    ) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
+    ) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, CachedCheckpoint>> {
         lock(&self.checkpoint_cache)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::directory::log_dir::LogDir;
 use crate::formats::checkpoint::{CheckpointOffsets, LOG_START_FILE};
-use crate::testing::{NOW, TestDisk, fill, row, small_config, topic_id};
+use crate::testing::{NOW, TestDisk, fill, partition, row, small_config, topic_id};
 use crate::writing::log::Log;
 use ottla_base::common::TopicPartition;
 use ottla_base::env::FileOp;
@@ -183,4 +183,32 @@ fn segments_that_a_full_disk_cannot_rename_stay_hidden_and_go_later() {
             (dir, log)
         });
     }
+}
+
+/// Leaves a start offset of 20 in the file, although the checkpoint fails.
+fn fail_checkpoint_after_its_rename(disk: &TestDisk, dir: &LogDir, log: &mut Log) {
+    log.advance_start_offset(20).unwrap();
+    run_out_of_descriptors(disk, 2);
+    dir.write_checkpoints([row(log)]).unwrap_err();
+    assert!(disk.files.read(&disk.path.join(LOG_START_FILE)).unwrap().ends_with(b" 20\n"));
+}
+
+#[test]
+fn a_recreated_log_does_not_inherit_the_row_of_a_failed_checkpoint() {
+    let (disk, dir, mut log) = checkpointed_log();
+    fail_checkpoint_after_its_rename(&disk, &dir, &mut log);
+    dir.delete_log(&partition(), &log).unwrap();
+    fill(&mut disk.create(&dir), 25);
+    drop((dir, log));
+    disk.sim.kill();
+    assert_eq!(disk.reopen(None).1.start_offset(), 0);
+}
+
+#[test]
+fn rows_are_written_again_if_a_failed_checkpoint_came_between() {
+    let (disk, dir, mut log) = checkpointed_log();
+    let before = row(&log);
+    fail_checkpoint_after_its_rename(&disk, &dir, &mut log);
+    dir.write_checkpoints([before]).unwrap();
+    assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
 }
