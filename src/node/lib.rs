@@ -292,7 +292,9 @@ impl Node {
         let NodeContext { env, draining, .. } = &*self.context;
         let deadline = env.clock.deadline_in(grace);
         draining.store(true, Ordering::Relaxed);
-        self.attachment = None;
+        if let Some(attachment) = &self.attachment {
+            attachment.detach();
+        }
         if let Some(registry) = self.registry {
             registry.close(REGISTRY_GRACE.min(grace)).await;
         }
@@ -300,6 +302,7 @@ impl Node {
         if let Some(broker) = broker {
             broker.stop_serving(deadline).await;
         }
+        self.attachment = None;
         if let Some(http) = self.http {
             http.close(HTTP_GRACE).await;
         }

@@ -93,13 +93,19 @@ impl fmt::Debug for TestControl {
 }
 
 /// Keeps a broker known to its [`TestControl`].
-pub(crate) struct Attachment(Arc<TestControl>, BrokerId);
+pub(crate) struct Attachment(Arc<TestControl>, Arc<Broker>);
+
+impl Attachment {
+    /// Keeps further calls away from the broker. It may still apply metadata while it drains.
+    pub(crate) fn detach(&self) {
+        lock(&self.0.brokers).retain(|_, broker| !Arc::ptr_eq(broker, &self.1));
+    }
+}
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        let broker = lock(&self.0.brokers).remove(&self.1);
-        let end_offset = broker.map_or(0, |broker| broker.image().end_offset);
-        self.0.stopped_metadata_end.fetch_max(end_offset, Ordering::Relaxed);
+        self.detach();
+        self.0.stopped_metadata_end.fetch_max(self.1.image().end_offset, Ordering::Relaxed);
     }
 }
 
@@ -178,7 +184,7 @@ impl TestControl {
 
     pub(crate) fn attach(self: &Arc<Self>, broker: &Arc<Broker>) -> Attachment {
         lock(&self.brokers).insert(broker.id, broker.clone());
-        Attachment(self.clone(), broker.id)
+        Attachment(self.clone(), broker.clone())
     }
 
     /// Waits for the call in progress, and keeps others from starting.
