@@ -101,6 +101,11 @@ impl DiskError {
         !(self.is_transient() || self.is_corruption() || self.is_deleted())
     }
 
+    /// Takes the directory offline whatever the cause, since only a startup can repair the files.
+    pub(crate) fn into_fatal(self) -> Self {
+        Self { source: io::Error::other(self.source.to_string()), ..self }
+    }
+
     /// Creates the error for invalid file content.
     pub fn corrupt(path: &Path, reason: impl Into<String>) -> Self {
         let source = io::Error::new(io::ErrorKind::InvalidData, reason.into());

@@ -14,13 +14,15 @@ use crate::startup::load_dir::LoadLogsResult;
 use ottla_base::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
 };
-use ottla_base::env::{Files, Random, SimFiles};
+use ottla_base::env::{FileOp, Files, Random, SimFiles};
 use ottla_protocol::batch::{
     BatchBuilder, BatchProducer, CheckedBatch, EndTxnMarker, batches, records,
 };
 
 pub(super) const NOW: i64 = 1_700_000_000_000;
 pub(super) const EPOCH: LeaderEpoch = LeaderEpoch(0);
+pub(super) const ENOSPC: i32 = 28;
+const EMFILE: i32 = 24;
 
 /// A simulated disk with one log directory.
 pub(super) struct TestDisk {
@@ -70,6 +72,11 @@ impl TestDisk {
         let entry = loaded.logs.remove(0);
         assert_eq!((entry.partition, entry.topic_id), (partition(), Some(topic_id())));
         (dir, *entry.log)
+    }
+
+    /// Outlasts the six tries of `Files::sync_dir`.
+    pub fn run_out_of_descriptors(&self, opens_to_skip: u64) {
+        (0..6).for_each(|_| self.sim.inject_fault(FileOp::Open, opens_to_skip, EMFILE));
     }
 
     /// Shuts down cleanly with broker epoch 7.

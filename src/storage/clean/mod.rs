@@ -28,6 +28,8 @@ mod model_tests;
 #[cfg(test)]
 mod purge_tests;
 #[cfg(test)]
+mod swap_tests;
+#[cfg(test)]
 mod tests;
 
 use std::sync::Arc;

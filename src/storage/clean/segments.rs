@@ -1,6 +1,7 @@
 //! The cleaner's I/O: reading sealed segments and writing their replacement.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -129,6 +130,8 @@ pub struct CleanedSegment {
     written_bytes: u32,
     /// The offset after the last tombstone or marker that it lacks because that has expired, or 0.
     pub purged_below: Offset,
+    /// Its swap could be neither finished nor undone, so the next startup needs its files.
+    pub(super) is_half_swapped: AtomicBool,
 }
 
 impl CleanedSegment {
@@ -157,6 +160,7 @@ impl CleanedSegment {
             write_buffer: Vec::new(),
             written_bytes: 0,
             purged_below: 0,
+            is_half_swapped: AtomicBool::new(false),
         })
     }
 
@@ -253,8 +257,9 @@ impl CleanedSegment {
         self.files.sync_dir(dir).context("sync", dir)
     }
 
-    /// Removes the segment's files, unless it has been swapped into the log.
+    /// Removes the segment's files, unless it has been swapped into the log, wholly or in part.
     pub(crate) fn discard(&self) -> Result<(), DiskError> {
-        if self.segment.file.is_in_log() { Ok(()) } else { self.segment.file.remove() }
+        let is_needed = self.file().is_in_log() || self.is_half_swapped.load(Ordering::Relaxed);
+        if is_needed { Ok(()) } else { self.segment.file.remove() }
     }
 }

@@ -4,6 +4,7 @@
 //! `startup_cleanup.rs` determines which from the file suffixes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::segments::CleanedSegment;
 use crate::error::{DiskError, IoContext};
@@ -61,11 +62,11 @@ impl Log {
         new.change_suffix(SWAP_SUFFIX)?;
         for (count, segment) in old.iter().enumerate() {
             if let Err(error) = segment.file.mark_deleted() {
-                return Err(roll_back_renames(&old[..count], error));
+                return Err(roll_back_renames(cleaned, count, error));
             }
         }
         if let Err(error) = new.change_suffix("") {
-            return Err(roll_back_renames(old, error));
+            return Err(roll_back_renames(cleaned, old.len(), error));
         }
         let sealed = Arc::new(cleaned.to_sealed());
         Arc::make_mut(&mut self.sealed).splice(index..index + old.len(), [sealed]);
@@ -92,16 +93,16 @@ impl Log {
     }
 }
 
-/// Restores the original names of `renamed` after `error`, and returns the error to report.
-fn roll_back_renames(renamed: &[Arc<SealedSegment>], error: DiskError) -> DiskError {
-    for segment in renamed.iter().rev() {
-        if let Err(rollback_error) = segment.file.change_suffix("") {
-            // The swap is left half done. Erasing the error kind takes the directory offline even
-            // if the cause was transient.
-            let DiskError { operation, path, source } = rollback_error;
-            let source = std::io::Error::other(source.to_string());
-            return DiskError { operation, path, source };
-        }
+/// Restores the names of the first `count` sources after `error`, and returns the error to report.
+fn roll_back_renames(cleaned: &CleanedSegment, count: usize, error: DiskError) -> DiskError {
+    let (renamed, rest) = cleaned.sources().split_at(count);
+    // Going on from a half-renamed segment could pair old data with new indexes.
+    let is_whole = !cleaned.file().is_in_log() && rest.iter().all(|it| it.file.is_in_log());
+    let is_undone = is_whole && renamed.iter().rev().all(|it| it.file.change_suffix("").is_ok());
+    // A startup would swap in a `.swap` file that stays, however the log has changed by then.
+    if is_undone && cleaned.discard().is_ok() {
+        return error;
     }
-    error
+    cleaned.is_half_swapped.store(true, Ordering::Relaxed);
+    error.into_fatal()
 }

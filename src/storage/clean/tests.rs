@@ -1,12 +1,9 @@
 //! Tests of compaction: which records and headers are retained, and crashes during a swap.
 
-use std::collections::BTreeMap;
-
 use super::*;
-use crate::testing::{EPOCH, NOW, TestDisk, abort_marker_offsets, append, contents, marker, row};
+use crate::testing::{EPOCH, NOW, TestDisk, abort_marker_offsets, append, contents, marker};
 use crate::{DeletedSegments, Log, LogConfig, LogDir};
 use ottla_base::common::{ProducerEpoch, ProducerId, VerificationGuard};
-use ottla_base::env::FileOp;
 use ottla_protocol::batch::{
     BatchBuilder, BatchHeader, BatchProducer, CheckedBatch, Codec, Compression, Record, batches,
     records,
@@ -154,7 +151,7 @@ pub(super) fn retained_records(log: &Log) -> Vec<(Offset, String, Option<String>
         .collect()
 }
 
-fn new_log() -> (TestDisk, LogDir, Log) {
+pub(super) fn new_log() -> (TestDisk, LogDir, Log) {
     let disk = TestDisk::new(config());
     let dir = disk.open().unwrap();
     let log = disk.create(&dir);
@@ -166,7 +163,7 @@ fn keys(log: &Log) -> Vec<(Offset, String)> {
 }
 
 /// Appends `count` one-record batches that cycle through `key_count` keys, then rolls.
-fn fill(log: &mut Log, count: usize, key_count: usize) {
+pub(super) fn fill(log: &mut Log, count: usize, key_count: usize) {
     for at in 0..count {
         let key = format!("k{}", at % key_count);
         let value = format!("value {at}");
@@ -463,102 +460,6 @@ fn a_corrupt_batch_fails_the_pass_with_its_file_and_position() {
         other => panic!("{other:?}"),
     }
     assert_eq!(log.size_bytes(), before);
-}
-
-/// Returns the latest offset and value of each key.
-fn latest_by_key(log: &Log) -> BTreeMap<String, (Offset, Option<String>)> {
-    retained_records(log).into_iter().map(|(offset, key, value)| (key, (offset, value))).collect()
-}
-
-/// The number of create, rename and remove calls to inject a fault into; covers a whole swap.
-const DIR_OPERATIONS_PER_PASS: u64 = 60;
-
-#[test]
-fn a_crash_at_any_step_of_a_swap_leaves_the_old_or_the_new_segments() {
-    let mut failures = 0;
-    for skipped_calls in 0..DIR_OPERATIONS_PER_PASS {
-        for crash_seed in [None, Some(skipped_calls)] {
-            let (disk, dir, mut log) = new_log();
-            fill(&mut log, 40, 4);
-            append(&mut log, &plain_batch(&[("active", Some("v"))])).unwrap();
-            log.flush().unwrap();
-            dir.write_checkpoints([row(&log)]).unwrap();
-            let expected = latest_by_key(&log);
-            // The failing call is followed by a power loss or a kill.
-            disk.sim.inject_fault(FileOp::DirChange, skipped_calls, 5);
-            let result = run_pass_with(&mut log, None, &limits(NOW));
-            failures += u64::from(result.is_err());
-            assert_eq!(
-                latest_by_key(&log),
-                expected,
-                "the log stays usable, {skipped_calls}: {result:?}"
-            );
-            drop((dir, log));
-            match crash_seed {
-                None => disk.sim.kill(),
-                Some(seed) => disk.sim.crash(seed),
-            }
-            let (_dir, mut log) = disk.reopen(None);
-            assert_eq!(latest_by_key(&log), expected, "{skipped_calls} {crash_seed:?}");
-            assert_eq!(
-                (log.start_offset(), log.end_offset()),
-                (0, 41),
-                "{skipped_calls} {crash_seed:?}"
-            );
-            run_pass(&mut log, None, NOW);
-            assert_eq!(latest_by_key(&log), expected);
-            assert_eq!(retained_records(&log).len(), 5, "{skipped_calls} {crash_seed:?}");
-        }
-    }
-    assert!(failures > 40, "{failures} failed");
-}
-
-#[test]
-fn a_swap_interrupted_after_any_rename_is_completed_or_rolled_back() {
-    // Each iteration stops after one more rename; a kill preserves all earlier ones.
-    for steps in 0..30 {
-        let (disk, dir, mut log) = new_log();
-        fill(&mut log, 40, 4);
-        log.flush().unwrap();
-        dir.write_checkpoints([row(&log)]).unwrap();
-        let expected = latest_by_key(&log);
-        let bounds = bounds(&mut log, None);
-        let view = log.clean_view();
-        let cleanable = view.cleanable_range(&bounds).unwrap();
-        let context = log.clean_context();
-        let cut = CrashingHooks { log: &mut log, sim: disk.sim.clone(), steps };
-        let mut hooks = cut;
-        let result = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
-        drop((dir, log, view, result));
-        disk.sim.kill();
-        let (_dir, mut log) = disk.reopen(None);
-        assert_eq!(latest_by_key(&log), expected, "after {steps} renames");
-        assert_eq!(log.end_offset(), 40);
-        let remaining = disk.files.list(&disk.path.join("orders-0")).unwrap();
-        let stray =
-            |name: &str| [".cleaned", ".swap", ".deleted"].iter().any(|s| name.ends_with(s));
-        assert!(remaining.iter().all(|entry| !stray(&entry.name)), "after {steps}: {remaining:?}");
-        run_pass(&mut log, None, NOW);
-        assert_eq!(retained_records(&log).len(), 4, "after {steps} renames");
-    }
-}
-
-/// Hooks that simulate a crash after `steps` renames: all later calls fail, including the rollback.
-struct CrashingHooks<'a> {
-    log: &'a mut Log,
-    sim: ottla_base::env::SimFiles,
-    steps: u64,
-}
-
-impl CleanerHooks for CrashingHooks<'_> {
-    fn should_continue(&mut self, _: u64) -> bool {
-        true
-    }
-
-    fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
-        (0..100).for_each(|_| self.sim.inject_fault(FileOp::DirChange, self.steps, 5));
-        self.log.swap_in(cleaned).map(|old| old.is_some())
-    }
 }
 
 #[test]

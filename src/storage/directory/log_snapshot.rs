@@ -329,7 +329,7 @@ impl LogDir {
         };
         let deleted = self.rename_to_deleted(partition, &log.location)?;
         if let Err(error) = staged.0.iter().try_for_each(|new| put_in_place(&new.location)) {
-            put_in_place(&log.location)?;
+            put_in_place(&log.location).map_err(DiskError::into_fatal)?;
             return Err(error);
         }
         if let Some(new) = staged.0.take() {

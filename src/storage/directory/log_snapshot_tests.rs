@@ -214,3 +214,14 @@ fn a_damaged_snapshot_is_refused_with_its_cause() {
         assert!(error.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn a_live_log_that_cannot_get_its_name_back_goes_offline() {
+    let mut fixture = Fixture::new();
+    fill(&mut fixture.log, 3);
+    let snapshot = fixture.snapshot();
+    let staged = fixture.stage(&snapshot).unwrap();
+    (0..2).for_each(|_| fixture.disk.sim.inject_fault(FileOp::DirChange, 1, ENOSPC));
+    let error = fixture.dir.replace_log(&partition(), &mut fixture.log, staged).unwrap_err();
+    assert!(error.fails_directory(), "{error}");
+}

@@ -183,7 +183,7 @@ impl ActiveSegment {
     ///
     /// # Errors
     /// [`DiskError`]; nothing is appended then. A partial write is truncated, or else lies past the
-    /// segment's size, where it is never read and recovery removes it.
+    /// segment's size, where it is never read, and a roll or recovery removes it.
     pub(crate) fn write(&self, parts: &[&[u8]]) -> Result<(), DiskError> {
         let position = u64::from(self.size_bytes);
         let size = parts.iter().map(|part| part.len() as u64).sum::<u64>();
@@ -193,6 +193,15 @@ impl ActiveSegment {
             // If this fails too, the partial bytes still lie past `size_bytes`.
             drop(file.set_len(position));
             return Err(source).context("append to", &self.file.path(FileKind::Log));
+        }
+        Ok(())
+    }
+
+    /// Removes what a failed write has left. In a sealed segment, recovery would end the log there.
+    pub(crate) fn cut_partial_write(&self, files: &Files) -> Result<(), DiskError> {
+        let (path, size_bytes) = (self.file.path(FileKind::Log), u64::from(self.size_bytes));
+        if files.file_size(&path).is_ok_and(|it| it > size_bytes) {
+            self.file.open_log()?.set_len(size_bytes).context("truncate", &path)?;
         }
         Ok(())
     }

@@ -126,27 +126,27 @@ impl SegmentFiles {
     /// goes first, which lets recovery determine how far a swap got.
     ///
     /// # Errors
-    /// [`DiskError`]; completed renames are rolled back unless that fails too.
+    /// [`DiskError`]; completed renames are rolled back. If that fails too, the data file
+    /// keeps the new suffix, and so does `self`.
     pub(crate) fn change_suffix(&self, suffix: &str) -> Result<(), DiskError> {
         let _handles = lock(&self.handles);
         let old = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut renamed: Vec<(PathBuf, PathBuf)> = Vec::new();
-        for kind in FileKind::LOG_AND_INDEXES {
+        let result = FileKind::LOG_AND_INDEXES.into_iter().try_for_each(|kind| {
             let (from, to) =
                 (self.path_with_suffix(kind, &old), self.path_with_suffix(kind, suffix));
-            if !self.files.exists(&from) {
-                continue;
+            if self.files.exists(&from) {
+                self.files.rename(&from, &to).context("rename", &from)?;
+                renamed.push((from, to));
             }
-            if let Err(source) = self.files.rename(&from, &to) {
-                for (from, to) in renamed.iter().rev() {
-                    self.files.rename(to, from).context("rename back", to)?;
-                }
-                return Err(source).context("rename", &from);
-            }
-            renamed.push((from, to));
+            Ok(())
+        });
+        let roll_back =
+            || renamed.iter().rev().all(|(from, to)| self.files.rename(to, from).is_ok());
+        if result.is_ok() || !roll_back() {
+            suffix.clone_into(&mut self.suffix.write().unwrap_or_else(PoisonError::into_inner));
         }
-        suffix.clone_into(&mut self.suffix.write().unwrap_or_else(PoisonError::into_inner));
-        Ok(())
+        result
     }
 
     /// Changes the suffix to `.deleted`, or to `.<n>.deleted` if an earlier segment with this base

@@ -81,7 +81,7 @@ impl LogLoader {
             if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
         let has_epochs = epochs.is_some();
         log.epochs = epochs.unwrap_or_default();
-        log.checkpointed_epochs = log.epochs.clone();
+        log.checkpointed_epochs = Some(log.epochs.clone());
         log.lost_start = self.find_lost_start(&listing, &log.epochs);
         let was_deleting = listing.was_deleting_start();
         if self.had_clean_shutdown {
@@ -182,7 +182,7 @@ impl LogLoader {
             preallocation: None,
             producers: ProducerTable::new(base_offset),
             epochs: LeaderEpochs::default(),
-            checkpointed_epochs: LeaderEpochs::default(),
+            checkpointed_epochs: Some(LeaderEpochs::default()),
             start_offset: base_offset,
             end_offset: base_offset,
             durable_until: base_offset,

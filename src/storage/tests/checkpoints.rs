@@ -2,13 +2,11 @@
 
 use crate::directory::log_dir::LogDir;
 use crate::formats::checkpoint::{CheckpointOffsets, LOG_START_FILE};
-use crate::testing::{NOW, TestDisk, fill, partition, row, small_config, topic_id};
+use crate::testing::{ENOSPC, NOW, TestDisk, fill, partition, row, small_config, topic_id};
 use crate::writing::log::Log;
 use ottla_base::common::TopicPartition;
 use ottla_base::env::FileOp;
 
-const EMFILE: i32 = 24;
-const ENOSPC: i32 = 28;
 const RECORDS: i64 = 30;
 const TOPICS: usize = 40;
 /// One fsync for each of the three checkpoints, and one for the directory.
@@ -121,11 +119,6 @@ fn checkpointed_log() -> (TestDisk, LogDir, Log) {
     (disk, dir, log)
 }
 
-/// Outlasts the six tries of `Files::sync_dir`.
-fn run_out_of_descriptors(disk: &TestDisk, opens_to_skip: u64) {
-    (0..6).for_each(|open| disk.sim.inject_fault(FileOp::Open, opens_to_skip + open, EMFILE));
-}
-
 #[test]
 fn deleted_segments_are_synced_once_before_their_start_row_goes() {
     assert_start_survives_power_loss(|disk, dir, mut log| {
@@ -144,7 +137,7 @@ fn deleted_segments_are_synced_once_before_their_start_row_goes() {
 fn a_failed_sync_of_deleted_segments_is_repeated() {
     assert_start_survives_power_loss(|disk, dir, mut log| {
         log.delete_segments_below(RECORDS).unwrap();
-        run_out_of_descriptors(disk, 0);
+        disk.run_out_of_descriptors(0);
         assert!(dir.write_checkpoints([row(&log)]).unwrap_err().is_transient());
         (dir, log)
     });
@@ -170,15 +163,16 @@ fn a_start_that_retention_has_raised_is_durable_after_a_checkpoint() {
 
 #[test]
 fn segments_that_a_full_disk_cannot_rename_stay_hidden_and_go_later() {
-    for (skip, is_retried) in (0..10).flat_map(|skip| [(skip, false), (skip, true)]) {
+    let cases = |skip| [(skip, 1, false), (skip, 1, true), (skip, 2, true)];
+    for (skip, in_a_row, is_retried) in (0..10).flat_map(cases) {
         assert_start_survives_power_loss(|disk, dir, mut log| {
             let sealed = log.segments().len();
             let mut delete = || log.delete_segments_below(RECORDS).map_or(0, |it| it.count());
-            disk.sim.inject_fault(FileOp::DirChange, skip, ENOSPC);
+            (0..in_a_row).for_each(|_| disk.sim.inject_fault(FileOp::DirChange, skip, ENOSPC));
             let count = delete();
             assert!(count < sealed);
             if is_retried {
-                assert_eq!(count + delete(), sealed);
+                assert_eq!(count + delete() + delete(), sealed);
             }
             (dir, log)
         });
@@ -188,7 +182,7 @@ fn segments_that_a_full_disk_cannot_rename_stay_hidden_and_go_later() {
 /// Leaves a start offset of 20 in the file, although the checkpoint fails.
 fn fail_checkpoint_after_its_rename(disk: &TestDisk, dir: &LogDir, log: &mut Log) {
     log.advance_start_offset(20).unwrap();
-    run_out_of_descriptors(disk, 2);
+    disk.run_out_of_descriptors(2);
     dir.write_checkpoints([row(log)]).unwrap_err();
     assert!(disk.files.read(&disk.path.join(LOG_START_FILE)).unwrap().ends_with(b" 20\n"));
 }

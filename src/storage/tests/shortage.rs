@@ -6,7 +6,6 @@ use crate::{Log, StorageError};
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
 use ottla_base::env::FileOp;
 
-const ENOSPC: i32 = 28;
 /// EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE.
 const SHORTAGES: [i32; 5] = [4, 11, 12, 23, 24];
 
@@ -132,4 +131,66 @@ fn a_shortage_at_any_call_delays_and_loses_nothing() {
         }
     }
     assert!(retries > 0, "no shortage reached the caller");
+}
+
+#[test]
+fn an_epoch_that_a_failed_flush_has_stored_is_gone_after_its_records_were_cut() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 3);
+    log.flush().unwrap();
+    let cut = batch(&[(NOW, "cut")]);
+    log.append(&cut, VerificationGuard::NotRequired, LeaderEpoch(1), NOW, None).unwrap();
+    disk.run_out_of_descriptors(2);
+    assert_eq!(log.flush().unwrap_err().operation, "sync");
+    log.truncate_to(3, NOW).unwrap();
+    fill(&mut log, 3);
+    disk.shut_down(dir, log);
+    assert_eq!(disk.reopen(Some(7)).1.last_epoch(), Some(EPOCH));
+}
+
+#[test]
+fn records_that_follow_a_failed_roll_are_there_after_a_restart() {
+    for skipped_calls in 0.. {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 3);
+        disk.sim.inject_fault(FileOp::Write, skipped_calls, ENOSPC);
+        if log.roll(NOW).is_ok() {
+            assert!(skipped_calls > 0, "no roll has failed");
+            break;
+        }
+        fill(&mut log, 20);
+        disk.shut_down(dir, log);
+        assert_eq!(offsets(&disk.reopen(Some(7)).1), Vec::from_iter(0..23), "{skipped_calls}");
+    }
+}
+
+#[test]
+fn a_follower_whose_empty_log_is_half_restarted_goes_offline() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    append(&mut log, &batch(&[(NOW, "overlapping"); 4])).unwrap();
+    let batches = log.read(0, 4, 300, true).unwrap().read().unwrap();
+    log.restart_at(2, NOW).unwrap();
+    disk.run_out_of_descriptors(0);
+    assert!(log.append_replicated(&batches, EPOCH, NOW).unwrap_err().fails_directory());
+}
+
+#[test]
+fn the_rest_of_a_failed_append_does_not_end_the_log_at_a_restart() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 3);
+    (0..2).for_each(|_| disk.sim.inject_fault(FileOp::Write, 0, ENOSPC));
+    append(&mut log, &batch(&[(NOW, "torn")])).unwrap_err();
+    log.roll(NOW).unwrap();
+    fill(&mut log, 20);
+    log.flush().unwrap();
+    disk.sim.kill();
+    assert_eq!(offsets(&disk.reopen(None).1), Vec::from_iter(0..23));
 }

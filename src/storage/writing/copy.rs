@@ -96,7 +96,7 @@ impl Log {
             let overlaps = header.base_offset < self.end_offset;
             let is_out_of_reach = header.last_offset() - self.end_offset > i64::from(i32::MAX);
             if self.size_bytes() == 0 && (overlaps || is_out_of_reach) {
-                self.truncate_fully(header.base_offset, now_ms)?;
+                self.truncate_fully(header.base_offset, now_ms).map_err(DiskError::into_fatal)?;
             } else if overlaps {
                 return corrupt(self, "overlaps the end of the log");
             }

@@ -7,7 +7,6 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
@@ -34,8 +33,7 @@ pub struct FlushPlan {
     /// The full paths of directories to sync.
     pub(crate) dirs: Vec<PathBuf>,
     pub(crate) syncs_partition_dir: bool,
-    /// The old content of the leader epoch checkpoint, if this plan replaces it.
-    pub(crate) previous_epochs: Option<LeaderEpochs>,
+    replaces_epochs: bool,
     /// The offsets of the producer snapshots in `files`.
     pub(crate) snapshots: Vec<Offset>,
     /// After the plan has run, all segments below this offset are durable, including indexes.
@@ -174,7 +172,7 @@ impl Log {
     /// Adds the leader epoch checkpoint to `plan` if it has changed.
     fn plan_epoch_checkpoint(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
         let epochs = self.epochs.to_checkpoint(self.end_offset);
-        if epochs == self.checkpointed_epochs {
+        if Some(&epochs) == self.checkpointed_epochs.as_ref() {
             return Ok(());
         }
         let name = format!("{EPOCH_CHECKPOINT}.tmp");
@@ -183,7 +181,8 @@ impl Log {
         plan.files.push(name.clone().into());
         plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
         plan.syncs_partition_dir = true;
-        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, epochs));
+        plan.replaces_epochs = true;
+        self.checkpointed_epochs = Some(epochs);
         Ok(())
     }
 
@@ -203,8 +202,8 @@ impl Log {
         self.dir_unsynced |= plan.syncs_partition_dir;
         self.metadata_unsynced |=
             plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
-        if let Some(epochs) = &plan.previous_epochs {
-            self.checkpointed_epochs.clone_from(epochs);
+        if plan.replaces_epochs {
+            self.checkpointed_epochs = None;
         }
     }
 

@@ -106,8 +106,8 @@ pub struct Log {
     pub(crate) preallocation: Option<Preallocation>,
     pub(crate) producers: ProducerTable,
     pub(crate) epochs: LeaderEpochs,
-    /// The content of the leader epoch checkpoint.
-    pub(crate) checkpointed_epochs: LeaderEpochs,
+    /// The content of the leader epoch checkpoint. It is unknown after a replacement has failed.
+    pub(crate) checkpointed_epochs: Option<LeaderEpochs>,
     pub(crate) start_offset: Offset,
     pub(crate) end_offset: Offset,
     pub(crate) purged_below: Offset,
@@ -447,6 +447,7 @@ impl Log {
         }
         let dir = self.dir.clone();
         self.release_preallocation();
+        self.active.cut_partial_write(&dir.files)?;
         self.active.complete_indexes(&dir.files)?;
         if with_snapshot {
             self.write_snapshot()?;
@@ -470,7 +471,11 @@ impl Log {
         let path = file.path(FileKind::Log);
         let created = dir.fd_cache.open_with_eviction(|| dir.files.open(&path, OpenMode::Create));
         let created = created.context("create", &path)?;
-        created.set_len(0).context("truncate", &path)?;
+        if let Err(source) = created.set_len(0) {
+            // The active segment grows past this offset, and a startup would end it at this file.
+            dir.files.remove_file(&path).context("remove", &path).map_err(DiskError::into_fatal)?;
+            return Err(source).context("truncate", &path);
+        }
         self.dir_unsynced = true;
         Ok(ActiveSegment::empty(file, now_ms, self.random_jitter_ms()))
     }

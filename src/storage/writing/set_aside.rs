@@ -200,12 +200,10 @@ impl Log {
         };
         for segment in Vec::from_iter(self.set_aside.iter().copied().filter(is_skipped)) {
             let file = self.cut_files(segment);
-            // The operator may have removed it.
-            if self.set_segment_aside(&file, label).is_ok() {
-                self.set_aside.remove(&segment);
-                let file = file.path(FileKind::Log);
-                tracing::warn!(file = %file.display(), "keeping cut records that the leader no longer has");
-            }
+            self.set_segment_aside(&file, label)?;
+            self.set_aside.remove(&segment);
+            let file = file.path(FileKind::Log);
+            tracing::warn!(file = %file.display(), "keeping cut records that the leader no longer has");
         }
         self.truncate_fully(offset, now_ms)
     }
@@ -336,10 +334,11 @@ impl Log {
 mod tests {
     use super::*;
     use crate::testing::{
-        NOW, TestDisk, append, batch, contents, decode_records, fill, row, small_config,
+        ENOSPC, NOW, TestDisk, append, batch, contents, decode_records, fill, row, small_config,
     };
     use crate::{CheckpointRow, LogDir};
     use ottla_base::common::{LeaderEpoch, VerificationGuard};
+    use ottla_base::env::FileOp;
 
     /// A flushed log with the segments 0, 5 and 10, of five records each.
     fn three_segments(disk: &TestDisk) -> (LogDir, Log) {
@@ -401,6 +400,8 @@ mod tests {
         let disk = TestDisk::new(small_config());
         let (_dir, mut log) = three_segments(&disk);
         log.set_aside_from(0, CutReason::Refetch, NOW).unwrap();
+        disk.sim.inject_fault(FileOp::DirChange, 0, ENOSPC);
+        assert!(log.restart_at(5, NOW).unwrap_err().is_full());
         log.restart_at(5, NOW).unwrap();
         fill(&mut log, 10);
         log.flush().unwrap();

@@ -137,13 +137,12 @@ impl Log {
         self.sync_snapshots(count)?;
         let first = self.sealed.get(count).map_or(self.active.base_offset(), |it| it.base_offset());
         self.raise_start_offset(first);
-        let mut renamed = 0;
         let result = self.sealed[..count].iter().try_for_each(|segment| {
             segment.file.mark_deleted()?;
-            renamed += 1;
             let is_needed = self.producers.snapshot_offset == segment.base_offset();
             if is_needed { Ok(()) } else { segment.file.mark_snapshot_deleted() }
         });
+        let renamed = self.sealed.iter().take_while(|it| !it.file.is_in_log()).count();
         let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..renamed).collect();
         self.dir_unsynced = true;
         self.location.set_deletion_unsynced();
@@ -263,7 +262,7 @@ impl Log {
         self.unsynced_from = offset;
         self.snapshots_unsynced.clear();
         self.epochs = LeaderEpochs::default();
-        self.checkpointed_epochs = LeaderEpochs::default();
+        self.checkpointed_epochs = Some(LeaderEpochs::default());
         self.producers = ProducerTable::new(offset);
         self.sync_dir()
     }
