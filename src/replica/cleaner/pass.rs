@@ -23,7 +23,9 @@ impl LogCleaner {
         let _permit = partition.try_rewrite()?;
         // Write the recovery points first. Crash recovery scans the log above them and would treat
         // the offset gaps that compaction leaves as corruption.
-        self.log_dirs.write_checkpoints();
+        if !self.log_dirs.write_checkpoints_in(|index| index == partition.dir_index()) {
+            return None;
+        }
         let (view, context, truncation_count) = partition
             .with_log(|log| (log.clean_view(), log.clean_context(), log.truncation_count()))
             .ok()?;

@@ -134,8 +134,10 @@ async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let ottla_base::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
     let cleaner = node.manual_cleaner();
-    node.replicas.log_dirs.write_checkpoints();
     let before = offsets(&node, 1);
+    sim.inject_fault(ottla_base::env::FileOp::Write, 0, 28);
+    assert!(!cleaner.clean_filthiest(0), "the recovery points are not stored");
+    node.replicas.log_dirs.write_checkpoints();
     sim.inject_fault(ottla_base::env::FileOp::Write, 0, 28);
     assert!(!cleaner.clean_filthiest(0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());

@@ -60,6 +60,8 @@ pub(super) enum MoveProgress {
     Copying,
     /// The future log has caught up, but the image does not name its directory yet.
     AwaitingAssignment,
+    /// The target directory cannot write its checkpoints for now.
+    Postponed,
     /// The move has completed or was abandoned, or there was none.
     Finished,
 }
@@ -187,6 +189,7 @@ impl ReplicaMover {
                     Ok(MoveProgress::Copying) => has_more_work = true,
                     // The next round reports the assignment, which is then in the image at once.
                     Ok(MoveProgress::AwaitingAssignment) => has_more_work |= is_reported,
+                    Ok(MoveProgress::Postponed) => backoff = Some(RETRY_BACKOFF),
                     Ok(MoveProgress::Finished) => {}
                     Err(error) => tracing::error!(%error, "a move between directories failed"),
                 }
@@ -307,7 +310,9 @@ impl ReplicaMover {
             return Ok(MoveProgress::AwaitingAssignment);
         }
         // The future log's checkpoint entry becomes the partition's entry with the swap.
-        self.log_dirs.write_checkpoints();
+        if !self.log_dirs.write_checkpoints_in(|index| index == placement.dir_index) {
+            return Ok(MoveProgress::Postponed);
+        }
         self.swap_logs(partition)
     }
 

@@ -235,6 +235,23 @@ async fn a_replica_whose_directory_fails_before_the_swap_is_reported_in_that_dir
     assert_eq!(commit_assignments(&mut node), Some(source));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_move_waits_until_its_target_has_stored_the_logs_offsets() {
+    let sim = SimFiles::default();
+    let mut node = TestNode::with_dirs(Files::Sim(sim.clone()), &DIRS);
+    node.create_topic("t", 1, 1, &[]);
+    commit_assignments(&mut node);
+    node.append(batch(&["a"])).await;
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
+    let partition = node.partition(0);
+    while node.replicas.mover.advance_move(&partition) == MoveProgress::Copying {}
+    commit_assignments(&mut node);
+    sim.inject_fault(FileOp::Write, 0, 28);
+    for expected in [(MoveProgress::Postponed, 0), (MoveProgress::Finished, 1)] {
+        assert_eq!((node.replicas.mover.advance_move(&partition), partition.dir_index()), expected);
+    }
+}
+
 /// Fails each file creation or rename of a move in turn, then kills the process or cuts the power.
 #[tokio::test(start_paused = true)]
 async fn a_move_survives_a_crash_at_every_step() {
