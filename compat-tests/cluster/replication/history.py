@@ -88,10 +88,16 @@ class History:
         self.reads[key].append((offset, value))
 
     def add_fetched(self, key: tuple[str, int], offset: int) -> None:
-        if offset < (stored := self.stored_when_asked.get(key, -1)):
+        stored = self.stored_when_asked.get(key, -1)
+        if offset < stored and not self.is_overtaken_commit(key, offset, stored):
             self.offset_anomalies.append(f"committed offset went back: {key} from {stored} to {offset}")
         elif offset != -1 and offset not in self.attempted_offsets[key]:
             self.offset_anomalies.append(f"offset that nobody committed: {offset} of {key}")
+
+    def is_overtaken_commit(self, key: tuple[str, int], offset: int, stored: int) -> bool:
+        """A commit that a reader gave up on can arrive after its next, and nothing tells the broker their order."""
+        is_settled = any(offset <= other < stored for other in self.stored[key])
+        return key[0].endswith("-reader") and offset in self.attempted_offsets[key] and not is_settled
 
     def promised(self) -> list[str]:
         """The values that must be in the log."""

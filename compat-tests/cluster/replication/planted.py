@@ -8,6 +8,7 @@ PLAIN, FIRST, SECOND = "a-plain/1/0", "a-idempotent/1/0", "a-idempotent/2/0"
 COMMITTED, ABORTED, UNSURE = "a-transactional/1", "a-transactional/2", "a-transactional/3"
 RETRIED = f"{RENUMBERING_WRITER}/1/0"
 RETRY = f"sent {RETRIED} 0; acked {RETRIED} 6; epoch 0 5 0"
+OVERTAKEN = "storing a-reader 0 1; storing a-reader 0 2; stored a-reader 0 2; asking; fetched a-reader 0 1"
 EVENTS = f"""sent {PLAIN} 0; acked {PLAIN} 1; sent a-plain/2/0 0
     sent {FIRST} 0; acked {FIRST} 2; sent {SECOND} 0; acked {SECOND} -1
     sent {COMMITTED}/0 1; acked {COMMITTED}/0 0; committing {COMMITTED}; committed {COMMITTED}
@@ -37,6 +38,10 @@ PLANTS = [
     ("reader went back", f"read g 0 0 {PLAIN}", {}),
     ("committed offset went back", "fetched g 0 1", {}),
     ("committed offset went back", "fetched g 0 -1", {}),
+    ("committed offset went back", f"stored a-reader 0 1; {OVERTAKEN}", {}),
+    ("committed offset went back", f"{OVERTAKEN}; fetched a-reader 0 -1", {}),
+    ("committed offset went back", f"{OVERTAKEN}; stored a-reader 0 3; asking; fetched a-reader 0 1", {}),
+    ("committed offset went back", OVERTAKEN.replace("reader", "transactions"), {}),
     ("offset that nobody committed", "fetched g 0 4", {}),
     ("finished record returned", f"delivered w 0 1 {PLAIN}", {}),
     ("unfinished record lost", "passed 0 3", {}),
@@ -62,5 +67,6 @@ def check_plants() -> None:
     expect(kinds_found("", {}), [], "anomalies of the sound history")
     expect(kinds_found("", {(1, 4): f"{UNSURE}/0", (1, 5): f"{UNSURE}/1"}), [], "anomalies of an unanswered commit")
     expect(kinds_found(f"{RETRY}; epoch 0 6 1", {(0, 5): RETRIED, (0, 6): RETRIED}), [], "anomalies of a new epoch")
+    expect(kinds_found(OVERTAKEN, {}), [], "anomalies of an overtaken commit")
     for kind, events, changes in PLANTS:
         expect(kinds_found(events, changes), [kind], f"anomalies with `{events}` and {changes}")
