@@ -68,7 +68,8 @@ impl LogLoader {
     }
 
     fn try_load(&self, entries: Vec<DirEntry>) -> Result<Log, DiskError> {
-        let mut listing = clean_up_and_list(&self.dir.files, self.partition_dir.path(), entries)?;
+        let dir = self.partition_dir.path();
+        let mut listing = clean_up_and_list(&self.dir.files, dir, entries, self.written_by_kafka)?;
         let set_aside = std::mem::take(&mut listing.set_aside);
         let Some(first) = listing.segments.first() else {
             let mut log = self.create_log()?;

@@ -58,10 +58,11 @@ pub(crate) fn clean_up_and_list(
     files: &Files,
     dir: &Path,
     listed: Vec<DirEntry>,
+    written_by_kafka: bool,
 ) -> Result<PartitionDirListing, DiskError> {
     let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
     let first_deleted = deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).min();
-    let mut names = remove_obsolete_files(files, dir, listed)?;
+    let mut names = remove_obsolete_files(files, dir, listed, written_by_kafka)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, dir, &mut names)?;
     }
@@ -107,14 +108,20 @@ fn remove_obsolete_files(
     files: &Files,
     dir: &Path,
     mut listed: Vec<DirEntry>,
+    written_by_kafka: bool,
 ) -> Result<Vec<String>, DiskError> {
     let base_offset = |name: &str, suffix: &str| {
         name.strip_suffix(suffix).and_then(parse_segment_file).map(|(offset, _)| offset)
     };
-    let first_cleaned =
-        listed.iter().filter_map(|entry| base_offset(&entry.name, CLEANED_SUFFIX)).min();
+    let cleaned: BTreeSet<Offset> =
+        listed.iter().filter_map(|entry| base_offset(&entry.name, CLEANED_SUFFIX)).collect();
     let is_incomplete_swap = |name: &str| {
-        base_offset(name, SWAP_SUFFIX).zip(first_cleaned).is_some_and(|(swap, first)| swap >= first)
+        base_offset(name, SWAP_SUFFIX).is_some_and(|swap| match written_by_kafka {
+            // Kafka swaps in several segments at once, and renames the first one last.
+            true => cleaned.first().is_some_and(|first| swap >= *first),
+            // The `.cleaned` file of another segment was left by an earlier pass that failed.
+            false => cleaned.contains(&swap),
+        })
     };
     let mut names = Vec::with_capacity(listed.len());
     // `.cleaned` files are removed last: they are the evidence that the swap had not begun.

@@ -167,6 +167,28 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
 }
 
 #[test]
+fn a_cleaned_file_of_an_earlier_segment_undoes_only_a_swap_of_kafka() {
+    for written_by_kafka in [false, true] {
+        let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 30);
+        let base = log.segments()[1].base_offset;
+        disk.shut_down(dir, log);
+        let at = |base: i64, suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
+        disk.files.write(&at(0, ".index.cleaned"), b"").unwrap();
+        match written_by_kafka {
+            true => disk.files.write(&at(base, ".log.swap"), b"").unwrap(),
+            false => disk.files.rename(&at(base, ".log"), &at(base, ".log.swap")).unwrap(),
+        }
+        let mut dir = disk.open().unwrap();
+        dir.written_by_kafka = written_by_kafka;
+        let log = &disk.load(&dir, None).logs[0].log;
+        assert_eq!(contents(log, 0).len(), 30, "written by Kafka: {written_by_kafka}");
+    }
+}
+
+#[test]
 fn a_swap_that_had_not_begun_for_all_its_files_is_undone() {
     let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
     let dir = disk.open().unwrap();
