@@ -127,9 +127,11 @@ impl TestNode {
         }
     }
 
-    /// Makes the first directory flush only in [`Self::run_flusher`]. Call it before any flush.
+    /// Turns background flushes off, and returns the first directory's flusher, which
+    /// [`Self::run_flusher`] runs. Call it before any flush.
     pub fn use_manual_flusher(&self) -> &Flusher {
-        self.replicas.log_dirs.opened()[0].flusher_or_init(Flusher::manual)
+        let dirs = self.replicas.log_dirs.opened().iter();
+        Vec::from_iter(dirs.map(|dir| dir.flusher_or_init(Flusher::manual)))[0]
     }
 
     pub fn run_flusher(&self) {

@@ -24,7 +24,7 @@ use crate::log_dirs::{LogDirectories, ManagedLogDir};
 use crate::partition::{FlushScope, Partition};
 use crate::replicas::Replicas;
 use crate::topics::TopicTable;
-use ottla_base::common::{Offset, TopicId, TopicPartition, lock};
+use ottla_base::common::{Offset, TopicId, TopicPartition, lock, millis};
 use ottla_base::env::{Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_config::CleanerKeys;
@@ -32,6 +32,8 @@ use ottla_storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskErro
 
 /// Limits a warning that every pass could repeat to one line per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
+/// After a failed pass, each log directory has at least this long to take its turn.
+const POSTPONEMENT_MIN: Duration = Duration::from_secs(60);
 
 /// Runs `log.cleaner.threads` workers, each of which compacts one log at a time.
 pub struct LogCleaner {
@@ -53,6 +55,8 @@ struct CleanerState {
     checkpoints: Vec<BTreeMap<TopicPartition, CleanerCheckpoint>>,
     in_progress: BTreeSet<TopicPartition>,
     uncleanable: BTreeMap<TopicPartition, TopicId>,
+    /// By log directory, until when its logs come last because a pass has failed there.
+    postponements: BTreeMap<usize, Instant>,
     workers: BTreeMap<usize, CleanerWorker>,
     last_run: Instant,
     max_dirty_ratio: f64,
@@ -203,6 +207,9 @@ impl LogCleaner {
         let started_at = self.env.clock.now();
         let stats = self.clean_log(&selected, 0);
         let elapsed = self.env.clock.now() - started_at;
+        if stats.is_none() {
+            self.postpone(selected.partition.dir_index());
+        }
         let mut state = self.state();
         state.in_progress.remove(&selected.partition.name());
         let worker = state.workers.entry(worker_id).or_default();
@@ -212,6 +219,14 @@ impl LogCleaner {
         worker.elapsed = elapsed;
         worker.overdue_ms = selected.overdue_ms;
         true
+    }
+
+    /// The filthiest log of a full directory would otherwise be the only one ever tried. The time
+    /// suffices for each other directory to fail too.
+    fn postpone(&self, dir_index: usize) {
+        let backoff = millis(self.settings.borrow().backoff_ms).max(POSTPONEMENT_MIN);
+        let delay = backoff.saturating_mul(self.log_dirs.opened().len() as u32);
+        self.state().postponements.insert(dir_index, self.env.clock.deadline_in(delay));
     }
 
     /// Marks the partition that the worker was cleaning as uncleanable, so that it is not retried.
@@ -228,6 +243,11 @@ impl LogCleaner {
     /// `min.cleanable.dirty.ratio` or `max.compaction.lag.ms`.
     fn select_filthiest(&self, worker_id: usize) -> Option<LogToClean> {
         let now_ms = self.env.clock.wall_ms();
+        let (now, postponements) = (self.env.clock.now(), self.state().postponements.clone());
+        let rank = |log: &LogToClean| {
+            let until = postponements.get(&log.partition.dir_index());
+            (until.is_none_or(|until| *until <= now), log.cleanable.dirty_ratio())
+        };
         let mut best = None::<LogToClean>;
         let mut max_dirty = 0_f64;
         let mut overdue_ms = 0;
@@ -242,9 +262,10 @@ impl LogCleaner {
             let ratio = cleanable.dirty_ratio();
             max_dirty = max_dirty.max(ratio);
             let is_overdue = cleanable.overdue_ms > 0 && cleanable.cleanable_bytes > 0;
-            let is_filthier = best.as_ref().is_none_or(|best| ratio > best.cleanable.dirty_ratio());
-            if (is_overdue || ratio > config.min_cleanable_dirty_ratio) && is_filthier {
-                best = Some(LogToClean { partition, cleanable, overdue_ms: 0 });
+            let is_due = is_overdue || ratio > config.min_cleanable_dirty_ratio;
+            let log = LogToClean { partition, cleanable, overdue_ms: 0 };
+            if is_due && best.as_ref().is_none_or(|best| rank(&log) > rank(best)) {
+                best = Some(log);
             }
         }
         let mut state = self.state();

@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::*;
 use crate::{FollowerStep, PendingTruncation, Truncation};
+use ottla_base::env::{FileOp, Files, SimFiles};
 use ottla_config::BrokerConfig;
 use ottla_protocol::batch::{BatchBuilder, records};
 
@@ -18,9 +19,12 @@ fn keyed_batch(key: &str, value: &str) -> bytes::Bytes {
     builder.build()
 }
 
-/// Fills both partitions with flushed, superseded records. Partition 1 gets more of them.
 async fn node_with_dirty_logs(configs: &[(&str, &str)]) -> TestNode {
-    let node = TestNode::with_topic(configs);
+    with_dirty_logs(TestNode::with_topic(configs)).await
+}
+
+/// Fills both partitions with flushed, superseded records. Partition 1 gets more of them.
+async fn with_dirty_logs(node: TestNode) -> TestNode {
     node.use_manual_flusher();
     for (partition, count) in [(0, 6), (1, 12)] {
         for index in 0..count {
@@ -132,25 +136,41 @@ async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
-    let ottla_base::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
+    let Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
     let cleaner = node.manual_cleaner();
     let before = offsets(&node, 1);
-    sim.inject_fault(ottla_base::env::FileOp::Write, 0, 28);
+    sim.inject_fault(FileOp::Write, 0, 28);
     assert!(!cleaner.clean_filthiest(0), "the recovery points are not stored");
     node.replicas.log_dirs.write_checkpoints();
-    sim.inject_fault(ottla_base::env::FileOp::Write, 0, 28);
+    sim.inject_fault(FileOp::Write, 0, 28);
     assert!(!cleaner.clean_filthiest(0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
     assert_eq!(offsets(&node, 1), before);
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert_eq!(offsets(&node, 1), [9, 10, 11]);
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
-    let ottla_base::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
+    let Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
     let cleaner = node.manual_cleaner();
     node.replicas.log_dirs.write_checkpoints();
-    sim.inject_fault(ottla_base::env::FileOp::Sync, 0, 5);
+    sim.inject_fault(FileOp::Sync, 0, 5);
     assert!(!cleaner.clean_filthiest(0));
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_directory_does_not_keep_the_logs_of_another_from_being_cleaned() {
+    let disk = SimFiles::default();
+    let mut node = TestNode::with_dirs(Files::Sim(disk.clone()), &["/a", "/b"]);
+    node.create_topic("t", 1, 2, &[SMALL_SEGMENTS, ("cleanup.policy", "compact")]);
+    let node = with_dirty_logs(node).await;
+    node.wait_until_idle().await;
+    let cleaner = node.manual_cleaner();
+    disk.inject_fault(FileOp::Write, 0, 28);
+    assert!(!cleaner.clean_filthiest(0));
+    assert!(cleaner.clean_filthiest(0));
+    assert_eq!((offsets(&node, 0).len(), offsets(&node, 1).len()), (6, 3));
+    assert!(cleaner.clean_filthiest(0), "the failed log is tried when no other is due");
+    assert_eq!(offsets(&node, 0).len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
