@@ -411,30 +411,30 @@ impl LogDirectories {
     /// Like [`Self::write_checkpoints`], in the directories whose index `is_wanted`.
     pub(crate) fn write_checkpoints_in(&self, is_wanted: impl Fn(usize) -> bool) -> bool {
         let partitions = self.topics.local_partitions();
-        self.write_in_online_dirs(|dir_index, storage| {
+        let failures = self.write_in_online_dirs(|dir_index, storage| {
             let rows = partitions.iter().filter_map(|it| it.checkpoint_row(dir_index));
             if is_wanted(dir_index) { storage.write_checkpoints(rows) } else { Ok(()) }
-        })
+        });
+        failures.is_empty()
     }
 
-    /// Stores each directory's list of damaged logs. Returns whether that succeeded in all
-    /// directories that are online.
-    pub(super) fn write_damaged_logs(&self, by_dir: &[CheckpointOffsets]) -> bool {
+    /// Stores each directory's list of damaged logs. Returns the indexes of those where that failed.
+    pub(super) fn write_damaged_logs(&self, by_dir: &[CheckpointOffsets]) -> Vec<usize> {
         self.write_in_online_dirs(|index, storage| storage.write_damaged_logs(&by_dir[index]))
     }
 
     fn write_in_online_dirs(
         &self,
         write: impl Fn(usize, &LogDir) -> Result<(), DiskError>,
-    ) -> bool {
-        let mut is_complete = true;
+    ) -> Vec<usize> {
+        let mut failures = Vec::new();
         for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
             if let Err(error) = write(dir_index, dir.storage()) {
                 self.handle_dir_error(dir_index, &error);
-                is_complete = false;
+                failures.push(dir_index);
             }
         }
-        is_complete
+        failures
     }
 
     pub(super) fn now_ms(&self) -> i64 {

@@ -9,6 +9,7 @@
 //!
 //! After a restart, `unclaimed.rs` resumes or completes the move from what is on disk.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,6 +36,8 @@ type DamagedReplicas = Vec<CheckpointOffsets>;
 pub(super) struct Placements {
     /// The assignments of all replicas whose directory differs from the one in the image, sorted.
     pub pending: Vec<DirAssignment>,
+    /// Those of `pending` that report a repair, with the index of the replica's current directory.
+    pub repairs: BTreeMap<DirAssignment, usize>,
     pub damaged: DamagedReplicas,
 }
 
@@ -157,9 +160,10 @@ impl ReplicaMover {
         let mut reported_failures = 0;
         let mut stored_damage = None;
         loop {
-            let Placements { pending, damaged } = self.placements();
+            let Placements { mut pending, repairs, damaged } = self.placements();
             // A repaired replica leaves the stored list before it can return to the ISR.
-            let is_stored = self.store_damage(damaged, &mut stored_damage).await;
+            let outdated_dirs = self.store_damage(damaged, &mut stored_damage).await;
+            pending.retain(|it| repairs.get(it).is_none_or(|dir| !outdated_dirs.contains(dir)));
             let mut is_reported = true;
             for assignments in pending.chunks(ASSIGNMENTS_MAX) {
                 is_reported &= assign(assignments.to_vec()).await;
@@ -176,7 +180,8 @@ impl ReplicaMover {
             }
 
             let mut has_more_work = false;
-            let mut backoff = (!is_reported || !is_stored).then_some(RETRY_BACKOFF);
+            is_reported &= outdated_dirs.is_empty();
+            let mut backoff = (!is_reported).then_some(RETRY_BACKOFF);
             for partition in self.moving_partitions() {
                 let throttle_time = self.throttle(0);
                 if !throttle_time.is_zero() {
@@ -209,26 +214,27 @@ impl ReplicaMover {
         }
     }
 
-    /// Writes down which replicas are damaged, unless that is `stored` already. Returns `false` if
-    /// it has to be tried again.
+    /// Writes down which replicas are damaged, unless that is `stored` already. Returns the indexes
+    /// of the directories in which it has to be tried again.
     pub(super) async fn store_damage(
         &self,
         damaged: DamagedReplicas,
         stored: &mut Option<DamagedReplicas>,
-    ) -> bool {
+    ) -> Vec<usize> {
         if stored.as_ref() == Some(&damaged) {
-            return true;
+            return Vec::new();
         }
-        let log_dirs = self.log_dirs.clone();
-        let write = move || log_dirs.write_damaged_logs(&damaged).then_some(damaged);
-        *stored = self.env.tasks.spawn_blocking(write).await.ok().flatten();
-        stored.is_some()
+        let (log_dirs, lists) = (self.log_dirs.clone(), damaged.clone());
+        let writing = self.env.tasks.spawn_blocking(move || log_dirs.write_damaged_logs(&lists));
+        let failures = writing.await.unwrap_or_else(|_| (0..damaged.len()).collect());
+        *stored = failures.is_empty().then_some(damaged);
+        failures
     }
 
     /// Tells the controller which replicas have lost records, however long that takes. Call it
     /// before the broker is unfenced, so that none of them is elected.
     pub async fn report_damaged_replicas(&self, assign: &AssignDirsCallback) {
-        let Placements { pending: mut damaged, damaged: marks } = self.placements();
+        let Placements { pending: mut damaged, damaged: marks, .. } = self.placements();
         damaged.retain(|(.., id)| *id == LOST_DIRECTORY_ID);
         if marks.iter().any(|in_dir| !in_dir.is_empty()) {
             // Without its marks, this directory could later pass for the one that it stands in for.
@@ -246,11 +252,16 @@ impl ReplicaMover {
     }
 
     pub(super) fn placements(&self) -> Placements {
-        let assignment = |partition: &Partition| {
+        let mut repairs = BTreeMap::new();
+        let mut assignment = |partition: &Partition| {
             let placement = partition.placement()?;
             let id = self.log_dirs.get(placement.dir_index)?.id();
             let id = if placement.is_damaged { LOST_DIRECTORY_ID } else { id };
-            (id != placement.assigned_id).then_some((partition.topic_id, partition.index, id))
+            let assignment = (partition.topic_id, partition.index, id);
+            if placement.assigned_id == LOST_DIRECTORY_ID && !placement.is_damaged {
+                repairs.insert(assignment, partition.dir_index());
+            }
+            (id != placement.assigned_id).then_some(assignment)
         };
         let mut pending = Vec::new();
         let mut damaged = vec![CheckpointOffsets::new(); self.log_dirs.opened().len()];
@@ -264,7 +275,7 @@ impl ReplicaMover {
             }
         }
         pending.sort();
-        Placements { pending, damaged }
+        Placements { pending, repairs, damaged }
     }
 
     pub(super) fn moving_partitions(&self) -> Vec<Arc<Partition>> {

@@ -388,9 +388,32 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
         ..Default::default()
     })]);
     let damaged = node.replicas.mover.placements().damaged;
-    assert!(node.replicas.mover.store_damage(damaged, &mut None).await);
+    assert!(node.replicas.mover.store_damage(damaged, &mut None).await.is_empty());
     node.replicas.lifecycle.close(7).unwrap();
     assert_eq!(start(node.stop().await).partition(0).damage_mark(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_is_not_reported_as_whole_while_its_directory_lists_it_as_damaged() {
+    let disk = SimFiles::default();
+    let mut node = TestNode::with_dirs(Files::Sim(disk.clone()), &DIRS);
+    node.create_topic("t", 1, 3, &[]);
+    node.apply([0, 1].map(|index| assignment_record(1, index, LOST_DIRECTORY_ID)));
+    assert_eq!([0, 1, 2].map(|index| dir_index(&node, index)), [0, 1, 0]);
+    node.wait_until_idle().await;
+    let storage = node.replicas.log_dirs.opened()[0].storage();
+    storage.write_damaged_logs(&[(name(0), 0)].into()).unwrap();
+    disk.inject_fault(FileOp::DirChange, 0, 28);
+
+    let (sender, reports) = std::sync::mpsc::channel();
+    let assign: AssignDirsCallback = Box::new(move |replicas| {
+        sender.send(Vec::from_iter(replicas.iter().map(|(_, index, _)| *index))).unwrap();
+        Box::pin(std::future::ready(true))
+    });
+    let moves = node.replicas.mover.clone().run(assign, Box::new(|_| unreachable!()));
+    let clock = &node.env.clock;
+    clock.timeout_at(clock.deadline_in(std::time::Duration::from_secs(60)), moves).await;
+    assert_eq!(Vec::from_iter(reports.try_iter())[..2], [vec![1, 2], vec![0, 1, 2]]);
 }
 
 fn topic_record() -> MetadataRecord {
