@@ -158,7 +158,9 @@ impl CleanerHooks for PartitionPass<'_> {
                 return Ok(false);
             }
         }
-        let Some(old) = self.partition.swap_in_cleaned(cleaned)? else { return Ok(false) };
+        let swapped = self.partition.swap_in_cleaned(cleaned);
+        let swapped = swapped.inspect_err(|it| log_dirs.handle_swap_error(self.partition, it));
+        let Some(old) = swapped? else { return Ok(false) };
         let delay_ms = self.partition.config().file_delete_delay_ms;
         log_dirs.schedule_removal(
             self.partition.dir_index(),

@@ -271,6 +271,14 @@ impl LogDirectories {
         }
     }
 
+    /// Handles a swap's error at once. Callers ignore the errors of a log that was cut meanwhile,
+    /// but a half-done swap must take its directory offline even then.
+    pub(crate) fn handle_swap_error(&self, partition: &Partition, error: &DiskError) {
+        if error.fails_directory() {
+            self.take_offline(partition.dir_index(), &error.to_string());
+        }
+    }
+
     /// Takes the directory offline if `error` is a disk failure, and ignores any other error.
     pub(crate) fn take_offline_if_failed(&self, dir_index: usize, error: &StorageError) {
         if let Some(failure) = disk_failure(error) {

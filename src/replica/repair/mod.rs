@@ -247,9 +247,9 @@ impl LogRepairer {
             if !log_dirs.write_checkpoints() {
                 return Ok(false);
             }
-            let Some(old) = partition.swap_in_repaired(&rewrite.repair, now_ms)? else {
-                return Ok(false);
-            };
+            let swapped = partition.swap_in_repaired(&rewrite.repair, now_ms);
+            let swapped = swapped.inspect_err(|it| log_dirs.handle_swap_error(&partition, it));
+            let Some(old) = swapped? else { return Ok(false) };
             if let Err(error) = rewrite.repair.sync_dir() {
                 log_dirs.handle_dir_error(partition.dir_index(), &error);
             }
