@@ -76,7 +76,10 @@ impl LogDir {
         }
         match self.write_damaged_logs(&damaged) {
             // A full disk must not prevent the startup. The running broker writes the list again.
-            Err(error) if error.is_transient() => Ok(()),
+            Err(error) if error.is_transient() => {
+                tracing::warn!(%error, "a restart may forget which logs have lost records until this file can be written");
+                Ok(())
+            }
             result => result,
         }
     }
