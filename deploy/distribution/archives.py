@@ -67,7 +67,7 @@ def write_wheels(release: Release, folder: Path, scratch: Path) -> None:
 
 def write_wheel(release: Release, platform: Platform, folder: Path, tree: Path) -> None:
     """The binary is the wheel's one script, so no Python stands between a caller and the broker."""
-    version = release.version.replace("-alpha.", "a").replace("-beta.", "b").replace("-rc.", "rc")
+    version = release.version.replace("-alpha.", "a").replace("-beta.", "b").replace("-rc.", "rc").replace("-dev", ".dev0")
     binary = release.kit_binaries[platform]
     scripts, info = tree / f"ottla-{version}.data/scripts", tree / f"ottla-{version}.dist-info"
     scripts.mkdir(parents=True)

@@ -23,7 +23,7 @@ BUILDS = f"--target-dir={CACHE}/install-target"
 
 
 def version_of(binary: Path) -> str:
-    return run(binary, "--version").split()[-1]
+    return run(binary, "--version").split()[1]
 
 
 @functools.cache
