@@ -4,8 +4,8 @@
 use super::controller_apis::ControllerCallError;
 use super::convert::wire_str;
 use super::transactions::enrollment::PartitionEnrollment;
-use crate::cluster::ControllerClientError;
 use ottla_base::machine::{JournalProducerError, SubmitError};
+use ottla_cluster::ControllerClientError;
 use ottla_controller::security::{AclError, ScramError, SecurityError, TokenError};
 use ottla_controller::{BrokerRequestError, ControllerError, PartitionRequestError};
 use ottla_coordinator::group::MembershipError;

@@ -1,4 +1,4 @@
-//! The Kafka API layer: turns a validated request into a response. `cluster/` is the other
+//! The Kafka API layer: turns a validated request into a response. The crate `cluster` is the other
 //! direction: this node's requests to other nodes, such as heartbeats and a follower's fetches.
 //!
 //! `dispatch.rs` decodes a request, authorizes it (`authorization/`), runs the handler for its
@@ -41,7 +41,6 @@
 pub mod activity;
 mod authorization;
 mod auto_create;
-pub mod cluster;
 mod console;
 mod controller_apis;
 mod controller_dispatch;
@@ -76,10 +75,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Headroom};
 use ottla_base::telemetry::{Metrics, RateLimit};
+use ottla_cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
 use ottla_config::BrokerConfig;
 use ottla_controller::GROUP_FEATURE;
 use ottla_coordinator::group::GroupCoordinator;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use crate::Broker;
 use crate::auto_create::{create_once, new_topic};
-use crate::cluster::BrokerPeers;
 use ottla_base::common::{BrokerId, LeaderEpoch, RetryBackoff, lock};
+use ottla_cluster::BrokerPeers;
 use ottla_coordinator::group::GroupError;
 use ottla_metadata::{GROUP_TOPIC, SCHEMAS_TOPIC};
 use ottla_protocol::api::ApiKey;

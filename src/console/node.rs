@@ -12,8 +12,8 @@ use crate::page::{PageResult, Route};
 use crate::visit::Visit;
 use crate::{Frame, PageError, Params, Reply};
 use crate::{clients, cluster, groups, records, survey, transactions, visit};
-use ottla_broker::cluster::BrokerPeers;
 use ottla_broker::{Broker, Dispatcher};
+use ottla_cluster::BrokerPeers;
 use ottla_security::{Authorizer, ClientIdentity, Principal};
 
 /// How many pages run at once, and how many queries.

@@ -21,8 +21,8 @@ use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::activity::Activity;
-use ottla_broker::cluster::{self, BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
 use ottla_broker::{Broker, CONSOLE_CLIENT_ID};
+use ottla_cluster::{BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
 use ottla_console::ConsoleNode;
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
@@ -207,7 +207,7 @@ impl BrokerServer {
             let lag_max = millis(lag_max_ms.min(i32::MAX.into()));
             let failures = broker.metrics.failed_isr_updates.clone();
             let reporter =
-                cluster::isr_reporter(broker.controller.clone(), broker.id, epoch, failures);
+                ottla_cluster::isr_reporter(broker.controller.clone(), broker.id, epoch, failures);
             tokio::select! {
                 biased;
                 () = broker.replicas.isr_manager.clone().run(lag_max, reporter) => {}
@@ -271,7 +271,7 @@ fn start_console(
     let console = ConsoleNode::start(
         broker,
         authorizer,
-        cluster::BrokerPeers::new(&broker.env, config, metadata, pool),
+        ottla_cluster::BrokerPeers::new(&broker.env, config, metadata, pool),
     );
     let certificates = context.security.certificates.clone();
     console.certificates.get_or_init(|| Box::new(move || certificates.days_left()));
@@ -356,7 +356,7 @@ async fn load_and_register(
         return Ok((replicas, epoch));
     }
     let patience = context.config.node.initial_broker_registration_timeout;
-    let epoch = cluster::register_broker(&link.client, registration, patience).await;
+    let epoch = ottla_cluster::register_broker(&link.client, registration, patience).await;
     Ok((replicas, epoch.map_err(NodeError::Register)?))
 }
 

@@ -14,7 +14,7 @@ use super::controller_server::{abort_on_unreadable_record, client_for};
 use super::error::NodeError;
 use crate::directories::membership;
 use ottla_broker::ControllerApis;
-use ottla_broker::cluster::{self, ControllerClient, MetadataObserver};
+use ottla_cluster::{ControllerClient, MetadataObserver};
 use ottla_metadata::Publisher;
 
 /// How often a broker that waits for the cluster's metadata says so.
@@ -66,7 +66,7 @@ impl ControllerLink {
         let contacts = membership::other_controllers(config);
         let cluster_id: Arc<str> = match cluster_id {
             Some(cluster_id) => cluster_id.into(),
-            None => cluster::discover_cluster_id(connector, &contacts).await.into(),
+            None => ottla_cluster::discover_cluster_id(connector, &contacts).await.into(),
         };
         let (committed, applied) = (Arc::new(Publisher::new()), Arc::new(Publisher::new()));
         context.security.follow(&committed);
@@ -141,7 +141,7 @@ fn start_applying(
     broker: &Arc<Publisher>,
 ) -> AbortOnDropHandle<()> {
     let spawner = &context.env.tasks;
-    let feed = cluster::apply_committed(spawner.clone(), committed.clone(), broker.clone());
+    let feed = ottla_cluster::apply_committed(spawner.clone(), committed.clone(), broker.clone());
     AbortOnDropHandle::new(spawner.spawn_essential(feed))
 }
 

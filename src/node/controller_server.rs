@@ -19,8 +19,8 @@ use crate::ports::listeners::BoundListener;
 use crate::security::authorizer;
 use ottla_base::env::{FileLock, Instant};
 use ottla_base::machine::{JournalBatch, Runtime};
-use ottla_broker::cluster::{self, ControllerClient, LocalController, RaftTransport};
 use ottla_broker::{ControllerApis, ControllerDispatcher};
+use ottla_cluster::{ControllerClient, LocalController, RaftTransport};
 use ottla_config::SecurityProtocol;
 use ottla_controller::{
     self, Controller, ControllerConfig, ControllerHandle, FEATURES, FeatureLevels, KRAFT_FEATURE,
@@ -231,7 +231,7 @@ fn start_background_tasks(
     };
     let client =
         client_for(&context.security.to_controllers, apis, apis.committed_metadata.clone());
-    let registering = cluster::register_controller(client, registration, has_broker_role);
+    let registering = ottla_cluster::register_controller(client, registration, has_broker_role);
     tasks.push(env.tasks.spawn_control(registering));
     apis.committed_metadata.subscribe(context.track_cluster_size());
     let local =
@@ -239,7 +239,7 @@ fn start_background_tasks(
     let listener = config.listeners.inter_broker.clone();
     let connector = context.security.to_brokers.clone();
     let (metadata, draining) = (apis.committed_metadata.clone(), context.draining.clone());
-    let watching = cluster::watch_brokers(connector, local, metadata, listener, draining);
+    let watching = ottla_cluster::watch_brokers(connector, local, metadata, listener, draining);
     tasks.push(env.tasks.spawn_control(watching));
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.

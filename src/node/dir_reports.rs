@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_base::common::BrokerId;
 use ottla_broker::Broker;
-use ottla_broker::cluster::{ControllerClient, ControllerClientError};
+use ottla_cluster::{ControllerClient, ControllerClientError};
 use ottla_controller::{
     AssignDirectoriesParams, CordonDirectoriesParams, FailDirectoriesParams, supports_cordons,
 };

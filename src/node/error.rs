@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_base::common::Failure;
 use ottla_base::machine::SubmitError;
-use ottla_broker::cluster::ControllerClientError;
+use ottla_cluster::ControllerClientError;
 use ottla_metadata::PublishError;
 use ottla_quorum::QuorumError;
 use ottla_security::sasl::SaslConfigError;

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::coordinators::Coordinators;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::{NodeContext, settings};
-use ottla_broker::cluster::ReplicaFetchers;
+use ottla_cluster::ReplicaFetchers;
 use ottla_config::ReplicationKeys;
 use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::share::ShareCoordinator;

@@ -9,7 +9,7 @@ use crate::security::NodeSecurity;
 use crate::{NodeError, NodeFuture};
 use ottla_base::common::BrokerId;
 use ottla_base::env::Env;
-use ottla_broker::cluster::RaftTransport;
+use ottla_cluster::RaftTransport;
 use ottla_config::{BrokerConfig, METADATA_DIR_NAME};
 use ottla_controller::{encode_metadata_batch, recovery_records};
 use ottla_metadata::{Image, Publisher};

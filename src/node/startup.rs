@@ -13,8 +13,8 @@ use crate::directories::dirs::{ControllerDirs, LockedDirs};
 use crate::directories::metadata_dir::{check_features, warn_about_unenforced_acls};
 use crate::ports::listeners::{AdvertisedEndpoints, BoundListener};
 use ottla_base::common::format_uuid;
-use ottla_broker::cluster::ControllerClient;
-use ottla_broker::cluster::StartMode::{Member, SoleVoter};
+use ottla_cluster::ControllerClient;
+use ottla_cluster::StartMode::{Member, SoleVoter};
 use ottla_metadata::Publisher;
 use ottla_storage::MetaProperties;
 

@@ -7,7 +7,7 @@ use super::error::NodeError;
 use crate::directories::membership;
 use crate::{TopicSpec, settings};
 use ottla_broker::Broker;
-use ottla_broker::cluster::ControllerClient;
+use ottla_cluster::ControllerClient;
 use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_controller::{
     ControllerError, NewTopic, PARTITIONS_MAX, PlacementError, check_topic_name,

@@ -11,10 +11,10 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
 use super::wire::{StateRequest, parse_state_error};
-use crate::cluster::BrokerPeers;
 use ottla_base::common::{BrokerId, LeaderEpoch, RetryBackoff, lock};
 use ottla_base::env::Env;
 use ottla_base::telemetry::RateLimit;
+use ottla_cluster::BrokerPeers;
 use ottla_coordinator::group::GroupId;
 use ottla_coordinator::share::{
     ShareCoordinator, ShareStateError, ShareStateParams, ShareStateResult, StateOperation,

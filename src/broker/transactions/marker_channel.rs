@@ -10,9 +10,9 @@ use imbl::OrdSet;
 use tokio::sync::oneshot;
 
 use super::markers::LocalMarkerWriter;
-use crate::cluster::BrokerPeers;
 use crate::convert::wire_str;
 use ottla_base::common::{BrokerId, TopicPartition, TxnEnd, lock};
+use ottla_cluster::BrokerPeers;
 use ottla_coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers, partitions_by_topic};
 use ottla_metadata::{Image, PartitionRegistration};
 use ottla_protocol::error::ErrorCode;

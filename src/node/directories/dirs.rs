@@ -14,7 +14,7 @@ use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Files};
-use ottla_broker::cluster::StartMode;
+use ottla_cluster::StartMode;
 use ottla_config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use ottla_metadata::Image;
 use ottla_protocol::records::metadata::MetadataRecord;

@@ -21,7 +21,7 @@ use crate::startup::Servers;
 use crate::{NodeContext, http};
 use ottla_base::common::Secret;
 use ottla_base::env::{BoundSocket, Env, Listener};
-use ottla_broker::cluster::ControllerClient;
+use ottla_cluster::ControllerClient;
 use ottla_config::{BrokerConfig, HTTP_LISTENER};
 use ottla_console::ConsoleNode;
 use ottla_metadata::{Image, Publisher};

@@ -2,7 +2,7 @@
 //!
 //! - `isr_manager.rs`: a leader's changes of ISRs, on their way to the controller.
 //! - `follower.rs`: applies a leader's responses to the local replicas. They are fetched by
-//!   `broker/cluster/replica_fetcher/`.
+//!   `cluster/replica_fetcher/`.
 //! - `throttle.rs`: the quota of replicas that are catching up.
 
 #[cfg(test)]

@@ -160,7 +160,7 @@ fn an_unformatted_broker_learns_the_cluster_id_at_any_metadata_version() {
         let (env, contacts) = (&node.context().env, ["127.0.0.1:9093".to_owned()]);
         let deadline = env.clock.deadline_in(std::time::Duration::from_secs(1));
         let connector = &node.context().security.to_controllers;
-        let discovery = ottla_broker::cluster::discover_cluster_id(connector, &contacts);
+        let discovery = ottla_cluster::discover_cluster_id(connector, &contacts);
         let cluster_id = env.clock.timeout_at(deadline, discovery).await;
         assert_eq!(cluster_id.as_deref(), Some(&*node.broker().cluster_id));
     });

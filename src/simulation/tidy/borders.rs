@@ -17,7 +17,6 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("src/base/env",       &["common", "invariant", "env", "repository_root"]),
     ("src/base/machine",   &["common", "invariant", "env", "machine"]),
     ("src/base/telemetry", &["common", "invariant", "env", "telemetry"]),
-    ("src/broker/cluster", &["cluster"]),
     ("src/node/http",      &["http", "test_control"]),
     ("src/security/quota", &["quota"]),
 ];

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::pacing::CatchUpPacer;
 use super::session::FetchSession;
 use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
-use crate::cluster::{BrokerPeers, describe_code};
+use crate::{BrokerPeers, describe_code};
 use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId, millis};
 use ottla_base::env::Instant;

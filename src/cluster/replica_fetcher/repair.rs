@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::ReplicaFetchers;
 use super::fetcher::FETCH_VERSION;
-use crate::cluster::BrokerPeers;
+use crate::BrokerPeers;
 use ottla_base::common::BrokerId;
 use ottla_net::PeerPool;
 use ottla_protocol::error::ErrorCode;
