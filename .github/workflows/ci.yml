@@ -1,0 +1,21 @@
+# This workflow has never been run on GitHub. `.ci/lint` checks it with actionlint.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    uses: ./.github/workflows/debian.yml
+    with:
+      name: ci
+      script: .ci/run
