@@ -1,10 +1,13 @@
-//! The paths, pinned versions and tier that all suites of a run share.
+//! The paths, pinned versions, tier and seed that a suite runs with.
 
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Selects the suites of a run. Each tier includes the lower ones.
+/// A round of the long tier may use this many seeds, from `RunContext::seed` on.
+pub const SEEDS_PER_ROUND: u64 = 100;
+
+/// Selects the suites of a run. `All` includes `Ci`, and `Long` has those that search with seeds.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Tier {
@@ -32,8 +35,12 @@ pub struct RunContext {
     pub cache_dir: PathBuf,
     /// Holds this run's broker directories and client logs.
     pub work_dir: PathBuf,
-    /// The selected tier. Some suites run longer in a higher tier.
+    /// `OTTLA_BINARY`, which `run` sets to an absolute path, or else the release build.
+    pub binary: PathBuf,
+    /// The suite's own tier, which tells the parts of one suite apart.
     pub tier: Tier,
+    /// `--first-seed`, `OTTLA_FAULTS_SEED`, or a new one.
+    pub seed: u64,
     pins: BTreeMap<String, String>,
 }
 
@@ -47,7 +54,13 @@ impl RunContext {
         let cache_dir = cache_dir.ok_or("neither OTTLA_CACHE nor HOME is set")?;
         let work_dir = std::env::temp_dir().join(format!("ottla-compat-{}", std::process::id()));
         let pins = read_pins(&root_dir.join("versions"))?;
-        Ok(RunContext { root_dir, cache_dir, work_dir, tier: Tier::Ci, pins })
+        let binary = path_from_env("OTTLA_BINARY");
+        let binary = binary.unwrap_or_else(|| root_dir.with_file_name("target/release/ottla"));
+        let seed = match std::env::var("OTTLA_FAULTS_SEED") {
+            Ok(text) => text.parse().map_err(|e| format!("OTTLA_FAULTS_SEED={text}: {e}"))?,
+            Err(_) => jiff::Timestamp::now().as_millisecond().unsigned_abs(),
+        };
+        Ok(RunContext { root_dir, cache_dir, work_dir, binary, tier: Tier::Ci, seed, pins })
     }
 
     pub fn pin(&self, name: &str) -> Result<&str, String> {
@@ -75,12 +88,6 @@ impl RunContext {
 
     pub fn repository_dir(&self) -> &Path {
         self.root_dir.parent().unwrap_or(&self.root_dir)
-    }
-
-    /// `OTTLA_BINARY`, which `run` sets to an absolute path, or else the release build.
-    pub fn ottla_binary(&self) -> PathBuf {
-        let release_build = || self.repository_dir().join("target/release/ottla");
-        std::env::var_os("OTTLA_BINARY").map_or_else(release_build, PathBuf::from)
     }
 
     /// Returns the subdirectory `name` of the working directory, creating it if necessary.

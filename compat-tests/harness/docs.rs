@@ -2,16 +2,17 @@
 //! `UPDATE_DOCS=1` to rewrite the sections.
 
 use crate::context::{RunContext, Tier};
+use crate::results::Results;
 use crate::suite_dir::description::Kind;
-use crate::suite_dir::expect::{self, AllowedDifference};
 use crate::suite_dir::oracle::Oracle;
-use crate::suites::{self, Suite};
+use crate::suites::{self, Reference, Suite};
 use crate::verdict::Verdict;
 use ottla_base::env::generated_docs::assert_current;
 use ottla_protocol::api::{ApiKey, ListenerScope, supported_apis};
 use std::collections::BTreeMap;
 
 const PAGE: &str = "docs/compatibility.md";
+const RESULT_COLUMNS: &str = "Suite | Runs in | Passed on Kafka | On Ottla | Commit";
 
 /// A row of a table: a suite and the software that it tests.
 struct Subject {
@@ -84,28 +85,33 @@ const KAFKA_TESTS: &[Subject] = &[
     subject("kafka-tests-security", "Kafka {KAFKA_TESTS}: ACLs, SASL, tokens, quotas and TLS"),
 ];
 
-/// Third-party software in suites that have no `oracle.json`.
-const UNRECORDED: &[Subject] = &[
+const TOOLS_AND_CONTAINERS: &[Subject] = &[
     subject("tools", "Kafka's command-line tools {KAFKA}"),
-    subject("containers", "Testcontainers for Java {TESTCONTAINERS_JAVA}"),
-    subject("containers", "Testcontainers for Go {TESTCONTAINERS_GO}"),
-    subject("containers", "Testcontainers for Python {TESTCONTAINERS_PYTHON}"),
-    subject("containers-more", "Testcontainers for Node {TESTCONTAINERS_NODE}"),
-    subject("containers-more", "testcontainers-modules for Rust {TESTCONTAINERS_RUST}"),
-    subject("containers-more", "Quarkus Dev Services {QUARKUS}"),
+    subject(
+        "containers",
+        "Testcontainers for Java {TESTCONTAINERS_JAVA}, Go {TESTCONTAINERS_GO} and Python \
+         {TESTCONTAINERS_PYTHON}",
+    ),
+    subject(
+        "containers-more",
+        "Testcontainers for Node {TESTCONTAINERS_NODE}, testcontainers-modules for Rust \
+         {TESTCONTAINERS_RUST}, Quarkus Dev Services {QUARKUS}",
+    ),
 ];
 
 /// All suites, with access to their recordings.
 struct Catalog {
     context: RunContext,
     suites: Vec<Suite>,
+    results: Results,
 }
 
 impl Catalog {
     fn load() -> Catalog {
         let context = RunContext::from_env().unwrap();
         let suites = suites::all(&context).unwrap();
-        Catalog { context, suites }
+        let results = Results::load(&context.root_dir).unwrap();
+        Catalog { context, suites, results }
     }
 
     fn suite(&self, name: &str) -> &Suite {
@@ -119,8 +125,7 @@ impl Catalog {
             .unwrap_or_else(|error| panic!("{}: {error}", suite.name()))
     }
 
-    /// Formats the software, suite and tier columns.
-    fn subject_cells(&self, subject: &Subject) -> String {
+    fn label(&self, subject: &Subject) -> String {
         let mut label = subject.label.to_owned();
         for (name, pin) in self.context.pins() {
             // The version of rdkafka-sys carries librdkafka's after a `+`.
@@ -128,58 +133,68 @@ impl Catalog {
             label = label.replace(&format!("{{{name}}}"), version.trim_start_matches('v'));
         }
         assert!(!label.contains('{'), "`{label}` names a version that is not pinned");
-        let tier = match self.suite(subject.suite).description.tier {
+        label
+    }
+
+    /// Formats the cells of [`RESULT_COLUMNS`].
+    fn result_cells(&self, suite: &Suite) -> String {
+        let tier = match suite.description.tier {
             Tier::Ci => "CI",
             Tier::All => "`--all`",
             Tier::Long => "`--long`",
         };
-        format!("{label} | `{}` | {tier}", subject.suite)
+        let on_kafka = match suite.reference {
+            Reference::Recording => {
+                let tests = self.oracle(suite).tests;
+                let passed = tests.values().filter(|verdict| **verdict == Verdict::Pass).count();
+                format!("{passed} of {}", tests.len())
+            }
+            Reference::LiveKafka => "compared live".into(),
+            Reference::OwnAssertions => "–".into(),
+        };
+        format!("`{}` | {tier} | {on_kafka} | {}", suite.name(), self.ottla_cells(suite))
+    }
+
+    fn ottla_cells(&self, suite: &Suite) -> String {
+        let Some(result) = self.results.0.get(suite.name()) else {
+            return "no result | –".into();
+        };
+        let mut counts = format!("{} passed", result.passed);
+        let others = [
+            (result.failed, "**failed**"),
+            (result.skipped.total(), "skipped"),
+            (result.excused.total(), "excused"),
+        ];
+        for (count, word) in others.into_iter().filter(|(count, _)| *count > 0) {
+            counts += &format!(", {count} {word}");
+        }
+        format!("{counts} | {}", result.build.commit)
     }
 
     fn results_table(&self, subjects: &[Subject]) -> String {
         let rows = subjects.iter().map(|subject| {
-            let suite = self.suite(subject.suite);
-            let oracle = self.oracle(suite);
-            let allowed = expect::load(&self.context, suite.dir()).unwrap();
-            let total = oracle.tests.len();
-            let passed = passing_tests(&oracle).count();
-            let required = count_required(&oracle, &allowed);
-            format!("{} | {total} | {passed} | {required}", self.subject_cells(subject))
+            format!("{} | {}", self.label(subject), self.result_cells(self.suite(subject.suite)))
         });
-        table("Software | Suite | Runs in | Tests | Pass on Kafka | Must pass on Ottla", rows)
+        table(&format!("Software | {RESULT_COLUMNS}"), rows)
     }
 
-    /// Groups the tests that `expect.toml` exempts by the API or feature they need.
-    fn exemptions_table(&self) -> String {
-        let mut counts: BTreeMap<String, BTreeMap<&str, usize>> = BTreeMap::new();
-        for subject in recorded_subjects() {
-            let suite = self.suite(subject.suite);
-            let allowed = expect::load(&self.context, suite.dir()).unwrap();
-            for test in passing_tests(&self.oracle(suite)) {
-                let Some(entry) = allowed.iter().find(|entry| entry.covers(test)) else { continue };
-                let cause = entry.waits_for.as_ref().unwrap_or(&entry.reason);
-                *counts.entry(cause.clone()).or_default().entry(subject.suite).or_default() += 1;
-            }
-        }
-        let rows = counts.iter().map(|(cause, by_suite)| {
-            let cells = by_suite.iter().map(|(suite, count)| format!("{count} in `{suite}`"));
-            format!("{cause} | {}", cells.collect::<Vec<_>>().join(", "))
+    fn other_suites_table(&self) -> String {
+        let suites = self.suites.iter().filter(|suite| !has_subject(suite));
+        table(RESULT_COLUMNS, suites.map(|suite| self.result_cells(suite)))
+    }
+
+    fn excuses_table(&self) -> String {
+        let rows = self.results.0.iter().flat_map(|(suite, result)| {
+            let reasons = result.excused.0.iter();
+            reasons.map(move |(reason, count)| format!("`{suite}` | {count} | {reason}"))
         });
-        table("Missing API or feature | Exempt tests", rows)
+        table("Suite | Excused tests | Reason", rows)
     }
 }
 
-fn recorded_subjects() -> impl Iterator<Item = &'static Subject> {
-    [CLIENTS, FRAMEWORKS_AND_TOOLS, KAFKA_TESTS].into_iter().flatten()
-}
-
-fn passing_tests(oracle: &Oracle) -> impl Iterator<Item = &String> {
-    oracle.tests.iter().filter(|(_, verdict)| **verdict == Verdict::Pass).map(|(name, _)| name)
-}
-
-/// Counts the tests that pass on Kafka and that no entry of `expect.toml` exempts.
-fn count_required(oracle: &Oracle, allowed: &[AllowedDifference]) -> usize {
-    passing_tests(oracle).filter(|test| !allowed.iter().any(|entry| entry.covers(test))).count()
+fn has_subject(suite: &Suite) -> bool {
+    let tables = [CLIENTS, FRAMEWORKS_AND_TOOLS, TOOLS_AND_CONTAINERS, KAFKA_TESTS];
+    tables.into_iter().flatten().any(|subject| subject.suite == suite.name())
 }
 
 /// Formats a Markdown table. Cells in `header` and `rows` are separated by ` | `.
@@ -230,14 +245,26 @@ fn feature_area(key: ApiKey) -> &'static str {
 #[test]
 fn compatibility_page_is_current() {
     let catalog = Catalog::load();
-    let unrecorded = UNRECORDED.iter().map(|subject| catalog.subject_cells(subject));
     assert_current(PAGE, "supported-apis", &supported_apis_table());
     assert_current(PAGE, "unsupported-apis", &unsupported_apis_table());
     assert_current(PAGE, "clients", &catalog.results_table(CLIENTS));
     assert_current(PAGE, "frameworks", &catalog.results_table(FRAMEWORKS_AND_TOOLS));
-    assert_current(PAGE, "unrecorded", &table("Software | Suite | Runs in", unrecorded));
+    assert_current(PAGE, "tools", &catalog.results_table(TOOLS_AND_CONTAINERS));
     assert_current(PAGE, "kafka-tests", &catalog.results_table(KAFKA_TESTS));
-    assert_current(PAGE, "exemptions", &catalog.exemptions_table());
+    assert_current(PAGE, "other-suites", &catalog.other_suites_table());
+    assert_current(PAGE, "excuses", &catalog.excuses_table());
+}
+
+#[test]
+fn no_suite_with_a_result_has_vanished() {
+    let catalog = Catalog::load();
+    for name in catalog.results.0.keys() {
+        let exists = catalog.suites.iter().any(|suite| suite.name() == name);
+        assert!(
+            exists,
+            "the suite `{name}` is gone; if that is meant, remove it from results.json"
+        );
+    }
 }
 
 #[test]
@@ -245,8 +272,7 @@ fn every_third_party_suite_is_on_the_compatibility_page() {
     for suite in Catalog::load().suites {
         let name = suite.name();
         if matches!(suite.description.kind, Kind::Client | Kind::Junit) {
-            let is_listed = recorded_subjects().any(|subject| subject.suite == name);
-            assert!(is_listed, "add a row for `{name}` to compat-tests/harness/docs.rs");
+            assert!(has_subject(&suite), "add a row for `{name}` to compat-tests/harness/docs.rs");
         }
     }
 }

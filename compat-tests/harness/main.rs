@@ -1,9 +1,10 @@
 //! The compatibility test harness, started by `compat-tests/run`. It checks that unmodified clients
 //! behave the same on Ottla as on Apache Kafka.
 //!
-//! `selection` picks from `suites`, and `runner` runs those and judges them. The suites share
-//! `support`, `suite_dir` (descriptions, scripts and recorded results), `broker` (processes), `wire`
-//! (an independent protocol client) and `context` (paths), none of which knows a suite.
+//! `selection` picks from `suites`, and `runner` runs those by the `schedule`, judges them, and
+//! keeps their `results`. The suites share `support`, `suite_dir` (descriptions, scripts and expected
+//! tests), `broker` (processes), `wire` (an independent protocol client) and `context` (paths), none
+//! of which knows a suite.
 
 mod broker;
 mod cli;
@@ -12,7 +13,9 @@ mod context;
 mod docs;
 mod proxy;
 mod report;
+mod results;
 mod runner;
+mod schedule;
 mod selection;
 mod self_check;
 mod suite_dir;
@@ -24,14 +27,14 @@ mod wire;
 use clap::Parser;
 use cli::{Cli, Options, Task};
 use context::RunContext;
-use selection::Selection;
-use std::os::unix::fs::MetadataExt;
+use results::Results;
+use selection::{Selection, User};
 use std::process::ExitCode;
 use std::time::Instant;
 
 const EXIT_FAILED: u8 = 1;
 const EXIT_NOTHING_RUN: u8 = 2;
-/// The selected suites passed, but `--only` excluded others.
+/// The suites that ran have passed, but others could not run, or `--only` excluded them.
 const EXIT_PARTIAL_RUN: u8 = 3;
 
 fn main() -> ExitCode {
@@ -48,6 +51,7 @@ fn main() -> ExitCode {
 
 fn run_task(task: Task) -> Result<(), String> {
     match task {
+        Task::CheckResults => check_results(&RunContext::from_env()?),
         Task::Ctl { socket, command } => broker::control::send_command(&socket, &command),
         Task::KeepFormat { name, cluster } => {
             suites::formats::create_fixtures(&RunContext::from_env()?, &name, cluster)
@@ -56,20 +60,55 @@ fn run_task(task: Task) -> Result<(), String> {
     }
 }
 
+fn check_results(context: &RunContext) -> Result<(), String> {
+    let version = env!("CARGO_PKG_VERSION");
+    let results = Results::load(&context.root_dir)?;
+    let mut obstacles = String::new();
+    for suite in suites::all(context)? {
+        if let Some(obstacle) = results.obstacle_to_release(suite.name(), version) {
+            obstacles += &format!("\n  {} {obstacle}", suite.name());
+        }
+    }
+    if !obstacles.is_empty() {
+        return Err(format!("not every suite has passed on {version}:{obstacles}"));
+    }
+    println!("every suite has passed on {version}");
+    Ok(())
+}
+
 fn run_suites(options: &Options) -> Result<u8, String> {
     let started = Instant::now();
     let mut context = RunContext::from_env()?;
-    context.tier = options.tier();
+    context.seed = options.first_seed.unwrap_or(context.seed);
+    let is_whole_run = options.only.is_empty() || options.records() || options.update_tests;
+    if is_whole_run && suites::differential::chosen_word().is_some() {
+        return Err("OTTLA_DIFFERENTIAL_ONLY is only for `--only differential`".into());
+    }
     let suites = suites::all(&context)?;
-    let is_root =
-        std::fs::metadata("/proc/self").map_err(|e| format!("/proc/self: {e}"))?.uid() == 0;
-    let selection = Selection::new(&suites, options, is_root)?;
+    let results = Results::load(&context.root_dir)?;
+    let user = if rustix::process::geteuid().is_root() { User::Root } else { User::Other };
+    let mut selection = Selection::new(&suites, options, &results, user)?;
+    let resumed_count = match options.resume {
+        true => selection.resume(&results, |build| build.is_current(&context)),
+        false => 0,
+    };
+    if options.list {
+        selection.suites.iter().for_each(|suite| println!("{}", suite.name()));
+        return Ok(0);
+    }
+    if options.resume {
+        println!("{resumed_count} suites have passed already");
+    }
     let rows = runner::run(&context, options, &selection.suites)?;
-    let all_passed = report::print_summary(&rows, &selection.not_run, started.elapsed());
-    if !all_passed {
+    if options.records() {
+        println!("results.json has changed; run `UPDATE_DOCS=1 cargo test -p compat-tests docs`");
+    }
+    report::print_summary(&rows, &selection.not_run, started.elapsed());
+    if rows.iter().any(|row| !row.tally.problems.is_empty()) {
         eprintln!("broker and client logs are in {}", context.work_dir.display());
         return Ok(EXIT_FAILED);
     }
     let _ = std::fs::remove_dir_all(&context.work_dir);
-    Ok(if options.only.is_empty() { 0 } else { EXIT_PARTIAL_RUN })
+    let is_complete = options.only.is_empty() && selection.not_run.is_empty();
+    Ok(if is_complete { 0 } else { EXIT_PARTIAL_RUN })
 }

@@ -1,81 +1,79 @@
 //! The summary printed at the end of a run.
 
-use crate::suite_dir::compare::Comparison;
-use crate::verdict::{TestResult, Verdict};
+use crate::verdict::Tally;
+use std::ops::Range;
 use std::time::Duration;
+
+/// A limit per suite, so that one suite's problems do not bury the others'.
+const PRINTED_PROBLEMS_MAX: usize = 60;
 
 #[derive(Default)]
 pub struct ReportRow {
     pub suite: String,
-    /// The numbers of passed and failed tests on Kafka.
-    pub kafka: Option<(usize, usize)>,
-    /// The numbers of passed and failed tests on Ottla.
-    pub ottla: Option<(usize, usize)>,
-    pub comparison: Comparison,
+    pub tally: Tally,
     pub elapsed: Duration,
+    /// The seeds that a suite of the long tier went through.
+    pub seeds: Option<Range<u64>>,
 }
 
-/// Returns the numbers of passed and failed tests. Skipped tests count as neither.
-pub fn count_verdicts<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> (usize, usize) {
-    verdicts.fold((0, 0), |(passed, failed), verdict| match verdict {
-        Verdict::Pass => (passed + 1, failed),
-        Verdict::Fail => (passed, failed + 1),
-        Verdict::Skip => (passed, failed),
-    })
+impl ReportRow {
+    /// Printed when the suite ends, so that an interrupted run has told what it found.
+    pub fn print_end(&self) {
+        let failed = self.tally.problems.len();
+        let seconds = self.elapsed.as_secs();
+        println!("--- {} ended after {seconds} s with {failed} problems", self.suite);
+        print!("{}", self.problems_text());
+    }
+
+    fn problems_text(&self) -> String {
+        let problems = &self.tally.problems;
+        let mut text = String::new();
+        for problem in problems.iter().take(PRINTED_PROBLEMS_MAX) {
+            text += &format!("FAILED {}: {}\n", self.suite, problem.replace('\n', "\n    "));
+        }
+        if problems.len() > PRINTED_PROBLEMS_MAX {
+            text += &format!("  … and {} more\n", problems.len() - PRINTED_PROBLEMS_MAX);
+        }
+        text
+    }
 }
 
-pub fn count_tests(tests: &[TestResult]) -> (usize, usize) {
-    count_verdicts(tests.iter().map(|t| &t.verdict))
-}
-
-/// Prints the table, the problems, what was not run, where the time went and the totals. Returns
-/// whether the run passed.
-pub fn print_summary(rows: &[ReportRow], not_run: &[String], elapsed: Duration) -> bool {
-    println!(
-        "\n{:<24} {:>13} {:>13} {:>18} {:>8}",
-        "suite", "Kafka", "Ottla", "differences", "seconds"
-    );
-    for row in rows {
-        let format_counts = |counts: Option<(usize, usize)>| {
-            counts.map_or("-".into(), |(passed, failed)| format!("{passed}/{failed}"))
-        };
-        let unexpected = row.comparison.problems.len();
-        let allowed = row.comparison.allowed;
+/// Prints the table, the reason for all that did not pass, where the time went and the totals.
+pub fn print_summary(rows: &[ReportRow], not_run: &[String], elapsed: Duration) {
+    println!("\n{:<28}  passed  failed skipped excused seconds", "suite");
+    for ReportRow { suite, tally, elapsed, .. } in rows {
         println!(
-            "{:<24} {:>13} {:>13} {:>18} {:>8.1}",
-            row.suite,
-            format_counts(row.kafka),
-            format_counts(row.ottla),
-            format!("{unexpected} ({allowed} allowed)"),
-            row.elapsed.as_secs_f64(),
+            "{suite:<28} {:>7} {:>7} {:>7} {:>7} {:>7}",
+            tally.passed,
+            tally.problems.len(),
+            tally.skipped.total(),
+            tally.excused.total(),
+            elapsed.as_secs(),
         );
     }
-    for row in rows.iter().filter(|row| !row.comparison.problems.is_empty()) {
-        println!("\n{}:", row.suite);
-        for problem in row.comparison.problems.iter().take(PRINTED_PROBLEMS_MAX) {
-            println!("  {}", problem.replace('\n', "\n    "));
+    println!();
+    for ReportRow { suite, tally, .. } in rows {
+        for (reason, count) in &tally.skipped.0 {
+            println!("SKIPPED {count} in {suite}: {reason}");
         }
-        let omitted = row.comparison.problems.len().saturating_sub(PRINTED_PROBLEMS_MAX);
-        if omitted > 0 {
-            println!("  … and {omitted} more");
+        for (reason, count) in &tally.excused.0 {
+            println!("EXCUSED {count} in {suite}: {reason}");
         }
     }
-    let sum = |field: fn(&Comparison) -> usize| {
-        rows.iter().map(|row| field(&row.comparison)).sum::<usize>()
-    };
-    let failed = sum(|comparison| comparison.problems.len());
-    println!();
+    rows.iter().for_each(|row| print!("{}", row.problems_text()));
     not_run.iter().for_each(|suite| println!("NOT RUN {suite}"));
+    if let Some(seed) = rows.iter().filter_map(|row| Some(row.seeds.as_ref()?.end)).max() {
+        println!("go on with --first-seed {seed}");
+    }
     // The script `run` has timed what came before the harness.
     let preparation = std::env::var("PREPARATION").map_or(String::new(), |text| text + ", ");
     println!("time: {preparation}suites {} s", elapsed.as_secs());
+    let sum = |count: fn(&Tally) -> usize| rows.iter().map(|row| count(&row.tally)).sum::<usize>();
+    println!("{} excused", sum(|tally| tally.excused.total()));
     println!(
-        "{} differences are allowed for now by expect.toml",
-        sum(|comparison| comparison.allowed)
+        "{} passed, {} failed, {} skipped",
+        sum(|tally| tally.passed),
+        sum(|tally| tally.problems.len()),
+        sum(|tally| tally.skipped.total()),
     );
-    println!("{} passed, {failed} failed", sum(|comparison| comparison.passed));
-    failed == 0 && !rows.is_empty()
 }
-
-/// A limit per suite, so that one suite's problems do not bury the others'.
-const PRINTED_PROBLEMS_MAX: usize = 60;

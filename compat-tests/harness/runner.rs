@@ -1,27 +1,34 @@
-//! Schedules the selected suites, and compares each one's results with Kafka's.
+//! Runs the selected suites in the order of the schedule, judges each, and records its result.
 
 use crate::broker::BrokerKind;
 use crate::cli::Options;
-use crate::context::RunContext;
-use crate::report::{self, ReportRow};
+use crate::context::{RunContext, SEEDS_PER_ROUND, Tier};
+use crate::report::ReportRow;
+use crate::results::{Build, Results};
+use crate::schedule::{self, QUEUE_WORKERS};
 use crate::self_check;
-use crate::suite_dir::compare::{self, Comparison};
 use crate::suite_dir::description::Start;
-use crate::suite_dir::expect;
 use crate::suite_dir::oracle::Oracle;
+use crate::suite_dir::{compare, expect, test_list};
 use crate::suites::{Reference, Suite};
-use crate::verdict::Verdict;
-use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use crate::verdict::{Tally, Verdict};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
-
-type SuiteResult = Result<ReportRow, String>;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 /// Self-checks mostly wait for scripts that are connecting to a dead port.
-const SELF_CHECK_CONCURRENCY: usize = 5;
-/// Clients spend more time waiting than computing.
-const SUITE_CONCURRENCY: usize = 2;
+const SELF_CHECK_WORKERS: usize = 5;
+
+struct Runner<'a> {
+    context: &'a RunContext,
+    options: &'a Options,
+    /// The APIs and features that Ottla serves.
+    capabilities: Vec<String>,
+    /// The binary's build, if the results are recorded.
+    build: Option<Build>,
+    /// How long each suite of the long tier starts new rounds.
+    long_time: Duration,
+}
 
 /// Returns a row for each of `suites`, in their order.
 pub fn run(
@@ -29,96 +36,122 @@ pub fn run(
     options: &Options,
     suites: &[&Suite],
 ) -> Result<Vec<ReportRow>, String> {
-    Ok(match options.broker_kind() {
-        kind if options.self_check => run_concurrently(SELF_CHECK_CONCURRENCY, suites, |suite| {
-            self_check::run(context, suite, kind)
-        }),
-        BrokerKind::Ottla => {
-            let capabilities = self_check::fetch_capabilities(context)?;
-            run_concurrently(SUITE_CONCURRENCY, suites, |suite| {
-                run_on_ottla(context, suite, &capabilities)
-            })
-        }
+    let (workers, capabilities) = match options.broker_kind() {
+        _ if options.self_check => (SELF_CHECK_WORKERS, Vec::new()),
+        BrokerKind::Ottla => (QUEUE_WORKERS, self_check::fetch_capabilities(context)?),
         // Record one suite at a time, so that results do not depend on concurrent load.
-        BrokerKind::Kafka => run_concurrently(1, suites, |suite| run_on_kafka(context, suite)),
-    })
+        BrokerKind::Kafka => (1, Vec::new()),
+    };
+    let build = options.records().then(|| Build::of(&context.binary)).transpose()?;
+    let long_count = suites.iter().filter(|suite| suite.description.tier == Tier::Long).count();
+    let long_time = Duration::from_secs(u64::from(options.minutes) * 60) / long_count.max(1) as u32;
+    let runner = Runner { context, options, capabilities, build, long_time };
+    Ok(runner.run_all(suites, workers))
 }
 
-fn run_concurrently(
-    concurrency: usize,
-    suites: &[&Suite],
-    run: impl Fn(&Suite) -> SuiteResult + Sync,
-) -> Vec<ReportRow> {
-    let rows: Vec<OnceLock<ReportRow>> = suites.iter().map(|_| OnceLock::new()).collect();
-    let run_at = |index: usize| {
-        rows[index].get_or_init(|| run_timed(suites[index], &run));
-    };
-    let start_of = |index: &usize| suites[*index].description.start;
-    let (beside, mut queue): (Vec<usize>, Vec<usize>) =
-        (0..suites.len()).partition(|index| start_of(index) == Start::Beside);
-    queue.sort_by_key(start_of);
-    let next = AtomicUsize::new(0);
-    let worker = || {
-        while let Some(index) = queue.get(next.fetch_add(1, Ordering::Relaxed)) {
-            run_at(*index);
+impl Runner<'_> {
+    fn run_all(&self, suites: &[&Suite], workers: usize) -> Vec<ReportRow> {
+        let (sender, receiver) = mpsc::channel();
+        let run = |suite: &Suite| sender.send(self.run_suite(suite)).expect("the receiver lives");
+        let queue = schedule::lane(suites, Start::Queued);
+        let next = AtomicUsize::new(0);
+        let worker = || {
+            while let Some(suite) = queue.get(next.fetch_add(1, Ordering::Relaxed)) {
+                run(suite);
+            }
+        };
+        std::thread::scope(|scope| {
+            (0..workers).for_each(|_| drop(scope.spawn(worker)));
+            schedule::lane(suites, Start::Beside).into_iter().for_each(run);
+        });
+        schedule::lane(suites, Start::Alone).into_iter().for_each(run);
+        let mut rows = Vec::from_iter(receiver.try_iter());
+        rows.sort_by_key(|row| suites.iter().position(|suite| suite.name() == row.suite));
+        rows
+    }
+
+    fn run_suite(&self, suite: &Suite) -> ReportRow {
+        let start = Instant::now();
+        println!("--- {}", suite.name());
+        let context = RunContext { tier: suite.description.tier, ..self.context.clone() };
+        let mut row = ReportRow { suite: suite.name().into(), ..ReportRow::default() };
+        let tally = match self.options.broker_kind() {
+            kind if self.options.self_check => {
+                self_check::run(&context, suite, kind).map(|tests| Tally::of(&tests))
+            }
+            BrokerKind::Kafka => run_on_kafka(&context, suite),
+            BrokerKind::Ottla if context.tier == Tier::Long => {
+                self.run_rounds(context, suite, &mut row)
+            }
+            BrokerKind::Ottla => self.run_on_ottla(&context, suite),
+        };
+        row.tally =
+            tally.unwrap_or_else(|reason| Tally { problems: vec![reason], ..Tally::default() });
+        row.elapsed = start.elapsed();
+        if let Some(build) = &self.build
+            && let Err(reason) = Results::record(&self.context.root_dir, build, &row)
+        {
+            row.tally.problems.push(reason);
         }
-    };
-    std::thread::scope(|scope| {
-        (0..concurrency).for_each(|_| drop(scope.spawn(worker)));
-        beside.into_iter().for_each(run_at);
-    });
-    rows.into_iter().filter_map(OnceLock::into_inner).collect()
-}
+        row.print_end();
+        row
+    }
 
-fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
-    let start = Instant::now();
-    println!("--- {}", suite.name());
-    let failed = |reason: String| {
-        let comparison = Comparison { problems: vec![reason], ..Comparison::default() };
-        ReportRow { comparison, ..ReportRow::default() }
-    };
-    let row = run(suite).unwrap_or_else(failed);
-    ReportRow { suite: suite.name().into(), elapsed: start.elapsed(), ..row }
-}
-
-fn run_on_ottla(context: &RunContext, suite: &Suite, capabilities: &[String]) -> SuiteResult {
-    // Report a stale recording before spending minutes on the suite.
-    let oracle = (suite.reference == Reference::Recording)
-        .then(|| Oracle::load_current(context, suite.dir()))
-        .transpose()?;
-    let tests = suite.run(context, BrokerKind::Ottla)?;
-    let expected: BTreeMap<String, Verdict> = match oracle {
-        Some(oracle) => oracle.tests,
-        None if suite.reference == Reference::SecondRun => {
-            let on_kafka = suite.run(context, BrokerKind::Kafka)?;
-            on_kafka.into_iter().map(|test| (test.name, test.verdict)).collect()
+    /// Repeats a suite with new seeds, until it fails or another round would not end in time.
+    /// Returns the last round's tally, and notes the seeds in `row`.
+    fn run_rounds(
+        &self,
+        mut context: RunContext,
+        suite: &Suite,
+        row: &mut ReportRow,
+    ) -> Result<Tally, String> {
+        suite.compile(&context)?;
+        context.work_dir.push(suite.name());
+        let start = Instant::now();
+        loop {
+            let round_start = Instant::now();
+            println!("    {}: the round of --first-seed {}", suite.name(), context.seed);
+            row.seeds = Some(self.context.seed..context.seed + SEEDS_PER_ROUND);
+            let tally = self.run_on_ottla(&context, suite)?;
+            let next_end = start.elapsed() + round_start.elapsed();
+            if !tally.problems.is_empty() || next_end > self.long_time {
+                return Ok(tally);
+            }
+            let dir = context.scratch_dir("")?;
+            std::fs::remove_dir_all(&dir).map_err(|e| format!("{dir:?}: {e}"))?;
+            context.seed += SEEDS_PER_ROUND;
         }
-        None => tests.iter().map(|test| (test.name.clone(), Verdict::Pass)).collect(),
-    };
-    let allowed = expect::load(context, suite.dir())?;
-    let serves = |name: &str| capabilities.iter().any(|served| served == name);
-    let comparison = compare::compare_results(&expected, &tests, &allowed, serves);
-    let ottla = Some(report::count_tests(&tests));
-    // A recording in which every test is skipped was not run on Kafka either.
-    let kafka = Some(report::count_verdicts(expected.values()))
-        .filter(|counts| suite.reference != Reference::OwnAssertions && *counts != (0, 0));
-    Ok(ReportRow { kafka, ottla, comparison, ..ReportRow::default() })
+    }
+
+    fn run_on_ottla(&self, context: &RunContext, suite: &Suite) -> Result<Tally, String> {
+        let allowed = expect::load(context, suite.dir())?;
+        let updates_list = self.options.update_tests && suite.reference != Reference::Recording;
+        if !updates_list {
+            // Report a missing or stale recording before spending minutes on the suite.
+            suite.expected_tests(context)?;
+        }
+        let tests = suite.run(context, BrokerKind::Ottla)?;
+        if updates_list {
+            test_list::write(suite.dir(), &tests)?;
+        }
+        let serves = |name: &str| self.capabilities.iter().any(|served| served == name);
+        Ok(compare::compare_results(&suite.expected_tests(context)?, &tests, &allowed, serves))
+    }
 }
 
 /// Runs a suite on Kafka and records the results, or verifies the existing recording.
-fn run_on_kafka(context: &RunContext, suite: &Suite) -> SuiteResult {
+fn run_on_kafka(context: &RunContext, suite: &Suite) -> Result<Tally, String> {
     let tests = suite.run(context, BrokerKind::Kafka)?;
-    for test in tests.iter().filter(|test| test.verdict != Verdict::Pass) {
-        println!("{:?} {} -- {}", test.verdict, test.name, test.detail);
+    if suite.reference != Reference::Recording {
+        return Ok(Tally::of(&tests));
     }
-    let problems = if suite.reference == Reference::Recording {
-        Oracle::record(context, suite.dir(), &tests)?
-    } else {
-        let failed = tests.iter().filter(|test| test.verdict == Verdict::Fail);
-        failed.map(|test| format!("{}: {}", test.name, test.detail)).collect()
-    };
-    let passed = tests.len() - problems.len().min(tests.len());
-    let comparison = Comparison { passed, problems, allowed: 0 };
-    let kafka = Some(report::count_tests(&tests));
-    Ok(ReportRow { kafka, comparison, ..ReportRow::default() })
+    let problems = Oracle::record(context, suite.dir(), &tests)?;
+    let mut tally = Tally { problems, ..Tally::default() };
+    for test in &tests {
+        match test.verdict {
+            Verdict::Fail => tally.excuse(&format!("Kafka fails {}: {}", test.name, test.detail)),
+            Verdict::Pass | Verdict::Skip => tally.add(test),
+        }
+    }
+    Ok(tally)
 }

@@ -5,8 +5,6 @@ use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
 use crate::context::RunContext;
 use crate::proxy::Proxy;
-use crate::report::ReportRow;
-use crate::suite_dir::compare::Comparison;
 use crate::suite_dir::description::Kind;
 use crate::suite_dir::script::Script;
 use crate::suites::{
@@ -42,7 +40,11 @@ pub fn fetch_capabilities(context: &RunContext) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<ReportRow, String> {
+pub fn run(
+    context: &RunContext,
+    suite: &Suite,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let dir = suite.dir();
     let single = |name: &str, result| vec![TestResult::new(name, result)];
     let planted = |result| single("planted anomalies are named", result);
@@ -63,12 +65,9 @@ pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repo
         (_, "compaction") => planted(compaction::self_check()),
         (_, "formats") => single("what is not as it was is told", formats::self_check(context)),
         (_, "metrics") => metrics::self_check(context)?,
-        _ => Vec::new(),
+        _ => vec![TestResult::skip("self-check", "it has no self-check")],
     };
-    let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);
-    let problems: Vec<String> = failed.map(|t| format!("{}: {}", t.name, t.detail)).collect();
-    let comparison = Comparison { passed: tests.len() - problems.len(), problems, allowed: 0 };
-    Ok(ReportRow { comparison, ..ReportRow::default() })
+    Ok(tests)
 }
 
 fn check_client_suite(

@@ -19,55 +19,62 @@ from runner import main
 
 # A seed that has found a bug belongs here.
 SEEDS = [1, 2]
-CI_SECONDS, LONG_SECONDS, LONG_SEEDS = 300, 3600, 12
+SECONDS_PER_SEED = 150
 CI_EVENTS = [
     ["an older copy put back on one", "a start without the volume on one"],
     ["the documented restore of all"],
     ["a power loss on all"],
 ]
-# Each round takes eight clusters, and the network has addresses for 84.
-LONG_EVENT_ROUNDS = 3
-TIER = os.environ.get("TIER", "ci")
-# The random faults last a fixed time, so they always have the share group. It would prolong the events on the disks.
-DISK_LOAD = Load if TIER == "ci" else QueueLoad
+EVENT_SEED = int(os.environ.get("OTTLA_FAULTS_SEED", SEEDS[0]))
+POWER_TEST = "with flush.messages=1, a power loss on all nodes loses nothing"
 
 
-def nemesis_tests() -> dict:
-    seeds, seconds = SEEDS, CI_SECONDS
-    if TIER == "long":
-        seeds, seconds = random.sample(range(1 << 32), LONG_SEEDS), LONG_SECONDS
-    if seed := os.environ.get("OTTLA_FAULTS_SEED"):
-        seeds, seconds = [int(seed)], seconds / len(seeds)
-    rounds_min = len(nemesis.FAULTS)
-    if chosen := os.environ.get("OTTLA_NEMESIS_SECONDS"):
-        seconds, rounds_min = float(chosen), 1
-    torment = partial(nemesis.torment, seconds=seconds / len(seeds), rounds_min=rounds_min)
-    return {f"no anomaly under the faults of seed {seed}": partial(torment, seed) for seed in seeds}
+def torment(seed: int) -> None:
+    if seconds := os.environ.get("OTTLA_NEMESIS_SECONDS"):
+        nemesis.torment(seed, float(seconds), rounds_min=1)
+    else:
+        nemesis.torment(seed, SECONDS_PER_SEED, rounds_min=len(nemesis.FAULTS))
 
 
-def event_tests() -> dict:
-    chosen = os.environ.get("OTTLA_FAULTS_SEED")
-    seed = int(chosen or SEEDS[0])
-    runs = [(series, seed) for series in (CI_EVENTS if TIER == "ci" else [[name] for name in events.EVENTS])]
-    if TIER == "long":
-        seeds = [seed] if chosen else random.sample(range(1 << 32), LONG_EVENT_ROUNDS)
-        harmless = [name for name, event in events.EVENTS.items() if event.allows_load]
-        for seed in seeds:
-            runs.append((random.Random(seed).sample(harmless, len(harmless)), seed))
-            runs.extend(([name], seed) for name in events.EVENTS if name not in harmless)
-    play = partial(events.play, load_type=DISK_LOAD)
-    return {f"the promise holds after {', '.join(series)} (seed {seed})": partial(play, series, seed) for series, seed in runs}
+def event_tests(all_series: list[list[str]], load_type: type[Load]) -> dict:
+    play = partial(events.play, load_type=load_type)
+    return {f"the promise holds after {', '.join(series)}": partial(play, series, EVENT_SEED) for series in all_series}
 
 
-tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
-tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
-tests |= damaged.TESTS
-tests["nodes find each other again after their names have led to the wrong ones"] = names.mislead
-tests["with flush.messages=1, a power loss on all nodes loses nothing"] = partial(power.lose_power, DISK_LOAD)
-tests["the ledger notices each planted loss"] = events.check_plants
-tests["the checker notices a planted loss and a planted redelivery in a queue"] = queue_faults.check_plants
-if TIER != "ci":
+def ci_tests() -> dict:
+    """Only the random faults have the share group, because it would prolong the events on the disks."""
+    tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
+    tests["a paused follower under 200 large producers leaves the leader's memory bounded"] = backlog.pause_follower
+    tests |= damaged.TESTS
+    tests["nodes find each other again after their names have led to the wrong ones"] = names.mislead
+    tests[POWER_TEST] = partial(power.lose_power, Load)
+    tests["the ledger notices each planted loss"] = events.check_plants
+    tests["the checker notices a planted loss and a planted redelivery in a queue"] = queue_faults.check_plants
+    tests |= event_tests(CI_EVENTS, Load)
+    return tests | {f"no anomaly under the faults of seed {seed}": partial(torment, seed) for seed in SEEDS}
+
+
+def more_tests() -> dict:
+    tests = {POWER_TEST: partial(power.lose_power, QueueLoad)}
     for fault, is_paused in {"cut off": False, "paused": True}.items():
         tests[f"a queue's deposed leader that was {fault} hands out no finished record"] = partial(queue_faults.depose_leader, is_paused)
+    return tests | event_tests([[name] for name in events.EVENTS], QueueLoad)
 
-main(tests | event_tests() | nemesis_tests(), {}, operators.discard)
+
+def long_tests() -> dict:
+    """One round, with the seed that the harness gives."""
+    seed = int(os.environ.get("SEED", EVENT_SEED))
+    chance = random.Random(seed)
+    harmless = [name for name, event in events.EVENTS.items() if event.allows_load]
+    chance.shuffle(harmless)
+    harmful = chance.choice([name for name in events.EVENTS if name not in harmless])
+    play = partial(events.play, load_type=QueueLoad)
+    return {
+        "the promise holds after a series of the events that lose nothing": partial(play, harmless, seed),
+        "the promise holds after one of the other events": partial(play, [harmful], seed),
+        "no anomaly under random faults": partial(torment, seed),
+    }
+
+
+TESTS_OF_TIER = {"ci": ci_tests, "all": more_tests, "long": long_tests}
+main(TESTS_OF_TIER[os.environ.get("TIER", "ci")](), {}, operators.discard)

@@ -81,7 +81,7 @@ impl Broker {
     ) -> Result<Broker, String> {
         let work_dir =
             context.scratch_dir(&format!("{name}-{}", kind.to_string().to_lowercase()))?;
-        let paths = ProgramPaths { jars: context.kafka_jars(), ottla: context.ottla_binary() };
+        let paths = ProgramPaths { jars: context.kafka_jars(), ottla: context.binary.clone() };
         let settings = settings.with_startup_defaults()?;
         match kind {
             BrokerKind::Kafka => kafka::prepare(&paths.jars, &work_dir, &settings)?,

@@ -1,135 +1,141 @@
-//! Compares Ottla's results with Kafka's, test by test, applying the exceptions in `expect.toml`.
+//! Judges a suite's results on Ottla. A test counts as passed only if it passed there, whatever it
+//! did on Kafka.
 
 use super::expect::AllowedDifference;
-use crate::verdict::{TestResult, Verdict};
-use std::collections::BTreeMap;
+use crate::verdict::{Tally, TestResult, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Debug, Default, PartialEq)]
-pub struct Comparison {
-    /// The number of tests that passed, or that failed or were skipped on both brokers.
-    pub passed: usize,
-    /// One line for each reason why the run fails.
-    pub problems: Vec<String>,
-    /// The number of entries in `expect.toml`.
-    pub allowed: usize,
-}
-
-/// Compares both brokers' results. `serves` reports whether Ottla advertises an API or feature.
+/// Each test of `expected` must be in `tests`, and no other. A test may be skipped if it is
+/// expected to be, and may fail if `allowed` covers it. `serves` reports whether Ottla advertises
+/// an API or feature.
 pub fn compare_results(
-    kafka: &BTreeMap<String, Verdict>,
-    ottla: &[TestResult],
+    expected: &BTreeMap<String, Verdict>,
+    tests: &[TestResult],
     allowed: &[AllowedDifference],
     serves: impl Fn(&str) -> bool,
-) -> Comparison {
-    let mut comparison = Comparison { allowed: allowed.len(), ..Comparison::default() };
-    let by_name: BTreeMap<&str, &TestResult> = ottla.iter().map(|t| (t.name.as_str(), t)).collect();
-    if by_name.len() != ottla.len() {
-        comparison.problems.push("two tests have the same name".into());
-    }
-    if kafka.is_empty() || ottla.is_empty() {
-        comparison.problems.push("no test ran".into());
-    }
-    // A broken script invalidates the results, whichever broker it ran on.
-    for test in ottla.iter().filter(|test| test.is_script_failure()) {
-        comparison.problems.push(format!("{}: {}", test.name, test.detail));
-    }
-    if kafka.iter().any(|(name, verdict)| TestResult::denotes_script_failure(name, *verdict)) {
-        comparison.problems.push("the script broke on Kafka".into());
-    }
-    let mut used = vec![false; allowed.len()];
-    for (name, verdict) in kafka {
-        let difference = describe_regression(*verdict, by_name.get(name.as_str()).copied());
-        let entry = allowed.iter().position(|entry| entry.covers(name));
-        match (difference, entry) {
-            (None, None) => comparison.passed += 1,
-            (None, Some(index)) if !allowed[index].test.ends_with('*') => {
-                used[index] = true;
-                let reason = format!("{name}: expect.toml allows a difference, but there is none");
-                comparison.problems.push(reason);
+) -> Tally {
+    let mut tally = Tally::default();
+    let mut names = BTreeSet::new();
+    let mut used_entries = BTreeSet::new();
+    for test in tests {
+        let name = &test.name;
+        if !names.insert(name) {
+            tally.problems.push(format!("{name}: two tests have this name"));
+            continue;
+        }
+        let entry = allowed.iter().find(|entry| entry.covers(name));
+        match (test.verdict, expected.get(name), entry) {
+            // A broken script reports itself as such a test, so no entry excuses it.
+            (Verdict::Fail, None, _) => tally.add(test),
+            (_, None, _) => tally.problems.push(format!("{name}: not among the recorded tests")),
+            (Verdict::Pass, _, _) | (Verdict::Skip, Some(Verdict::Skip), _) => tally.add(test),
+            (_, _, Some(entry)) => {
+                used_entries.insert(&entry.test);
+                tally.excuse(&entry.reason);
             }
-            (None, Some(_)) => comparison.passed += 1,
-            (Some(_), Some(index)) => used[index] = true,
-            (Some(reason), None) => comparison.problems.push(format!("{name}: {reason}")),
+            (Verdict::Fail, _, None) => tally.add(test),
+            (Verdict::Skip, _, None) => {
+                tally.problems.push(format!("{name}: unexpectedly skipped: {}", test.detail));
+            }
         }
     }
-    for test in ottla.iter().filter(|test| !kafka.contains_key(&test.name)) {
-        comparison.problems.push(format!("{}: missing from Kafka's results", test.name));
+    for name in expected.keys().filter(|name| !names.contains(name)) {
+        tally.problems.push(format!("{name}: did not run"));
     }
-    for (entry, used) in allowed.iter().zip(used) {
-        if !used {
-            comparison
-                .problems
-                .push(format!("expect.toml: `{}` matches no failing test", entry.test));
+    for entry in allowed {
+        let test = &entry.test;
+        if !used_entries.contains(test) {
+            tally.problems.push(format!("expect.toml: `{test}` matches no failing test"));
         }
         if let Some(name) = entry.waits_for.as_deref().filter(|name| serves(name)) {
-            let test = &entry.test;
-            comparison
-                .problems
-                .push(format!("expect.toml: `{test}` waits for {name}, which is served"));
+            tally.problems.push(format!("expect.toml: `{test}` waits for {name}, which is served"));
         }
     }
-    comparison
-}
-
-/// Describes how Ottla's result is worse than Kafka's, if it is.
-fn describe_regression(kafka: Verdict, ottla: Option<&TestResult>) -> Option<String> {
-    let Some(test) = ottla else { return Some("did not run".into()) };
-    match (kafka, test.verdict) {
-        (_, Verdict::Pass) | (Verdict::Fail, Verdict::Fail) | (Verdict::Skip, Verdict::Skip) => {
-            None
-        }
-        (Verdict::Skip, Verdict::Fail) => Some(format!("failed, Kafka skips it: {}", test.detail)),
-        (_, Verdict::Skip) => Some(format!("skipped, but not on Kafka: {}", test.detail)),
-        (Verdict::Pass, Verdict::Fail) => Some(test.detail.clone()),
+    if tally.passed == 0 && tally.problems.is_empty() {
+        tally.problems.push("no test passed".into());
     }
+    tally
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use Verdict::{Fail, Pass, Skip};
 
     fn allow(test: &str) -> AllowedDifference {
-        let reason = "not served".into();
         AllowedDifference {
             test: test.into(),
-            reason,
+            reason: "not served".into(),
             waits_for: Some("EndTxn".into()),
             issue: None,
             passes_in: None,
         }
     }
 
+    fn result(verdict: Verdict) -> TestResult {
+        TestResult { name: "t".into(), verdict, detail: "a reason".into() }
+    }
+
+    fn problems(expected: Verdict, tests: &[TestResult]) -> Vec<String> {
+        compare_results(&[("t".into(), expected)].into(), tests, &[], |_| false).problems
+    }
+
     #[test]
-    fn regressions_and_obsolete_exceptions_are_problems() {
-        use Verdict::{Fail, Pass, Skip};
+    fn only_a_pass_on_ottla_counts_as_passed() {
         #[rustfmt::skip] // columns
         let table = [
-            // Kafka       Ottla         allowed      served  problems
-            (Some(Pass), Some(Pass), None,        false, 0),
-            (Some(Pass), Some(Fail), None,        false, 1),
-            (Some(Pass), Some(Skip), None,        false, 1),
-            (Some(Pass), None,       None,        false, 2), // missing test, empty run
-            (Some(Fail), Some(Fail), None,        false, 0),
-            (Some(Fail), Some(Pass), None,        false, 0),
-            (Some(Skip), Some(Skip), None,        false, 0),
-            (Some(Skip), Some(Fail), None,        false, 1),
-            (None,       Some(Pass), None,        false, 2), // unknown test, empty oracle
-            (Some(Pass), Some(Fail), Some("t"),   false, 0),
-            (Some(Pass), Some(Fail), Some("t*"),  false, 0),
-            (Some(Pass), Some(Pass), Some("t"),   false, 1), // obsolete exception
-            (Some(Pass), Some(Pass), Some("t*"),  false, 1),
-            (Some(Pass), Some(Pass), Some("x"),   false, 1), // matches no test
-            (Some(Pass), Some(Fail), Some("t"),   true,  1), // the awaited API is served
+            // expected  Ottla       allowed     served  passed, skipped, excused, problems
+            (Some(Pass), Some(Pass), None,       false,  [1, 0, 0, 0]),
+            (Some(Pass), Some(Fail), None,       false,  [0, 0, 0, 1]),
+            (Some(Pass), Some(Skip), None,       false,  [0, 0, 0, 1]),
+            (Some(Pass), None,       None,       false,  [0, 0, 0, 1]),
+            (Some(Fail), Some(Pass), None,       false,  [1, 0, 0, 0]),
+            (Some(Fail), Some(Fail), None,       false,  [0, 0, 0, 1]),
+            (Some(Fail), Some(Skip), None,       false,  [0, 0, 0, 1]),
+            (Some(Skip), Some(Pass), None,       false,  [1, 0, 0, 0]),
+            (Some(Skip), Some(Skip), None,       false,  [0, 1, 0, 0]),
+            (Some(Skip), Some(Fail), None,       false,  [0, 0, 0, 1]),
+            (Some(Skip), None,       None,       false,  [0, 0, 0, 1]),
+            (None,       Some(Pass), None,       false,  [0, 0, 0, 1]),
+            (Some(Pass), Some(Fail), Some("t"),  false,  [0, 0, 1, 0]),
+            (Some(Fail), Some(Fail), Some("t*"), false,  [0, 0, 1, 0]),
+            (Some(Pass), Some(Skip), Some("t"),  false,  [0, 0, 1, 0]),
+            (Some(Pass), None,       Some("t"),  false,  [0, 0, 0, 2]), // vanishing has no excuse
+            (None,       Some(Fail), Some("*"),  false,  [0, 0, 0, 2]), // nor has a broken script
+            (Some(Pass), Some(Pass), Some("t"),  false,  [1, 0, 0, 1]), // an obsolete entry
+            (Some(Pass), Some(Fail), Some("t"),  true,   [0, 0, 1, 1]), // the awaited API is served
         ];
         for row in table {
-            let (kafka, ottla, allowed, served, problems) = row;
-            let kafka = kafka.map(|v| ("t".to_string(), v)).into_iter().collect();
-            let ottla = ottla.map(|verdict| TestResult { verdict, ..TestResult::pass("t") });
-            let ottla: Vec<TestResult> = ottla.into_iter().collect();
-            let allowed: Vec<AllowedDifference> = allowed.map(allow).into_iter().collect();
-            let comparison =
-                compare_results(&kafka, &ottla, &allowed, |name| served && name == "EndTxn");
-            assert_eq!(comparison.problems.len(), problems, "{row:?}: {comparison:?}");
+            let (expected_verdict, verdict, allowed, served, counts) = row;
+            let mut expected = BTreeMap::from([("other".to_owned(), Pass)]);
+            expected.extend(expected_verdict.map(|verdict| ("t".to_owned(), verdict)));
+            let mut tests = vec![TestResult::pass("other")];
+            tests.extend(verdict.map(result));
+            let allowed = Vec::from_iter(allowed.map(allow));
+            let tally = compare_results(&expected, &tests, &allowed, |_| served);
+            let actual = [
+                tally.passed - 1,
+                tally.skipped.total(),
+                tally.excused.total(),
+                tally.problems.len(),
+            ];
+            assert_eq!(actual, counts, "{row:?}: {tally:?}");
         }
+    }
+
+    #[test]
+    fn a_suite_that_only_skips_fails() {
+        assert_eq!(problems(Skip, &[result(Skip)]), ["no test passed"]);
+    }
+
+    #[test]
+    fn a_skip_needs_a_reason() {
+        let skip = TestResult { detail: String::new(), ..result(Skip) };
+        assert_eq!(problems(Skip, &[skip]), ["t: skipped without a reason"]);
+    }
+
+    #[test]
+    fn a_test_cannot_hide_behind_another_of_its_name() {
+        assert_eq!(problems(Pass, &[result(Pass), result(Fail)]), ["t: two tests have this name"]);
     }
 }

@@ -4,7 +4,6 @@
 use super::SuiteDir;
 use crate::context::{RunContext, Tier};
 use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -28,15 +27,15 @@ pub enum Kind {
 }
 
 /// A suite's place in the schedule.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Start {
     /// It sleeps most of the time, so it runs beside the queue.
     Beside,
-    /// It takes long, and would leave the other worker idle at the end of a run.
-    Early,
+    /// It keeps all cores busy, so it runs after the others.
+    Alone,
     #[default]
-    Late,
+    Queued,
 }
 
 #[derive(Deserialize)]
@@ -49,6 +48,11 @@ struct SuiteFile {
     tier: Tier,
     #[serde(default)]
     starts: Start,
+    /// About how long it takes on two cores, if longer than a minute. The shards go by this.
+    minutes: Option<u64>,
+    /// The last arguments of `run.sh`, such as a pattern of tests.
+    #[serde(default)]
+    arguments: Vec<String>,
     limit_seconds: Option<u64>,
     /// Whether `run.sh` takes `--self-check`.
     #[serde(default)]
@@ -62,15 +66,20 @@ struct SuiteFile {
     #[serde(default)]
     uses: Vec<PathBuf>,
     #[serde(default)]
-    tiers: BTreeMap<Tier, TierTable>,
+    parts: Vec<PartTable>,
 }
 
-/// The tests that a higher tier adds to a suite. They run under a name of their own, and inherit
-/// every key that is not listed here.
+/// Further tests of a suite, which run as a suite of their own. They inherit every key but
+/// `minutes`, `arguments` and `has_self_check`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct TierTable {
+struct PartTable {
     name: String,
+    tier: Option<Tier>,
+    starts: Option<Start>,
+    minutes: Option<u64>,
+    #[serde(default)]
+    arguments: Vec<String>,
     /// The subfolder with their `run.sh` and recording, if they have their own.
     folder: Option<PathBuf>,
     limit_seconds: Option<u64>,
@@ -81,13 +90,14 @@ struct TierTable {
     needs: Vec<String>,
 }
 
-/// A suite, or a higher tier of one.
+/// A suite, or a part of one.
 #[derive(Clone)]
 pub struct Description {
     pub dir: SuiteDir,
     pub kind: Kind,
     pub tier: Tier,
     pub start: Start,
+    pub minutes: u64,
     pub has_self_check: bool,
     pub needs_root: bool,
     pub needs: Vec<String>,
@@ -119,18 +129,27 @@ fn describe(root_dir: &Path, folder: &Path, file: SuiteFile) -> Vec<Description>
             name: file.name,
             path: folder.to_owned(),
             uses: file.uses.iter().map(|used| root_dir.join(used)).collect(),
+            arguments: file.arguments,
             timeout: Duration::from_secs(file.limit_seconds.unwrap_or(DEFAULT_LIMIT_SECONDS)),
         },
         kind: file.kind,
         tier: file.tier,
         start: file.starts,
+        minutes: file.minutes.unwrap_or(1),
         has_self_check: file.has_self_check,
         needs_root: file.needs_root,
         needs: file.needs,
     };
-    let higher_tiers = file.tiers.into_iter().map(|(tier, table)| {
-        let mut added = Description { tier, has_self_check: table.has_self_check, ..suite.clone() };
+    let parts = file.parts.into_iter().map(|table| {
+        let mut added = Description {
+            tier: table.tier.unwrap_or(suite.tier),
+            start: table.starts.unwrap_or(suite.start),
+            minutes: table.minutes.unwrap_or(1),
+            has_self_check: table.has_self_check,
+            ..suite.clone()
+        };
         added.dir.name = table.name;
+        added.dir.arguments = table.arguments;
         added.dir.timeout = table.limit_seconds.map_or(suite.dir.timeout, Duration::from_secs);
         added.needs.extend(table.needs);
         if let Some(subfolder) = table.folder {
@@ -139,7 +158,7 @@ fn describe(root_dir: &Path, folder: &Path, file: SuiteFile) -> Vec<Description>
         }
         added
     });
-    std::iter::once(suite.clone()).chain(higher_tiers).collect()
+    std::iter::once(suite.clone()).chain(parts).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A suite's directory and the files in it: `suite.toml` (`description`), `run.sh` (`script`),
-//! Kafka's recorded results (`oracle`) and the allowed differences (`expect`).
-//! `compare` decides whether a run passes.
+//! Kafka's recorded results (`oracle`) or else the tests' names (`test_list`), and the allowed
+//! differences (`expect`). `compare` decides whether a run passes.
 //!
 //! A recording is used only while its hash matches the suite's inputs. Tests do not belong here.
 
@@ -9,6 +9,7 @@ pub mod description;
 pub mod expect;
 pub mod oracle;
 pub mod script;
+pub mod test_list;
 
 use crate::broker::settings::Settings;
 use crate::context::RunContext;
@@ -18,18 +19,22 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct SuiteDir {
     pub name: String,
     pub path: PathBuf,
     /// The other folders that its results depend on.
     pub uses: Vec<PathBuf>,
+    /// The last arguments of its script.
+    pub arguments: Vec<String>,
     /// The time limit of its script.
     pub timeout: Duration,
 }
 
-/// Files that cannot affect a recorded result. Neither can Markdown.
-const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "suite.toml"];
+/// Files that cannot affect a recorded verdict. The last two only choose among a foreign project's
+/// tests, and each run compares the tests' names with the recording.
+const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "suite.toml", "classes", "left-out"];
+const NOT_HASHED_EXTENSIONS: &[&str] = &["md", test_list::EXTENSION];
 
 impl SuiteDir {
     pub fn settings(&self) -> Result<Settings, String> {
@@ -61,7 +66,7 @@ impl SuiteDir {
         Ok(pins.map(|(k, v)| (k.clone(), v.clone())).collect())
     }
 
-    /// Hashes what selects and configures the tests, to detect stale recordings: the suite's
+    /// Hashes what defines and configures the tests, to detect stale recordings: the suite's
     /// folders and its broker settings. Where the folders lie does not count, nor does the harness.
     pub fn hash(&self) -> Result<String, String> {
         let digests = self.folders().map(|folder| folder_digest(folder));
@@ -96,7 +101,7 @@ fn input_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
                 files.extend(input_files(&path)?);
             }
         } else if !NOT_HASHED.iter().any(|name| path.ends_with(name))
-            && path.extension().is_none_or(|extension| extension != "md")
+            && !NOT_HASHED_EXTENSIONS.iter().any(|it| path.extension() == Some(it.as_ref()))
         {
             files.push(path);
         }
@@ -123,17 +128,24 @@ mod tests {
             std::fs::write(path, text).unwrap();
         }
         let (path, uses) = (root.path().join("suite"), vec![root.path().join("shared")]);
-        SuiteDir { name: "suite".into(), path, uses, timeout: Duration::ZERO }.hash().unwrap()
+        SuiteDir { path, uses, ..SuiteDir::default() }.hash().unwrap()
     }
 
     #[test]
-    fn only_what_selects_and_configures_tests_changes_the_hash() {
+    fn only_what_defines_and_configures_tests_changes_the_hash() {
         let original = hash_after("suite/run.sh", "1");
         for file in ["suite/run.sh", "suite/cases/new", "suite/broker.properties", "shared/version"]
         {
             assert_ne!(hash_after(file, "2"), original, "{file}");
         }
-        for file in ["suite/README.md", "suite/suite.toml", "suite/more/run.sh", "shared/code.sh"] {
+        for file in [
+            "suite/README.md",
+            "suite/classes",
+            "suite/a.tests",
+            "suite/suite.toml",
+            "suite/more/run.sh",
+            "shared/code.sh",
+        ] {
             assert_eq!(hash_after(file, "2"), original, "{file}");
         }
     }

@@ -1,5 +1,5 @@
-//! `oracle.json`: Apache Kafka's results for a suite. It is written by `run --oracle`, never by
-//! hand.
+//! `oracle.json`: Apache Kafka's results for a suite. It is written by `run --oracle`. The only
+//! edit by hand is to delete the line of a test that the suite no longer selects.
 
 use super::SuiteDir;
 use crate::context::RunContext;

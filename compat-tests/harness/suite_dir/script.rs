@@ -1,6 +1,7 @@
 //! Runs a suite's `run.sh TARGET` and parses its result lines: `PASS name`,
 //! `FAIL name -- reason` and `SKIP name -- reason`. The script's environment provides what
-//! `support/env` exports, the tier, a scratch directory and `$BROKER_CTL` (see `broker::control`).
+//! `support/env` exports, the tier, a seed, a scratch directory and `$BROKER_CTL`
+//! (see `broker::control`).
 
 use super::SuiteDir;
 use crate::context::RunContext;
@@ -101,12 +102,14 @@ impl<'a> Script<'a> {
         command
             .arg(&self.target)
             .args(&self.extra_args)
+            .args(&self.suite_dir.arguments)
             .current_dir(&self.suite_dir.path)
             .envs(self.context.pins())
             .env("REPOSITORY", self.context.repository_dir())
             .env("COMPAT_TESTS", &self.context.root_dir)
             .env("SUPPORT", self.context.root_dir.join("support"))
             .env("TIER", self.context.tier.name())
+            .env("SEED", self.context.seed.to_string())
             .env("OTTLA_CACHE", &self.context.cache_dir)
             .env("KAFKA_LIBS", self.context.kafka_jars())
             .env("WORK", &scratch)

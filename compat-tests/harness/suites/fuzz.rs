@@ -1,7 +1,7 @@
 //! The `fuzz` and `fuzz-long` suites: build the libFuzzer binary and run every target.
 
 use crate::context::RunContext;
-use crate::verdict::{TestResult, Verdict};
+use crate::verdict::TestResult;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,34 +16,10 @@ const COVERAGE_FLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-cove
     -Cllvm-args=-simplifycfg-branch-fold-threshold=0";
 /// Passing `--target` keeps `RUSTFLAGS` from being applied to build scripts.
 const TARGET_TRIPLE: &str = "x86_64-unknown-linux-gnu";
-const SECONDS_PER_TARGET: u64 = 60;
-/// The long run repeats rounds until all targets together reach this many executions.
-const LONG_RUN_EXECUTIONS: u64 = 1_000_000_000;
-const LONG_RUN_SECONDS_PER_TARGET: u64 = 300;
-
-/// Fuzzes each target for a minute.
-pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    Ok(fuzz_all_targets(context, &build_fuzzer(context)?, SECONDS_PER_TARGET).0)
-}
-
-/// Fuzzes all targets in rounds of equal time until one fails or the execution goal is reached.
-pub fn run_long(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    let binary = build_fuzzer(context)?;
-    let mut executions = 0;
-    let mut tests = Vec::new();
-    while executions < LONG_RUN_EXECUTIONS
-        && !tests.iter().any(|test: &TestResult| test.verdict == Verdict::Fail)
-    {
-        let (round, count) = fuzz_all_targets(context, &binary, LONG_RUN_SECONDS_PER_TARGET);
-        tests = round;
-        executions += count;
-        println!("fuzz: {executions} of {LONG_RUN_EXECUTIONS} executions");
-    }
-    Ok(tests)
-}
+const SECONDS_PER_TARGET: u64 = 15;
 
 /// Builds the binary that contains all targets and returns its path.
-fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
+pub fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
     let crate_dir = context.root_dir.join("protocol/fuzz");
     let status = Command::new("cargo")
         .args(["build", "--release", "--quiet", "--target", TARGET_TRIPLE, "--target-dir"])
@@ -57,8 +33,9 @@ fn build_fuzzer(context: &RunContext) -> Result<PathBuf, String> {
     Ok(context.cache_dir.join("fuzz").join(TARGET_TRIPLE).join("release/ottla-fuzz"))
 }
 
-/// Returns one result per target and the total number of executions.
-fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<TestResult>, u64) {
+/// Returns one result per target.
+pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let binary = &build_fuzzer(context)?;
     // libFuzzer takes the exit after the list for a crash, and would leave a file in the checkout.
     let listing = Command::new(binary)
         .arg("-exact_artifact_path=/dev/null")
@@ -67,13 +44,13 @@ fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<T
     let listing = listing.map(|output| output.stdout).unwrap_or_default();
     let names: Vec<_> = str::from_utf8(&listing).unwrap_or_default().lines().collect();
     if names.is_empty() {
-        return (vec![TestResult::new("fuzz", Err("the fuzzer lists no targets".to_owned()))], 0);
+        return Err("the fuzzer lists no targets".to_owned());
     }
     let next = AtomicUsize::new(0);
     let results = Mutex::new(BTreeMap::new());
     let work = || {
         while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let result = fuzz_target(context, binary, seconds, name);
+            let result = fuzz_target(context, binary, name);
             results.lock().unwrap_or_else(PoisonError::into_inner).insert(*name, result);
         }
     };
@@ -88,23 +65,20 @@ fn fuzz_all_targets(context: &RunContext, binary: &Path, seconds: u64) -> (Vec<T
         tests.push(TestResult::new(format!("fuzz {name}"), result.map(drop)));
     }
     println!("fuzz: {executions} executions of {} targets", tests.len());
-    (tests, executions)
+    Ok(tests)
 }
 
 /// Returns the number of executions.
-fn fuzz_target(
-    context: &RunContext,
-    binary: &Path,
-    seconds: u64,
-    name: &str,
-) -> Result<u64, String> {
+fn fuzz_target(context: &RunContext, binary: &Path, name: &str) -> Result<u64, String> {
     // The corpus is cached, so each run starts from the coverage of earlier runs.
     let corpus = context.cache_dir.join("fuzz-corpus").join(name);
     let artifact_dir = context.scratch_dir(&format!("fuzz-{name}"))?;
     std::fs::create_dir_all(&corpus).map_err(|e| format!("{corpus:?}: {e}"))?;
     let output = Command::new(binary)
         .args(["-max_len=4096", "-timeout=10", "-rss_limit_mb=2048"])
-        .arg(format!("-max_total_time={seconds}"))
+        .arg(format!("-max_total_time={SECONDS_PER_TARGET}"))
+        // libFuzzer's seeds have 32 bits, and 0 means a random one.
+        .arg(format!("-seed={}", context.seed % u64::from(u32::MAX) + 1))
         .arg("-print_final_stats=1")
         .arg(format!("-artifact_prefix={}/", artifact_dir.display()))
         .arg(&corpus)

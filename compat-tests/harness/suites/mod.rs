@@ -20,9 +20,11 @@ pub mod torture;
 
 use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
-use crate::suite_dir::SuiteDir;
 use crate::suite_dir::description::{self, Description, Kind};
-use crate::verdict::TestResult;
+use crate::suite_dir::oracle::Oracle;
+use crate::suite_dir::{SuiteDir, test_list};
+use crate::verdict::{TestResult, Verdict};
+use std::collections::BTreeMap;
 
 type Outcome = Result<Vec<TestResult>, String>;
 /// Runs a suite on one kind of broker.
@@ -33,8 +35,6 @@ type RunFn = fn(&RunContext, &SuiteDir, BrokerKind) -> Outcome;
 pub enum Reference {
     /// Its results on Kafka, in `oracle.json`.
     Recording,
-    /// Its results in a second run, on Kafka.
-    SecondRun,
     /// It starts a Kafka beside the broker under test, and a difference fails a test.
     LiveKafka,
     /// Kafka takes no part, and every test must pass.
@@ -54,6 +54,30 @@ impl Suite {
 
     pub fn name(&self) -> &str {
         &self.dir().name
+    }
+
+    /// The tests that a run must report, each with its verdict on Kafka or in the suite's list.
+    pub fn expected_tests(
+        &self,
+        context: &RunContext,
+    ) -> Result<BTreeMap<String, Verdict>, String> {
+        if self.reference == Reference::Recording {
+            return Ok(Oracle::load_current(context, self.dir())?.tests);
+        }
+        let mut tests = test_list::load(self.dir())?;
+        if let ("differential", Some(word)) = (self.name(), differential::chosen_word()) {
+            tests.retain(|name, _| name.contains(&word));
+        }
+        Ok(tests)
+    }
+
+    /// Builds what the first round of a long suite would, so that it does not use up the time.
+    pub fn compile(&self, context: &RunContext) -> Result<(), String> {
+        match self.name() {
+            "fuzz-long" => fuzz::build_fuzzer(context).map(drop),
+            "simulation" => simulation::compile(context),
+            _ => Ok(()),
+        }
     }
 
     pub fn run(&self, context: &RunContext, kind: BrokerKind) -> Outcome {
@@ -76,26 +100,26 @@ pub fn all(context: &RunContext) -> Result<Vec<Suite>, String> {
 }
 
 fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
-    use Reference::{LiveKafka, OwnAssertions, Recording, SecondRun};
+    use Reference::{LiveKafka, OwnAssertions, Recording};
     let entry: (Reference, RunFn) = match name {
         "compaction" => (Recording, compaction::run),
         "differential" => (LiveKafka, run_differential),
-        "faults" => (Recording, faults::run),
+        "faults" | "faults-long" => (OwnAssertions, |context, dir, _| faults::run(context, dir)),
         "formats" => (OwnAssertions, |context, _, _| formats::run(context)),
         "from-kafka" => (Recording, from_kafka::run),
-        "fuzz" => (OwnAssertions, |context, _, _| fuzz::run(context)),
-        "fuzz-long" => (OwnAssertions, |context, _, _| fuzz::run_long(context)),
+        "fuzz" | "fuzz-long" => (OwnAssertions, |context, _, _| fuzz::run(context)),
         "hostile" => (Recording, hostile::run),
         "jbod" => (Recording, jbod::run),
         "metrics" => (OwnAssertions, |context, _, _| metrics::run(context)),
-        "probes" => (SecondRun, run_client),
+        "probes" => (Recording, run_client),
         "restart" => (Recording, restart::run),
         "retention" => (LiveKafka, run_retention),
         "simulation" => (OwnAssertions, |context, _, _| simulation::run(context)),
+        "simulation-growth" => (OwnAssertions, |context, _, _| simulation::run_growth(context)),
         "tables" => (OwnAssertions, |context, _, _| tables::run(context)),
         "tools" => (LiveKafka, |context, dir, kind| tools::run(context, dir, kind, &[])),
         "tools-security" => (LiveKafka, tools::run_with_security),
-        "torture" => (Recording, torture::run),
+        "torture" | "torture-long" => (Recording, torture::run),
         _ => return Err(format!("`{name}` is not built in: add it to harness/suites/mod.rs")),
     };
     Ok(entry)

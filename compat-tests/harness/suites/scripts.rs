@@ -59,7 +59,7 @@ pub fn run_junit(
 fn subject(context: &RunContext, kind: BrokerKind) -> String {
     match kind {
         BrokerKind::Kafka => "kafka".into(),
-        BrokerKind::Ottla => context.ottla_binary().display().to_string(),
+        BrokerKind::Ottla => context.binary.display().to_string(),
     }
 }
 

@@ -1,63 +1,50 @@
-//! The `simulation` suite: runs the crate's deterministic broker, cluster and group simulations with many
-//! more seeds than `cargo test` does, and a cluster of 100 brokers.
+//! The suites `simulation` and `simulation-growth`, which run tests that `cargo test` ignores: the
+//! deterministic simulations with further seeds, and a cluster of 100 brokers.
 
-use crate::context::RunContext;
+use crate::context::{RunContext, SEEDS_PER_ROUND};
 use crate::verdict::TestResult;
-use std::process::{Command, Output};
+use std::process::Command;
 
-const SEEDS: std::ops::Range<u64> = 0..100_000;
-const SEEDS_PER_PROCESS: usize = 1_000;
-
-/// The start of each simulation's summary line. The test runner may print dots before it.
-const SUMMARY_PREFIXES: [&str; 4] =
-    ["simulation:", "simulation of clusters:", "simulation of events:", "simulation of groups:"];
-
-/// Runs the seeds in chunks, one process per chunk, because every simulated crash leaks the file
-/// descriptors of its runtime.
+/// Runs each simulation with the seeds of one round.
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    let chunks =
-        SEEDS.step_by(SEEDS_PER_PROCESS).map(|first_seed| simulate_seeds(context, first_seed));
-    std::iter::once(simulate_growth(context)).chain(chunks).collect()
+    run_ignored_tests(context, "simulation_of_many")
 }
 
-fn run_ignored_tests(
-    context: &RunContext,
-    filter: &str,
-    seeds: Option<&str>,
-) -> Result<Output, String> {
-    Command::new("cargo")
-        .args(["test", "--release", "--quiet", "--lib", filter])
-        .args(["-p", "ottla-simulation", "-p", "ottla-coordinator"])
-        .args(["--", "--ignored", "--nocapture"])
-        .envs(seeds.map(|seeds| ("OTTLA_SIM_SEEDS", seeds)))
-        .current_dir(context.repository_dir())
+pub fn run_growth(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    run_ignored_tests(context, "a_hundred_brokers")
+}
+
+pub fn compile(context: &RunContext) -> Result<(), String> {
+    let status = cargo_test(context).args(["--quiet", "--no-run"]).status();
+    match status.map_err(|e| format!("cargo: {e}"))?.success() {
+        true => Ok(()),
+        false => Err("cargo failed to build the simulations".to_owned()),
+    }
+}
+
+fn cargo_test(context: &RunContext) -> Command {
+    let mut command = Command::new("cargo");
+    command.args(["test", "--release", "--locked", "--lib", "--no-fail-fast"]);
+    command.args(["-p", "ottla-simulation", "-p", "ottla-coordinator"]);
+    command.current_dir(context.repository_dir());
+    command
+}
+
+fn run_ignored_tests(context: &RunContext, filter: &str) -> Result<Vec<TestResult>, String> {
+    let seeds = context.seed..context.seed + SEEDS_PER_ROUND;
+    // With one thread, what a test prints would come between its name and its verdict.
+    let output = cargo_test(context)
+        .args(["--", filter, "--ignored", "--test-threads=2", "--show-output"])
+        .env("OTTLA_SIM_SEEDS", format!("{seeds:?}"))
         .output()
-        .map_err(|e| format!("cargo: {e}"))
-}
-
-fn simulate_growth(context: &RunContext) -> Result<TestResult, String> {
-    let output = run_ignored_tests(context, "a_hundred_brokers", None)?;
+        .map_err(|e| format!("cargo: {e}"))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     print!("{printed}");
-    let result = match output.status.success() && printed.contains("100 brokers") {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-    };
-    Ok(TestResult::new("simulation of 100 brokers".to_owned(), result))
-}
-
-fn simulate_seeds(context: &RunContext, first_seed: u64) -> Result<TestResult, String> {
-    let seeds = format!("{first_seed}..{}", first_seed + SEEDS_PER_PROCESS as u64);
-    let output = run_ignored_tests(context, "simulation_of_many", Some(&seeds))?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    let summaries = SUMMARY_PREFIXES
-        .map(|name| printed.lines().find_map(|line| line.find(name).map(|index| &line[index..])));
-    for (name, line) in SUMMARY_PREFIXES.iter().zip(summaries) {
-        println!("{}", line.unwrap_or(&format!("{name} did not finish")));
+    if !output.status.success() {
+        let error = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("failed with OTTLA_SIM_SEEDS={seeds:?}, as printed above: {error}"));
     }
-    let result = match output.status.success() && summaries.iter().all(Option::is_some) {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-    };
-    Ok(TestResult::new(format!("simulation of seeds {seeds}"), result))
+    let names =
+        printed.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... ok"));
+    Ok(names.map(TestResult::pass).collect())
 }

@@ -25,7 +25,7 @@ pub fn run(
     let ottla = (kind == BrokerKind::Ottla).then(|| start(kind)).transpose()?;
     let mut extra_args = vec!["--kafka".to_string(), broker_arg(&kafka)];
     if ottla.is_some() {
-        let binary = context.ottla_binary();
+        let binary = &context.binary;
         extra_args.extend(["--binary".to_string(), binary.display().to_string()]);
     }
     extra_args.extend(options.iter().map(|option| option.to_string()));
@@ -44,7 +44,7 @@ pub fn run_with_security(
     let ottla = (kind == BrokerKind::Ottla).then(|| start(kind)).transpose()?;
     let mut extra_args = vec![format!("--kafka={kafka_arg}")];
     if ottla.is_some() {
-        extra_args.push(format!("--binary={}", context.ottla_binary().display()));
+        extra_args.push(format!("--binary={}", context.binary.display()));
     }
     for name in ["security", "delegation-tokens", "acls"] {
         extra_args.push(suite_dir.path.join(format!("security/{name}.toml")).display().to_string());

@@ -44,9 +44,8 @@ pub fn run(
     }
     let (api_versions, mut tests) = compare_api_versions(&kafka_versions, &other_versions);
     let mut items = plan::build(&schemas, &cases, &api_versions)?;
-    if let Ok(word) = std::env::var("OTTLA_DIFFERENTIAL_ONLY") {
-        items.retain(|item| item.name().contains(&word));
-    }
+    let word = chosen_word().unwrap_or_default();
+    items.retain(|item| item.name().contains(&word));
     let play = |broker: &Broker| {
         warm_up(&schemas, &broker.bootstrap());
         let player =
@@ -63,7 +62,13 @@ pub fn run(
         tests.push(TestResult::new(item.name(), compare(&masks, item.name_prefix(), kafka, other)));
     }
     tests.extend(check_coverage(&cases, &api_versions));
+    tests.retain(|test| test.name.contains(&word));
     Ok(tests)
+}
+
+/// If there is one, only the tests with this word in their names run.
+pub fn chosen_word() -> Option<String> {
+    std::env::var("OTTLA_DIFFERENTIAL_ONLY").ok()
 }
 
 /// Returns a broker's versions of the APIs that have a case. Kafka serves more APIs than that.

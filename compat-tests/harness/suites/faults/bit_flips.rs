@@ -61,7 +61,7 @@ const TARGETS: [FlipTarget; 14] = [
     target("the metadata log",      "__ottla_metadata/quorum.log",      true,  StartupFails),
 ];
 
-pub fn names() -> impl Iterator<Item = &'static str> {
+fn names() -> impl Iterator<Item = &'static str> {
     TARGETS.iter().map(|target| target.name)
 }
 
@@ -140,7 +140,7 @@ impl<'a> FlipFixture<'a> {
 
     fn flip_bits(&mut self, target: &FlipTarget, salt: u64) -> Result<ActivityCounts, String> {
         let mut random = self.scenario.random(100 + salt);
-        let rounds = if self.scenario.is_long() { 200 } else { 8 };
+        let rounds = if self.scenario.is_long() { 20 } else { 8 };
         let mut flipped = 0;
         let mut reported = 0;
         for round in 0..rounds {

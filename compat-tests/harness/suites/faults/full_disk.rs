@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 const RESERVE_TEST: &str = "full disk: below the reserve produce is refused, the rest goes on";
 const NO_RESERVE_TEST: &str = "full disk: without a reserve, to the last block";
-pub const NAMES: [&str; 2] = [RESERVE_TEST, NO_RESERVE_TEST];
 
 const MIB: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -104,10 +104,6 @@ const CASES: [IoErrorCase; 7] = [
 ];
 const ONE_OF_TWO_TEST: &str = "EIO in one of two directories";
 
-pub fn names() -> impl Iterator<Item = &'static str> {
-    CASES.iter().map(|case| case.name).chain([ONE_OF_TWO_TEST])
-}
-
 pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
     let mut tests: Vec<TestResult> = CASES
         .iter()

@@ -23,17 +23,8 @@ const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing
 /// Labelled counts of what a test exercised, printed next to its name.
 pub type ActivityCounts = Vec<(&'static str, usize)>;
 
-pub fn run(
-    context: &RunContext,
-    suite_dir: &SuiteDir,
-    kind: BrokerKind,
-) -> Result<Vec<TestResult>, String> {
-    let names = std::iter::once(KILL_LOOP_TEST).chain(power_loss::NAMES).chain(full_disk::NAMES);
-    let names = names.chain(io_errors::names()).chain(bit_flips::names());
-    if kind == BrokerKind::Kafka {
-        return Ok(names.map(TestResult::skipped_on_kafka).collect());
-    }
-    let scenario = FaultScenario { context, suite_dir, seed: seed() };
+pub fn run(context: &RunContext, suite_dir: &SuiteDir) -> Result<Vec<TestResult>, String> {
+    let scenario = FaultScenario { context, suite_dir, seed: context.seed };
     println!("    seed {}", scenario.seed);
     let mut tests = vec![report_activity(KILL_LOOP_TEST, scenario.run_kill_loop())];
     tests.extend(power_loss::run(&scenario));
@@ -41,13 +32,6 @@ pub fn run(
     tests.extend(io_errors::run(&scenario));
     tests.extend(bit_flips::run(&scenario));
     Ok(tests)
-}
-
-/// Returns a fresh seed, or `OTTLA_FAULTS_SEED` to reproduce a run.
-pub fn seed() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let fresh = now.map_or(1, |since| since.as_nanos() as u64);
-    std::env::var("OTTLA_FAULTS_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(fresh)
 }
 
 pub struct FaultScenario<'a> {
@@ -82,10 +66,10 @@ impl FaultScenario<'_> {
         let mut client = Client::open(self.context, &broker.bootstrap())?;
         // Use small segments, so that some kills interrupt a segment roll.
         ledger::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
-        let (outages, records) = if self.is_long() { (200, 50_000) } else { (20, 500) };
+        let records = if self.is_long() { 50_000 } else { 500 };
         let load = Load {
             name: "kills",
-            outages,
+            outages: 20,
             records_between_outages: records,
             records_per_second: if self.is_long() { 0 } else { 4000 },
         };
@@ -94,7 +78,7 @@ impl FaultScenario<'_> {
             kills += 1;
             broker.restart(StopSignal::Kill)
         })?;
-        if self.is_long() && acked < 10_000_000 {
+        if self.is_long() && acked < 1_000_000 {
             return Err(format!("only {acked} records were acknowledged"));
         }
         Ok(vec![("kills", kills), ("records acknowledged", acked)])

@@ -17,7 +17,7 @@ use std::time::Duration;
 const FLUSHED_TEST: &str = "power loss: flush.messages=1 loses nothing acknowledged";
 const UNFLUSHED_TEST: &str = "power loss: an unflushed log comes back as a valid prefix";
 const TOPICS_TEST: &str = "power loss: no acknowledged topic is lost";
-pub const NAMES: [&str; 3] = [FLUSHED_TEST, UNFLUSHED_TEST, TOPICS_TEST];
+const NAMES: [&str; 3] = [FLUSHED_TEST, UNFLUSHED_TEST, TOPICS_TEST];
 
 /// Used alternately. The second set lets file sizes reach the disk before the data does.
 const MOUNT_OPTIONS: [&str; 2] = ["commit=1", "commit=1,data=writeback,nodelalloc"];
@@ -91,7 +91,7 @@ fn run_under_load(
         unflushed_result: unflushed,
         topics_result: topics,
     });
-    let (rounds, records) = if scenario.is_long() { (200, 2_000) } else { (10, 300) };
+    let (rounds, records) = if scenario.is_long() { (20, 2_000) } else { (10, 300) };
     let load = Load {
         name: "flushed",
         outages: rounds,

@@ -44,7 +44,7 @@ impl KafkaSetup {
 }
 
 fn export_command(context: &RunContext, broker: &Broker) -> Command {
-    let mut command = Command::new(context.ottla_binary());
+    let mut command = Command::new(&context.binary);
     command.args(["tools", "storage", "export", "--kafka"]).arg(broker.data_dir());
     command
 }

@@ -12,10 +12,10 @@ mod offsets;
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, StopSignal, ports};
-use crate::context::{RunContext, Tier};
+use crate::context::RunContext;
 use crate::proxy::Proxy;
 use crate::suite_dir::SuiteDir;
-use crate::suites::faults::{ActivityCounts, FaultScenario, report_activity, seed};
+use crate::suites::faults::{ActivityCounts, FaultScenario, report_activity};
 use crate::support::commands::{capture_stdout, find_python, script_command};
 use crate::support::load::{Load, READER_SCRIPT};
 use crate::support::{client, history as source_history};
@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 
 /// The partition count of the source topic and of each output topic.
 const PARTITIONS: i32 = 4;
+const FAULT_COUNT: usize = 32;
 const RECORDS_PER_SECOND: usize = 200;
 /// Spaces the faults three seconds apart.
 const RECORDS_BETWEEN_FAULTS: usize = 3 * RECORDS_PER_SECOND;
@@ -43,7 +44,7 @@ pub fn run(
     suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let scenario = FaultScenario { context, suite_dir, seed: seed() };
+    let scenario = FaultScenario { context, suite_dir, seed: context.seed };
     println!("    seed {}", scenario.seed);
     let self_check_result =
         TestResult::new("the checker names planted anomalies", history::self_check());
@@ -94,14 +95,9 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
         deck: Vec::new(),
         counts: BTreeMap::new(),
     };
-    let outages = match context.tier {
-        Tier::Ci => 32,
-        Tier::All => 60,
-        Tier::Long => 600,
-    };
     let load = Load {
         name: "in",
-        outages,
+        outages: FAULT_COUNT,
         records_between_outages: RECORDS_BETWEEN_FAULTS,
         records_per_second: RECORDS_PER_SECOND,
     };
