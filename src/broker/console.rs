@@ -1,11 +1,12 @@
 //! What the console needs of a broker: requests in a user's name, and the queries of other brokers
 //! (OttlaConsole, D39).
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
 use crate::envelope::FORWARDED_BYTES_MAX;
 use crate::handlers::{Call, Handler};
@@ -18,6 +19,14 @@ use ottla_protocol::messages::OttlaConsoleRequest;
 use ottla_security::{ClientIdentity, Session};
 
 pub const CONSOLE_CLIENT_ID: &str = "ottla-console";
+
+/// The message of an OttlaConsole request, which is sent as JSON.
+#[derive(Serialize, Deserialize)]
+pub struct QueryMessage {
+    pub user: Option<(String, IpAddr)>,
+    pub name: String,
+    pub json: String,
+}
 
 pub(crate) type QueryHandler =
     Box<dyn Fn(Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;

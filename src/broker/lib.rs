@@ -91,7 +91,7 @@ use ottla_security::quota::ClientQuotas;
 use role::Role;
 
 pub(crate) use auto_create::AutoCreations;
-pub use console::CONSOLE_CLIENT_ID;
+pub use console::{CONSOLE_CLIENT_ID, QueryMessage};
 pub use controller_apis::ControllerApis;
 pub use controller_dispatch::ControllerDispatcher;
 pub use dispatch::Dispatcher;
@@ -125,7 +125,7 @@ pub struct Broker {
     pub txns: Arc<TxnCoordinator>,
     pub share_persister: Arc<StatePersister>,
     pub registry: Registry,
-    /// Set if the console is on.
+    /// Answers what the consoles and the gauges of lag on other brokers ask.
     pub console_queries: std::sync::OnceLock<console::QueryHandler>,
     /// `None` if the console is off.
     pub activity: Option<Arc<activity::Activity>>,

@@ -1,22 +1,20 @@
 //! The console of one broker. It runs pages, and answers the queries of other brokers' pages.
 
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use crate::page::{PageResult, Route};
 use crate::visit::Visit;
 use crate::{Frame, PageError, Params, Reply};
 use crate::{clients, cluster, groups, records, survey, transactions, visit};
-use ottla_broker::{Broker, Dispatcher};
+use ottla_broker::{Broker, Dispatcher, QueryMessage};
 use ottla_cluster::BrokerPeers;
 use ottla_security::{Authorizer, ClientIdentity, Principal};
 
-/// How many pages run at once, and how many queries.
+/// How many pages run at once.
 const TURNS: usize = 8;
 
 const QUERIES: [&[QueryRoute]; 7] = [
@@ -37,12 +35,10 @@ pub struct ConsoleNode {
     pub certificates: OnceLock<CertificateSource>,
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     pub(crate) dispatcher: Dispatcher,
-    pub(crate) peers: BrokerPeers,
+    pub(crate) peers: Arc<BrokerPeers>,
     pub(crate) survey: survey::Surveyor,
     pub(crate) records: records::RecordsState,
-    /// Pages wait for queries, so the two must not wait for the same turns.
     page_turns: Arc<Semaphore>,
-    query_turns: Arc<Semaphore>,
 }
 
 pub struct PageRequest {
@@ -71,21 +67,13 @@ impl QueryRoute {
     }
 }
 
-/// The message of an OttlaConsole request.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct QueryMessage {
-    pub user: Option<(String, IpAddr)>,
-    pub name: String,
-    pub json: String,
-}
-
 impl ConsoleNode {
     pub fn start(
         broker: &Arc<Broker>,
         authorizer: Option<Arc<dyn Authorizer>>,
-        peers: BrokerPeers,
+        peers: Arc<BrokerPeers>,
     ) -> Arc<Self> {
-        let node = Arc::new(Self {
+        Arc::new(Self {
             broker: broker.clone(),
             dispatcher: Dispatcher::new(broker.clone(), authorizer.clone()),
             authorizer,
@@ -94,17 +82,7 @@ impl ConsoleNode {
             survey: Default::default(),
             records: Default::default(),
             page_turns: Arc::new(Semaphore::new(TURNS)),
-            query_turns: Arc::new(Semaphore::new(TURNS)),
-        });
-        survey::register_gauges(&node);
-        let weak = Arc::downgrade(&node);
-        broker.console_queries.get_or_init(|| {
-            Box::new(move |message| {
-                let node = weak.upgrade();
-                Box::pin(async move { node?.answer_query(message).await })
-            })
-        });
-        node
+        })
     }
 
     /// Returns `None` if the node stops. A caller that goes away leaves the line for a turn.
@@ -112,45 +90,32 @@ impl ConsoleNode {
         let PageRequest { is_post, params, client, mut frame } = request;
         let found = Route::find(&params.path, is_post);
         frame.section = Some(found.map_or("", |(section, _)| section));
-        let turns = self.page_turns.clone();
+        let turn = self.page_turns.clone().acquire_owned().await;
+        let tasks = self.broker.env.tasks.clone();
         let visit = Visit { client: Some(client), params, frame, ..Visit::of_node(self) };
-        let serving = run_blocking(visit, turns, move |visit| {
+        let serving = tasks.spawn_blocking(move || {
+            let _turn = turn;
             let result = match found {
                 None => Err(PageError::not_found("There is no page at this address.")),
                 Some((_, route)) if route.is_change && visit.frame.is_read_only => {
                     Err(PageError::denied("This console is read-only, because of ottla.console."))
                 }
-                Some((_, route)) => (route.handler)(visit),
+                Some((_, route)) => (route.handler)(&visit),
             };
-            Some(result.unwrap_or_else(|error| visit.frame.error_page(&error)))
+            result.unwrap_or_else(|error| visit.frame.error_page(&error))
         });
-        serving.await
+        serving.await.ok()
     }
 
-    async fn answer_query(self: Arc<Self>, message: Bytes) -> Option<Bytes> {
-        let QueryMessage { user, name, json } = serde_json::from_slice(&message).ok()?;
-        // The metrics of lag need this one query even where the pages are off.
-        if name != survey::LogsQuery::NAME && !self.broker.config.load().console_access().is_on() {
+    /// Answers the query of another broker's page, unless the console is off. It blocks.
+    pub fn answer_query(self: Arc<Self>, message: QueryMessage) -> Option<Vec<u8>> {
+        let QueryMessage { user, name, json } = message;
+        if !self.broker.config.load().console_access().is_on() {
             return None;
         }
         let route = QUERIES.into_iter().flatten().find(|route| route.0 == name)?;
         let client =
             user.map(|(name, host)| ClientIdentity { principal: Principal::user(name), host });
-        let turns = self.query_turns.clone();
-        let visit = Visit { client, ..Visit::of_node(self) };
-        run_blocking(visit, turns, move |visit| route.1(visit, &json).map(Bytes::from)).await
+        route.1(&Visit { client, ..Visit::of_node(self) }, &json)
     }
-}
-
-async fn run_blocking<T: Send + 'static>(
-    visit: Visit,
-    turns: Arc<Semaphore>,
-    work: impl FnOnce(&Visit) -> Option<T> + Send + 'static,
-) -> Option<T> {
-    let turn = turns.acquire_owned().await;
-    let task = visit.broker().env.tasks.clone().spawn_blocking(move || {
-        let _turn = turn;
-        work(&visit)
-    });
-    task.await.ok()?
 }

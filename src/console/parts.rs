@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::text::NumberText;
+use ottla_lag::History;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
     Fault,
@@ -50,6 +53,18 @@ pub struct Chart {
 }
 
 impl Chart {
+    /// Draws the sum of `histories`, unless it has always been zero.
+    pub fn of<'a>(histories: impl IntoIterator<Item = &'a History>, subject: &str) -> Self {
+        let sums = History::sum(histories);
+        match sums.iter().copied().fold(0.0, f64::max).ceil() as i64 {
+            0 => Self::default(),
+            top => Self::new(
+                &sums,
+                format!("{subject} in the last minutes, on a scale up to {}", top.count_text()),
+            ),
+        }
+    }
+
     /// `values` are evenly spaced, and end with the newest.
     pub fn new(values: &[f64], label: String) -> Self {
         if values.len() < 2 {

@@ -162,6 +162,28 @@ impl NumberText for i64 {}
 impl NumberText for u64 {}
 impl NumberText for usize {}
 
+pub trait LagText {
+    /// `about 1,200`
+    fn records_text(&self) -> String;
+
+    fn age_text(&self) -> String;
+}
+
+impl LagText for ottla_lag::Lag {
+    fn records_text(&self) -> String {
+        let prefix = match (self.is_lower_bound, self.is_estimate) {
+            (true, _) => "at least ",
+            (false, true) => "about ",
+            (false, false) => "",
+        };
+        format!("{prefix}{}", self.records.count_text())
+    }
+
+    fn age_text(&self) -> String {
+        self.time_ms.map_or("–".to_owned(), i64::duration_text)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

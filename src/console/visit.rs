@@ -10,11 +10,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::node::{Query, QueryMessage, QueryRoute};
+use crate::node::{Query, QueryRoute};
 use crate::page::PageResult;
 use crate::{ConsoleNode, Frame, PageError, Params};
 use ottla_base::common::{BrokerId, quoted};
-use ottla_broker::{Broker, CONSOLE_CLIENT_ID};
+use ottla_broker::{Broker, CONSOLE_CLIENT_ID, QueryMessage};
 use ottla_metadata::{Image, SCHEMAS_TOPIC};
 use ottla_net::Reply;
 use ottla_protocol::messages::OttlaConsoleRequest;

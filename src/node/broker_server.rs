@@ -14,27 +14,23 @@ use super::{NodeContext, NodeError, client_quotas, descriptors, dir_reports, gau
 use crate::directories::dirs::{self, LogDirs};
 use crate::directories::{membership, metadata_dir};
 use crate::http::registry::{RegistryAccess, RegistryBackend};
+use crate::monitoring::Monitoring;
 use crate::ports::listeners::BoundListener;
 use crate::ports::socket_server::SocketServer;
 use crate::security::authorizer;
 use ottla_base::common::millis;
 use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
+use ottla_broker::Broker;
 use ottla_broker::activity::Activity;
-use ottla_broker::{Broker, CONSOLE_CLIENT_ID};
 use ottla_cluster::{BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
-use ottla_console::ConsoleNode;
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
-use ottla_net::PeerPool;
 use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
 use ottla_security::Authorizer;
 use ottla_security::client_metrics::ClientMetrics;
 use ottla_security::quota::ClientQuotas;
 use ottla_storage::LogDir;
-
-/// How many pages at once can ask one other broker.
-const CONSOLE_CONNECTIONS_MAX: usize = 4;
 
 /// A registered broker that follows the metadata.
 pub struct BrokerServer {
@@ -44,7 +40,7 @@ pub struct BrokerServer {
     pub link: ControllerLink,
     /// Set by [`Self::serve`] if the schema registry is on.
     pub registry: Option<Arc<RegistryBackend>>,
-    pub console: Arc<ConsoleNode>,
+    pub(crate) monitoring: Arc<Monitoring>,
     authorizer: Option<Arc<dyn Authorizer>>,
     socket_server: Arc<SocketServer>,
     fetchers: Arc<ReplicaFetchers>,
@@ -135,7 +131,7 @@ impl BrokerServer {
             lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
             socket_server: SocketServer::new(context, &broker, authorizer.clone()),
             registry: None,
-            console: start_console(context, &broker, authorizer.clone()),
+            monitoring: Monitoring::start(context, &broker, authorizer.clone()),
             authorizer,
             context: context.clone(),
             broker,
@@ -257,25 +253,6 @@ fn apply_stored_settings(context: &NodeContext, image: &Image) {
     live_config.store(Arc::new(settings::with_dynamic(config, image)));
     settings::warn_about_overridden(&live_config.load());
     security.certificates.configure(&live_config.load());
-}
-
-/// It runs even if its pages are off, because the metrics of lag come from it.
-fn start_console(
-    context: &NodeContext,
-    broker: &Arc<Broker>,
-    authorizer: Option<Arc<dyn Authorizer>>,
-) -> Arc<ConsoleNode> {
-    let pool =
-        PeerPool::new(&context.security.to_brokers, CONSOLE_CLIENT_ID, CONSOLE_CONNECTIONS_MAX);
-    let (config, metadata) = (broker.config.clone(), broker.applied_metadata.clone());
-    let console = ConsoleNode::start(
-        broker,
-        authorizer,
-        ottla_cluster::BrokerPeers::new(&broker.env, config, metadata, pool),
-    );
-    let certificates = context.security.certificates.clone();
-    console.certificates.get_or_init(|| Box::new(move || certificates.days_left()));
-    console
 }
 
 fn assemble_broker(

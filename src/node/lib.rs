@@ -20,6 +20,7 @@
 //! applies dynamic settings, `client_quotas.rs` follows the quotas, `gauges/` reads node-wide
 //! metrics, and `http/` serves them. `coordinators.rs` builds the coordinators, `topics.rs` creates
 //! the topics of `--topic`, and `dir_reports.rs` tells the controller about the log directories.
+//! `monitoring.rs` starts the gauges of lag and the console.
 //! `host/` gives a node threads of its own, and runs the local cluster of `--brokers`.
 //! `recovery.rs` brings back a quorum that has lost its majority. `test_control/` has the calls of
 //! `--test`.
@@ -39,6 +40,7 @@ mod host;
 mod http;
 mod memory;
 mod metadata_publisher;
+mod monitoring;
 mod options;
 mod ports;
 mod reconfigure;

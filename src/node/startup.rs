@@ -26,7 +26,7 @@ pub struct Servers {
 
 impl Servers {
     pub fn console(&self) -> Option<Arc<ottla_console::ConsoleNode>> {
-        Some(self.broker.as_ref()?.console.clone())
+        Some(self.broker.as_ref()?.monitoring.console.clone())
     }
 
     pub fn registry(&self) -> Option<Arc<crate::http::registry::RegistryBackend>> {

@@ -7,12 +7,13 @@ use super::{find_group, member_findings, names_text, ranges_text, restrict, stat
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::parts::{Chart, Finding};
-use crate::survey::{GroupSurvey, History, Lag, LogsQuery, PartitionLag, Survey};
-use crate::text::NumberText;
+use crate::survey::{GroupSurvey, Survey, ask_leaders};
+use crate::text::{LagText, NumberText};
 use crate::visit::Visit;
 use crate::{Params, clients};
 use ottla_base::common::BrokerId;
 use ottla_coordinator::group::{GroupOverview, MemberOverview, Rebalance};
+use ottla_lag::{Lag, LogsQuery, PartitionLag};
 use ottla_security::{AclOperation, Resource};
 
 const FINDINGS_MAX: usize = 10;
@@ -52,7 +53,8 @@ pub fn show(visit: &Visit) -> PageResult {
         let findings = clients::findings_of_group(visit, id, None);
         return Ok(visit.frame.render(404, id, true, &MissingPage { id, findings }));
     };
-    let (logs, now_ms) = (LogsQuery::of([&overview]).ask(visit), visit.now_ms());
+    let (logs, silent_nodes) = ask_leaders(visit, &LogsQuery::of([&overview]));
+    let now_ms = visit.now_ms();
     let mut group = GroupSurvey::new(overview, &logs, now_ms);
     group.follow(&Survey::recent(visit));
     let has_all_topics = restrict(visit, &mut group);
@@ -90,9 +92,9 @@ pub fn show(visit: &Visit) -> PageResult {
         tone: state_tone(&overview.state),
         coordinator,
         findings,
-        silent_nodes: logs.silent_nodes,
+        silent_nodes,
         lag: group.topics.iter().filter_map(|it| it.lag).reduce(Lag::plus),
-        chart: History::chart(group.topics.iter().map(|it| &it.history), "Lag"),
+        chart: Chart::of(group.topics.iter().map(|it| &it.history), "Lag"),
         pager: params.paginate(&mut partitions),
         partitions,
         members: &overview.members[..overview.members.len().min(MEMBERS_MAX)],

@@ -9,11 +9,12 @@ use crate::node::Query;
 use crate::page::PageResult;
 use crate::parts::Finding;
 use crate::parts::Severity::{Fault, Note, Warning};
-use crate::survey::{GroupSurvey, PartitionLag, TopicLag};
-use crate::text::{NumberText, link};
+use crate::survey::GroupSurvey;
+use crate::text::{LagText, NumberText, link};
 use crate::visit::Visit;
 use ottla_base::common::{ProducerId, quoted};
 use ottla_coordinator::txn::TxnFilter;
+use ottla_lag::{PartitionLag, TopicLag};
 use ottla_security::{AclOperation, Resource};
 
 /// A record that has waited less than this is simply on its way.

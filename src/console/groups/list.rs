@@ -9,13 +9,14 @@ use super::{may_see_group, may_see_topic, state_tone, visible_trouble};
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::parts::{Chart, Finding};
-use crate::survey::{GroupSurvey, History, Lag, Survey, TopicLag};
-use crate::text::NumberText;
+use crate::survey::{GroupSurvey, Survey};
+use crate::text::{LagText, NumberText};
 use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
 use crate::{Params, clients};
 use ottla_broker::activity::shorten;
 use ottla_coordinator::group::GroupOverview;
+use ottla_lag::{Lag, TopicLag};
 use ottla_security::AclOperation;
 
 #[derive(Template)]
@@ -85,10 +86,7 @@ fn list(visit: &Visit, title: &str, topic: &str) -> PageResult {
             tone: state_tone(&group.overview.state),
             topics: group.topics.iter().filter(is_shown).collect(),
             lag: lag(group),
-            chart: History::chart(
-                group.topics.iter().filter(is_shown).map(|it| &it.history),
-                "Lag",
-            ),
+            chart: Chart::of(group.topics.iter().filter(is_shown).map(|it| &it.history), "Lag"),
             trouble: obstacle(group)
                 .into_iter()
                 .chain(visible_trouble(visit, group, &transactions))

@@ -7,12 +7,13 @@ use askama::Template;
 use super::{find_group, may_see_topic, names_text};
 use crate::page::PageResult;
 use crate::params::Pager;
-use crate::survey::{LogsQuery, PartitionSurvey};
+use crate::survey::ask_leaders;
 use crate::text::{NumberText, link, parse_time_ms, wire};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{BrokerId, Offset, quoted};
 use ottla_coordinator::group::GroupOverview;
+use ottla_lag::{LogsQuery, PartitionSurvey};
 use ottla_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -164,7 +165,8 @@ fn plan(visit: &Visit, group: &GroupOverview) -> PageResult<Vec<OffsetChange>> {
         }
     };
     let topics = names.iter().map(|name| (name.to_string(), Default::default())).collect();
-    let (logs, image) = (LogsQuery { wants_all: false, topics }.ask(visit), visit.image());
+    let (logs, _) = ask_leaders(visit, &LogsQuery { wants_all: false, topics });
+    let image = visit.image();
     let offsets = group
         .topics
         .iter()

@@ -1,36 +1,50 @@
 //! The sizes, rates and lags of the whole cluster. A survey sees everything, so a page checks the
 //! user's rights for what it shows.
 //!
-//! - `sampling.rs`: when surveys are taken. `history.rs`: the last minutes of a number.
-//! - `logs.rs`: what leaders tell of their logs. `lag.rs`: what coordinators tell, and the lag from both.
-//! - `gauges.rs`: the same lag on `/metrics`.
+//! `sampling.rs` decides when surveys are taken, and `groups.rs` has what coordinators tell. The crate
+//! `lag` has what leaders tell of their logs, and the lag from both.
 
-mod gauges;
-mod history;
-mod lag;
-mod logs;
+mod groups;
 mod sampling;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::node::QueryRoute;
+use crate::node::{Query, QueryRoute};
+use crate::page::PageResult;
 use crate::parts::Chart;
 use crate::text::NumberText;
 use crate::visit::Visit;
 use ottla_base::common::{BrokerId, TopicId};
 use ottla_base::env::Instant;
+use ottla_lag::{History, Lag, LogReports, LogsAnswer, LogsQuery, PartitionSurvey, count_items};
 use ottla_metadata::GROUP_TOPIC;
 use ottla_security::{AclOperation, Resource};
 
-pub use gauges::register_gauges;
-pub use history::History;
-pub use lag::{GroupSurvey, GroupsQuery, Lag, PartitionLag, TopicLag};
-pub use logs::{LogsQuery, PartitionSurvey};
+pub use groups::{GroupSurvey, GroupsQuery};
 pub use sampling::Surveyor;
 
-pub const QUERIES: &[QueryRoute] =
-    &[QueryRoute::of::<GroupsQuery>(), QueryRoute::of::<LogsQuery>()];
+/// Another broker's [`LogsQuery`] does not come to the console: the crate `lag` answers it.
+pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<GroupsQuery>()];
+
+impl Query for LogsQuery {
+    const NAME: &'static str = LogsQuery::NAME;
+    type Answer = LogsAnswer;
+
+    fn answer(&self, visit: &Visit) -> PageResult<LogsAnswer> {
+        Ok(self.read(&visit.broker().replicas))
+    }
+}
+
+/// Returns what the leaders tell, and the brokers that have not answered.
+pub fn ask_leaders(visit: &Visit, query: &LogsQuery) -> (LogReports, Vec<BrokerId>) {
+    if query.is_empty() {
+        return Default::default();
+    }
+    let answers = visit.ask_all(query);
+    let logs = LogReports::new(answers.by_node.into_iter().map(|(_, answer)| answer));
+    (logs, answers.silent_nodes)
+}
 
 pub struct Survey {
     time: Instant,
@@ -77,8 +91,10 @@ impl Survey {
         overviews.dedup_by(|a, b| a.id == b.id);
         let (query, time) =
             (LogsQuery { wants_all: true, ..LogsQuery::of(&overviews) }, clock.now());
-        let (logs, image, now_ms) = (query.ask(visit), visit.image(), visit.now_ms());
-        let mut item_count: usize = overviews.iter().map(lag::count_items).sum();
+        let (logs, silent_leaders) = ask_leaders(visit, &query);
+        let image = visit.image();
+        let now_ms = visit.now_ms();
+        let mut item_count: usize = overviews.iter().map(count_items).sum();
         let mut groups =
             Vec::from_iter(overviews.into_iter().map(|it| GroupSurvey::new(it, &logs, now_ms)));
         let seconds = sample.filter(|_| is_sample).map(|it| (time - it.time).as_secs_f64());
@@ -108,7 +124,7 @@ impl Survey {
             group.trouble = crate::groups::worst_trouble(group, now_ms);
         }
         topics.values_mut().for_each(|topic| topic.readers.sort_by_key(|it| -it.1.records));
-        let mut silent_nodes = [answers.silent_nodes, logs.silent_nodes].concat();
+        let mut silent_nodes = [answers.silent_nodes, silent_leaders].concat();
         silent_nodes.sort();
         silent_nodes.dedup();
         Self {
@@ -178,7 +194,7 @@ impl TopicSurvey {
     }
 
     pub(crate) fn rate_chart(&self) -> Chart {
-        History::chart([&self.rates], "Records per second")
+        Chart::of([&self.rates], "Records per second")
     }
 
     pub fn rate_text(&self) -> String {

@@ -9,11 +9,12 @@ use crate::cluster::PartitionHealth;
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::parts::Finding;
-use crate::survey::{Lag, Survey, TopicSurvey};
-use crate::text::NumberText;
+use crate::survey::{Survey, TopicSurvey};
+use crate::text::{LagText, NumberText};
 use crate::visit::Visit;
 use crate::{Params, clients, cluster, groups, transactions};
 use ottla_base::common::BrokerId;
+use ottla_lag::Lag;
 use ottla_security::{AclOperation, Resource};
 
 /// Further findings are folded away, so that the topics stay in sight.

@@ -10,10 +10,11 @@ use crate::cluster::{PartitionHealth, partition_problems};
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::parts::Finding;
-use crate::survey::{PartitionSurvey, Survey, TopicSurvey};
+use crate::survey::{Survey, TopicSurvey};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use ottla_base::common::BrokerId;
+use ottla_lag::PartitionSurvey;
 use ottla_metadata::{PartitionRegistration, TopicImage};
 use ottla_security::AclOperation;
 

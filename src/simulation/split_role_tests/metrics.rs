@@ -4,7 +4,7 @@ use super::*;
 
 impl TestCluster {
     /// The value of the one series whose name and labels end in `end`.
-    fn metric(&self, node: i32, end: &str) -> Option<i64> {
+    pub(super) fn metric(&self, node: i32, end: &str) -> Option<i64> {
         let page = self.nodes[&node].context().metrics.render();
         let series = page.lines().filter(|line| !line.starts_with('#'));
         let mut values = series.filter_map(|line| line.split_once(&format!("{end} ")));

@@ -1,6 +1,7 @@
 //! Tests of one controller and three brokers, each on a simulated host of its own.
 
 mod health;
+mod lag;
 mod metrics;
 mod share_groups;
 mod transactions;

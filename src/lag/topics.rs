@@ -1,92 +1,17 @@
-//! What coordinators tell of their groups, and how far each is behind the leaders' logs.
+//! How far a group is behind the leaders' logs, in each topic and partition.
 
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
-
-use super::logs::{Backlog, LogReports};
-use super::{History, PartitionSurvey, Survey};
-use crate::node::Query;
-use crate::page::PageResult;
-use crate::parts::Severity;
-use crate::text::NumberText;
-use crate::visit::Visit;
+use crate::logs::Backlog;
+use crate::{History, LogReports, PartitionSurvey};
 use ottla_coordinator::group::{GroupOverview, GroupPartition};
-use ottla_coordinator::share::{ShareStateParams, StateOperation};
-use ottla_protocol::records::share_state::SharePartitionKey;
 
-/// An answer takes no further group once it has this many items.
-const ANSWER_ITEMS_MAX: usize = 200_000;
 /// A long group id counts as an item for each so many bytes.
 const ITEM_BYTES: usize = 128;
-const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
-#[derive(Serialize, Deserialize)]
-pub struct GroupsQuery {
-    pub only: Option<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub struct GroupsAnswer {
-    pub groups: Vec<GroupOverview>,
-    pub is_complete: bool,
-}
-
+/// The size of a group, by which the work of a measurement is bounded.
 pub fn count_items(group: &GroupOverview) -> usize {
     let members = group.members.iter().map(|it| 1 + it.topics.len());
     1 + group.id.len() / ITEM_BYTES
         + members.chain(group.topics.iter().map(|it| it.1.len())).sum::<usize>()
-}
-
-impl Query for GroupsQuery {
-    const NAME: &'static str = "survey-groups";
-    type Answer = GroupsAnswer;
-
-    fn answer(&self, visit: &Visit) -> PageResult<GroupsAnswer> {
-        let (mut groups, mut items) = (Vec::new(), 0);
-        let is_loaded = visit.broker().groups.visit_overviews(self.only.as_deref(), |group| {
-            items += count_items(&group);
-            groups.push(group);
-            items < ANSWER_ITEMS_MAX || self.only.is_some()
-        });
-        let has_offsets = add_share_offsets(visit, &mut groups).is_some();
-        Ok(GroupsAnswer {
-            groups,
-            is_complete: is_loaded && has_offsets && items < ANSWER_ITEMS_MAX,
-        })
-    }
-}
-
-fn add_share_offsets(visit: &Visit, groups: &mut [GroupOverview]) -> Option<()> {
-    let (image, mut reads, mut targets) = (visit.image(), Vec::new(), Vec::new());
-    for group in groups.iter_mut().filter(|it| it.kind == "share") {
-        let group_id = std::sync::Arc::<str>::from(group.id.as_str());
-        for (name, partitions) in &mut group.topics {
-            let Some(topic_id) = image.topics().id(name) else { continue };
-            for partition in partitions {
-                let key = SharePartitionKey {
-                    group_id: group_id.clone(),
-                    topic_id,
-                    partition: partition.index,
-                };
-                reads.push(ShareStateParams { key, operation: StateOperation::ReadSummary });
-                targets.push(partition);
-            }
-        }
-    }
-    if reads.is_empty() {
-        return Some(());
-    }
-    let results = visit.wait(|broker| async move {
-        let (clock, persister) = (&broker.env.clock, (*broker.share_persister).clone());
-        clock.timeout_at(clock.deadline_in(SHARE_STATE_TIMEOUT), persister.call_all(reads)).await
-    });
-    for (partition, result) in targets.into_iter().zip(results.ok()??) {
-        let state = result.unwrap_or_default().state;
-        partition.offset = Some(state.start_offset).filter(|it| *it >= 0);
-        partition.finished_count = state.delivery_complete_count.max(0);
-    }
-    Some(())
 }
 
 #[derive(Clone, Copy, Default)]
@@ -94,9 +19,9 @@ pub struct Lag {
     pub records: i64,
     /// The age of the oldest record that is to be read next.
     pub time_ms: Option<i64>,
-    is_estimate: bool,
+    pub is_estimate: bool,
     /// Whether partitions with records have no offset to count from.
-    is_lower_bound: bool,
+    pub is_lower_bound: bool,
 }
 
 impl Lag {
@@ -108,28 +33,6 @@ impl Lag {
             is_lower_bound: self.is_lower_bound || other.is_lower_bound,
         }
     }
-
-    pub(crate) fn records_text(&self) -> String {
-        let prefix = match (self.is_lower_bound, self.is_estimate) {
-            (true, _) => "at least ",
-            (false, true) => "about ",
-            (false, false) => "",
-        };
-        format!("{prefix}{}", self.records.count_text())
-    }
-
-    pub fn age_text(&self) -> String {
-        self.time_ms.map_or("–".to_owned(), i64::duration_text)
-    }
-}
-
-#[derive(Clone)]
-pub struct GroupSurvey {
-    /// Its topics have moved to `topics`.
-    pub overview: GroupOverview,
-    pub topics: Vec<TopicLag>,
-    /// The worst finding for a user with all rights. Pages skip the groups without one.
-    pub trouble: Option<Severity>,
 }
 
 #[derive(Clone, Default)]
@@ -152,8 +55,9 @@ pub struct PartitionLag {
     pub lag: Option<Lag>,
 }
 
-impl GroupSurvey {
-    pub fn new(mut overview: GroupOverview, logs: &LogReports, now_ms: i64) -> Self {
+impl TopicLag {
+    /// Takes the topics out of `overview`, and returns the lag in each.
+    pub fn take_all(overview: &mut GroupOverview, logs: &LogReports, now_ms: i64) -> Vec<Self> {
         let topics = std::mem::take(&mut overview.topics).into_iter().map(|(name, positions)| {
             let partitions = Vec::from_iter(
                 positions.into_iter().map(|it| PartitionLag::new(&name, it, logs, now_ms)),
@@ -166,31 +70,9 @@ impl GroupSurvey {
                 is_lower_bound: it.records > 0 && partitions.iter().any(PartitionLag::is_unbegun),
                 ..it
             });
-            TopicLag { name, partitions, lag, is_partial, history: History::default() }
+            Self { name, partitions, lag, is_partial, history: History::default() }
         });
-        Self { topics: topics.collect(), overview, trouble: None }
-    }
-
-    pub fn topic(&self, name: &str) -> Option<&TopicLag> {
-        self.topics.get(self.topics.binary_search_by_key(&name, |it| &it.name).ok()?)
-    }
-
-    pub fn is_out_of_range(&self, topic: &str) -> bool {
-        self.topic(topic).is_some_and(|it| it.partitions.iter().any(PartitionLag::is_out_of_range))
-    }
-
-    /// Takes the histories and the rates from an `earlier` survey.
-    pub fn follow(&mut self, earlier: &Survey) {
-        let group = earlier.group(&self.overview.id);
-        for topic in &mut self.topics {
-            if let Some(before) = group.and_then(|it| it.topic(&topic.name)) {
-                topic.history = before.history.clone();
-            }
-            let logs = earlier.topic(&topic.name);
-            for log in topic.partitions.iter_mut().filter_map(|it| it.log.as_mut()) {
-                log.rate = logs.and_then(|it| it.partition(log.index)).map_or(0.0, |it| it.rate);
-            }
-        }
+        topics.collect()
     }
 }
 

@@ -4,13 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::node::Query;
-use crate::page::PageResult;
-use crate::visit::Visit;
-use ottla_base::common::{BrokerId, Offset};
+use ottla_base::common::Offset;
 use ottla_coordinator::group::GroupOverview;
 use ottla_protocol::batch::BatchHeader;
-use ottla_replica::Partition;
+use ottla_replica::{Partition, Replicas};
 use ottla_storage::{Log, SegmentInfo};
 
 /// Where offsets are not counts, batches are counted: this many after one offset, and about this many
@@ -63,14 +60,29 @@ pub struct LogReport {
     backlogs: Vec<(Offset, Backlog)>,
 }
 
+/// The partitions that one broker leads, each with the name of its topic.
+pub type LogsAnswer = Vec<(String, LogReport)>;
+
 /// The answers of all leaders.
 #[derive(Default)]
 pub struct LogReports {
     pub topics: BTreeMap<String, Vec<LogReport>>,
-    pub silent_nodes: Vec<BrokerId>,
 }
 
 impl LogReports {
+    pub fn new(answers: impl IntoIterator<Item = LogsAnswer>) -> Self {
+        let mut topics = BTreeMap::<_, Vec<_>>::new();
+        for (name, report) in answers.into_iter().flatten() {
+            topics.entry(name).or_default().push(report);
+        }
+        for reports in topics.values_mut() {
+            // While a partition changes its leader, two may answer.
+            reports.sort_by_key(|it| (it.log.index, -it.log.end_offset));
+            reports.dedup_by_key(|it| it.log.index);
+        }
+        Self { topics }
+    }
+
     pub fn get(&self, topic: &str, index: i32) -> Option<&LogReport> {
         let reports = self.topics.get(topic)?;
         reports.get(reports.binary_search_by_key(&index, |it| it.log.index).ok()?)
@@ -84,6 +96,8 @@ impl LogReport {
 }
 
 impl LogsQuery {
+    pub const NAME: &str = "survey-logs";
+
     pub fn of<'a>(groups: impl IntoIterator<Item = &'a GroupOverview>) -> Self {
         let mut query = Self::default();
         for (name, partitions) in groups.into_iter().flat_map(|group| &group.topics) {
@@ -93,42 +107,27 @@ impl LogsQuery {
         query
     }
 
-    pub fn ask(&self, visit: &Visit) -> LogReports {
-        if self.topics.is_empty() && !self.wants_all {
-            return LogReports::default();
-        }
-        let (answers, mut topics) = (visit.ask_all(self), BTreeMap::<_, Vec<_>>::new());
-        for (name, report) in answers.by_node.into_iter().flat_map(|it| it.1) {
-            topics.entry(name).or_default().push(report);
-        }
-        for reports in topics.values_mut() {
-            // While a partition changes its leader, two may answer.
-            reports.sort_by_key(|it| (it.log.index, -it.log.end_offset));
-            reports.dedup_by_key(|it| it.log.index);
-        }
-        LogReports { topics, silent_nodes: answers.silent_nodes }
+    /// Whether there is no need to ask anybody.
+    pub fn is_empty(&self) -> bool {
+        self.topics.is_empty() && !self.wants_all
     }
-}
 
-impl Query for LogsQuery {
-    const NAME: &'static str = "survey-logs";
-    type Answer = Vec<(String, LogReport)>;
-
-    fn answer(&self, visit: &Visit) -> PageResult<Self::Answer> {
+    /// Reports the logs that this broker leads. It reads from the disk, and so it blocks.
+    pub fn read(&self, replicas: &Replicas) -> LogsAnswer {
         let offset_count: usize = self.topics.values().map(BTreeSet::len).sum();
         let batches_max =
             (ANSWER_BATCHES / offset_count.max(1)).clamp(BACKLOG_BATCHES_MIN, BACKLOG_BATCHES_MAX);
-        let partitions = visit.broker().replicas.topics.local_partitions();
+        let partitions = replicas.topics.local_partitions();
         let wanted =
             partitions.iter().filter(|it| self.wants_all || self.topics.contains_key(&*it.topic));
-        Ok(Vec::from_iter(wanted.filter_map(|partition| {
+        Vec::from_iter(wanted.filter_map(|partition| {
             let range = (partition.index, 0)..=(partition.index, Offset::MAX);
             let offsets =
                 self.topics.get(&*partition.topic).map(|it| it.range(range)).unwrap_or_default();
             let reader = LogReader::open(partition, batches_max)?;
             let backlogs = offsets.filter_map(|it| Some((it.1, reader.backlog(it.1)?))).collect();
             Some((partition.topic.to_string(), LogReport { log: reader.log, backlogs }))
-        })))
+        }))
     }
 }
 

@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::parts::Chart;
-use crate::text::NumberText;
-
 const SAMPLES_MAX: usize = 100;
 const MEAN_SAMPLES: usize = 4;
 /// A trend is judged by three windows of up to this many samples.
@@ -36,8 +33,8 @@ impl History {
             && self.last(3 * window).chunks(window).map(low_point).is_sorted_by(|a, b| a < b)
     }
 
-    /// Draws the sum of `histories`, unless it has always been zero.
-    pub fn chart<'a>(histories: impl IntoIterator<Item = &'a Self>, subject: &str) -> Chart {
+    /// Adds `histories` up, with their newest samples aligned.
+    pub fn sum<'a>(histories: impl IntoIterator<Item = &'a Self>) -> Vec<f64> {
         let (mut sums, mut count) = ([0.0; SAMPLES_MAX], 0);
         for history in histories {
             count = history.0.len().max(count);
@@ -46,13 +43,7 @@ impl History {
                 .zip(history.0.iter().rev())
                 .for_each(|(sum, it)| *sum += f64::from(*it));
         }
-        match sums.into_iter().fold(0.0, f64::max).ceil() as i64 {
-            0 => Chart::default(),
-            top => Chart::new(
-                &sums[SAMPLES_MAX - count..],
-                format!("{subject} in the last minutes, on a scale up to {}", top.count_text()),
-            ),
-        }
+        sums[SAMPLES_MAX - count..].to_vec()
     }
 }
 
@@ -73,8 +64,8 @@ mod tests {
 
     #[test]
     fn histories_of_different_ages_are_added_at_their_newest_ends() {
-        let chart = History::chart([&history(0..500), &history([0, 1])], "Lag");
-        assert_eq!(chart.points.split_whitespace().count(), SAMPLES_MAX);
-        assert!(chart.label.ends_with("up to 500"));
+        let sums = History::sum([&history(0..500), &history([0, 1])]);
+        assert_eq!(sums.len(), SAMPLES_MAX);
+        assert_eq!(sums.last(), Some(&500.0));
     }
 }
