@@ -26,7 +26,8 @@ pub fn history(input: &[u8]) {
             RegistryRecord::decode(&record).iter().flatten().for_each(|record| state.apply(record));
         } else if let [method, target, body] = Vec::from_iter(line.splitn(3, ' '))[..]
             && let Ok(request) = RegistryRequest::parse(method, target, bytes(body))
-            && let Ok(outcome) = api::evaluate(&state, &request, &limits, api::Lane::Small)
+            && let Ok(api::Evaluation::Complete(outcome)) =
+                api::evaluate(&state, &request, &limits, api::Lane::Small)
         {
             for record in outcome.records {
                 let read = RegistryRecord::decode(&record.bytes).ok().flatten();

@@ -29,6 +29,23 @@ pub struct Version {
     pub timestamp_ms: i64,
 }
 
+/// Whether a search finds the versions that were soft deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Deleted {
+    Include,
+    Exclude,
+}
+
+impl Deleted {
+    pub fn include_if(condition: bool) -> Self {
+        if condition { Self::Include } else { Self::Exclude }
+    }
+
+    fn admits(self, version: &Version) -> bool {
+        self == Self::Include || !version.is_deleted
+    }
+}
+
 /// What versions are found by. Each term with a text is limited to that context.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Term {
@@ -104,7 +121,9 @@ impl State {
             }),
             (Key::Schema(key), _) => self.remove(key),
             (Key::DeleteSubject(subject), Value::Number(highest)) => {
-                let live = self.versions_of(subject, false).filter(|it| it.key.version <= *highest);
+                let live = self
+                    .versions_of(subject, Deleted::Exclude)
+                    .filter(|it| it.key.version <= *highest);
                 for version in Vec::from_iter(live.cloned()) {
                     self.versions.insert(
                         version.key.clone(),
@@ -221,24 +240,26 @@ impl State {
     pub fn versions_of<'a>(
         &'a self,
         subject: &str,
-        with_deleted: bool,
+        deleted: Deleted,
     ) -> impl DoubleEndedIterator<Item = &'a Version> + use<'a> {
         let subject = Arc::<str>::from(subject);
         let [first, last] =
             [i32::MIN, i32::MAX].map(|version| VersionKey { subject: subject.clone(), version });
         let versions = self.versions.range(first..=last).map(|(_, version)| &**version);
-        versions.filter(move |version| with_deleted || !version.is_deleted)
+        versions.filter(move |version| deleted.admits(version))
     }
 
-    pub fn latest(&self, subject: &str, with_deleted: bool) -> Option<&Version> {
-        self.versions_of(subject, with_deleted).next_back()
+    pub fn latest(&self, subject: &str, deleted: Deleted) -> Option<&Version> {
+        self.versions_of(subject, deleted).next_back()
     }
 
     /// The number -1 stands for the latest version, and for a live one if there is any.
-    pub fn version(&self, key: &VersionKey, with_deleted: bool) -> Option<&Version> {
+    pub fn version(&self, key: &VersionKey, deleted: Deleted) -> Option<&Version> {
         match key.version {
-            -1 => self.latest(&key.subject, false).or(self.latest(&key.subject, with_deleted)),
-            _ => self.versions.get(key).map(|it| &**it).filter(|it| with_deleted || !it.is_deleted),
+            -1 => {
+                self.latest(&key.subject, Deleted::Exclude).or(self.latest(&key.subject, deleted))
+            }
+            _ => self.versions.get(key).map(|it| &**it).filter(|it| deleted.admits(it)),
         }
     }
 
@@ -263,7 +284,10 @@ impl State {
         let (term, subject) =
             (Term::Id(id, shared_context(context_of(subject))), Arc::<str>::from(subject));
         let entry = |version| (term.clone(), VersionKey { subject: subject.clone(), version });
-        self.version(&self.index.range(entry(i32::MIN)..=entry(i32::MAX)).next_back()?.1, true)
+        self.version(
+            &self.index.range(entry(i32::MIN)..=entry(i32::MAX)).next_back()?.1,
+            Deleted::Include,
+        )
     }
 
     /// The versions with this GUID in one context or in all, by context and id.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::api::{self, Answer, Lane, Limits, Outcome, RouteKind};
+use crate::api::{self, Answer, Evaluation, Lane, Limits, Outcome, RouteKind};
 use crate::record::{Key, RegistryRecord, Value};
 use crate::state::{HighestIds, State};
 use crate::subject::context_of;
@@ -127,16 +127,21 @@ impl Evaluator {
         request: &Arc<RegistryRequest>,
     ) -> Result<Outcome, ApiError> {
         let is_quick = matches!(request.kind(), RouteKind::Constant | RouteKind::Lookup);
-        if is_quick && request.parameter("format").is_none() {
-            return api::evaluate(state, request, &self.limits, Lane::Small);
+        if is_quick
+            && request.parameter("format").is_none()
+            && let Evaluation::Complete(outcome) =
+                api::evaluate(state, request, &self.limits, Lane::Small)?
+        {
+            return Ok(outcome);
         }
-        if request.body.len() <= SMALL_BODY_BYTES {
-            match self.evaluate_in(Lane::Small, state, request).await {
-                Err(ApiError { code: Code::Busy, .. }) => {}
-                result => return result,
+        let mut lane =
+            if request.body.len() <= SMALL_BODY_BYTES { Lane::Small } else { Lane::Large };
+        loop {
+            match self.evaluate_in(lane, state, request).await? {
+                Evaluation::Complete(outcome) => return Ok(outcome),
+                Evaluation::NeedsLargeLane => lane = Lane::Large,
             }
         }
-        self.evaluate_in(Lane::Large, state, request).await
     }
 
     async fn evaluate_in(
@@ -144,7 +149,7 @@ impl Evaluator {
         lane: Lane,
         state: &Arc<State>,
         request: &Arc<RegistryRequest>,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Evaluation, ApiError> {
         let turns = if lane == Lane::Small { &self.small_turns } else { &self.large_turn };
         let turn = turns.clone().acquire_owned().await;
         let (state, request, limits) = (state.clone(), request.clone(), self.limits.clone());

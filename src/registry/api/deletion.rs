@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Answer, Plan, answer};
 use crate::record::{Key, Value, VersionKey};
-use crate::state::Version;
+use crate::state::{Deleted, Version};
 use crate::subject::{context_name, context_named};
 use crate::{ApiError, Code};
 
@@ -60,10 +60,13 @@ impl Plan<'_> {
 
 pub(super) fn delete_subject(plan: &mut Plan<'_>) -> Answer {
     let (subject, is_permanent) = (plan.subject(), plan.request.flag("permanent"));
-    let highest =
-        plan.state.latest(&subject, true).ok_or_else(|| ApiError::no_subject(&subject))?;
+    let highest = plan
+        .state
+        .latest(&subject, Deleted::Include)
+        .ok_or_else(|| ApiError::no_subject(&subject))?;
     plan.check_not_read_only(&subject)?;
-    let versions = Vec::from_iter(plan.state.versions_of(&subject, is_permanent));
+    let versions =
+        Vec::from_iter(plan.state.versions_of(&subject, Deleted::include_if(is_permanent)));
     match (is_permanent, versions.iter().all(|it| it.is_deleted)) {
         (true, true) => {
             plan.erase_versions(&versions)?;
@@ -88,13 +91,13 @@ pub(super) fn delete_subject(plan: &mut Plan<'_>) -> Answer {
 
 pub(super) fn delete_version(plan: &mut Plan<'_>) -> Answer {
     let subject = plan.subject();
-    let version @ Version { key, .. } = plan.version_of(&subject, true)?;
+    let version @ Version { key, .. } = plan.version_of(&subject, Deleted::Include)?;
     plan.check_not_read_only(&subject)?;
     let explain = |state| format!("Subject '{subject}' Version {} {state}", key.version);
     match (plan.request.flag("permanent"), version.is_deleted) {
         (true, true) => {
             plan.erase_versions(&[version])?;
-            if plan.state.versions_of(&subject, true).nth(1).is_none() {
+            if plan.state.versions_of(&subject, Deleted::Include).nth(1).is_none() {
                 plan.erase_settings(&subject);
             }
         }

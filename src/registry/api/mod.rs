@@ -19,7 +19,7 @@ use serde_json::json;
 
 use crate::config::Mode;
 use crate::record::{Key, RegistryRecord, Value, VersionKey};
-use crate::state::{HighestIds, State, Version};
+use crate::state::{Deleted, HighestIds, State, Version};
 use crate::subject::{context_of, qualify};
 use crate::{ApiError, Code, RegistryRequest};
 use RouteKind::{Change, Constant, Lookup, Query, Registration};
@@ -133,6 +133,13 @@ pub struct Outcome {
     pub records: Vec<RegistryRecord>,
 }
 
+/// How an evaluation has ended, unless it has refused the request.
+pub enum Evaluation {
+    Complete(Outcome),
+    /// The small lane has given up. The large one never says this.
+    NeedsLargeLane,
+}
+
 /// The work on one request.
 struct Plan<'a> {
     state: &'a State,
@@ -150,15 +157,19 @@ pub fn evaluate(
     request: &RegistryRequest,
     limits: &Limits,
     lane: Lane,
-) -> Result<Outcome, ApiError> {
+) -> Result<Evaluation, ApiError> {
     let (records, parsed_bytes, shortage) = Default::default();
     let mut plan = Plan { state, request, limits, lane, records, parsed_bytes, shortage };
     let answer = (request.route.handler)(&mut plan);
-    let body = plan.shortage.take().map_or(answer, Err)?;
+    let body = match plan.shortage.take() {
+        None => answer?,
+        Some(_) if lane == Lane::Small => return Ok(Evaluation::NeedsLargeLane),
+        Some(error) => return Err(error),
+    };
     if !plan.records.is_empty() {
         plan.prepend_repairs();
     }
-    Ok(Outcome { body, records: plan.records })
+    Ok(Evaluation::Complete(Outcome { body, records: plan.records }))
 }
 
 impl<'a> Plan<'a> {
@@ -173,10 +184,12 @@ impl<'a> Plan<'a> {
         let changed = planned
             .iter()
             .filter_map(|it| if let Key::Schema(key) = &it.key { Some(key) } else { None });
-        let moved = changed.chain(state.skipped.keys()).filter_map(|key| state.version(key, true));
+        let moved = changed
+            .chain(state.skipped.keys())
+            .filter_map(|key| state.version(key, Deleted::Include));
         let moved_ids = BTreeSet::from_iter(moved.map(|it| (it.context(), it.id)));
         for (key, id) in &state.skipped {
-            match state.version(key, true) {
+            match state.version(key, Deleted::Include) {
                 Some(own) => self.write(Key::Schema(key.clone()), own.to_value(own.is_deleted)),
                 None if moved_ids.contains(&(context_of(&key.subject), *id)) => {
                     self.erase(&Key::Schema(key.clone()))
@@ -232,11 +245,10 @@ impl<'a> Plan<'a> {
         })
     }
 
-    fn version_of(&self, subject: &str, with_deleted: bool) -> Result<&'a Version, ApiError> {
+    fn version_of(&self, subject: &str, deleted: Deleted) -> Result<&'a Version, ApiError> {
         let version = self.version_number()?;
-        self.state.latest(subject, with_deleted).ok_or_else(|| ApiError::no_subject(subject))?;
-        let found =
-            self.state.version(&VersionKey { subject: subject.into(), version }, with_deleted);
+        self.state.latest(subject, deleted).ok_or_else(|| ApiError::no_subject(subject))?;
+        let found = self.state.version(&VersionKey { subject: subject.into(), version }, deleted);
         found.ok_or_else(|| Code::VersionNotFound.with(format!("Version {version} not found.")))
     }
 

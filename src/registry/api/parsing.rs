@@ -3,7 +3,7 @@
 use super::{Lane, Plan};
 use crate::content::{Content, Reference};
 use crate::imports::collect_imports;
-use crate::state::Version;
+use crate::state::{Deleted, Version};
 use crate::{ApiError, Code};
 use ottla_schema::{Origin, Schema};
 
@@ -41,12 +41,13 @@ impl<'a> Plan<'a> {
     fn charge(&self, bytes: usize) -> Result<(), ApiError> {
         let total = self.parsed_bytes.get() + bytes;
         self.parsed_bytes.set(total);
-        if self.lane == Lane::Small && total > SMALL_PARSED_BYTES {
-            Err(Code::Busy.with("The request needs the large lane"))
-        } else if total > PARSED_BYTES_MAX {
-            Err(Code::TooLarge.with(format!(
-                "The request compares over {PARSED_BYTES_MAX} bytes; delete old versions"
-            )))
+        let bytes_max = match self.lane {
+            Lane::Small => SMALL_PARSED_BYTES,
+            Lane::Large => PARSED_BYTES_MAX,
+        };
+        if total > bytes_max {
+            Err(Code::TooLarge
+                .with(format!("The request compares over {bytes_max} bytes; delete old versions")))
         } else if self.lane == Lane::Large
             && self.limits.headroom.is_critical_with((bytes * MEMORY_FACTOR) as u64)
         {
@@ -65,7 +66,7 @@ impl<'a> Plan<'a> {
         origin: Origin,
     ) -> Result<&'a Version, ApiError> {
         let key = reference.target(context);
-        self.state.version(&key, origin == Origin::Stored).ok_or_else(|| {
+        self.state.version(&key, Deleted::include_if(origin == Origin::Stored)).ok_or_else(|| {
             ApiError::invalid_schema(format!(
                 "No schema reference found for subject \"{}\" and version {}",
                 key.subject, key.version

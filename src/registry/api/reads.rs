@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{Answer, Plan, answer};
 use crate::content::Content;
 use crate::record::to_json;
-use crate::state::Version;
+use crate::state::{Deleted, Version};
 use crate::subject::{ANY_CONTEXT, context_name, context_of, has_prefix};
 use crate::{ApiError, Code};
 
@@ -90,12 +90,17 @@ impl<'a> Plan<'a> {
         Ok(body.into())
     }
 
-    fn with_deleted(&self) -> bool {
-        ["deleted", "deletedOnly", "deletedAsNegative"].into_iter().any(|it| self.request.flag(it))
+    fn deleted(&self) -> Deleted {
+        let flags = ["deleted", "deletedOnly", "deletedAsNegative"];
+        Deleted::include_if(flags.into_iter().any(|it| self.request.flag(it)))
     }
 
     fn is_listed(&self, version: &Version) -> bool {
-        if version.is_deleted { self.with_deleted() } else { !self.request.flag("deletedOnly") }
+        if version.is_deleted {
+            self.deleted() == Deleted::Include
+        } else {
+            !self.request.flag("deletedOnly")
+        }
     }
 
     /// The versions whose subjects have the request's `subjectPrefix`.
@@ -132,10 +137,10 @@ impl<'a> Plan<'a> {
         guid.into_iter().flat_map(|guid| state.with_guid(guid, None))
     }
 
-    fn named_version(&self, with_deleted: bool) -> Result<&'a Version, ApiError> {
+    fn named_version(&self, deleted: Deleted) -> Result<&'a Version, ApiError> {
         let mut subjects = self.subject_and_namesakes();
-        let found = subjects.find_map(|subject| self.version_of(&subject, with_deleted).ok());
-        found.map_or_else(|| self.version_of(&self.subject(), with_deleted), Ok)
+        let found = subjects.find_map(|subject| self.version_of(&subject, deleted).ok());
+        found.map_or_else(|| self.version_of(&self.subject(), deleted), Ok)
     }
 
     fn bare_text(&self, version: &Version) -> Answer {
@@ -192,10 +197,9 @@ pub(super) fn subjects(plan: &mut Plan<'_>) -> Answer {
 
 pub(super) fn version_numbers(plan: &mut Plan<'_>) -> Answer {
     let subject = plan.subject();
-    plan.state
-        .latest(&subject, plan.with_deleted())
-        .ok_or_else(|| ApiError::no_subject(&subject))?;
-    let versions = plan.state.versions_of(&subject, true).filter(|it| plan.is_listed(it));
+    plan.state.latest(&subject, plan.deleted()).ok_or_else(|| ApiError::no_subject(&subject))?;
+    let versions =
+        plan.state.versions_of(&subject, Deleted::Include).filter(|it| plan.is_listed(it));
     plan.list(versions.map(|it| match it.is_deleted && plan.request.flag("deletedAsNegative") {
         true => it.key.version.saturating_neg(),
         false => it.key.version,
@@ -203,24 +207,22 @@ pub(super) fn version_numbers(plan: &mut Plan<'_>) -> Answer {
 }
 
 pub(super) fn version(plan: &mut Plan<'_>) -> Answer {
-    answer(&plan.view(plan.named_version(plan.with_deleted())?)?)
+    answer(&plan.view(plan.named_version(plan.deleted())?)?)
 }
 
 pub(super) fn text_of_version(plan: &mut Plan<'_>) -> Answer {
-    plan.bare_text(plan.named_version(plan.with_deleted())?)
+    plan.bare_text(plan.named_version(plan.deleted())?)
 }
 
 pub(super) fn referrers(plan: &mut Plan<'_>) -> Answer {
-    let referrers = plan.state.referrers(&plan.named_version(true)?.key);
+    let referrers = plan.state.referrers(&plan.named_version(Deleted::Include)?.key);
     plan.list(BTreeSet::from_iter(referrers.filter(|it| plan.is_listed(it)).map(|it| it.id)))
 }
 
 pub(super) fn version_with_metadata(plan: &mut Plan<'_>) -> Answer {
     let (subject, request) = (plan.subject(), plan.request);
-    plan.state
-        .latest(&subject, plan.with_deleted())
-        .ok_or_else(|| ApiError::no_subject(&subject))?;
-    let found = plan.state.versions_of(&subject, plan.with_deleted()).rfind(|version| {
+    plan.state.latest(&subject, plan.deleted()).ok_or_else(|| ApiError::no_subject(&subject))?;
+    let found = plan.state.versions_of(&subject, plan.deleted()).rfind(|version| {
         let mut wanted = request.parameters("key").zip(request.parameters("value"));
         wanted.all(|(name, value)| version.content().property(name) == Some(value))
     });

@@ -11,7 +11,7 @@ use super::{Answer, Plan, answer};
 use crate::config::{Config, Mode};
 use crate::content::{Content, Metadata, Number, Reference, StoredSchema, VERSION_PROPERTY};
 use crate::record::{Key, Value, VersionKey};
-use crate::state::Version;
+use crate::state::{Deleted, Version};
 use crate::subject::{check_subject, context_of};
 use crate::{ApiError, Code};
 use ottla_base::common::quoted;
@@ -38,8 +38,33 @@ struct Candidate {
     defect: Option<ApiError>,
     common_form: OnceCell<Option<CommonForm>>,
     id: Option<i32>,
-    /// 0 if none was asked for, and -1 for a new version unless the latest is this schema.
-    version: i32,
+    version: WantedVersion,
+}
+
+/// The version that a registration asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WantedVersion {
+    Any,
+    /// A new version, unless the latest is this schema.
+    Next,
+    Exactly(i32),
+}
+
+impl WantedVersion {
+    fn new(number: Option<i32>) -> Self {
+        match number {
+            None | Some(0) => Self::Any,
+            Some(..0) => Self::Next,
+            Some(number) => Self::Exactly(number),
+        }
+    }
+
+    fn allows(self, number: i32) -> bool {
+        match self {
+            Self::Any | Self::Next => true,
+            Self::Exactly(wanted) => wanted == number,
+        }
+    }
 }
 
 impl SchemaParams {
@@ -89,11 +114,9 @@ fn common_form(schema: &Schema, content: &Content) -> Option<CommonForm> {
 impl Candidate {
     fn new(plan: &Plan<'_>, subject: String) -> Result<Self, ApiError> {
         let params: SchemaParams = plan.request.json()?;
-        let (id, version) = (
-            params.id.map(|it| it.0).filter(|id| *id >= 0),
-            params.version.map_or(0, |it| it.0.max(-1)),
-        );
-        let mut content = params.into_content(plan.state.latest(&subject, false))?;
+        let id = params.id.map(|it| it.0).filter(|id| *id >= 0);
+        let version = WantedVersion::new(params.version.map(|it| it.0));
+        let mut content = params.into_content(plan.state.latest(&subject, Deleted::Exclude))?;
         // Each member was checked when it was stored.
         let config = Config::deserialize(&plan.state.config(&subject)).unwrap_or_default();
         let (context, is_import) =
@@ -133,7 +156,7 @@ impl Candidate {
 
     /// Gives it the latest version's metadata unless it has its own, and that of the config.
     fn inherit_metadata(&mut self, plan: &Plan<'_>) {
-        let latest = plan.state.latest(&self.subject, false);
+        let latest = plan.state.latest(&self.subject, Deleted::Exclude);
         let inherited = latest.and_then(|it| it.content().metadata.as_deref());
         self.content.metadata = Metadata::merge([
             self.config.default_metadata.as_ref(),
@@ -182,14 +205,13 @@ impl Candidate {
     }
 
     /// The latest version of the subject that is this schema.
-    fn find<'a>(&self, plan: &Plan<'a>, with_deleted: bool) -> Option<&'a Version> {
-        let count = if self.version == -1 { 1 } else { usize::MAX };
+    fn find<'a>(&self, plan: &Plan<'a>, deleted: Deleted) -> Option<&'a Version> {
+        let count = if self.version == WantedVersion::Next { 1 } else { usize::MAX };
         let versions = || {
-            let latest_first =
-                plan.state.versions_of(&self.subject, with_deleted).rev().take(count);
+            let latest_first = plan.state.versions_of(&self.subject, deleted).rev().take(count);
             latest_first
                 .filter(|it| self.id.is_none_or(|id| id == it.id))
-                .filter(|it| self.version <= 0 || self.version == it.key.version)
+                .filter(|it| self.version.allows(it.key.version))
         };
         let exact = versions().find(|it| *it.content() == self.content);
         exact.or_else(|| {
@@ -249,14 +271,14 @@ impl Candidate {
         let Self { subject, content, .. } = self;
         self.defect.clone().map_or(Ok(()), Err)?;
         let messages =
-            self.incompatibilities(plan, plan.state.versions_of(subject, false).rev())?;
+            self.incompatibilities(plan, plan.state.versions_of(subject, Deleted::Exclude).rev())?;
         if !messages.is_empty() {
             return Err(Code::IncompatibleSchema.with(format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
                 messages.join(", ")
             )));
         }
-        if self.version > 0 && self.version != next_version {
+        if !self.version.allows(next_version) {
             return Err(ApiError::invalid_schema("Version is not one more than previous version"));
         }
         let context = context_of(subject);
@@ -284,17 +306,22 @@ pub(super) fn register(plan: &mut Plan<'_>) -> Answer {
     let Config { default_metadata, override_metadata, .. } = &candidate.config;
     let is_complete =
         candidate.id.is_some() || default_metadata.is_none() && override_metadata.is_none();
-    if is_complete && let Some(version) = candidate.find(plan, false) {
+    if is_complete && let Some(version) = candidate.find(plan, Deleted::Exclude) {
         return receipt(plan, version);
     }
-    let highest = plan.state.latest(&candidate.subject, true).map_or(0, |it| it.key.version.max(0));
+    let highest = plan
+        .state
+        .latest(&candidate.subject, Deleted::Include)
+        .map_or(0, |it| it.key.version.max(0));
     let next_version = successor(highest, "version")?;
     if candidate.id.is_none() {
         candidate.inherit_metadata(plan);
-        if let Some(version) = candidate.find(plan, false) {
+        if let Some(version) = candidate.find(plan, Deleted::Exclude) {
             return receipt(plan, version);
         }
-        if candidate.version != 0 || candidate.content.property(VERSION_PROPERTY).is_some() {
+        if candidate.version != WantedVersion::Any
+            || candidate.content.property(VERSION_PROPERTY).is_some()
+        {
             let metadata = candidate.content.metadata.get_or_insert_default();
             metadata.properties.insert(VERSION_PROPERTY.to_owned(), next_version.to_string());
         }
@@ -304,7 +331,10 @@ pub(super) fn register(plan: &mut Plan<'_>) -> Answer {
     let Candidate { subject, version, content, .. } = candidate;
     let key = VersionKey {
         subject: subject.into(),
-        version: if version > 0 { version } else { next_version },
+        version: match version {
+            WantedVersion::Any | WantedVersion::Next => next_version,
+            WantedVersion::Exactly(number) => number,
+        },
     };
     let version =
         Version { key, id, schema: StoredSchema::new(content), is_deleted: false, timestamp_ms: 0 };
@@ -321,7 +351,7 @@ fn add_version(plan: &mut Plan<'_>, version: &Version) -> Result<(), ApiError> {
         );
     }
     // Confluent lets an import replace a version, whose id may then be lost.
-    if let Some(other) = state.version(key, true).filter(|other| other.id != *id) {
+    if let Some(other) = state.version(key, Deleted::Include).filter(|other| other.id != *id) {
         let reason =
             format!("Version {} has the id {}; delete it permanently first", key.version, other.id);
         return Err(Code::NotPermitted.with(reason));
@@ -332,7 +362,9 @@ fn add_version(plan: &mut Plan<'_>, version: &Version) -> Result<(), ApiError> {
         plan.write(context, Value::Empty);
     }
     plan.write(Key::Schema(key.clone()), version.to_value(false));
-    for old in state.versions_of(&key.subject, true).filter(|it| it.is_deleted && it.id == *id) {
+    for old in
+        state.versions_of(&key.subject, Deleted::Include).filter(|it| it.is_deleted && it.id == *id)
+    {
         if old.key < *key && state.referrers(&old.key).next().is_none() {
             plan.erase(&Key::Schema(old.key.clone()));
         }
@@ -345,17 +377,18 @@ fn receipt(plan: &Plan<'_>, version: &Version) -> Answer {
 }
 
 pub(super) fn look_up(plan: &mut Plan<'_>) -> Answer {
-    let (own, with_deleted) = (plan.subject(), plan.request.flag("deleted"));
+    let own = plan.subject();
+    let deleted = Deleted::include_if(plan.request.flag("deleted"));
     let mut error = ApiError::no_subject(&own);
     for subject in
-        plan.subject_and_namesakes().filter(|it| plan.state.latest(it, with_deleted).is_some())
+        plan.subject_and_namesakes().filter(|it| plan.state.latest(it, deleted).is_some())
     {
         let is_own = subject == own;
         let found = Candidate::new(plan, subject).and_then(|candidate| {
-            let mut candidate = Candidate { id: None, version: 0, ..candidate };
-            let found = candidate.find(plan, with_deleted).or_else(|| {
+            let mut candidate = Candidate { id: None, version: WantedVersion::Any, ..candidate };
+            let found = candidate.find(plan, deleted).or_else(|| {
                 candidate.inherit_metadata(plan);
-                candidate.find(plan, with_deleted)
+                candidate.find(plan, deleted)
             });
             found.ok_or_else(ApiError::no_schema)
         });
@@ -371,11 +404,12 @@ pub(super) fn look_up(plan: &mut Plan<'_>) -> Answer {
 pub(super) fn test_compatibility(plan: &mut Plan<'_>) -> Answer {
     let subject = plan.subject();
     let versions = if plan.request.item.is_empty() {
-        Vec::from_iter(plan.state.versions_of(&subject, false).rev())
+        Vec::from_iter(plan.state.versions_of(&subject, Deleted::Exclude).rev())
     } else {
         let version = plan.version_number()?;
-        let found =
-            plan.state.version(&VersionKey { subject: subject.as_str().into(), version }, false);
+        let found = plan
+            .state
+            .version(&VersionKey { subject: subject.as_str().into(), version }, Deleted::Exclude);
         if found.is_none() && version != -1 {
             return Err(Code::VersionNotFound.with(format!("Version {version} not found.")));
         }
