@@ -18,8 +18,6 @@ use ottla_net::{
 use ottla_protocol::messages::OttlaConsoleRequest;
 use ottla_security::{ClientIdentity, Session};
 
-pub const CONSOLE_CLIENT_ID: &str = "ottla-console";
-
 /// The message of an OttlaConsole request, which is sent as JSON.
 #[derive(Serialize, Deserialize)]
 pub struct QueryMessage {

@@ -91,7 +91,7 @@ use ottla_security::quota::ClientQuotas;
 use role::Role;
 
 pub(crate) use auto_create::AutoCreations;
-pub use console::{CONSOLE_CLIENT_ID, QueryMessage};
+pub use console::QueryMessage;
 pub use controller_apis::ControllerApis;
 pub use controller_dispatch::ControllerDispatcher;
 pub use dispatch::Dispatcher;

@@ -18,7 +18,7 @@ use ottla_base::machine::Journal;
 use ottla_config::SecurityProtocol;
 use ottla_controller::FenceBrokerParams;
 use ottla_metadata::{BrokerRegistration, Publisher};
-use ottla_net::{PeerConnector, PeerPool};
+use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
 use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_quorum::ProcessWatch;
 
@@ -84,7 +84,7 @@ async fn watch(
     let Route { address, connector, can_log_in } = route;
     let clock = &connector.env().clock;
     let mut leadership = controller.quorum.leadership();
-    let pool = PeerPool::new(&connector, "ottla-watch", 1);
+    let pool = PeerPool::new(&connector, PeerPurpose::Watch, 1);
     let greeting = can_log_in.then(ApiVersionsRequest::default);
     let hold = || async {
         let held = pool.hold(&address, greeting.as_ref(), 0).await;

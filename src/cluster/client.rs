@@ -14,7 +14,7 @@ use ottla_base::env::{Clock, Instant};
 use ottla_base::machine::{Journal, NotReadyError, SubmitError};
 use ottla_controller::{ControllerError, ControllerHandle};
 use ottla_metadata::{ConfigResourceType, Image, Publisher};
-use ottla_net::{FORWARDING_CLIENT_ID, PeerConnector, PeerError, PeerPool};
+use ottla_net::{PeerConnector, PeerError, PeerPool, PeerPurpose};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::describe_quorum_response::PartitionData;
 use ottla_protocol::messages::incremental_alter_configs_request::{
@@ -125,10 +125,10 @@ impl ControllerClient {
             leader,
             local,
             stall: MetadataStall::default(),
-            own_requests: PeerPool::new(connector, "ottla-node", OWN_CONNECTIONS_MAX),
+            own_requests: PeerPool::new(connector, PeerPurpose::Node, OWN_CONNECTIONS_MAX),
             forwarded_requests: PeerPool::new(
                 connector,
-                FORWARDING_CLIENT_ID,
+                PeerPurpose::Forwarding,
                 FORWARDING_CONNECTIONS_MAX,
             ),
         }))

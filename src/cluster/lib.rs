@@ -68,3 +68,17 @@ fn describe_code(code: ErrorCode) -> String {
         _ => code.name().to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::telemetry::loggers::{Loggers, module_filter};
+
+    #[test]
+    fn the_logger_of_this_crate_is_ottla_cluster() {
+        assert!(Loggers::detached("info").levels().contains_key("ottla::cluster"));
+        for (logger, is_shown) in [("ottla::cluster", true), ("ottla::broker", false)] {
+            let filter = module_filter(&format!("info,{logger}=debug").parse().unwrap());
+            assert_eq!(filter.would_enable(module_path!(), &tracing::Level::DEBUG), is_shown);
+        }
+    }
+}

@@ -15,7 +15,7 @@ use ottla_base::common::{BrokerId, Offset, RetryBackoff};
 use ottla_base::env::{Env, Instant};
 use ottla_base::machine::CommitSink;
 use ottla_metadata::{Endpoint, METADATA_TOPIC, METADATA_TOPIC_ID, Publisher};
-use ottla_net::{PeerConnector, PeerError, PeerPool};
+use ottla_net::{PeerConnector, PeerError, PeerPool, PeerPurpose};
 use ottla_protocol::batch;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
@@ -27,7 +27,6 @@ use ottla_protocol::text::wire_str;
 use ottla_protocol::wire::ResponseRecords;
 use ottla_quorum::{QuorumLeader, decode_batches, decode_checkpoint};
 
-const CLIENT_ID: &str = "ottla-observer";
 const FETCH_VERSION: i16 = 17;
 const FETCH_BYTES_MAX: i32 = 1 << 20;
 /// How long the leader holds a Fetch while nothing is committed.
@@ -66,7 +65,7 @@ fn check_code(code: i16) -> Result<(), ObserverError> {
 /// Asks the controllers at `contacts` in turn for the cluster's id, until one knows it.
 pub async fn discover_cluster_id(connector: &PeerConnector, contacts: &[String]) -> String {
     let env = connector.env();
-    let pool = PeerPool::new(connector, CLIENT_ID, 1);
+    let pool = PeerPool::new(connector, PeerPurpose::Observer, 1);
     let request = DescribeClusterRequest::default().with_endpoint_type(endpoint_type::CONTROLLERS);
     let mut backoff = RetryBackoff::default();
     let mut warn_at = env.clock.deadline_in(WARNING_INTERVAL);
@@ -128,7 +127,7 @@ impl MetadataObserver {
             cluster_id,
             contacts,
             publisher,
-            pool: PeerPool::new(connector, CLIENT_ID, 1),
+            pool: PeerPool::new(connector, PeerPurpose::Observer, 1),
             leader: watch::Sender::default(),
             is_foreign: watch::Sender::new(false),
             timeout: TIMEOUT_MIN,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::NO_CLUSTER_ACTION;
 use ottla_base::env::Instant;
-use ottla_net::{PeerConnector, PeerError, PeerPool};
+use ottla_net::{PeerConnector, PeerError, PeerPool, PeerPurpose};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{OttlaQuorumRequest, OttlaQuorumResponse};
 use ottla_quorum::{ConnectionEnd, QuorumTransport, TransportFuture};
@@ -19,7 +19,7 @@ pub struct RaftTransport(PeerPool);
 
 impl RaftTransport {
     pub fn new(connector: &PeerConnector) -> Self {
-        Self(PeerPool::new(connector, "ottla-quorum", CONNECTIONS_MAX))
+        Self(PeerPool::new(connector, PeerPurpose::Quorum, CONNECTIONS_MAX))
     }
 
     fn read_answer(&self, address: &str, response: OttlaQuorumResponse) -> io::Result<Bytes> {

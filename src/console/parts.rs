@@ -12,10 +12,22 @@ pub enum Severity {
     Note,
 }
 
+/// Marks the findings that a page treats differently from the others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum FindingKind {
+    #[default]
+    Ordinary,
+    /// A member commits nothing, and the cause is a guess.
+    Stall,
+}
+
 /// Something that the broker has found out, in plain sentences.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub severity: Severity,
+    /// The findings that brokers send each other are all ordinary.
+    #[serde(skip)]
+    pub kind: FindingKind,
     pub fact: String,
     /// What to do about it.
     pub advice: String,
@@ -25,7 +37,13 @@ pub struct Finding {
 
 impl Severity {
     pub fn finding(self, fact: impl Into<String>, advice: impl Into<String>) -> Finding {
-        Finding { severity: self, fact: fact.into(), advice: advice.into(), link: String::new() }
+        Finding {
+            severity: self,
+            kind: FindingKind::Ordinary,
+            fact: fact.into(),
+            advice: advice.into(),
+            link: String::new(),
+        }
     }
 
     pub fn name(self) -> &'static str {

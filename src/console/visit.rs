@@ -14,9 +14,9 @@ use crate::node::{Query, QueryRoute};
 use crate::page::PageResult;
 use crate::{ConsoleNode, Frame, PageError, Params};
 use ottla_base::common::{BrokerId, quoted};
-use ottla_broker::{Broker, CONSOLE_CLIENT_ID, QueryMessage};
+use ottla_broker::{Broker, QueryMessage};
 use ottla_metadata::{Image, SCHEMAS_TOPIC};
-use ottla_net::Reply;
+use ottla_net::{PeerPurpose, Reply};
 use ottla_protocol::messages::OttlaConsoleRequest;
 use ottla_protocol::peer::{PeerRequest, read_response, write_request};
 use ottla_protocol::wire::ResponseChunk;
@@ -154,7 +154,7 @@ impl Visit {
         version: i16,
     ) -> PageResult<R::Response> {
         let mut frame = BytesMut::new();
-        write_request(request, version, 0, CONSOLE_CLIENT_ID, &mut frame)
+        write_request(request, version, 0, PeerPurpose::Console.client_id(), &mut frame)
             .map_err(PageError::invalid)?;
         let response = self.ask(id, &KafkaRequest(frame.into()))?;
         Ok(read_response::<R>(response.into(), version).map_err(PageError::unavailable)?.1)

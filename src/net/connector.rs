@@ -117,7 +117,7 @@ impl PeerConnector {
         self,
         stream: Stream,
         address: String,
-        client_id: Arc<str>,
+        client_id: &'static str,
     ) -> Result<PeerConnection, PeerError> {
         let mut connection = PeerConnection::new(stream);
         let Some(security) = &self.security else { return Ok(connection) };
@@ -128,7 +128,7 @@ impl PeerConnector {
         }
         if let Some(login) = &security.login {
             let started = self.env.clock.now();
-            let lifetime_ms = authenticate(&mut connection, login, &client_id).await;
+            let lifetime_ms = authenticate(&mut connection, login, client_id).await;
             let lifetime_ms = lifetime_ms.map_err(|reason| {
                 self.fail(&address, format!("SASL {}: {reason}", login.mechanism().name()))
             })?;

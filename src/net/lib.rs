@@ -11,6 +11,7 @@
 //! - `response_queue.rs` writes responses, and sends records straight from their files.
 //! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
 //!   `connector.rs` encrypts them and logs in, and `lockout.rs` notices when they are denied.
+//!   `purpose.rs` has their client ids.
 //! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
 //!   and log lines. `observer.rs` lets the service follow a connection.
 //!
@@ -41,6 +42,7 @@ mod memory;
 mod observer;
 mod peers;
 mod pending_logins;
+mod purpose;
 mod response_queue;
 mod sasl;
 mod tls;
@@ -67,13 +69,14 @@ pub use events::WarningRateLimits;
 pub use handshake_workers::HandshakeWorkers;
 pub use limits::{
     ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
-    FORWARDING_CLIENT_ID, is_node_client_id,
+    is_node_client_id,
 };
 pub use listener::{Acceptor, ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use observer::{ConnectionFailure, ConnectionObserver};
 pub use peers::{PeerError, PeerPool};
 pub use pending_logins::PendingLogins;
+pub use purpose::PeerPurpose;
 pub use sasl::SaslSettings;
 pub use validation::{ValidatedRequest, validate_frame};
 

@@ -31,8 +31,6 @@ const BROKER_RESERVE_PER_NODE: usize = 14;
 const EVICTION_WAIT: Duration = Duration::from_millis(100);
 /// The client id of every request from one node to another starts with this.
 const NODE_CLIENT_ID_PREFIX: &str = "ottla-";
-/// The client id of the requests that a node sends because a client has asked it something.
-pub const FORWARDING_CLIENT_ID: &str = "ottla-forwarding";
 
 /// Whether a request claims to come from another node.
 pub fn is_node_client_id(client_id: &str) -> bool {

@@ -7,7 +7,9 @@ use ottla_security::Session;
 /// Why the broker ends a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionFailure {
-    /// The TLS handshake or the SASL login has failed.
+    /// TLS has failed before the login was complete.
+    Tls,
+    /// The SASL login has failed, or a certificate names no user.
     Login,
     Limit,
     Idleness,

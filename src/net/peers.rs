@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::PeerConnector;
+use super::{PeerConnector, PeerPurpose};
 use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant, Stream};
 use ottla_protocol::peer::{PeerRequest, read_response, write_request};
@@ -61,7 +61,7 @@ pub enum PeerError {
 pub struct PeerPool {
     connector: PeerConnector,
     clock: Clock,
-    client_id: Arc<str>,
+    client_id: &'static str,
     connections_max: usize,
     destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
 }
@@ -104,11 +104,11 @@ pub(super) struct PeerConnection {
 
 impl PeerPool {
     /// `connections_max` applies to each address. Further requests wait for their turn.
-    pub fn new(connector: &PeerConnector, client_id: &str, connections_max: usize) -> Self {
+    pub fn new(connector: &PeerConnector, purpose: PeerPurpose, connections_max: usize) -> Self {
         Self {
             connector: connector.clone(),
             clock: connector.env().clock.clone(),
-            client_id: client_id.into(),
+            client_id: purpose.client_id(),
             connections_max,
             destinations: Mutex::default(),
         }
@@ -134,7 +134,7 @@ impl PeerPool {
                 Some(connection) => connection,
                 None => self.connect(address, &destination).await?,
             };
-            let response = connection.exchange(request, version, &self.client_id).await;
+            let response = connection.exchange(request, version, self.client_id).await;
             let response = response.map_err(|error| self.connector.explain(address, error))?;
             if destination.put_idle(connection) > 1 {
                 self.schedule_trim(&destination);
@@ -155,7 +155,7 @@ impl PeerPool {
             Some(login) => login,
             None => {
                 let (stream, address) = self.connector.open_socket(address).await?;
-                let login = self.connector.clone().log_in(stream, address, self.client_id.clone());
+                let login = self.connector.clone().log_in(stream, address, self.client_id);
                 let expires_at = self.clock.deadline_in(LOGIN_LIFETIME);
                 UnfinishedLogin { progress: Box::pin(login), expires_at }
             }
@@ -181,7 +181,7 @@ impl PeerPool {
         let mut connection = self.connect(address, &self.destination(address)).await?;
         let mut response = None;
         if let Some(greeting) = greeting {
-            let result = connection.exchange(greeting, version, &self.client_id).await;
+            let result = connection.exchange(greeting, version, self.client_id).await;
             response = Some(result.map_err(|error| self.connector.explain(address, error))?);
         }
         // A peer sends nothing unasked, so the read returns only at the end.

@@ -16,7 +16,11 @@ impl Fixture {
     fn new() -> Self {
         let env = Env::simulated(0);
         let listener = env.net.bind(ADDRESS.parse().unwrap()).unwrap().listen().unwrap();
-        Self { pool: PeerPool::new(&PeerConnector::plaintext(&env), "test", 2), env, listener }
+        Self {
+            pool: PeerPool::new(&PeerConnector::plaintext(&env), PeerPurpose::Test, 2),
+            env,
+            listener,
+        }
     }
 
     fn deadline(&self) -> Instant {

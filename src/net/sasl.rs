@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::error_response::write_error_response;
 use super::events::LoginKind;
 use super::validation::{ValidatedRequest, validate_frame};
+use crate::ConnectionFailure;
 use ottla_base::common::quoted;
 use ottla_base::env::{Clock, Instant};
 use ottla_config::BrokerConfig;
@@ -67,6 +68,7 @@ pub enum LoginStep {
 
 /// Why a login has failed. The connection is closed.
 pub struct LoginRejection {
+    pub failure: ConnectionFailure,
     /// The text for the log, in which whatever the client wrote is escaped.
     pub reason: String,
     pub response: Option<Bytes>,
@@ -76,11 +78,16 @@ pub struct LoginRejection {
 
 impl LoginRejection {
     pub fn at_once(reason: String) -> Self {
-        Self { reason, response: None, is_delayed: false }
+        Self { failure: ConnectionFailure::Login, reason, response: None, is_delayed: false }
+    }
+
+    /// `reason` begins with "TLS", by which the consoles of other brokers recognize the failure.
+    pub fn of_tls(reason: String) -> Self {
+        Self { failure: ConnectionFailure::Tls, ..Self::at_once(reason) }
     }
 
     pub fn delayed(reason: String, response: Option<Bytes>) -> Self {
-        Self { reason, response, is_delayed: true }
+        Self { failure: ConnectionFailure::Login, reason, response, is_delayed: true }
     }
 }
 

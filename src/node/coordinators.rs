@@ -17,7 +17,7 @@ use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::share::ShareCoordinator;
 use ottla_coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
-use ottla_net::PeerPool;
+use ottla_net::{PeerPool, PeerPurpose};
 use ottla_protocol::batch::Compression;
 use ottla_registry::Evaluator;
 use ottla_replica::{PartitionJournal, Replicas};
@@ -70,12 +70,13 @@ impl Coordinators {
             replicas: replicas.clone(),
             groups: groups.clone(),
         };
-        let peers = |client_id, connections_max| {
-            let pool = PeerPool::new(&context.security.to_brokers, client_id, connections_max);
+        let peers = |purpose, connections_max| {
+            let pool = PeerPool::new(&context.security.to_brokers, purpose, connections_max);
             BrokerPeers::new(env, config.clone(), controller.applied_metadata.clone(), pool)
         };
-        let marker_channel = MarkerChannel::new(id, markers.clone(), peers("ottla-markers", 1));
-        let txn_peers = peers("ottla-enrollment", ENROLLMENT_CONNECTIONS_MAX);
+        let marker_channel =
+            MarkerChannel::new(id, markers.clone(), peers(PeerPurpose::Markers, 1));
+        let txn_peers = peers(PeerPurpose::Enrollment, ENROLLMENT_CONNECTIONS_MAX);
         let producer_ids = Arc::new(ProducerIdAllocator::new(controller.client.clone(), id));
         let txns = Arc::new(TxnCoordinator::new(
             env.clone(),
@@ -85,7 +86,7 @@ impl Coordinators {
             producer_id_source(producer_ids.clone()),
             Arc::new(marker_channel),
         ));
-        let share_peers = peers("ottla-share-state", SHARE_STATE_CONNECTIONS_MAX);
+        let share_peers = peers(PeerPurpose::ShareState, SHARE_STATE_CONNECTIONS_MAX);
         let persister = share_persister(context, controller, replicas, share_peers);
         let share_persister = Arc::new(persister.clone());
         groups.connect_share_state(Box::new(move |it| Box::pin(persister.clone().call_all(it))));
@@ -93,7 +94,7 @@ impl Coordinators {
         let evaluator = Evaluator::new(env.tasks.clone(), limits);
         Self {
             registry: Registry::new(evaluator, || {
-                peers("ottla-registry", REGISTRY_CONNECTIONS_MAX)
+                peers(PeerPurpose::Registry, REGISTRY_CONNECTIONS_MAX)
             }),
             groups,
             txns,

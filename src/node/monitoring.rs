@@ -7,11 +7,11 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use crate::NodeContext;
-use ottla_broker::{Broker, CONSOLE_CLIENT_ID, QueryMessage};
+use ottla_broker::{Broker, QueryMessage};
 use ottla_cluster::BrokerPeers;
 use ottla_console::ConsoleNode;
 use ottla_lag::{LagMeter, LogsQuery};
-use ottla_net::PeerPool;
+use ottla_net::{PeerPool, PeerPurpose};
 use ottla_security::Authorizer;
 
 /// How many pages and scrapes at once can ask one other broker.
@@ -31,7 +31,8 @@ impl Monitoring {
         broker: &Arc<Broker>,
         authorizer: Option<Arc<dyn Authorizer>>,
     ) -> Arc<Self> {
-        let pool = PeerPool::new(&context.security.to_brokers, CONSOLE_CLIENT_ID, CONNECTIONS_MAX);
+        let pool =
+            PeerPool::new(&context.security.to_brokers, PeerPurpose::Console, CONNECTIONS_MAX);
         let metadata = broker.applied_metadata.clone();
         let peers = Arc::new(BrokerPeers::new(&broker.env, broker.config.clone(), metadata, pool));
         let lag = LagMeter::start(broker, peers.clone());

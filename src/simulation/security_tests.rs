@@ -12,7 +12,7 @@ use ottla_base::common::BrokerId;
 use ottla_base::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Tasks};
 use ottla_base::machine::Record;
 use ottla_metadata::credential_record;
-use ottla_net::{PeerError, PeerPool};
+use ottla_net::{PeerError, PeerPool, PeerPurpose};
 use ottla_node::Node;
 use ottla_node::NodeOptions;
 use ottla_node::testing::NodeSecurity;
@@ -187,7 +187,7 @@ impl TestCluster {
     fn client(&self, stage: Stage, user: &str, password: &str) -> TestClient<'_> {
         let config = stage.options(CLIENT, user, password).config;
         let connector = NodeSecurity::load(&config, &self.env(CLIENT)).unwrap().to_brokers;
-        let pool = PeerPool::new(&connector, "test", 1);
+        let pool = PeerPool::new(&connector, PeerPurpose::Test, 1);
         TestClient { cluster: self, pool, listener: stage.brokers[0] }
     }
 

@@ -1,6 +1,6 @@
 //! Something that went wrong for a client, with the cause that its error code does not tell.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Subject, shorten};
 use crate::error_mapping::replica_code;
@@ -23,6 +23,9 @@ pub struct Failure {
 pub enum FailureKind {
     Code(i16),
     Throttle,
+    /// Release 0.3.0 would refuse a whole report for a kind that it does not know.
+    #[serde(rename(serialize = "Login"))]
+    Tls,
     Login,
     ConnectionLimit,
     Idleness,
@@ -54,6 +57,16 @@ pub enum Cause {
 impl Failure {
     pub(super) fn new(kind: FailureKind, cause: Cause) -> Self {
         Self { kind, subject: None, partition: None, cause }
+    }
+
+    /// Reads another broker's failure, in which only the text tells TLS from a login.
+    pub(super) fn from_report<'de, D: Deserializer<'de>>(report: D) -> Result<Self, D::Error> {
+        let mut failure = Self::deserialize(report)?;
+        let names_tls = matches!(&failure.cause, Cause::Text(text) if text.starts_with("TLS"));
+        if failure.kind == FailureKind::Login && names_tls {
+            failure.kind = FailureKind::Tls;
+        }
+        Ok(failure)
     }
 
     pub(crate) fn of_denial(

@@ -87,6 +87,7 @@ impl ConnectionObserver for ClientObserver {
             // A probe of the port is no client.
             ConnectionFailure::Idleness if !self.member.has_entered() => return,
             ConnectionFailure::Idleness => FailureKind::Idleness,
+            ConnectionFailure::Tls => FailureKind::Tls,
             ConnectionFailure::Login => FailureKind::Login,
             ConnectionFailure::Limit => FailureKind::ConnectionLimit,
             ConnectionFailure::Request => FailureKind::Disconnection,

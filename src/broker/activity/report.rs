@@ -70,6 +70,7 @@ pub enum Subject {
 pub struct ErrorEntry {
     pub api_key: Option<i16>,
     /// The last of them.
+    #[serde(deserialize_with = "Failure::from_report")]
     pub failure: Failure,
     pub count: u64,
     pub first_ms: i64,

@@ -110,6 +110,19 @@ async fn a_watch_is_for_one_client_and_ends_by_itself() {
 }
 
 #[test]
+fn a_tls_failure_travels_as_the_failed_login_that_release_0_3_knows() {
+    let table =
+        [(FailureKind::Tls, "TLS handshake: no certificate"), (FailureKind::Login, "no user")];
+    for (kind, reason) in table {
+        let failure = Failure::new(kind, Cause::Text(reason.to_owned()));
+        let entry = ErrorEntry { api_key: None, failure, count: 1, first_ms: 0, last_ms: 0 };
+        let json = serde_json::to_value(&entry).unwrap();
+        assert_eq!(json["failure"]["kind"], "Login");
+        assert_eq!(serde_json::from_value::<ErrorEntry>(json).unwrap().failure, entry.failure);
+    }
+}
+
+#[test]
 fn a_long_name_is_cut_between_characters() {
     assert_eq!(shorten(&"€".repeat(1000)), "€".repeat(TEXT_BYTES_MAX / 3));
 }

@@ -4,28 +4,17 @@ use super::params::{InvalidParams, RequestMatch};
 use crate::items::{Item, Meaning, request_has};
 use ottla_base::common::quoted;
 use ottla_controller::check_topic_name;
+use ottla_net::PeerPurpose;
 use ottla_protocol::api::{ApiKey, supported_apis};
 use ottla_protocol::header::RequestHeader;
 
 /// The longest string of the protocol.
 const NAME_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The client ids with which nodes call a broker. Their prefix does not suffice here, because the
-/// client in a test of Ottla may well have it too.
-const NODE_CLIENT_IDS: [&str; 8] = [
-    crate::CONSOLE_CLIENT_ID,
-    "ottla-registry",
-    "ottla-enrollment",
-    "ottla-share-state",
-    "ottla-markers",
-    "ottla-replica-fetcher",
-    "ottla-replica-repair",
-    "ottla-watch",
-];
-
-/// Whether another node has sent the request.
+/// Whether another node has sent the request. The prefix of its client id does not suffice here,
+/// because the client in a test of Ottla may well have it too.
 pub fn is_from_node(header: &RequestHeader) -> bool {
-    header.client_id.as_deref().is_some_and(|id| NODE_CLIENT_IDS.contains(&id))
+    header.client_id.as_deref().and_then(PeerPurpose::of_broker_call).is_some()
 }
 
 /// What rules and the journal know of a request.
@@ -129,7 +118,7 @@ fn check_values(fields: &RequestMatch) -> Result<(), String> {
     if let Some(index) = fields.partition.filter(|index| *index < 0) {
         return Err(format!("`partition` is {index}; leave it out to match every partition"));
     }
-    match fields.client_id.as_deref().filter(|id| NODE_CLIENT_IDS.contains(id)) {
+    match fields.client_id.as_deref().filter(|id| PeerPurpose::of_broker_call(id).is_some()) {
         Some(id) => Err(format!("`{id}` is the client id of nodes, whose requests never match")),
         None => Ok(()),
     }
@@ -161,7 +150,9 @@ fn check_fields(key: ApiKey, fields: &RequestMatch) -> Result<(), String> {
         if is_given && !is_kind_of_key && !request_has(key, meaning) {
             return Err(format!("{key} never has a `{field}`"));
         }
-        given.extend(is_given.then_some(field));
+        if is_given {
+            given.push(field);
+        }
     }
     match given[..] {
         [first, second] if has_key => {

@@ -27,7 +27,7 @@ use ottla_config::{BrokerConfig, is_throttled_replica};
 use ottla_metadata::{
     ConfigResourceType, MetadataDelta, PartitionRegistration, Publisher, TopicImage,
 };
-use ottla_net::{PeerConnector, PeerPool};
+use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
 use ottla_replica::{Partition, Replicas};
 
 type PartitionKey = (TopicId, i32);
@@ -194,7 +194,7 @@ impl ReplicaFetchers {
 
     fn start_fetcher(&self, id: FetcherId) -> FetcherHandle {
         let FetcherContext { env, connector, config, publisher, .. } = &*self.context;
-        let pool = PeerPool::new(connector, "ottla-replica-fetcher", 1);
+        let pool = PeerPool::new(connector, PeerPurpose::ReplicaFetcher, 1);
         let peers = BrokerPeers::new(env, config.clone(), publisher.clone(), pool);
         let (commands, receiver) = mpsc::unbounded_channel();
         let lag = Arc::<AtomicI64>::default();

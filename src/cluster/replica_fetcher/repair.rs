@@ -7,7 +7,7 @@ use super::ReplicaFetchers;
 use super::fetcher::FETCH_VERSION;
 use crate::BrokerPeers;
 use ottla_base::common::BrokerId;
-use ottla_net::PeerPool;
+use ottla_net::{PeerPool, PeerPurpose};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 impl ReplicaFetchers {
     pub fn repair_fetcher(&self) -> RepairFetchCallback {
         let context = self.context.clone();
-        let pool = PeerPool::new(&context.connector, "ottla-replica-repair", 1);
+        let pool = PeerPool::new(&context.connector, PeerPurpose::ReplicaRepair, 1);
         let (config, publisher) = (context.config.clone(), context.publisher.clone());
         let peers = Arc::new(BrokerPeers::new(&context.env, config, publisher, pool));
         Box::new(move |fetch| Box::pin(fetch_records(peers.clone(), context.id, fetch)))

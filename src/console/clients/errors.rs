@@ -101,7 +101,7 @@ impl ClientError {
         match self.failure.kind {
             FailureKind::Code(code) => code_name(code),
             FailureKind::Throttle => "throttled",
-            FailureKind::Login if text_of(&self.failure.cause).starts_with("TLS") => "TLS failed",
+            FailureKind::Tls => "TLS failed",
             FailureKind::Login => "login failed",
             _ if text_of(&self.failure.cause).contains(UNEXPECTED_TLS) => "TLS failed",
             FailureKind::ConnectionLimit => "connection refused",
@@ -314,7 +314,7 @@ fn connection_sentences(listener: &str, kind: FailureKind, reason: &str) -> (Str
             format!("It spoke TLS to the listener {listener}, which has no TLS."),
             "Turn TLS off in its security.protocol, or give it the port of a listener with TLS.",
         ),
-        FailureKind::Login if reason.starts_with("TLS") => (
+        FailureKind::Tls => (
             format!(
                 "Its TLS handshake on the listener {listener} failed: {}.",
                 reason.split_once(": ").map_or(reason, |it| it.1)

@@ -2,12 +2,12 @@
 
 use askama::Template;
 
-use super::lag_findings::{self, STALL_ADVICE, TransactionNames, Transactions, deletion_text};
+use super::lag_findings::{self, TransactionNames, Transactions, deletion_text};
 use super::{find_group, member_findings, names_text, ranges_text, restrict, state_tone, troubles};
 use crate::page::PageResult;
 use crate::params::Pager;
-use crate::parts::{Chart, Finding};
-use crate::survey::{GroupSurvey, Survey, ask_leaders};
+use crate::parts::{Chart, Finding, FindingKind};
+use crate::survey::{GroupSurvey, Survey, TypedGroup, ask_leaders};
 use crate::text::{LagText, NumberText};
 use crate::visit::Visit;
 use crate::{Params, clients};
@@ -48,8 +48,9 @@ struct MissingPage<'a> {
 }
 
 pub fn show(visit: &Visit) -> PageResult {
-    let (params, id, found) = (&visit.params, visit.params.get("id"), find_group(visit)?);
-    let Some((coordinator, overview)) = found else {
+    let params = &visit.params;
+    let id = params.get("id");
+    let Some((coordinator, overview)) = find_group(visit)? else {
         let findings = clients::findings_of_group(visit, id, None);
         return Ok(visit.frame.render(404, id, true, &MissingPage { id, findings }));
     };
@@ -58,7 +59,8 @@ pub fn show(visit: &Visit) -> PageResult {
     let mut group = GroupSurvey::new(overview, &logs, now_ms);
     group.follow(&Survey::recent(visit));
     let has_all_topics = restrict(visit, &mut group);
-    let (mut transactions, overview) = (Transactions::of(visit, [&group]), &group.overview);
+    let overview = &group.overview;
+    let mut transactions = Transactions::of(visit, [&group]);
     transactions.names = TransactionNames::of(visit, &group);
     let mut findings = clients::findings_of_group(visit, id, Some(&group));
     // A client's error says more than a guess at why it commits nothing.
@@ -66,14 +68,15 @@ pub fn show(visit: &Visit) -> PageResult {
     findings.extend(group.topics.iter().filter_map(|it| transactions.problem(it)).cloned());
     findings.dedup();
     findings.extend(troubles(&group, &transactions, now_ms));
-    findings.retain(|it| !has_errors || it.advice != STALL_ADVICE);
+    findings.retain(|finding| !has_errors || finding.kind != FindingKind::Stall);
     if has_all_topics {
         findings.extend(member_findings::notes(&group));
     }
     findings.extend(
-        group.topics.iter().flat_map(|it| {
-            lag_findings::notes(it, overview.kind == "share", &transactions, now_ms)
-        }),
+        group
+            .topics
+            .iter()
+            .flat_map(|it| lag_findings::notes(it, overview.group_type(), &transactions, now_ms)),
     );
     findings.sort_by_key(|it| it.severity);
     findings.truncate(FINDINGS_MAX);
@@ -124,7 +127,10 @@ impl GroupPage<'_> {
     }
 
     fn assignment(&self, member: &MemberOverview) -> String {
-        names_text(member.assignment.iter().map(|it| format!("{} ({})", it.0, ranges_text(&it.1))))
+        let topics = member.assignment.iter();
+        names_text(
+            topics.map(|(topic, partitions)| format!("{topic} ({})", ranges_text(partitions))),
+        )
     }
 
     fn client(&self, rebalance: &Rebalance) -> &str {

@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::ranges_text;
 use crate::node::Query;
 use crate::page::PageResult;
-use crate::parts::Finding;
 use crate::parts::Severity::{Fault, Note, Warning};
+use crate::parts::{Finding, FindingKind};
 use crate::survey::GroupSurvey;
 use crate::text::{LagText, NumberText, link};
 use crate::visit::Visit;
 use ottla_base::common::{ProducerId, quoted};
+use ottla_config::GroupType;
 use ottla_coordinator::txn::TxnFilter;
 use ottla_lag::{PartitionLag, TopicLag};
 use ottla_security::{AclOperation, Resource};
@@ -23,7 +24,7 @@ const DELAY_MS: i64 = 10_000;
 const STALL_MS: i64 = 60_000;
 /// A deletion is near within this time, or once a record has waited four fifths of its life.
 const DELETION_NEAR_MS: i64 = 3_600_000;
-pub const STALL_ADVICE: &str = "Unless the member has only just started, it is stuck on a record, too slow or paused, or does not commit. Look at its log.";
+const STALL_ADVICE: &str = "Unless the member has only just started, it is stuck on a record, too slow or paused, or does not commit. Look at its log.";
 
 /// What is known of the transactions that hold groups back.
 #[derive(Default)]
@@ -215,13 +216,14 @@ fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
     let is_stalled =
         |it: &PartitionLag| is_readable(it) && wait_ms(it).min(silence_ms(it)) >= STALL_MS;
     if let Some((first, place)) = select(topic, is_stalled) {
-        return Some(Warning.finding(
+        let finding = Warning.finding(
             format!(
                 "It has committed nothing for {} in {place}, although records wait there.",
                 silence_ms(first).duration_text()
             ),
             STALL_ADVICE,
-        ));
+        );
+        return Some(Finding { kind: FindingKind::Stall, ..finding });
     }
     let lag = topic.lag.filter(|_| topic.partitions.iter().any(|it| is_behind(it, now_ms)))?;
     if !topic.history.is_growing() {
@@ -296,7 +298,7 @@ fn deletion(
 /// What only the group's own page says.
 pub fn notes(
     topic: &TopicLag,
-    is_share: bool,
+    group_type: Option<GroupType>,
     transactions: &Transactions,
     now_ms: i64,
 ) -> Vec<Finding> {
@@ -312,6 +314,7 @@ pub fn notes(
                 .at("cluster"),
         );
     }
+    let is_share = group_type == Some(GroupType::Share);
     if let Some((_, place)) =
         select(topic, |it| !is_share && it.position.offset.is_none() && it.has_records())
     {

@@ -4,9 +4,10 @@ use super::lag_findings::{is_at_end, select};
 use super::names_text;
 use crate::parts::Finding;
 use crate::parts::Severity::{Note, Warning};
-use crate::survey::GroupSurvey;
+use crate::survey::{GroupSurvey, TypedGroup};
 use crate::text::NumberText;
 use ottla_base::common::quoted;
+use ottla_config::GroupType;
 use ottla_coordinator::group::{GroupOverview, Rebalance, RebalanceReason};
 
 /// Older rebalances are only listed.
@@ -111,7 +112,7 @@ fn seems_overdue(group: &GroupSurvey, leave: &Rebalance) -> bool {
 
 /// Classic members assign partitions themselves, from metadata that may be minutes old.
 fn unassigned(group: &GroupSurvey) -> Option<Finding> {
-    let is_settled = group.overview.state == "Stable" && group.overview.kind == "classic";
+    let is_settled = group.overview.state == "Stable" && group.overview.is_classic();
     let mut read = group.topics.iter().filter(|topic| {
         is_settled && topic.partitions.iter().any(|it| it.position.owner.is_some())
     });
@@ -145,7 +146,7 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
             0 => {
                 "The group subscribes to no topic that exists and that it may describe.".to_owned()
             }
-            _ if overview.kind == "share" => {
+            _ if overview.is_share() => {
                 "A share group assigns new partitions within a few heartbeats.".to_owned()
             }
             count if count >= overview.members.len() => {
@@ -170,8 +171,8 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
     }
     notes.extend(unassigned(group));
     if partitions().next().is_some() && partitions().all(is_at_end) {
-        let advice = match overview.kind.as_str() {
-            "share" => {
+        let advice = match overview.group_type() {
+            Some(GroupType::Share) => {
                 "A new share group starts at the end, unless the group's setting share.auto.offset.reset says otherwise. To read older records, reset the offsets."
             }
             _ => {

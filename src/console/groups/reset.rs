@@ -7,7 +7,7 @@ use askama::Template;
 use super::{find_group, may_see_topic, names_text};
 use crate::page::PageResult;
 use crate::params::Pager;
-use crate::survey::ask_leaders;
+use crate::survey::{TypedGroup, ask_leaders};
 use crate::text::{NumberText, link, parse_time_ms, wire};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
@@ -258,7 +258,7 @@ pub fn apply(visit: &Visit) -> PageResult {
             members_text(&group)
         )));
     }
-    let send = if group.kind == "share" { alter_share_offsets } else { commit_offsets };
+    let send = if group.is_share() { alter_share_offsets } else { commit_offsets };
     let codes = send(visit, coordinator, &group.id, &offsets)?;
     let count = codes.iter().filter(|code| **code == 0).count();
     let failure = format!(

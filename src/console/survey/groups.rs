@@ -9,6 +9,7 @@ use crate::node::Query;
 use crate::page::PageResult;
 use crate::parts::Severity;
 use crate::visit::Visit;
+use ottla_config::GroupType;
 use ottla_coordinator::group::GroupOverview;
 use ottla_coordinator::share::{ShareStateParams, StateOperation};
 use ottla_lag::{LogReports, PartitionLag, TopicLag, count_items};
@@ -27,6 +28,26 @@ pub struct GroupsQuery {
 pub struct GroupsAnswer {
     pub groups: Vec<GroupOverview>,
     pub is_complete: bool,
+}
+
+/// An overview has its type by name, which is how brokers send it.
+pub trait TypedGroup {
+    /// `None` for a classic group.
+    fn group_type(&self) -> Option<GroupType>;
+
+    fn is_share(&self) -> bool {
+        self.group_type() == Some(GroupType::Share)
+    }
+
+    fn is_classic(&self) -> bool {
+        self.group_type().is_none()
+    }
+}
+
+impl TypedGroup for GroupOverview {
+    fn group_type(&self) -> Option<GroupType> {
+        GroupType::ALL.into_iter().find(|it| it.name() == self.kind)
+    }
 }
 
 impl Query for GroupsQuery {
@@ -50,7 +71,7 @@ impl Query for GroupsQuery {
 
 fn add_share_offsets(visit: &Visit, groups: &mut [GroupOverview]) -> Option<()> {
     let (image, mut reads, mut targets) = (visit.image(), Vec::new(), Vec::new());
-    for group in groups.iter_mut().filter(|it| it.kind == "share") {
+    for group in groups.iter_mut().filter(|it| it.is_share()) {
         let group_id = std::sync::Arc::<str>::from(group.id.as_str());
         for (name, partitions) in &mut group.topics {
             let Some(topic_id) = image.topics().id(name) else { continue };

@@ -21,7 +21,7 @@ use ottla_lag::{History, Lag, LogReports, LogsAnswer, LogsQuery, PartitionSurvey
 use ottla_metadata::GROUP_TOPIC;
 use ottla_security::{AclOperation, Resource};
 
-pub use groups::{GroupSurvey, GroupsQuery};
+pub use groups::{GroupSurvey, GroupsQuery, TypedGroup};
 pub use sampling::Surveyor;
 
 /// Another broker's [`LogsQuery`] does not come to the console: the crate `lag` answers it.

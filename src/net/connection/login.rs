@@ -17,9 +17,7 @@ use crate::pending_logins::PendingLogin;
 use crate::sasl::{self, FrameRole, LoginRejection, LoginStep, SaslAuthenticator};
 use crate::tls::{self, HandshakeError};
 use crate::validation::ValidatedRequest;
-use crate::{
-    CloseReason, ConnectionFailure, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service,
-};
+use crate::{CloseReason, HandshakeWorkers, Reply, RequestProgress, SaslSettings, Service};
 use ottla_security::Session;
 use ottla_security::sasl::SaslConfigError;
 use ottla_security::tls::ListenerTls;
@@ -65,7 +63,7 @@ impl From<LoginRejection> for LoginError {
 impl From<io::Error> for LoginError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::InvalidData => LoginRejection::at_once(format!("TLS: {error}")).into(),
+            io::ErrorKind::InvalidData => LoginRejection::of_tls(format!("TLS: {error}")).into(),
             _ => Self::Disconnected(error.into()),
         }
     }
@@ -75,7 +73,7 @@ impl From<HandshakeError> for LoginError {
     fn from(error: HandshakeError) -> Self {
         match error {
             HandshakeError::Io(error) => error.into(),
-            _ => LoginRejection::at_once(format!("TLS handshake: {error}")).into(),
+            _ => LoginRejection::of_tls(format!("TLS handshake: {error}")).into(),
         }
     }
 }
@@ -216,7 +214,7 @@ impl<S: Service> Connection<S> {
         let is_first = self.authenticator.is_none();
         context.login_failed(&self.listener.name, self.peer, &rejection.reason, is_first);
         if let Some(observer) = &mut self.observer {
-            observer.note_failure(ConnectionFailure::Login, &rejection.reason);
+            observer.note_failure(rejection.failure, &rejection.reason);
         }
         self.inbound = Default::default();
         if let Some(security) = context.security.as_ref().filter(|_| rejection.is_delayed) {

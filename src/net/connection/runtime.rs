@@ -8,13 +8,13 @@ use tokio::sync::oneshot;
 
 use super::Connection;
 use super::polling::timer_at;
-use crate::{FORWARDING_CLIENT_ID, Service, is_node_client_id};
+use crate::{PeerPurpose, Service, is_node_client_id};
 use ottla_protocol::header::RequestHeader;
 
 /// Whether a request claims to be a node's own, which no client has caused.
 pub(super) fn is_own_request(header: &RequestHeader) -> bool {
     let client_id = header.client_id.as_deref().unwrap_or_default();
-    is_node_client_id(client_id) && client_id != FORWARDING_CLIENT_ID
+    is_node_client_id(client_id) && client_id != PeerPurpose::Forwarding.client_id()
 }
 
 impl<S: Service> Connection<S> {

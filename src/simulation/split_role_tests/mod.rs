@@ -16,7 +16,7 @@ use ottla_base::env::{Clock, Env, Files, Net, Random, SimFiles, SimNetwork, Task
 use ottla_controller::{
     BrokerHeartbeatParams, CreateTopicsParams, NewTopic, UnregisterControllerParams,
 };
-use ottla_net::{PeerConnector, PeerPool};
+use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
 use ottla_node::Node;
 use ottla_protocol::messages::{DescribeClusterRequest, MetadataRequest};
 use ottla_protocol::peer::PeerRequest;
@@ -49,7 +49,11 @@ fn host_env(network: &SimNetwork, clock: &Clock, id: i32) -> Env {
 }
 
 fn client_pool(network: &SimNetwork, clock: &Clock) -> PeerPool {
-    PeerPool::new(&PeerConnector::plaintext(&host_env(network, clock, CLIENT)), "test", 4)
+    PeerPool::new(
+        &PeerConnector::plaintext(&host_env(network, clock, CLIENT)),
+        PeerPurpose::Test,
+        4,
+    )
 }
 
 impl TestCluster {

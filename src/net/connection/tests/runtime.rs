@@ -5,7 +5,7 @@ use std::thread::{self, ThreadId};
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::FORWARDING_CLIENT_ID;
+use crate::PeerPurpose;
 use ottla_security::acl::StandardAuthorizer;
 
 #[derive(Default)]
@@ -57,7 +57,7 @@ fn served_on_control(super_user: &str, client_id: &str) -> Vec<bool> {
 fn only_a_nodes_own_requests_are_served_on_the_control_thread() {
     for (super_user, client_id, is_on_control) in [
         ("User:ANONYMOUS", "ottla-quorum", true),
-        ("User:ANONYMOUS", FORWARDING_CLIENT_ID, false),
+        ("User:ANONYMOUS", PeerPurpose::Forwarding.client_id(), false),
         ("User:ANONYMOUS", "adminclient-1", false),
         ("User:node", "ottla-quorum", false),
     ] {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::secured::{ADDRESS, TestListener};
 use super::*;
-use crate::{PeerConnector, PeerError, PeerPool, PendingLogins, tls};
+use crate::{PeerConnector, PeerError, PeerPool, PeerPurpose, PendingLogins, tls};
 use ottla_base::env::{FileSlice, OpenMode};
 use ottla_protocol::messages::HeartbeatRequest;
 
@@ -69,7 +69,7 @@ async fn a_failed_handshake_with_another_node_is_not_a_refused_connection() {
     let env = &listener.context.env;
     // The certificate is not for this address.
     let keys = listener.context.security.as_ref().unwrap().tls.clone();
-    let pool = PeerPool::new(&PeerConnector::new(env, "APP", keys, None), "test", 1);
+    let pool = PeerPool::new(&PeerConnector::new(env, "APP", keys, None), PeerPurpose::Test, 1);
     let (request, deadline) = (HeartbeatRequest::default(), env.clock.deadline_in(PROBATION));
     assert!(matches!(
         pool.call("10.0.0.1:9092", &request, 0, deadline).await,
@@ -83,7 +83,7 @@ async fn requests_that_are_too_impatient_for_a_handshake_complete_one_together()
     let listener = TestListener::open("SSL", &[]);
     let env = &listener.context.env;
     let keys = listener.context.security.as_ref().unwrap().tls.clone();
-    let pool = PeerPool::new(&PeerConnector::new(env, "APP", keys, None), "test", 1);
+    let pool = PeerPool::new(&PeerConnector::new(env, "APP", keys, None), PeerPurpose::Test, 1);
     let request = HeartbeatRequest::default();
     assert!(pool.call(ADDRESS, &request, 0, env.clock.now()).await.is_err());
     assert!(pool.call(ADDRESS, &request, 0, env.clock.deadline_in(PROBATION)).await.is_ok());
