@@ -73,7 +73,8 @@ impl Runner<'_> {
     fn run_suite(&self, suite: &Suite) -> ReportRow {
         let start = Instant::now();
         println!("--- {}", suite.name());
-        let context = RunContext { tier: suite.description.tier, ..self.context.clone() };
+        let mut context = self.context.clone();
+        context.tier = suite.description.tier;
         let mut row = ReportRow { suite: suite.name().into(), ..ReportRow::default() };
         let tally = match self.options.broker_kind() {
             kind if self.options.self_check => {
