@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::Level;
 
-use crate::cli::{self, Command, ProcessContext, RedpandaPorts, RegistryService};
+use crate::cli::{self, Command, ProcessContext};
 use ottla_base::common::Failure;
 use ottla_base::env::{
     BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
@@ -24,6 +24,7 @@ use ottla_node::{
     ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, NodeOptions, Runtimes,
     SHUTDOWN_GRACE,
 };
+use ottla_vendors::{image, redpanda::RedpandaPorts, registry_service::RegistryService};
 
 /// How long the exiting process waits for its remaining output to be read.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -271,10 +272,10 @@ async fn run_server(
     }
     if lifecycle.mark_running() {
         if is_image {
-            cli::image::publish_addresses(&env.files, &server.addresses(), protocol);
-            stdout.write(cli::image::ready_lines(node_id, is_broker).as_bytes());
+            image::publish_addresses(&env.files, &server.addresses(), protocol);
+            stdout.write(image::ready_lines(node_id, is_broker).as_bytes());
         } else if is_broker {
-            tracing::info!(target: "ottla::node", "{}", cli::image::unfenced_line(node_id));
+            tracing::info!(target: "ottla::node", "{}", image::unfenced_line(node_id));
         }
         if redpanda_ports.is_some() {
             stdout.write(RedpandaPorts::READY_LINES.as_bytes());

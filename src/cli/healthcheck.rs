@@ -37,7 +37,8 @@ const LOGIN_SUMMARY: &str = "healthy: it asks for a login";
 /// responds, and returns a one-line summary. `http://host:port` is a schema registry.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     if let Some(address) = bootstrap.strip_prefix("http://") {
-        return super::registry_service::healthcheck(env, address.trim_end_matches('/')).await;
+        let address = address.trim_end_matches('/');
+        return ottla_vendors::registry_service::healthcheck(env, address).await;
     }
     let (first, others) = bootstrap.split_once(',').unwrap_or((bootstrap, ""));
     let mut result = check_node(env, first).await;
@@ -50,7 +51,7 @@ pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> 
 }
 
 /// Splits off a prefix such as `SASL_SSL://`.
-pub(super) fn split_protocol(entry: &str) -> (Option<SecurityProtocol>, &str) {
+fn split_protocol(entry: &str) -> (Option<SecurityProtocol>, &str) {
     match entry.split_once("://") {
         Some((name, address)) => (SecurityProtocol::from_name(name), address),
         None => (None, entry),

@@ -1,31 +1,21 @@
 //! Turns the command line, the environment and the files that they name into a [`Command`].
 //!
 //! `arguments.rs` declares the arguments, and `server_start.rs` translates those of Kafka's script.
-//! `healthcheck.rs` is `ottla healthcheck`, and `test_call.rs` is `ottla test`. `image.rs` has what
-//! differs in the container image. There, `zookeeper.rs` asks who is at `zookeeper.connect`, which
-//! the settings depend on. `redpanda/` and `registry_service/` stand in for the images of Redpanda and
-//! of Confluent's registry, with the ports of `relay.rs`. `http.rs` is the HTTP client.
+//! `healthcheck.rs` is `ottla healthcheck`, and `test_call.rs` is `ottla test`. What differs in
+//! the container image comes from the crate `vendors`.
 //!
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
 mod arguments;
 mod healthcheck;
-mod http;
-pub mod image;
-mod redpanda;
-mod registry_service;
-mod relay;
 mod server_start;
 mod test_call;
-mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 pub use healthcheck::healthcheck;
-pub use redpanda::RedpandaPorts;
-pub use registry_service::RegistryService;
 pub use test_call::TestCall;
 
 use arguments::{Arguments, Invocation};
@@ -33,6 +23,7 @@ use ottla_base::common::{Failure, Secret};
 use ottla_base::env::{Files, Random};
 use ottla_config::{self as config, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
 use ottla_node::{NodeOptions, TopicList, TopicSpec};
+use ottla_vendors::{image, redpanda, registry_service::RegistryService, zookeeper};
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 
@@ -42,7 +33,7 @@ pub enum Command {
     Run {
         options: Box<NodeOptions>,
         stops_with_stdin: bool,
-        redpanda_ports: Option<RedpandaPorts>,
+        redpanda_ports: Option<redpanda::RedpandaPorts>,
     },
     RegistryService(RegistryService),
     /// Check the broker at this address; see [`healthcheck()`].
@@ -221,5 +212,7 @@ fn initial_topics(
     Ok(by_name.into_values().collect())
 }
 
+#[cfg(test)]
+mod redpanda_tests;
 #[cfg(test)]
 mod tests;

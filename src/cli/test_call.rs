@@ -154,7 +154,7 @@ impl TestCall {
             request =
                 request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(login.expose())));
         }
-        let response = super::http::call(env, address, request, body).await?;
+        let response = ottla_vendors::http::call(env, address, request, body).await?;
         Ok((response.status(), response.into_body()))
     }
 }

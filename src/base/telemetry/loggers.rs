@@ -49,6 +49,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("ottla_storage::segments",        "ottla::storage"),
     ("ottla_storage::startup",         "ottla::storage"),
     ("ottla_storage::writing",         "ottla::storage"),
+    ("ottla_vendors",                  "ottla::cli"),
 ];
 
 static GLOBAL: OnceLock<Loggers> = OnceLock::new();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{DEFAULT_LEVEL, RegistryService};
-use crate::cli::relay::Address;
+use crate::relay::Address;
 use ottla_base::common::Failure;
 use ottla_config::{StartupSources, strip_quotes};
 
@@ -39,7 +39,7 @@ struct Variables(BTreeMap<String, String>);
 
 impl RegistryService {
     /// Returns `None` unless the container has the variables of Confluent's registry.
-    pub(in crate::cli) fn recognize(sources: &StartupSources) -> Result<Option<Self>, Failure> {
+    pub fn recognize(sources: &StartupSources) -> Result<Option<Self>, Failure> {
         let mut variables = Variables::of(sources);
         let is_broker = sources.variables.iter().any(|(name, _)| {
             let key = name.strip_prefix("KAFKA_CFG_").or(name.strip_prefix("KAFKA_"));

@@ -2,7 +2,7 @@
 
 use super::properties::Properties;
 use super::{read_text, refusal};
-use crate::cli::relay::Address;
+use crate::relay::Address;
 use ottla_base::common::{Failure, Secret};
 use ottla_config::{ClientAuth, SslKeys, StartupSources};
 

@@ -12,9 +12,9 @@ use ottla_base::env::Env;
 /// Above a full journal of `--test`.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-pub(super) type HttpResult = Result<Response<Bytes>, Box<dyn std::error::Error + Send + Sync>>;
+pub type HttpResult = Result<Response<Bytes>, Box<dyn std::error::Error + Send + Sync>>;
 
-pub(super) async fn call(env: &Env, address: &str, request: Builder, body: Vec<u8>) -> HttpResult {
+pub async fn call(env: &Env, address: &str, request: Builder, body: Vec<u8>) -> HttpResult {
     let request = request.header(HOST, address).body(Full::<Bytes>::from(body))?;
     let stream = TokioIo::new(env.net.connect_with(&env.tasks, address).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;

@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use tokio_rustls::TlsAcceptor;
 
 use super::listeners::Listener;
-use crate::cli::relay::{Address, OpenPort};
+use crate::relay::{Address, OpenPort};
 use ottla_base::common::Failure;
 use ottla_base::env::{Env, Stream};
 use ottla_broker::Broker;

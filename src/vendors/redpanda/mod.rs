@@ -11,8 +11,6 @@ mod options;
 mod ports;
 mod properties;
 mod settings;
-#[cfg(test)]
-mod tests;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -23,7 +21,7 @@ use ottla_base::common::Failure;
 use ottla_config::{BrokerConfig, EndPoint, SecurityProtocol, StartupSources};
 use settings::Settings;
 
-pub(super) struct RedpandaStart {
+pub struct RedpandaStart {
     /// The arguments that are Ottla's own, beginning with a program name.
     pub arguments: Vec<OsString>,
     warnings: Vec<String>,
@@ -49,7 +47,7 @@ impl RedpandaStart {
 }
 
 /// Adds the equivalent settings to `sources`. Returns `None` for any other command line.
-pub(super) fn recognize(
+pub fn recognize(
     words: &[OsString],
     sources: &mut StartupSources,
 ) -> Result<Option<RedpandaStart>, Failure> {

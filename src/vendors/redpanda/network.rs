@@ -4,7 +4,7 @@ use super::listeners::{ADMIN, KAFKA, Listener, PROXY, REGISTRY, take_list};
 use super::properties::Properties;
 use super::settings::Settings;
 use super::{RedpandaPorts, refusal};
-use crate::cli::relay::Address;
+use crate::relay::Address;
 use ottla_base::common::Failure;
 use ottla_config::{ClientAuth, SslKeys, StartupSources, strip_quotes};
 

@@ -168,7 +168,7 @@ impl RegistryService {
 }
 
 /// As with a broker, a registry that asks for a login is healthy.
-pub(super) async fn healthcheck(env: &Env, address: &str) -> Result<String, Failure> {
+pub async fn healthcheck(env: &Env, address: &str) -> Result<String, Failure> {
     match ask(env, address).await {
         finding @ (Finding::Level(_) | Finding::Login) => Ok(format!("healthy: {finding}")),
         finding => Err(Failure::runtime(format!("no registry serves: {finding}")).at(address)),

@@ -3,7 +3,6 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use super::healthcheck::split_protocol;
 use ottla_base::common::Failure;
 use ottla_base::env::{Files, process};
 use ottla_config::{BrokerConfig, SecurityProtocol, StartupSources};
@@ -25,14 +24,14 @@ const SETTINGS_FILES: &[&str] = &[
 /// the broker leaves its address here. The second place is writable on a read-only root.
 const ADDRESS_FILES: [&str; 2] = ["/tmp/.ottla-address", "/dev/shm/.ottla-address"];
 
-pub(super) fn settings_file(sources: &StartupSources) -> Option<String> {
+pub fn settings_file(sources: &StartupSources) -> Option<String> {
     let named = sources.mounted_config_dir().map(|dir| format!("{dir}/server.properties"));
     let mut paths = named.into_iter().chain(SETTINGS_FILES.iter().map(|path| (*path).to_owned()));
     paths.find(|path| sources.files.exists(path.as_ref()))
 }
 
 /// The topics of `KAFKA_CREATE_TOPICS`, which only the image reads.
-pub(super) fn vendor_topics(
+pub fn vendor_topics(
     sources: &StartupSources,
     config: &BrokerConfig,
     warnings: &mut Vec<String>,
@@ -64,10 +63,11 @@ pub(super) fn publish(files: &Files, text: &str) {
     }
 }
 
-pub(super) fn published_addresses(files: &Files) -> Option<String> {
+pub fn published_addresses(files: &Files) -> Option<String> {
     let read = |path: &&str| String::from_utf8(files.read(path.as_ref()).ok()?).ok();
     let is_address = |entry: &str| {
-        entry.starts_with("http://") || split_protocol(entry).1.parse::<SocketAddr>().is_ok()
+        let address = entry.split_once("://").map_or(entry, |(_, address)| address);
+        entry.starts_with("http://") || address.parse::<SocketAddr>().is_ok()
     };
     let is_valid = |text: &String| text.split(',').all(is_address);
     ADDRESS_FILES.iter().filter_map(read).find(is_valid)
@@ -98,7 +98,7 @@ pub fn ready_lines(node_id: i32, is_broker: bool) -> String {
 }
 
 /// Refuses a volume that belongs to another user, before anything in it is touched.
-pub(super) fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), Failure> {
+pub fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), Failure> {
     for dir in config.log.directories().iter().chain(&config.node.metadata_log_dir) {
         let identity = Path::new(dir).join("meta.properties");
         // The directory may be open to all while its files are another user's.

@@ -39,7 +39,7 @@ enum Finding {
 }
 
 /// Returns `None` if the broker is to join, and else the warning with which it runs alone.
-pub(super) fn reason_to_run_alone(connect: &ZooKeeperConnect) -> Result<Option<String>, Failure> {
+pub fn reason_to_run_alone(connect: &ZooKeeperConnect) -> Result<Option<String>, Failure> {
     let to_failure = |error| NodeError::Runtime(error).into_failure();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(to_failure)?;
