@@ -1,22 +1,17 @@
-"""A broker under `--test`, the three clients, and the runner. Every process here ends when its stdin does."""
+"""A broker under `--test`, and the three clients. Every process here ends when its stdin does."""
 
-import json
 import os
-import re
 import select
 import subprocess
 import sys
-import traceback
-import urllib.error
-import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from local_broker import KitBroker
+from verdicts import PATIENCE_SECONDS, expect
 
 WORK = Path(os.environ["WORK"])
-PATIENCE_SECONDS = 60
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 JAVA_LIBS = f"{os.environ['OTTLA_CACHE']}/java-client-{os.environ['JAVA_CLIENT_NEW']}/libs/*"
 COMMANDS = {
@@ -24,12 +19,7 @@ COMMANDS = {
     "librdkafka": [sys.executable, "-B", Path(__file__).parent / "clients/client.py"],
     "franz-go": [f"{os.environ['CLIENTS']}/client"],
 }
-SMALL_INTERNAL_TOPICS = ["--set=offsets.topic.num.partitions=1", "--set=transaction.state.log.num.partitions=1"]
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-
-def expect(actual: object, expected: object, what: str) -> None:
-    assert actual == expected, f"{what}: {actual} instead of {expected}"
+SMALL_INTERNAL_TOPICS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 
 
 class Process:
@@ -64,34 +54,17 @@ class Client(Process):
         return self.read_line()
 
 
-class Broker(Process):
-    def __init__(self, node_count: int, *arguments: str) -> None:
+class Broker(KitBroker):
+    def __init__(self, node_count: int, settings: dict | None = None, **options: object) -> None:
+        options.setdefault("brokers", node_count if node_count > 1 else None)
+        super().__init__(settings=SMALL_INTERNAL_TOPICS | (settings or {}), **options)
         self.node_count = node_count
-        cluster = [f"--brokers={node_count}"] if node_count > 1 else []
-        fixed = ["--test", "--ephemeral", "--stop-with-stdin", "--port=0", "--http-port=0", *SMALL_INTERNAL_TOPICS]
-        super().__init__("ottla", [os.environ["OTTLA_BINARY"], *fixed, *cluster, *arguments])
-        while not (line := self.read_line()).startswith("ottla ready "):
-            pass
-        ready = json.loads(line.removeprefix("ottla ready "))
-        self.bootstrap, self.http = ready["bootstrap"], ready["http"]
-        host, port = self.bootstrap.split(",")[0].rsplit(":", 1)
-        self.address = (host, int(port))
-
-    def post(self, path: str, body: object) -> tuple[int, dict]:
-        request = urllib.request.Request(f"http://{self.http}/{path}", json.dumps(body).encode())
-        try:
-            with HTTP.open(request, timeout=2 * PATIENCE_SECONDS) as response:
-                return response.status, json.load(response)
-        except urllib.error.HTTPError as error:
-            return error.code, json.load(error)
+        self.address = self.addresses[0]
 
     def call(self, route: str, **fields: object) -> dict:
         status, answer = self.post(f"test/{route}", fields)
         expect(status, 200, f"{route} answers {answer}")
         return answer
-
-    def inject(self, match: dict, **effect: object) -> int:
-        return self.call("faults", match=match, **effect)["id"]
 
     def hits(self, fault: int, count: int) -> list[dict]:
         """Waits until exactly `count` requests have met the rule."""
@@ -123,22 +96,3 @@ class Broker(Process):
     def consumer(self, group: str) -> Consumer:
         settings = {"enable.partition.eof": True, "enable.auto.commit": False, "fetch.wait.max.ms": 10}
         return Consumer({"bootstrap.servers": self.bootstrap, "group.id": group, **settings})
-
-
-failures = []
-
-
-def is_selected(name: str) -> bool:
-    return bool(re.search(sys.argv[1] if sys.argv[1:] else "", name))
-
-
-def check(name: str, test: Callable, *arguments: object) -> None:
-    if not is_selected(name):
-        return
-    try:
-        test(*arguments)
-        sys.stdout.write(f"PASS {name}\n")
-    except Exception as error:
-        traceback.print_exc()
-        failures.append(name)
-        sys.stdout.write(f"FAIL {name} -- {' '.join(f'{type(error).__name__}: {error}'.split())}\n")

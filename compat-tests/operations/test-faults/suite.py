@@ -3,12 +3,12 @@
 import contextlib
 import http.client
 import json
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import wire
-from bench import COMMANDS, PATIENCE_SECONDS, Broker, Client, check, expect, failures
+from bench import COMMANDS, Broker, Client
 from effects import check_effects
+from verdicts import PATIENCE_SECONDS, Shared, check_each, expect, finish
 
 
 def a_wrong_call_is_refused_with_its_cause(broker: Broker) -> None:
@@ -43,7 +43,7 @@ def the_requests_of_nodes_never_match(broker: Broker, client: Client) -> None:
     broker.create_topic("replicated")
     last = broker.call("requests")["last"]
     for api in "Fetch", "WriteTxnMarkers", "AddPartitionsToTxn":
-        broker.inject({"api": api}, disconnect=True, count="forever")
+        broker.kit.inject({"api": api}, disconnect=True, count="forever")
     expect(client.run("transact", broker, "replicated", 3), "ok", "a transaction on three replicas")
     broker.call("faults/clear")
     expect(client.run("consume", broker, "replicated", 3), "0 1 2", "the records")
@@ -54,28 +54,25 @@ def the_requests_of_nodes_never_match(broker: Broker, client: Client) -> None:
 
 
 def a_rule_for_one_node_outlasts_its_restart_which_no_delay_holds_up(broker: Broker) -> None:
-    fault = broker.inject({"api": "ListGroups", "node": 1}, delay_ms=3_600_000, after=True, count=2)
+    fault = broker.kit.inject({"api": "ListGroups", "node": 1}, delay_ms=3_600_000, after=True, count=2)
     with ThreadPoolExecutor() as pool:
         delayed = pool.submit(wire.call, broker.address, "ListGroups", 0)
         broker.hits(fault, 1)
         expect(broker.post("nodes/1/stop", {})[0], 200, "stopping the node")
         delayed.result()
     expect(broker.post("nodes/1/start", {})[0], 200, "starting the node")
-    host, port = broker.bootstrap.split(",")[1].rsplit(":", 1)
-    wire.call((host, int(port)), "ListGroups", 0)
+    wire.call(broker.addresses[1], "ListGroups", 0)
     with wire.send(broker.address, wire.encode_request("ListGroups", 0)):
         expect([entry["node"] for entry in broker.hits(fault, 2)], [1, 1], "the nodes that met the rule")
 
 
 with contextlib.ExitStack() as stack:
-    clients = [stack.enter_context(Client(name)) for name in COMMANDS]
+    clients = {name: stack.enter_context(Shared(Client, name)) for name in COMMANDS}
     for label, node_count in ("one-node", 1), ("three-nodes", 3):
-        with Broker(node_count) as broker:
+        with Shared(Broker, node_count) as broker:
             check_effects(label, broker, clients)
-            for test in a_wrong_call_is_refused_with_its_cause, twenty_calls_wait_at_once:
-                check(f"{label}/{test.__name__}", test, broker)
+            check_each([a_wrong_call_is_refused_with_its_cause, twenty_calls_wait_at_once], broker, prefix=f"{label}/")
             if node_count > 1:
-                check(f"{label}/the_requests_of_nodes_never_match", the_requests_of_nodes_never_match, broker, clients[0])
-                test = a_rule_for_one_node_outlasts_its_restart_which_no_delay_holds_up
-                check(f"{label}/{test.__name__}", test, broker)
-sys.exit(bool(failures))
+                check_each([the_requests_of_nodes_never_match], broker, clients["java"], prefix=f"{label}/")
+                check_each([a_rule_for_one_node_outlasts_its_restart_which_no_delay_holds_up], broker, prefix=f"{label}/")
+finish()

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench import COMMANDS, PATIENCE_SECONDS, Broker, Process, expect
+from bench import COMMANDS, Broker, Process
 from confluent_kafka import Producer
+from verdicts import PATIENCE_SECONDS, expect
 
 PROGRAMS = COMMANDS | {"librdkafka": [sys.executable, "-B", Path(__file__).parent / "clients/client.py"]}
 CONSUMERS = ["assigned", "classic", "latest", "kip848"]

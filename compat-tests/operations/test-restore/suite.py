@@ -8,28 +8,30 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench import PATIENCE_SECONDS, WORK, Broker, check, expect, failures, is_selected
+from bench import WORK, Broker
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from connected import PROGRAMS, TESTS, Application, Applications, new_values, they_outlive_a_restore_and_the_death_of_each_node, write
+from verdicts import PATIENCE_SECONDS, Shared, check_each, expect, finish
 
 
-def check_connected(label: str, tests: list, node_count: int, *arguments: str) -> None:
-    tests = [test for test in tests if is_selected(f"{label}/{test.__name__}")]
-    if not tests:
-        return
+@contextlib.contextmanager
+def connect(broker: Broker):
     with contextlib.ExitStack() as stack:
-        broker = stack.enter_context(Broker(node_count, *arguments))
         for name in PROGRAMS:
             broker.create_topic(name)
         applications = Applications(broker, [stack.enter_context(Application(name, broker)) for name in PROGRAMS])
         applications.each(Application.wait_until_reading)
-        for test in tests:
-            check(f"{label}/{test.__name__}", test, broker, applications)
+        yield applications
+
+
+def check_connected(label: str, tests: list, node_count: int, **options: object) -> None:
+    with Shared(Broker, node_count, **options) as broker, Shared(connect, broker) as applications:
+        check_each(tests, broker, applications, prefix=f"{label}/")
 
 
 def a_new_member_reads_all_new_records_after_a_late_commit() -> None:
-    with Broker(1, "--topic=t:1") as broker:
+    with Broker(1, topics=["t:1"]) as broker:
         write(broker, {"t": new_values(5)})
         broker.call("snapshot", name="early")
         write(broker, {"t": new_values(10)})
@@ -51,15 +53,15 @@ def cluster_id(broker: Broker) -> str:
 def forks_start_while_their_parent_writes_and_replaces_the_snapshot_and_outlive_it() -> None:
     for parent_nodes, fork_nodes in (1, 3), (3, 1):
         with contextlib.ExitStack() as stack:
-            with Broker(parent_nodes, "--topic=t:1", f"--set=default.replication.factor={parent_nodes}") as parent:
+            with Broker(parent_nodes, {"default.replication.factor": parent_nodes}, topics=["t:1"]) as parent:
                 written, is_over = new_values(5), threading.Event()
                 write(parent, {"t": written})
                 path = parent.call("snapshot", name="s")["path"]
                 with ThreadPoolExecutor() as pool:
                     writing = pool.submit(write_and_replace, parent, written, is_over)
                     try:
-                        arguments = [f"--from={path}", "--topic=t:7", "--topic=own:1", f"--set=default.replication.factor={fork_nodes}"]
-                        forks = [stack.enter_context(Broker(fork_nodes, *arguments)) for _ in range(2)]
+                        options = {"from_": path, "topics": ["t:7", "own:1"], "settings": {"default.replication.factor": fork_nodes}}
+                        forks = [stack.enter_context(Broker(fork_nodes, **options)) for _ in range(2)]
                     finally:
                         is_over.set()
                     writing.result()
@@ -81,7 +83,7 @@ def write_and_replace(broker: Broker, written: list[int], is_over: threading.Eve
 
 
 def a_start_from_a_damaged_snapshot_fails_and_leaves_nothing() -> None:
-    with Broker(1, "--topic=t:1") as parent:
+    with Broker(1, topics=["t:1"]) as parent:
         write(parent, {"t": new_values(5)})
         path = Path(parent.call("snapshot", name="s")["path"])
         next(path.glob("*/*.log")).unlink()
@@ -96,14 +98,17 @@ def a_start_from_a_damaged_snapshot_fails_and_leaves_nothing() -> None:
                 expect(list(temporary.iterdir()), [], "what is left")
 
 
-with_deaths = [*TESTS, they_outlive_a_restore_and_the_death_of_each_node]
-check_connected("one-node", TESTS, 1)
-check_connected("cluster-of-one", with_deaths[-1:], 1, "--brokers=1")
-check_connected("three-nodes", with_deaths, 3)
-for test in (
+UNCONNECTED_TESTS = [
     a_new_member_reads_all_new_records_after_a_late_commit,
     forks_start_while_their_parent_writes_and_replaces_the_snapshot_and_outlive_it,
     a_start_from_a_damaged_snapshot_fails_and_leaves_nothing,
-):
-    check(test.__name__, test)
-sys.exit(bool(failures))
+]
+
+if sys.argv[2:] == ["deaths"]:
+    check_connected("cluster-of-one", [they_outlive_a_restore_and_the_death_of_each_node], 1, brokers=1)
+    check_connected("three-nodes", [they_outlive_a_restore_and_the_death_of_each_node], 3)
+else:
+    check_connected("one-node", TESTS, 1)
+    check_connected("three-nodes", TESTS, 3)
+    check_each(UNCONNECTED_TESTS)
+finish()

@@ -3,5 +3,4 @@
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
-ensure_work
-exec "$OTTLA_CACHE/confluent-kafka-$CONFLUENT_KAFKA/bin/python" -B "$here/suite.py" "$@"
+exec "$SUPPORT/python/launch" "$OTTLA_CACHE/confluent-kafka-$CONFLUENT_KAFKA/bin/python" "$here/suite.py" "$@"

@@ -6,57 +6,30 @@ import json
 import os
 import re
 import subprocess
-import sys
 import time
-import traceback
-import urllib.error
-import urllib.request
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_INVALID, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from local_broker import Broker, KitBroker
+from verdicts import PATIENCE_SECONDS, Shared, check_each, expect, finish
 
-BINARY, PATTERN = sys.argv[1], "".join(sys.argv[2:])
 WORK = Path(os.environ["WORK"])
-PATIENCE_SECONDS = 60
 DAY_MS = 86_400_000
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 KEYS = [b"", b"\xff\x80\x00", "Zoë".encode(), *(f"customer-{7**power}".encode() for power in range(24))]
 TOPICS = "keyed:7;expiring:1;compacted:1:cleanup.policy=compact;hanging:1;progress:1;members:2;survivor:3"
 
 
-def expect(actual, expected, what):
-    assert actual == expected, f"{what}: {actual} instead of {expected}"
+def broker_settings(node_count):
+    return {"default.replication.factor": node_count, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 
 
-class Broker:
-    def __init__(self, node_count, *arguments):
-        self.node_count = node_count
-        command = [BINARY, "--test", "--stop-with-stdin", "--port=0", "--http-port=0", *arguments]
-        command += [f"--brokers={node_count}"] * (node_count > 1)
-        command += [f"--set=default.replication.factor={node_count}"]
-        command += ["--set=offsets.topic.num.partitions=3", "--set=transaction.state.log.num.partitions=3"]
-        with open(WORK / "ottla.log", "a") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        ready = json.loads(next(line for line in self.process.stdout if line.startswith("ottla ready ")).removeprefix("ottla ready "))
-        self.http = ready["http"]
-        self.settings = {"bootstrap.servers": ready["bootstrap"], "retry.backoff.ms": 10, "log_level": 2}
+class Clients:
+    """What the tests do with either kind of broker."""
 
-    def __enter__(self):
-        self.admin = AdminClient(self.settings)
-        return self
-
-    def __exit__(self, *_):
-        del self.admin
-        self.process.stdin.close()
-        self.process.wait(PATIENCE_SECONDS)
-
-    def post(self, path, body):
-        try:
-            with HTTP.open(f"http://{self.http}/{path}", body.encode(), PATIENCE_SECONDS) as response:
-                return response.status, json.load(response)
-        except urllib.error.HTTPError as error:
-            return error.code, json.load(error)
+    @property
+    def settings(self):
+        return {"bootstrap.servers": self.bootstrap, "retry.backoff.ms": 10, "log_level": 2}
 
     def seed(self, *records):
         expect(self.post("test/records", "\n".join(map(json.dumps, records))), (200, {"count": len(records)}), "seeding")
@@ -90,9 +63,17 @@ class Broker:
 
     def epochs(self):
         """The lines of the metrics that would show an election or a change of an ISR."""
-        with HTTP.open(f"http://{self.http}/metrics", timeout=PATIENCE_SECONDS) as response:
-            lines = response.read().decode().splitlines()
+        lines = self.request("GET", "metrics").text.splitlines()
         return [line for line in lines if re.match(r"\w+(current_epoch|last_applied_record_offset|lastappliedrecordoffset)\b", line)]
+
+
+class EphemeralBroker(Clients, KitBroker):
+    def __init__(self, node_count):
+        super().__init__(brokers=node_count if node_count > 1 else None, topics=TOPICS, settings=broker_settings(node_count))
+
+
+class DurableBroker(Clients, Broker):
+    """The kit keeps no data over a restart."""
 
 
 @functools.cache
@@ -120,7 +101,7 @@ def a_bad_line_early_in_a_long_body_is_named_and_changes_nothing(broker):
     good = json.dumps({"topic": "never", "value": "v" * 1000}) + "\n"
     status, answer = broker.post("test/records", good + '{"topic":"never","vaule":1}\n' + good * 20_000)
     assert status == 400 and answer["error"].startswith('line 2: unknown field "vaule"'), answer
-    assert "never" not in broker.admin.list_topics(timeout=PATIENCE_SECONDS).topics
+    assert "never" not in AdminClient(broker.settings).list_topics(timeout=PATIENCE_SECONDS).topics
     for body in '{"ms":1,"session":true}', '{"ms":-1}', "{}":
         expect(broker.post("test/advance", body)[0], 400, body)
 
@@ -133,7 +114,7 @@ def records_expire_and_later_ones_are_new(broker):
     expect(broker.advance(8 * DAY_MS)["deleted_segments"], 1, "segments deleted after eight days")
     producer = Producer(broker.settings)
     producer.produce("expiring", b"new")
-    producer.flush(PATIENCE_SECONDS)
+    expect(producer.flush(PATIENCE_SECONDS), 0, "unsent records")
     broker.advance(0)
     expect([(message.offset(), message.value()) for message in broker.read("expiring")], [(1, b"new")], "the topic")
 
@@ -149,7 +130,7 @@ def an_open_transaction_is_aborted_and_later_its_id_expires(broker):
     producer.init_transactions(PATIENCE_SECONDS)
     producer.begin_transaction()
     producer.produce("hanging", b"aborted")
-    producer.flush(PATIENCE_SECONDS)
+    expect(producer.flush(PATIENCE_SECONDS), 0, "unsent records")
     broker.seed({"topic": "hanging", "value": "behind"})
     expect((broker.advance(300_000)["aborted_transactions"], broker.values("hanging")), (0, []), "before the timeout")
     expect((broker.advance(600_001)["aborted_transactions"], broker.values("hanging")), (1, [b"behind"]), "after the timeout")
@@ -158,10 +139,9 @@ def an_open_transaction_is_aborted_and_later_its_id_expires(broker):
         raise AssertionError("the transaction has committed")
     except KafkaException as error:
         expect(error.args[0].name(), "_FENCED", "the commit")
-    command = [BINARY, "tools", "transactions", "--bootstrap-server", broker.settings["bootstrap.servers"], "list"]
     for days, is_listed in (6, True), (8, False):
         broker.advance(days * DAY_MS)
-        expect(b"hanging" in subprocess.check_output(command), is_listed, f"whether the id is known after {days} days")
+        expect("hanging" in broker.tool("transactions", "list"), is_listed, f"whether the id is known after {days} days")
 
 
 def the_offsets_of_an_empty_group_expire(broker):
@@ -208,7 +188,7 @@ def a_member_of_the_new_protocol_expires_only_on_request_and_rejoins(broker):
 
 def thirty_days_change_no_epoch(broker):
     before = broker.epochs()
-    assert len(before) >= 2 * broker.node_count, before
+    assert len(before) >= 2 * len(broker.addresses), before
     broker.advance(30 * DAY_MS, sessions=True)
     # A round of heartbeats and fetches would show what the call has set off.
     time.sleep(0.6)
@@ -228,22 +208,11 @@ def what_was_swept_stays_so_under_new_leaders_and_calls_wait_for_those(broker):
 def a_seed_file_is_applied_once(node_count):
     path = WORK / "seed.jsonl"
     path.write_bytes(b'\xef\xbb\xbf{"topic":"once","value":1}\r\n\r\n{"topic":"once","value":2}')
+    arguments = [f"--set={key}={value}" for key, value in broker_settings(node_count).items()]
+    arguments += [f"--brokers={node_count}"] if node_count > 1 else []
     for _ in range(2):
-        with Broker(node_count, f"--data-dir={WORK}/data-{node_count}", f"--seed={path}") as broker:
+        with DurableBroker("--test", f"--data-dir={WORK}/data-{node_count}", f"--seed={path}", *arguments) as broker:
             expect(broker.values("once"), [b"1", b"2"], "the topic")
-
-
-def passes(label, test, argument):
-    name = f"{label}/{test.__name__}"
-    try:
-        if re.search(PATTERN, name):
-            test(argument)
-            print("PASS", name, flush=True)
-    except Exception as error:
-        traceback.print_exc()
-        print("FAIL", name, "--", repr(error), flush=True)
-        return False
-    return True
 
 
 TESTS = [
@@ -259,9 +228,8 @@ TESTS = [
 ]
 CLUSTER_TESTS = [thirty_days_change_no_epoch, what_was_swept_stays_so_under_new_leaders_and_calls_wait_for_those]
 
-results = []
 for label, node_count, tests in ("one-node", 1, TESTS), ("three-nodes", 3, TESTS + CLUSTER_TESTS):
-    with Broker(node_count, "--ephemeral", f"--topic={TOPICS}") as broker:
-        results += [passes(label, test, broker) for test in tests]
-    results.append(passes(label, a_seed_file_is_applied_once, node_count))
-sys.exit(not all(results))
+    with Shared(EphemeralBroker, node_count) as broker:
+        check_each(tests, broker, prefix=f"{label}/")
+    check_each([a_seed_file_is_applied_once], node_count, prefix=f"{label}/")
+finish()

@@ -3,5 +3,4 @@
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
-ensure_work
-OTTLA_BINARY=$1 exec "$OTTLA_CACHE/confluent-kafka-$CONFLUENT_KAFKA/bin/python" -Bu "$here/suite.py" "${2:-}"
+exec "$SUPPORT/python/launch" "$OTTLA_CACHE/confluent-kafka-$CONFLUENT_KAFKA/bin/python" "$here/suite.py" "$@"

@@ -1,89 +1,56 @@
 """The registry as a part of the broker. The crate's own tests have the meaning of each route."""
 
-import base64
-import http.client
 import json
 import os
-import re
 import socket
 import ssl
 import subprocess
-import sys
-import time
-import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from urllib.parse import urlsplit
 
+import local_broker
 from confluent_kafka import Consumer, Producer
+from local_broker import basic
+from verdicts import PATIENCE_SECONDS, expect, main, wait_until
 
 BINARY, WORK = os.environ["OTTLA_BINARY"], Path(os.environ["WORK"])
 RECORDED = Path(__file__).parent.parent / "recorded"
-PATIENCE_SECONDS = 60
 AUTHORIZER = "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-
-
-def expect(actual, expected):
-    assert actual == expected, f"{actual} instead of {expected}"
 
 
 def fixed(size, **more):
     return {"schema": json.dumps({"type": "fixed", "name": "F", "size": size, **more}, separators=(",", ":"))}
 
 
-def basic(login):
-    return {"Authorization": "Basic " + base64.b64encode(login.encode()).decode()}
+class Registry:
+    """What the tests ask of either kind of broker."""
 
+    tls = None
 
-class Broker:
-    def __init__(self, *arguments, place="--ephemeral"):
-        command = [BINARY, place, "--stop-with-stdin", "--port=0", "--set=offsets.topic.num.partitions=3", *arguments]
-        with open(WORK / "ottla.log", "a") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        line = next(line for line in self.process.stdout if line.startswith("ottla ready "))
-        self.ready = json.loads(line.removeprefix("ottla ready "))
-        self.tls = "ca_certificate" in self.ready and ssl.create_default_context(cafile=self.ready["ca_certificate"])
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.stdin.close()
-        self.process.wait(PATIENCE_SECONDS)
-
-    def send(self, method, path, body=None, headers=None, address=None):
-        connection = http.client.HTTPConnection(address or urlsplit(self.ready["registry"]).netloc, timeout=PATIENCE_SECONDS)
-        if self.tls:
-            connection = http.client.HTTPSConnection(connection.host, connection.port, timeout=PATIENCE_SECONDS, context=self.tls)
-        connection.request(method, path, json.dumps(body) if isinstance(body, dict) else body, headers or {})
-        return connection.getresponse()
+    def send(self, method, path, body=None, headers=None):
+        return local_broker.request(method, self.ready["registry"] + path, headers, body, self.tls)
 
     def call(self, *request):
         """Returns the answer, or its error code."""
         response = self.send(*request)
-        answer = json.load(response)
+        answer = response.json()
         return answer if response.status == 200 else answer["error_code"]
 
     def register(self, size, headers=None):
         answer = self.call("POST", f"/subjects/s{size}/versions", fixed(size), headers)
         return answer["id"] if isinstance(answer, dict) else answer
 
-    def control(self, path, **fields):
-        response = self.send("POST", path, fields, address=self.ready["http"])
-        assert response.status == 200, response.read()
-        return json.load(response)
 
-    def tool(self, name, *arguments):
-        login = ["--command-config", self.ready["client_properties"]] if "client_properties" in self.ready else []
-        command = [BINARY, "tools", name, "--bootstrap-server", self.ready["bootstrap"], *login, *arguments]
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=PATIENCE_SECONDS).stdout
+class Broker(Registry, local_broker.Broker):
+    def __init__(self, *arguments):
+        super().__init__("--set=offsets.topic.num.partitions=3", *arguments)
+        if "ca_certificate" in self.ready:
+            self.tls = ssl.create_default_context(cafile=self.ready["ca_certificate"])
 
 
-def wait_until(condition):
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, "the condition never held"
-        time.sleep(0.05)
+class KitBroker(Registry, local_broker.KitBroker):
+    def __init__(self, **options):
+        super().__init__(settings={"offsets.topic.num.partitions": 3}, **options)
 
 
 def test_it_opens_no_port_unasked_and_creates_no_topic_before_a_write():
@@ -105,7 +72,7 @@ def test_http_is_spoken_as_clients_expect():
     own_type = "application/vnd.schemaregistry.v1+json"
     with Broker("--registry") as broker:
         for accepted, expected in [("text/html, image/gif, */*; q=0.2", own_type), ("application/json", "application/json")]:
-            expect(broker.send("HEAD", "/subjects", None, {"Accept": accepted}).getheader("Content-Type"), expected)
+            expect(broker.send("HEAD", "/subjects", None, {"Accept": accepted}).headers["Content-Type"], expected)
         answers = {f"{own_type}; charset=UTF-8": 1, "application/octet-stream": 1, "application/x-www-form-urlencoded": 415}
         for name, expected in answers.items():
             expect(broker.register(1, {"Content-Type": name}), expected)
@@ -116,7 +83,7 @@ def test_http_is_spoken_as_clients_expect():
 
 
 def test_all_recorded_pairs_get_their_verdicts():
-    with Broker("--test") as broker:
+    with KitBroker() as broker:
         for name in "json", "protobuf":
             recording = json.loads((RECORDED / f"{name}-verdicts.json").read_text())
             bodies = [{"schema": schema["sent"], "schemaType": recording["schemaType"]} for schema in recording["schemas"]]
@@ -130,12 +97,12 @@ def test_all_recorded_pairs_get_their_verdicts():
 
 def test_ids_survive_kill_9():
     place = f"--data-dir={WORK}/killed"
-    with Broker("--registry", place=place) as broker:
+    with Broker("--registry", place) as broker:
         expect([broker.register(1), broker.register(2)], [1, 2])
         before = broker.call("GET", "/subjects/s1/versions/1")
         expect([broker.call("DELETE", f"/subjects/s2?permanent={flag}") for flag in (False, True)], [[1], [1]])
-        broker.process.kill()
-    with Broker("--registry", place=place) as broker:
+        broker.kill()
+    with Broker("--registry", place) as broker:
         expect([broker.call("GET", "/subjects/s1/versions/1"), broker.register(3)], [before, 3])
 
 
@@ -143,19 +110,19 @@ def test_ids_stay_unique_while_each_node_is_killed():
     with Broker("--registry", "--brokers=3") as broker, ThreadPoolExecutor(4) as pool:
         ids = {0: broker.register(0)}
         for node in 1, 2, 3:
-            wait_until(lambda: broker.send("GET", "/health/restart", address=broker.ready["http"]).status == 200)
+            wait_until(lambda: broker.request("GET", "health/restart").status == 200)
             pending = {size: pool.submit(broker.register, size) for size in range(node * 100, node * 100 + 40)}
             pending[node * 100].result()
-            broker.control(f"/nodes/{node}/kill")
+            expect(broker.post(f"nodes/{node}/kill", {})[0], 200)
             ids |= {size: answer.result() for size, answer in pending.items() if answer.result() < 50000}
-            broker.control(f"/nodes/{node}/start")
+            expect(broker.post(f"nodes/{node}/start", {})[0], 200)
         assert len(ids) > 100, ids
         for size, schema_id in ids.items():
             expect(broker.call("GET", f"/schemas/ids/{schema_id}")["schema"], fixed(size)["schema"])
 
 
 def test_it_serves_what_another_registry_writes_and_leaves_the_writing_to_it():
-    with Broker("--test", "--brokers=3") as broker:
+    with KitBroker(brokers=3) as broker:
         settings = {"bootstrap.servers": broker.ready["bootstrap"]}
         producer, member = Producer(settings), Consumer({**settings, "group.id": "schema-registry"})
         lines = (RECORDED / "schemas-topic.txt").read_text().splitlines()
@@ -208,36 +175,24 @@ def test_a_certificate_is_a_login():
     with Broker("--registry", "--tls=auto", "--set=ssl.client.auth=requested", AUTHORIZER, "--set=super.users=User:ANONYMOUS") as broker:
         expect(broker.register(1), 1)
         broker.tls.load_cert_chain(broker.ready["client_certificate"])
-        assert "User:CN=" in json.load(broker.send("GET", "/subjects"))["message"]
+        assert "User:CN=" in broker.send("GET", "/subjects").json()["message"]
 
 
 def test_a_reset_keeps_schemas_and_a_restore_frees_no_id():
-    for cluster in [], ["--brokers=3"]:
-        with Broker("--test", *cluster) as broker:
+    for brokers in None, 3:
+        with KitBroker(brokers=brokers) as broker:
             expect(broker.register(1), 1)
-            path = broker.control("/test/snapshot", name="one")["path"]
+            path = broker.kit.snapshot("one")
             expect(broker.register(2), 2)
-            broker.control("/test/reset")
+            broker.kit.reset()
             expect(broker.call("GET", "/subjects"), ["s1", "s2"])
             for snapshot, subjects, next_id in ("one", ["s1"], 3), ("start", [], 4), ("one", ["s1"], 5):
-                broker.control("/test/restore", name=snapshot)
+                broker.kit.restore(snapshot)
                 expect([broker.call("GET", "/subjects"), broker.register(next_id)], [subjects, next_id])
-            broker.control("/test/reset")
-            for snapshot, subjects in (path, ["s1"]), (broker.control("/test/snapshot", name="two")["path"], ["s1", "s5"]):
-                with Broker("--test", f"--from={snapshot}") as fork:
+            broker.kit.reset()
+            for snapshot, subjects in (path, ["s1"]), (broker.kit.snapshot("two"), ["s1", "s5"]):
+                with KitBroker(from_=snapshot) as fork:
                     expect(fork.call("GET", "/subjects"), subjects)
 
 
-def passes(name, test):
-    try:
-        test()
-    except Exception as error:
-        traceback.print_exc()
-        print(f"FAIL {name} -- {' '.join(repr(error).split())}")
-        return False
-    print(f"PASS {name}")
-    return True
-
-
-tests = {name[5:]: test for name, test in globals().items() if name.startswith("test_") and re.search(sys.argv[1], name)}
-sys.exit(False in [passes(name, test) for name, test in tests.items()])
+main({name.removeprefix("test_"): test for name, test in globals().items() if name.startswith("test_")})

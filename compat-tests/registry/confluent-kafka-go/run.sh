@@ -1,9 +1,9 @@
 #!/bin/bash
-# run.sh BINARY : confluent-kafka-go's own test of its registry client. Its other registry tests only talk to a mock.
+# run.sh BINARY [PATTERN] : confluent-kafka-go's own test of its registry client. Its other registry tests only talk to a mock.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
-. "$SUPPORT/registry/start.sh" "$1"
+. "$SUPPORT/registry/start.sh"
 room=$OTTLA_CACHE/registry-go-tests-$REGISTRY_CLIENT_GO
 mkdir -p "$WORK/kafka" "$WORK/schemaregistry/test"; cd "$WORK/schemaregistry"
 cp -r "$room/avro" test

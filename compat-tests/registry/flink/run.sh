@@ -1,9 +1,9 @@
 #!/bin/bash
-# run.sh BINARY : jobs of Flink that write and read avro-confluent, in one process; the checks are in AvroTables.java
+# run.sh BINARY [PATTERN] : jobs of Flink that write and read avro-confluent, in one process; the checks are in AvroTables.java
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
-. "$SUPPORT/registry/start.sh" "$1"
+. "$SUPPORT/registry/start.sh"
 jars="$OTTLA_CACHE/flink-$FLINK-$FLINK_CONNECTOR_KAFKA/libs/*:$OTTLA_CACHE/registry-flink-$FLINK_AVRO_CONFLUENT/*"
 quick=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1)
 cd "$WORK"

@@ -5,17 +5,15 @@ import json
 import os
 import re
 import subprocess
-import sys
-import traceback
-import urllib.error
-import urllib.request
 import uuid
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 import python_client
 from confluent_kafka.admin import AdminClient, NewTopic
+from local_broker import request
 from task import ClientError, Task
+from verdicts import check, expect, finish
 
 HERE = Path(__file__).parent
 REGISTRY = os.environ["SR_URL"]
@@ -55,10 +53,6 @@ def program(name, *command):
     return perform
 
 
-def expect(actual, expected, what):
-    assert actual == expected, f"{what}: {actual} instead of {expected}"
-
-
 def schema_of(version):
     return {member: version.get(member) for member in ("schemaType", "schema", "references")}
 
@@ -76,13 +70,9 @@ class Case:
         return f"{self.topic}-value"
 
     def call(self, method, path, body=None):
-        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), {"Content-Type": "application/json"})
-        request.method = method
-        try:
-            with urllib.request.urlopen(request, timeout=30) as response:
-                return json.load(response)
-        except urllib.error.HTTPError as error:
-            raise AssertionError(f"{method} {path}: {error.read().decode()}") from None
+        response = request(method, self.url + path, {"Content-Type": "application/json"}, body)
+        assert response.status == 200, f"{method} {path}: {response.text}"
+        return response.json()
 
     def source(self, name):
         return {"schemaType": self.format.type, "schema": (HERE / f"schemas/{name}.{self.format.suffix}").read_text()}
@@ -251,27 +241,23 @@ SCENARIOS = [
 IMPOSSIBLE = {("franz-go", uses_the_latest_version_with_given_metadata)}
 
 
-def main(pattern):
+def play(scenario, case, admin):
+    admin.create_topics([NewTopic(case.topic, 1)])[case.topic].result(30)
+    scenario(case)
+
+
+def main():
     clients = {"python": python_client.perform}
     if go := os.environ.get("GO_CLIENTS"):
         commands = {"go": [go, "confluent"], "franz-go": [go, "franz"], "javascript": ["node", HERE / "more/client.js"]}
         clients |= {name: program(name, *command) for name, command in commands.items()}
     admin = AdminClient(python_client.KAFKA)
-    has_failed = False
     for writer, format, scenario in itertools.product(clients, FORMATS, SCENARIOS):
         name = f"{writer}.{format.type.lower()}.{scenario.__name__}"
-        if (writer, scenario) in IMPOSSIBLE or not re.search(pattern, name):
-            continue
-        try:
-            admin.create_topics([NewTopic(name, 1)])[name].result(30)
-            scenario(Case(clients, writer, format, name))
-            print(f"PASS {name}", flush=True)
-        except Exception as error:
-            has_failed = True
-            traceback.print_exc()
-            print(f"FAIL {name} -- {type(error).__name__}:", *str(error).split(), flush=True)
-    return has_failed
+        if (writer, scenario) not in IMPOSSIBLE:
+            check(name, play, scenario, Case(clients, writer, format, name), admin)
+    finish()
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    main()

@@ -6,4 +6,4 @@ here=$(dirname "$(readlink -f "$0")")
 ensure_work
 python=$("$here/setup.sh")/bin/python
 "$python" -m grpc_tools.protoc -I "$here" --python_out="$WORK" parcel.proto place.proto
-PYTHONPATH=$WORK no_proxy='*' exec "$python" -B "$here/suite.py" "$@"
+MODULES=$WORK no_proxy='*' exec "$SUPPORT/python/launch" "$python" "$here/suite.py" "$@"

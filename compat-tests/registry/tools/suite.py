@@ -3,12 +3,9 @@
 import contextlib
 import functools
 import json
-import os
 import re
 import socket
 import subprocess
-import sys
-import traceback
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,10 +16,11 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerialize
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
+from local_broker import KitBroker, binary
+from verdicts import PATIENCE_SECONDS, Shared, check_each, expect, finish
 
-BINARY, PATTERN = sys.argv[1], "".join(sys.argv[2:])
-HERE, WORK = Path(__file__).parent, Path(os.environ["WORK"])
-PATIENCE_SECONDS = 60
+BINARY = binary()
+HERE = Path(__file__).parent
 KAFKA, CONFLUENT = "org.apache.kafka.common.serialization", "io.confluent.kafka.serializers"
 # A port that is bound without listening refuses connections, and nobody else can take it.
 CLOSED_SOCKET = socket.socket()
@@ -82,10 +80,6 @@ FORMATS = [
 ]
 
 
-def expect(actual, expected):
-    assert actual == expected, f"{actual!r} instead of {expected!r}"
-
-
 def expect_match(text, pattern):
     assert re.search(pattern, text, re.MULTILINE), f"{text!r} lacks {pattern!r}"
 
@@ -97,21 +91,14 @@ def tool(*words, stdin="", code=0, stderr=r"\A(Processed a total of \d+ messages
     return result.stdout
 
 
-class Broker:
-    def __init__(self, *arguments):
-        command = [BINARY, "--test", "--ephemeral", "--stop-with-stdin", "--port=0", "--http-port=0", *arguments]
-        with open(WORK / "ottla.log", "a") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        self.ready = json.loads(next(line for line in self.process.stdout if line.startswith("ottla ready ")).removeprefix("ottla ready "))
-        self.bootstrap, self.url = self.ready["bootstrap"], self.ready["registry"]
+class Broker(KitBroker):
+    def __init__(self, **options):
+        super().__init__(**options)
+        self.url = self.kit.registry_url
         self.sr_ready = ["sr-ready", *self.url.split("//")[1].split(":")]
-        if not arguments:
+        if not options:
             self.registry = SchemaRegistryClient({"url": self.url})
             self.registry.register_schema("post/place", Schema((HERE / "place.proto").read_text(), "PROTOBUF"))
-
-    def close(self):
-        self.process.stdin.close()
-        self.process.wait(PATIENCE_SECONDS)
 
     def console(self, name, topic, words, **checks):
         """A word without dashes is a property."""
@@ -280,39 +267,25 @@ def sr_ready_and_rpk_need_trust_and_a_login(broker):
     broker.rpk(f"{health} --password wrong --sasl-mechanism plain", code=1, stderr="SaslAuthenticationException")
 
 
-def passes(test, broker):
-    try:
-        test(broker)
-    except Exception as error:
-        traceback.print_exc()
-        print("FAIL", test.__name__, "--", repr(error), flush=True)
-        return False
-    print("PASS", test.__name__, flush=True)
-    return True
+TESTS = [
+    python_reads_what_the_producers_write,
+    the_consumers_print_what_python_writes,
+    subjects_follow_the_strategy,
+    keys_headers_and_nulls_make_the_round_trip,
+    keys_without_a_schema_need_their_classes,
+    a_registered_schema_is_chosen_by_text_id_or_age,
+    a_schema_is_normalized_into_the_context_of_the_first_url_that_answers,
+    a_bad_line_ends_the_producer_after_the_lines_before_it,
+    bad_records_are_skipped_but_none_for_an_outage,
+    sr_ready_tells_a_registry_from_other_ports,
+    rpk_creates_lists_and_deletes_topics,
+    rpk_fails_without_a_broker_and_refuses_what_it_lacks,
+]
 
-
-TESTS_BY_ARGUMENTS = {
-    "": [
-        python_reads_what_the_producers_write,
-        the_consumers_print_what_python_writes,
-        subjects_follow_the_strategy,
-        keys_headers_and_nulls_make_the_round_trip,
-        keys_without_a_schema_need_their_classes,
-        a_registered_schema_is_chosen_by_text_id_or_age,
-        a_schema_is_normalized_into_the_context_of_the_first_url_that_answers,
-        a_bad_line_ends_the_producer_after_the_lines_before_it,
-        bad_records_are_skipped_but_none_for_an_outage,
-        sr_ready_tells_a_registry_from_other_ports,
-        rpk_creates_lists_and_deletes_topics,
-        rpk_fails_without_a_broker_and_refuses_what_it_lacks,
-    ],
-    "--brokers=3": [rpk_watches_until_a_stopped_node_is_back],
-    "--sasl=ann:p@ss --tls=auto": [the_console_tools_need_trust_and_a_login, sr_ready_and_rpk_need_trust_and_a_login],
-}
-
-results = []
-for arguments, tests in TESTS_BY_ARGUMENTS.items():
-    if chosen := [test for test in tests if re.search(PATTERN, test.__name__)]:
-        with contextlib.closing(Broker(*arguments.split())) as broker:
-            results += [passes(test, broker) for test in chosen]
-sys.exit(not all(results))
+with Shared(Broker) as broker:
+    check_each(TESTS, broker)
+with Shared(Broker, brokers=3) as broker:
+    check_each([rpk_watches_until_a_stopped_node_is_back], broker)
+with Shared(Broker, settings={"ottla.sasl": "ann:p@ss", "ottla.tls": "auto"}) as broker:
+    check_each([the_console_tools_need_trust_and_a_login, sr_ready_and_rpk_need_trust_and_a_login], broker)
+finish()

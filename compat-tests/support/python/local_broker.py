@@ -45,9 +45,11 @@ class Response:
 
 
 def request(
-    method: str, url: str, body: Any = None, headers: Mapping[str, str] | None = None, tls: ssl.SSLContext | None = None
+    method: str, url: str, headers: Mapping[str, str] | None = None, body: Any = None, tls: ssl.SSLContext | None = None
 ) -> Response:
-    """Sends a dictionary as JSON. Unlike urllib, this asks no proxy, follows no redirect and raises for no status."""
+    """Sends a dictionary as JSON, and text as UTF-8. Unlike urllib, this asks no proxy, follows no redirect and raises for no status."""
+    if isinstance(body, dict):
+        body = json.dumps(body)
     scheme, _, address, path = url.split("/", 3)
     # The broker may itself have been asked to wait for that long.
     timeout = 2 * PATIENCE_SECONDS
@@ -55,7 +57,7 @@ def request(
     if scheme == "https:":
         connection = http.client.HTTPSConnection(address, timeout=timeout, context=tls)
     with contextlib.closing(connection):
-        connection.request(method, f"/{path}", json.dumps(body) if isinstance(body, dict) else body, dict(headers or {}))
+        connection.request(method, f"/{path}", body.encode() if isinstance(body, str) else body, dict(headers or {}))
         response = connection.getresponse()
         return Response(response.status, response.headers, response.read().decode(errors="replace"))
 
@@ -78,9 +80,14 @@ class RunningBroker(contextlib.ExitStack):
     def http(self) -> str:
         return str(self.ready["http"]).replace("0.0.0.0", "127.0.0.1")
 
-    def request(self, method: str, path: str, body: Any = None, headers: Mapping[str, str] | None = None) -> Response:
+    def request(self, method: str, path: str, headers: Mapping[str, str] | None = None, body: Any = None) -> Response:
         """Asks the HTTP port. The path has no leading slash."""
-        return request(method, f"http://{self.http}/{path}", body, headers)
+        return request(method, f"http://{self.http}/{path}", headers, body)
+
+    def post(self, path: str, body: Any) -> tuple[int, Any]:
+        """The status and the JSON of the answer."""
+        response = self.request("POST", path, body=body)
+        return response.status, response.json()
 
     def tool(self, name: str, *arguments: str, input: str = "") -> str:
         login = ["--command-config", self.ready["client_properties"]] if "client_properties" in self.ready else []

@@ -66,7 +66,7 @@ def _values_of(arguments: Iterable[object]) -> list[object]:
 
 
 def expect(actual: object, expected: object, what: str = "found") -> None:
-    assert actual == expected, f"{what}: {actual} instead of {expected}"
+    assert actual == expected, f"{what}: {actual!r} instead of {expected!r}"
 
 
 def eventually(attempt: Callable[[], Result], seconds: float = PATIENCE_SECONDS, pause_seconds: float = 0.05) -> Result:
@@ -148,6 +148,12 @@ def check(name: str, test: Test, *arguments: object) -> None:
     """Runs a test if the pattern selects it."""
     if is_selected(name):
         run(name, test, *arguments)
+
+
+def check_each(tests: Iterable[Test], *arguments: object, prefix: str = "") -> None:
+    """Checks functions under their own names."""
+    for test in tests:
+        check(prefix + test.__name__, test, *arguments)
 
 
 def selection(tests: Mapping[str, Test], self_checks: Mapping[str, Test]) -> Mapping[str, Test]:

@@ -8,13 +8,16 @@ import os
 import re
 import socket
 import struct
+import subprocess
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 
 Address = tuple[str, int]
 
-SCHEMAS = Path(os.environ["KAFKA_LIBS"]).parent / "schemas/clients/common/message"
+# A benchmark is started without the variables of support/env.
+PRINT_LIBS = ["bash", "-c", '. "$0"; printf %s "$KAFKA_LIBS"', Path(__file__).resolve().parents[1] / "env"]
+SCHEMAS = Path(os.environ.get("KAFKA_LIBS") or subprocess.check_output(PRINT_LIBS, text=True)).parent / "schemas/clients/common/message"
 NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", "int64": "q", "float64": "d"}
 TIMEOUT_SECONDS = 10
 
@@ -48,15 +51,21 @@ class Message:
     """One version of a request or response."""
 
     def __init__(self, name: str, version: int) -> None:
+        if not SCHEMAS.is_dir():
+            raise RuntimeError(f"{SCHEMAS} is missing; run: compat-tests/setup restart")
         self.schema = json.loads(re.sub(r"(?m)^\s*//.*", "", (SCHEMAS / f"{name}.json").read_text()))
         self.version = version
         self.is_flexible = includes(self.schema.get("flexibleVersions"), version)
         self.structs = {struct["name"]: struct for struct in self.schema.get("commonStructs", [])}
+        self.fields_by_owner: dict[tuple[str, str], dict[str, dict]] = {}
 
     def fields_of(self, owner: dict) -> dict[str, dict]:
-        fields = (owner if "fields" in owner else self.structs[owner["type"]])["fields"]
-        present = (field for field in fields if includes(field["versions"], self.version))
-        return {re.sub(r"(?<=.)(?=[A-Z])", "_", field["name"]).lower(): field for field in present}
+        key = owner["name"], owner["type"]
+        if key not in self.fields_by_owner:
+            fields = (owner if "fields" in owner else self.structs[owner["type"]])["fields"]
+            present = (field for field in fields if includes(field["versions"], self.version))
+            self.fields_by_owner[key] = {re.sub(r"(?<=.)(?=[A-Z])", "_", field["name"]).lower(): field for field in present}
+        return self.fields_by_owner[key]
 
     def default_of(self, field: dict) -> object:
         kind, default = field["type"], str(field.get("default", ""))
@@ -76,6 +85,9 @@ class Message:
             return struct.pack(f">{NUMBERS[kind]}", value)
         if kind == "uuid":
             return value
+        if kind[0].isupper() and field.get("default") == "null" and "tag" not in field:
+            # A byte says whether this structure is there.
+            return b"\xff" if value is None else b"\1" + self.encode(field | {"default": ""}, value)
         if value is None:
             return self.encode_length(-1, "h" if kind == "string" else "i")
         if kind == "string":
@@ -83,14 +95,14 @@ class Message:
         if kind in ("bytes", "records"):
             return self.encode_length(len(value), "i") + value
         if kind.startswith("[]"):
-            element = field | {"type": kind[2:]}
+            element = field | {"type": kind[2:], "default": ""}
             return self.encode_length(len(value), "i") + b"".join(self.encode(element, one) for one in value)
         fields, plain, tagged = self.fields_of(field), b"", []
         if unknown := value.keys() - fields.keys():
             raise KeyError(f"{field['name']} has no {unknown}")
         for name, inner in fields.items():
             if "tag" not in inner:
-                plain += self.encode(inner, value.get(name, self.default_of(inner)))
+                plain += self.encode(inner, value[name] if name in value else self.default_of(inner))
             elif name in value:
                 data = self.encode(inner, value[name])
                 tagged.append(varint(inner["tag"]) + varint(len(data)) + data)
@@ -127,28 +139,57 @@ def encode_request(api: str, version: int, /, **fields) -> bytes:
     return header(request.schema["apiKey"], version, request.is_flexible) + request.encode(request.schema, fields)
 
 
+def decode_response(api: str, version: int, frame: bytes) -> SimpleNamespace:
+    response = Message(f"{api}Response", version)
+    source = io.BytesIO(frame[4:])
+    if response.is_flexible and api != "ApiVersions":
+        read_tags(source)
+    return response.decode(response.schema, source)
+
+
+def framed(request: bytes) -> bytes:
+    return struct.pack(">i", len(request)) + request
+
+
+def read_exactly(connection: socket.socket, size: int) -> bytes:
+    data = bytearray()
+    while len(data) < size:
+        chunk = connection.recv(size - len(data))
+        if not chunk:
+            raise ConnectionResetError("the node closed the connection")
+        data += chunk
+    return bytes(data)
+
+
+def read_frame(connection: socket.socket) -> bytes:
+    return read_exactly(connection, int.from_bytes(read_exactly(connection, 4), "big"))
+
+
+def round_trip(connection: socket.socket, request: bytes) -> bytes:
+    """Neither encodes nor decodes, so that a benchmark can leave both out of its time."""
+    connection.sendall(framed(request))
+    return read_frame(connection)
+
+
+def exchange(connection: socket.socket, api: str, version: int, /, **fields) -> SimpleNamespace:
+    """Like `call`, on a connection that stays open."""
+    return decode_response(api, version, round_trip(connection, encode_request(api, version, **fields)))
+
+
 def send(address: Address, request: bytes) -> socket.socket:
     connection = socket.create_connection(address, TIMEOUT_SECONDS)
-    connection.sendall(struct.pack(">i", len(request)) + request)
+    connection.sendall(framed(request))
     return connection
 
 
 def receive_frame(connection: socket.socket) -> bytes:
     """Reads one response and closes the connection."""
-    with connection, connection.makefile("rb") as stream:
-        prefix = stream.read(4)
-        size = int.from_bytes(prefix, "big")
-        frame = stream.read(size)
-    if len(prefix) < 4 or len(frame) < size:
-        raise ConnectionResetError("the node closed the connection")
-    return frame
+    with connection:
+        return read_frame(connection)
 
 
 def receive(connection: socket.socket, api: str, version: int) -> SimpleNamespace:
-    response, source = Message(f"{api}Response", version), io.BytesIO(receive_frame(connection)[4:])
-    if response.is_flexible and api != "ApiVersions":
-        read_tags(source)
-    return response.decode(response.schema, source)
+    return decode_response(api, version, receive_frame(connection))
 
 
 def call(address: Address, api: str, version: int, /, **fields) -> SimpleNamespace:

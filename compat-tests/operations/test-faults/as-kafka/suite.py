@@ -1,20 +1,21 @@
 """Compares `--as-kafka` with the schemas of each release and with a running Kafka, and runs the clients on some releases."""
 
 import contextlib
+import functools
 import json
 import os
 import re
 import socket
 import subprocess
-import sys
 import time
 import zipfile
 from pathlib import Path
 from types import SimpleNamespace
 
 import wire
-from bench import COMMANDS, JAVA, PATIENCE_SECONDS, WORK, Broker, Client, check, expect, failures
+from bench import COMMANDS, JAVA, WORK, Broker, Client
 from effects import check_effects
+from verdicts import PATIENCE_SECONDS, Shared, check, expect, finish
 
 OLD_KAFKAS = Path(os.environ["OLD_KAFKAS"])
 
@@ -28,9 +29,15 @@ def newest_versions(response: SimpleNamespace) -> dict[int, int]:
     return {api.api_key: api.max_version for api in response.api_keys}
 
 
+@functools.cache
+def served_keys() -> set[int]:
+    with Broker(1) as current:
+        return set(newest_versions(api_versions(current.address)))
+
+
 def served(newest: dict[int, int]) -> dict[int, int]:
     """Leaves out the APIs that Ottla has in no release."""
-    return {key: version for key, version in newest.items() if key in SERVED_KEYS}
+    return {key: version for key, version in newest.items() if key in served_keys()}
 
 
 def the_versions_are_those_of_the_schemas(release: str) -> None:
@@ -41,7 +48,7 @@ def the_versions_are_those_of_the_schemas(release: str) -> None:
             if {"broker", "zkBroker"} & set(schema.get("listeners", [])) and schema["validVersions"] != "none":
                 newest = int(schema["validVersions"].split("-")[-1]) - schema.get("latestVersionUnstable", False)
                 expected |= {schema["apiKey"]: newest} if newest >= 0 else {}
-    with Broker(1, f"--as-kafka={release}") as broker:
+    with Broker(1, as_kafka=release) as broker:
         expect(newest_versions(api_versions(broker.address)), served(expected), "the newest versions")
 
 
@@ -81,22 +88,20 @@ def features(response: SimpleNamespace) -> tuple[dict, dict]:
 
 
 def versions_and_features_are_those_of_a_running_kafka(release: str) -> None:
-    with Broker(1, f"--as-kafka={release}") as broker:
+    with Broker(1, as_kafka=release) as broker:
         for version, kafka in zip((3, 4), ask_old_kafka(), strict=True):
             ottla = api_versions(broker.address, version)
             expect(newest_versions(ottla), served(newest_versions(kafka)), f"the newest versions in v{version}")
             expect(features(ottla), features(kafka), f"the supported and finalized features in v{version}")
 
 
-with Broker(1) as current:
-    SERVED_KEYS = newest_versions(api_versions(current.address)).keys()
 for release in os.environ["KAFKA_RELEASES"].split(","):
     check(f"{release}/the_versions_are_those_of_the_schemas", the_versions_are_those_of_the_schemas, release)
 release = os.environ["KAFKA_OLD"]
 check(f"{release}/versions_and_features_are_those_of_a_running_kafka", versions_and_features_are_those_of_a_running_kafka, release)
 with contextlib.ExitStack() as stack:
-    clients = [stack.enter_context(Client(name)) for name in COMMANDS]
+    clients = {name: stack.enter_context(Shared(Client, name)) for name in COMMANDS}
     for release, node_count in ("3.0", 3), ("3.6", 1), ("3.9", 3):
-        with Broker(node_count, f"--as-kafka={release}") as broker:
+        with Shared(Broker, node_count, as_kafka=release) as broker:
             check_effects(release, broker, clients)
-sys.exit(bool(failures))
+finish()
