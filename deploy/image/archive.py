@@ -5,6 +5,7 @@ import io
 import json
 import os
 import platform
+import subprocess
 import tarfile
 import time
 from collections.abc import Callable
@@ -48,6 +49,12 @@ class Tree:
             for path, entry in sorted(self.entries.items()):
                 tar.addfile(entry, io.BytesIO(self.contents[path]) if entry.isreg() else None)
         return buffer.getvalue()
+
+
+def unpack(layers: list[Tree], folder: Path) -> None:
+    folder.mkdir(parents=True)
+    for layer in layers:
+        subprocess.run(["tar", "--extract", "--file=-", "--same-owner", "--same-permissions"], input=layer.tar(), cwd=folder, check=True)
 
 
 def digest(content: bytes) -> str:
