@@ -18,6 +18,8 @@ from .project import manifest
 
 # The libraries of glibc and GCC, which every manylinux system has.
 SYSTEM_LIBRARY = re.compile(r"(lib(c|m|dl|rt|pthread|gcc_s)|ld-linux[\w-]*)\.so\.\d")
+# Under the names that each shell looks for.
+COMPLETION_FILES = {"bash": "ottla.bash", "zsh": "_ottla", "fish": "ottla.fish"}
 
 
 @dataclass(frozen=True)
@@ -37,10 +39,15 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     return entry
 
 
-def write_tarball(release: Release, folder: Path) -> None:
-    extras = ("README.md", "docs", "deploy/systemd", "deploy/kubernetes", "deploy/prometheus", "deploy/grafana")
+def write_tarball(release: Release, folder: Path, scratch: Path) -> None:
+    extras = ["README.md", "CHANGELOG.md", "SECURITY.md", "docs"]
+    extras += ["deploy/systemd", "deploy/kubernetes", "deploy/prometheus", "deploy/grafana"]
+    completions = scratch / "completions"
+    completions.mkdir()
+    for shell, name in COMPLETION_FILES.items():
+        (completions / name).write_text(output_of(release.binary, "completions", shell))
     with tarfile.open(folder / f"{release.stem}.tar.gz", "w:gz", compresslevel=6) as tarball:
-        for file in (release.binary, *release.documents):
+        for file in (release.binary, completions, *release.documents):
             tarball.add(file, f"{release.stem}/{file.name}", filter=without_owner)
         for name in extras:
             tarball.add(REPOSITORY / name, f"{release.stem}/{name}", filter=without_owner)
@@ -89,7 +96,7 @@ def write_wheel(release: Release, platform: Platform, folder: Path, tree: Path) 
         f"Classifier: Operating System :: {'MacOS' if platform.system == 'macos' else 'POSIX :: Linux'}",
         "Description-Content-Type: text/markdown",
         "",
-        (REPOSITORY / "README.md").read_text(encoding="utf-8"),
+        (REPOSITORY / "kits/python/README.md").read_text(encoding="utf-8"),
     ]
     (info / "METADATA").write_text("\n".join(metadata), encoding="utf-8")
     tag = f"py3-none-{platform_tag(platform, binary)}"

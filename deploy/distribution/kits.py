@@ -16,7 +16,6 @@ from .platforms import Platform
 from .project import manifest
 
 KITS = REPOSITORY / "kits"
-GUIDE = REPOSITORY / "docs/testing.md"
 
 GO_BINARY_PACKAGE = """\
 // Package binary carries ottla for {os}/{arch}.
@@ -62,13 +61,14 @@ def write_npm_packages(release: Release, folder: Path, scratch: Path) -> None:
         # Yarn would otherwise keep the binary in a zip file, where it cannot be run.
         fields = {"name": name, "description": f"Ottla's binary for {platform.name}", "preferUnplugged": True}
         pack({**fields, "os": [platform.os], "cpu": [platform.node_arch]}, {"ottla": binary, **documents_of(release)})
-    pack(kit, {"dist": tree / "dist", "LICENSE": REPOSITORY / "LICENSE", "README.md": GUIDE})
+    pack(kit, {"dist": tree / "dist", "LICENSE": REPOSITORY / "LICENSE", "README.md": KITS / "node/README.md"})
 
 
 def write_go_modules(release: Release, folder: Path, scratch: Path) -> None:
     """Writes the files that a module proxy serves, for `GOPROXY=file://…`."""
     proxy, version = scratch / "go", f"v{release.version}"
-    files = {file.name: file.read_bytes() for file in [*sorted((KITS / "go").glob("*.go")), KITS / "go/go.mod", REPOSITORY / "LICENSE"]}
+    sources = [*sorted((KITS / "go").glob("*.go")), KITS / "go/go.mod", KITS / "go/README.md", REPOSITORY / "LICENSE"]
+    files = {file.name: file.read_bytes() for file in sources}
     kit = files["go.mod"].split()[1].decode()
     for platform, binary in release.kit_binaries.items():
         module = f"{kit}/binary/{platform.os}-{platform.go_arch}"
