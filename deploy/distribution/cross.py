@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from enum import Enum
 from pathlib import Path
 
 from image.checkout import REPOSITORY, TARGET
@@ -16,17 +17,24 @@ FRAMEWORKS = Path(__file__).resolve().parent / "macos"
 FOLDER = TARGET / "cross"
 
 
-def cross_binary(platform: Platform) -> Path:
-    """Returns a stripped release build. The first call installs the tools, and Rust's library for the platform."""
+class Profile(Enum):
+    """Cargo's profiles, each with the folder of its output."""
+
+    RELEASE = "release"
+    DEV = "debug"
+
+
+def cross_binary(platform: Platform, profile: Profile = Profile.RELEASE) -> Path:
+    """The first call installs the tools, and Rust's library for the platform."""
     tools = install_tools(FOLDER, TOOLS)
     run("rustup", "--quiet", "target", "add", platform.rust_target)
-    options = ["--release", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
+    options = [f"--profile={profile.name.lower()}", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
     if platform.system == "macos":
         options += [f"--target={platform.rust_target}", f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']"]
     else:
         options.append(f"--target={platform.rust_target}.{OLDEST_GLIBC}")
     run("env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", "zigbuild", *options)
-    return FOLDER / platform.rust_target / "release/ottla"
+    return FOLDER / platform.rust_target / profile.value / "ottla"
 
 
 def install_tools(folder: Path, packages: tuple[str, ...]) -> Path:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable
+from functools import partial
 from itertools import zip_longest
 
 import ask
@@ -14,7 +15,8 @@ from replicas import INTERNAL_TOPICS, MIN_ISR, Broker, ReplicatedCluster
 from runner import eventually, expect, main, note
 from wire import call
 
-BEFORE_REPLICATION, PREVIOUS_RELEASE = os.environ["EARLIER_BINARIES"].splitlines()
+BINARIES = dict(line.split(" ", 1) for line in os.environ["EARLIER_BINARIES"].splitlines())
+BEFORE_REPLICATION = BINARIES.pop("0.1.1")
 # Tombstones wait for a replica only once all brokers are upgraded.
 DELETE_RETENTION_MS = 86_400_000
 
@@ -58,7 +60,7 @@ def roll_forth_back_and_forth() -> None:
             load.report_counts()
 
 
-def upgrade_three_replicas() -> None:
+def upgrade_three_replicas(earlier_binary: str) -> None:
     """After each node's upgrade, an old and a new one are killed, as long as there are both."""
 
     def restart(node: Broker, end: Callable[[Broker], None], binary: str) -> None:
@@ -74,7 +76,7 @@ def upgrade_three_replicas() -> None:
 
     with ReplicatedCluster(MIN_ISR | EAGER_CLEANER) as cluster:
         for node in cluster.nodes:
-            node.binary = PREVIOUS_RELEASE
+            node.binary = earlier_binary
         with Load(cluster.start()) as load, Ledger(cluster) as ledger:
             keys = Keys(cluster, DELETE_RETENTION_MS)
             load.work()
@@ -89,9 +91,8 @@ def upgrade_three_replicas() -> None:
             load.report_counts()
 
 
-TESTS = {
-    "a rolling upgrade, back, and forth to replication": roll_forth_back_and_forth,
-    "three replicas of the previous release are upgraded under load and kills": upgrade_three_replicas,
-}
+TESTS = {"a rolling upgrade, back, and forth to replication": roll_forth_back_and_forth}
+for version, path in BINARIES.items():
+    TESTS[f"three replicas of {version} are upgraded under load and kills"] = partial(upgrade_three_replicas, path)
 
 main(TESTS, {}, lambda: None)

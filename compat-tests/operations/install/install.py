@@ -7,19 +7,18 @@ import re
 import shlex
 import subprocess
 import sys
-import tarfile
 import tempfile
 import zipfile
 from pathlib import Path
 
+import crates
+import local_broker
 import monitoring
-from processes import CACHE, REPOSITORY, broker, run
+import verdicts
+from processes import REPOSITORY, check_broker_and_tools, run
 
 RELEASE = REPOSITORY / "deploy/release"
 NOTICES = "THIRD-PARTY-LICENSES.txt"
-MANIFEST = f"--manifest-path={REPOSITORY}/Cargo.toml"
-# Kept between runs, so that only the first one compiles the dependencies.
-BUILDS = f"--target-dir={CACHE}/install-target"
 
 
 def version_of(binary: Path) -> str:
@@ -34,19 +33,6 @@ def release(binary: Path) -> Path:
 def release_file(binary: Path, suffix: str) -> Path:
     [file] = release(binary).glob(f"*{suffix}")
     return file
-
-
-def package(*options: str) -> str:
-    """Packs every crate of the workspace that is published."""
-    members = json.loads(run("cargo", "metadata", MANIFEST, "--no-deps", "--format-version=1", "--quiet"))["packages"]
-    unpublished = [f"--exclude={crate['name']}" for crate in members if crate["publish"] == []]
-    return run("cargo", "package", MANIFEST, "--workspace", *unpublished, "--locked", "--allow-dirty", *options)
-
-
-def check_broker_and_tools(program: str, *options: str) -> None:
-    with broker(program, *options, "--topic=orders") as ready:
-        topics = run(program, "tools", "topics", "--bootstrap-server", ready["bootstrap"], "--list")
-        assert topics == "orders\n", topics
 
 
 def a_release_of_another_version_is_refused(binary: Path) -> None:
@@ -73,6 +59,8 @@ def the_image_has_both_lines_of_tags_and_the_licences(binary: Path) -> None:
     [image] = json.loads(Path("manifest.json").read_text())
     tags, version = [name.split(":")[-1] for name in image["RepoTags"]], version_of(binary)
     assert tags == ([version] if "-" in version else [version, "latest", "8.4.0"]), tags
+    labels = json.loads(Path(image["Config"]).read_text())["config"]["Labels"]
+    assert labels["org.opencontainers.image.version"] == version, labels
     assert f"usr/share/doc/ottla/{NOTICES}" in run("tar", "tf", image["Layers"][-1])
 
 
@@ -114,30 +102,34 @@ def the_tarball_installs_a_unit_that_systemd_accepts(binary: Path) -> None:
     check_broker_and_tools(*shlex.split(command))
 
 
-def the_crate_is_small_and_packs_without_warnings(_: Path) -> None:
-    report = package("--no-verify", "--target-dir=target")
-    assert "warning" not in report, report
-    [crate] = Path("target/package").glob("ottla-[0-9]*.crate")
-    with tarfile.open(crate) as archive:
-        names = {name.split("/")[1] for name in archive.getnames()}
-    assert {"LICENSE", "README.md", "Cargo.lock"} <= names and not {"deploy", ".ci"} & names, names
-    assert max(packed.stat().st_size for packed in crate.parent.glob("*.crate")) < 400_000, report
+def the_tarball_has_the_completions(binary: Path) -> None:
+    run("tar", "xf", release_file(binary, ".tar.gz"), "--strip-components=1")
+    assert "complete " in run("bash", "-ec", ". completions/ottla.bash; complete -p ottla")
+    assert Path("completions/_ottla").read_text().startswith("#compdef ottla")
+    assert "complete -c ottla" in Path("completions/ottla.fish").read_text()
 
 
-def cargo_builds_the_packed_crate(_: Path) -> None:
-    package(BUILDS)
-
-
-def cargo_installs_from_git(_: Path) -> None:
-    run("cargo", "install", "--locked", "--git", REPOSITORY.as_uri(), "ottla", "--root=.", BUILDS)
-    check_broker_and_tools("bin/ottla")
-
-
-def cargo_installs_the_broker_without_the_tools(_: Path) -> None:
-    options = ["--no-default-features", "--debug", "--root=.", BUILDS]
-    run("cargo", "install", "--locked", "--git", REPOSITORY.as_uri(), "ottla", *options)
-    with broker("bin/ottla") as ready:
-        run("bin/ottla", "healthcheck", "--bootstrap", ready["bootstrap"])
+def each_kit_has_a_readme_with_the_examples_of_the_manual(binary: Path) -> None:
+    """The suites `kits` and `jvm` run the manual's examples."""
+    version = version_of(binary)
+    for suffix in (f"ottla-{version}.tgz", ".go.tar", ".maven.tar"):
+        run("tar", "xf", release_file(binary, suffix))
+    [module] = Path("ottla-go").rglob("ottla/@v/*.zip")
+    [jar] = Path("ottla-maven").rglob(f"ottla-test-{version}.jar")
+    packed_texts = {
+        "python": run("unzip", "-p", release_file(binary, ".whl"), "*/METADATA"),
+        "node": Path("package/README.md").read_text(),
+        "go": run("unzip", "-p", module, "*/README.md"),
+        "jvm": run("unzip", "-p", jar, "META-INF/README.md"),
+    }
+    manual = (REPOSITORY / "docs/testing.md").read_text()
+    for kit, packed_text in packed_texts.items():
+        readme = (REPOSITORY / "kits" / kit / "README.md").read_text()
+        assert readme in packed_text, f"the package for {kit} lacks its README"
+        examples = re.findall(r"(?s)```.*?```", readme)
+        assert examples, f"the README for {kit} has no example"
+        for example in examples:
+            assert example in manual, f"docs/testing.md lacks {example}"
 
 
 TESTS = [
@@ -148,31 +140,20 @@ TESTS = [
     pip_installs_the_command_from_the_wheel,
     the_wheel_claims_the_glibc_that_the_binary_needs,
     the_tarball_installs_a_unit_that_systemd_accepts,
+    the_tarball_has_the_completions,
+    each_kit_has_a_readme_with_the_examples_of_the_manual,
     monitoring.alerts_pass_their_rule_tests,
     monitoring.every_query_has_data_and_a_full_disk_raises_its_alert,
-    the_crate_is_small_and_packs_without_warnings,
-    cargo_builds_the_packed_crate,
-    cargo_installs_from_git,
-    cargo_installs_the_broker_without_the_tools,
+    crates.the_crate_is_small_and_packs_without_warnings,
+    crates.cargo_builds_the_packed_crates,
+    crates.cargo_installs_from_git,
+    crates.cargo_installs_the_broker_without_the_tools,
+    crates.the_oldest_rust_accepts_all_code,
 ]
 
-
-def main(binary: Path, pattern: str) -> int:
-    failures = 0
+if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="ottla-install-") as work:
         for test in TESTS:
-            name = test.__name__.replace("_", " ")
-            if not re.search(pattern, name):
-                continue
             os.chdir(tempfile.mkdtemp(dir=work))
-            try:
-                test(binary)
-                print(f"PASS {name}", flush=True)
-            except (AssertionError, OSError, ValueError) as error:
-                failures += 1
-                print(f"FAIL {name} -- {error!r}", flush=True)
-    return min(failures, 1)
-
-
-if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]).resolve(), sys.argv[2]))
+            verdicts.check(test.__name__.replace("_", " "), test, Path(local_broker.binary()))
+    verdicts.finish()

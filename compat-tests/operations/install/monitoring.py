@@ -9,7 +9,9 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from processes import CACHE, PATIENCE_SECONDS, REPOSITORY, broker, run, server, wait_until_none
+from local_broker import Broker
+from processes import CACHE, REPOSITORY, run, server
+from verdicts import PATIENCE_SECONDS, eventually, expect, wait_until
 
 RULES = REPOSITORY / "deploy/prometheus"
 # As Grafana fills them in when "All" is chosen.
@@ -40,15 +42,15 @@ def ask(prometheus: str, path: str, **parameters: str) -> Any:
         return json.load(answer)["data"]
 
 
-def every_query_has_data_and_a_full_disk_raises_its_alert(binary: Path) -> None:
+def every_query_has_data_and_a_full_disk_raises_its_alert(_: Path) -> None:
     python = CACHE / f"confluent-kafka-{os.environ['CONFLUENT_KAFKA']}/bin/python"
     no_space = [f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t"]
-    with broker(binary) as well, broker(binary, *no_space) as full, broker(binary, "--tls=auto") as secured:
-        run(python, REPOSITORY / "compat-tests/operations/metrics/load.py", well["bootstrap"], f"http://{well['http']}/metrics", "0")
-        producer = f"Producer({{'bootstrap.servers': '{full['bootstrap']}', 'retries': 0}})"
+    with Broker() as well, Broker(*no_space) as full, Broker("--tls=auto") as secured:
+        run(python, REPOSITORY / "compat-tests/operations/metrics/load.py", well.bootstrap, f"http://{well.http}/metrics", "0")
+        producer = f"Producer({{'bootstrap.servers': '{full.bootstrap}', 'retries': 0}})"
         run(python, "-c", f"from confluent_kafka import Producer; p = {producer}; p.produce('t', b'x'); p.flush()")
         settings = (RULES / "prometheus.yml").read_text().replace("15s", "1s")
-        settings, count = re.subn(r"targets: .*", f"targets: {[well['http'], full['http'], secured['http']]}", settings)
+        settings, count = re.subn(r"targets: .*", f"targets: {[well.http, full.http, secured.http]}", settings)
         assert count == 1, "prometheus.yml has no list of targets"
         Path("prometheus.yml").write_text(settings)
         shutil.copy(RULES / "alerts.yml", ".")
@@ -58,8 +60,8 @@ def every_query_has_data_and_a_full_disk_raises_its_alert(binary: Path) -> None:
             rules = ask(prometheus, "rules")["groups"][0]["rules"]
             # Without its threshold, the query of an alert has a value on any broker.
             queries = dashboard_queries() + [re.sub(r" [<>=]+ [\d.]+$", "", rule["query"]) for rule in rules]
-            wait_until_none(lambda: [query for query in queries if not ask(prometheus, "query", query=query)["result"]])
+            eventually(lambda: expect([query for query in queries if not ask(prometheus, "query", query=query)["result"]], [], "no data"))
             firing = 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
-            wait_until_none(lambda: not ask(prometheus, "query", query=firing)["result"] and "no alert fires")
+            wait_until(lambda: ask(prometheus, "query", query=firing)["result"], "an alert fires")
             alerts = [series["metric"] for series in ask(prometheus, "query", query=firing)["result"]]
-            assert alerts == [{"alertname": "OttlaStorageErrors", "instance": full["http"]}], alerts
+            assert alerts == [{"alertname": "OttlaStorageErrors", "instance": full.http}], alerts

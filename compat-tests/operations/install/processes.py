@@ -1,18 +1,18 @@
 """Commands and servers, for the tests of this folder."""
 
 import contextlib
-import json
 import os
 import re
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
+
+from local_broker import Broker
+from verdicts import PATIENCE_SECONDS, wait_until
 
 REPOSITORY = Path(os.environ["REPOSITORY"])
 CACHE = Path(os.environ["OTTLA_CACHE"])
-PATIENCE_SECONDS = 90
 
 
 def run(*command: str | Path, code: int = 0) -> str:
@@ -22,20 +22,13 @@ def run(*command: str | Path, code: int = 0) -> str:
     return done.stdout
 
 
-def wait_until_none(problem: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while found := problem():
-        assert time.monotonic() < deadline, found
-        time.sleep(0.2)
-
-
 @contextlib.contextmanager
 def server(ready: str, *command: str | Path) -> Iterator[str]:
     """Yields the group of the pattern `ready` once the server has printed it, and demands a clean stop."""
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
         output = Path(log.name).read_text
         try:
-            wait_until_none(lambda: process.poll() is None and not re.search(ready, output()) and "not ready")
+            wait_until(lambda: process.poll() is not None or re.search(ready, output()), f"{command[0]} is ready")
             found = re.search(ready, output())
             assert found, f"{command[0]} has ended: {output()[-800:]}"
             yield found[1]
@@ -45,8 +38,10 @@ def server(ready: str, *command: str | Path) -> Iterator[str]:
             process.kill()
 
 
-@contextlib.contextmanager
-def broker(*command: str | Path) -> Iterator[dict[str, str]]:
-    """Yields the fields of the ready line."""
-    with server(r"ottla ready (.*)\n", *command, "--ephemeral", "--port=0", "--http-port=0") as line:
-        yield json.loads(line)
+def check_broker_and_tools(program: str, *options: str) -> None:
+    with Broker(*options, "--topic=orders", "--http-port=0", command=[program]) as broker:
+        topics = run(program, "tools", "topics", "--bootstrap-server", broker.bootstrap, "--list")
+        assert topics == "orders\n", topics
+        # This is how systemd stops it.
+        broker.process.terminate()
+        broker.process.wait(PATIENCE_SECONDS)
