@@ -1,23 +1,20 @@
 """A broker for one test, and the clients that end with it."""
 
-import base64
 import contextlib
-import http.client
 import json
-import os
 import socket
-import subprocess
 import threading
 import time
-from pathlib import Path
 from urllib.parse import quote, urlencode
 
+import local_broker
+import verdicts
 import wire
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from verdicts import PATIENCE_SECONDS
+from verdicts import expect as equal
 
-BINARY, WORK = os.environ["OTTLA_BINARY"], Path(os.environ["WORK"])
-PATIENCE_SECONDS = int(os.environ.get("PATIENCE_SECONDS", 60))
 PASSWORD = "open-sesame"
 LOGINS = [
     f"--sasl=admin:{PASSWORD},ann:{PASSWORD}",
@@ -27,22 +24,15 @@ UNVERIFIED = "--set=transaction.partition.verification.enable=false"
 OWN_PAGE = {"Sec-Fetch-Site": "same-origin"}
 
 
-def equal(actual, expected):
-    assert actual == expected, f"{actual!r} instead of {expected!r}"
-
-
 def eventually(attempt):
     """Repeats it until it returns something true without failing an assertion, and returns that."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while True:
-        try:
-            result = attempt()
-            assert result, "the condition never held"
-            return result
-        except AssertionError:
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(0.2)
+
+    def true_result():
+        result = attempt()
+        assert result, "the condition never held"
+        return result
+
+    return verdicts.eventually(true_result, pause_seconds=0.2)
 
 
 def link(path, **parameters):
@@ -50,7 +40,7 @@ def link(path, **parameters):
 
 
 def basic(user):
-    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{PASSWORD}".encode()).decode()}
+    return local_broker.basic(f"{user}:{PASSWORD}")
 
 
 def reserve_port(stack):
@@ -61,62 +51,20 @@ def reserve_port(stack):
     return holder.getsockname()[1]
 
 
-class Request(wire.Message.__wrapped__):
-    """Adds the two structs of StreamsGroupHeartbeat that may be null."""
-
-    def encode(self, field, value):
-        if field["name"] in ("Topology", "UserEndpoint"):
-            return b"\xff" if value is None else b"\1" + super().encode(field, value)
-        return super().encode(field, value)
-
-
-def exchange(connection, api, version, /, **fields):
-    request = Request(f"{api}Request", version)
-    frame = wire.header(request.schema["apiKey"], version, request.is_flexible) + request.encode(request.schema, fields)
-    connection.sendall(len(frame).to_bytes(4, "big") + frame)
-    return wire.receive(connection.dup(), api, version)
-
-
-class Broker(contextlib.ExitStack):
+class Broker(local_broker.Broker):
     def __init__(self, *arguments, environment=None):
-        super().__init__()
+        super().__init__(*arguments, environment=environment)
         self.has_logins = LOGINS[0] in arguments
-        command = [BINARY, "--ephemeral", "--stop-with-stdin", *arguments]
-        if not any(it.startswith("--set=listeners=") for it in arguments):
-            command.append("--port=0")
-        with open(WORK / "ottla.log", "a") as log:
-            variables = os.environ | (environment or {})
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, env=variables)
-        self.callback(self.process.communicate, timeout=PATIENCE_SECONDS)
-
-    def __enter__(self):
-        line = self.process.stdout.readline()
-        assert line, "the broker did not start; see ottla.log"
-        self.ready = json.loads(line.removeprefix("ottla ready "))
-        self.address = self.ready["http"].replace("0.0.0.0", "127.0.0.1")
-        return self
-
-    def request(self, method, path, headers=None, body=None, address=None):
-        with contextlib.closing(http.client.HTTPConnection(address or self.address, timeout=PATIENCE_SECONDS)) as connection:
-            connection.request(method, "/" + path, body, headers or {})
-            response = connection.getresponse()
-            response.text = response.read().decode(errors="replace")
-        return response
 
     def call(self, path, address=None, **fields):
-        response = self.request("POST", path, basic("admin") if self.has_logins else {}, json.dumps(fields), address)
+        response = local_broker.request("POST", f"http://{address or self.http}/{path}", basic("admin") if self.has_logins else {}, fields)
         assert response.status in (200, 202), response.text
-        return json.loads(response.text)
+        return response.json()
 
     def register(self, subject, schema, **fields):
         """Returns the prefix of the schema's records."""
         path, text = f"subjects/{quote(subject, safe='')}/versions", schema if isinstance(schema, str) else json.dumps(schema)
         return self.call(path, self.ready["registry"].removeprefix("http://"), schema=text, **fields)["id"].to_bytes(5, "big")
-
-    def tool(self, name, *arguments):
-        login = ["--command-config", self.ready["client_properties"]] if "client_properties" in self.ready else []
-        command = [BINARY, "tools", name, "--bootstrap-server", self.ready["bootstrap"], *login, *arguments]
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=PATIENCE_SECONDS).stdout
 
     def allow(self, user, operation, *resource):
         self.tool("acls", "--add", "--allow-principal", f"User:{user}", "--operation", operation, *resource)
@@ -125,14 +73,14 @@ class Broker(contextlib.ExitStack):
         """Sends a request that librdkafka cannot make to one node after the other, and returns the first success."""
 
         def send_to(node):
-            with socket.create_connection(("127.0.0.1", int(node.rsplit(":", 1)[1])), PATIENCE_SECONDS) as connection:
+            with socket.create_connection(node, PATIENCE_SECONDS) as connection:
                 if self.has_logins:
-                    exchange(connection, "SaslHandshake", 1, mechanism="PLAIN")
-                    exchange(connection, "SaslAuthenticate", 1, auth_bytes=f"\0admin\0{PASSWORD}".encode())
-                return exchange(connection, api, version, **fields)
+                    wire.exchange(connection, "SaslHandshake", 1, mechanism="PLAIN")
+                    wire.exchange(connection, "SaslAuthenticate", 1, auth_bytes=f"\0admin\0{PASSWORD}".encode())
+                return wire.exchange(connection, api, version, **fields)
 
         def attempt():
-            for node in self.ready["bootstrap"].split(","):
+            for node in self.addresses:
                 if is_success(response := send_to(node)):
                     return response
             raise AssertionError(response)

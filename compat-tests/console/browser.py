@@ -46,7 +46,7 @@ class Tab:
         dialog.accept()
 
     def attach(self, broker):
-        self.root = f"http://{broker.address}/"
+        self.root = f"http://{broker.http}/"
         if broker.has_logins:
             self.log_in("admin")
 

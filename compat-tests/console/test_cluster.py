@@ -1,6 +1,7 @@
 """Topics, nodes, transactions, and the controls of --test."""
 
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 from broker import UNVERIFIED, Broker, equal, eventually, reserve_port
 from setups import WITH_THREE, test
@@ -75,8 +76,10 @@ def all_nodes_are_killed_and_started_again(broker, tab):
 def separate_processes_answer_for_each_other_and_a_frozen_one_is_named(broker, tab):
     voters = ",".join(f"{node}@127.0.0.1:{reserve_port(broker)}" for node in (1, 2, 3))
     settings = [f"--set=controller.quorum.voters={voters}", "--set=offsets.topic.num.partitions=3"]
-    nodes = [broker.push(Broker(f"--set=node.id={node}", *settings)) for node in (1, 2, 3)]
-    first, _, last = (node.__enter__() for node in nodes)
+    # No node is ready before the others have started.
+    with ThreadPoolExecutor(3) as pool:
+        nodes = [broker.push(node) for node in pool.map(lambda id: Broker(f"--set=node.id={id}", *settings), (1, 2, 3))]
+    first, _, last = nodes
     first.ready["bootstrap"] = ",".join(node.ready["bootstrap"] for node in nodes)
     tab.attach(first)
     first.create("t", 3, 3)

@@ -24,7 +24,7 @@ def every_page_needs_a_login_which_returns_to_it(broker, tab):
     equal(tab.flaws(), [])
     tab.fill(password=PASSWORD).submit("Log in")
     equal(tab.page.url, tab.root + "access?tab=quotas")
-    tab.open(f"login?next=//{broker.address.replace('127.0.0.1', 'other.test')}/").fill(user="admin", password=PASSWORD).submit("Log in")
+    tab.open(f"login?next=//{broker.http.replace('127.0.0.1', 'other.test')}/").fill(user="admin", password=PASSWORD).submit("Log in")
     equal(tab.page.url, tab.root)
 
 
@@ -42,7 +42,7 @@ def a_session_ends_with_its_credential(broker, tab):
 @test(on="one")
 def over_tls_the_cookie_is_secure(broker, tab):
     secured = broker.enter_context(Broker(*LOGINS, "--tls=auto", "--set=ottla.http.tls=true"))
-    tab.root = f"https://{secured.address}/"
+    tab.root = f"https://{secured.http}/"
     tab.log_in("admin")
     equal([it["secure"] for it in tab.page.context.cookies()], [True])
     tab.open("cluster").has("Certificates")

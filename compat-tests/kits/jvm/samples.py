@@ -7,6 +7,7 @@ import functools
 import hashlib
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -38,10 +39,6 @@ PARTS = {
 }
 
 
-def build_kit(repository, *binaries, env=None):
-    subprocess.run([CHECKOUT / "kits/jvm/build", f"--output={repository}", *binaries], check=True, env=env)
-
-
 class Sample:
     """A copy of a sample in `work`, which takes the kit from the Maven repository `work/kit`."""
 
@@ -62,7 +59,7 @@ class Sample:
 
     def gradle(self, *options):
         self.env["JAVA_TOOL_OPTIONS"] = " ".join(QUICK_JVM)
-        return self.run(GRADLE / "bin/gradle", "--no-daemon", f"--gradle-user-home={GRADLE}/home", *options, "test")
+        return self.run(GRADLE / "bin/gradle", "--no-daemon", f"--gradle-user-home={GRADLE}/home", "test", *options)
 
     def maven(self, repository, *options):
         return self.run("mvn", "-B", f"-Dmaven.repo.local={repository}", f"-DargLine={' '.join(QUICK_JVM)}", *options, "test")
@@ -116,4 +113,7 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
         for wanted in sys.argv[1:]:
             fetch(wanted, Path(scratch))
-        build_kit(Path(scratch, "kit"), env={**os.environ, "MAVEN_OPTS": f"{' '.join(QUICK_JVM)} -Dmaven.repo.local={DOWNLOADS}"})
+    # Only the libraries that the kit is compiled against are fetched here, because the suite compiles it.
+    os.environ["MAVEN_OPTS"] = f"{' '.join(QUICK_JVM)} -Dmaven.repo.local={DOWNLOADS}"
+    for boot in "SPRING_BOOT_3", "SPRING_BOOT_4":
+        runpy.run_path(str(CHECKOUT / "kits/jvm/build"))["libraries"](PINS[boot])

@@ -1,4 +1,4 @@
-"""suite.py BINARY PART... : the parts are the keys of PARTS. `programs` needs `boot4` before it, and `junit4` needs `boot3`."""
+"""suite.py PATTERN PART... : the parts are the keys of PARTS."""
 
 import functools
 import os
@@ -10,7 +10,9 @@ import sys
 import zipfile
 from pathlib import Path
 
-from samples import CHECKOUT, HERE, QUICK_JVM, VERSION, Sample, build_kit
+import verdicts
+from samples import CHECKOUT, HERE, QUICK_JVM, VERSION, Sample
+from verdicts import Shared, Verdict, check_each, is_selected
 
 WORK = Path(os.environ["WORK"]).resolve()
 ANNOUNCEMENT = "runs on Ottla instead of Apache Kafka; -Dottla.enabled=false turns this off"
@@ -19,15 +21,13 @@ ORDINARY = {"boot3": ["ListenerTest", "TransactionTest", "WithoutContextTest"], 
 
 
 def report(name, problem):
-    print(f"FAIL {name} -- {' '.join(str(problem).split())[:600]}" if problem else f"PASS {name}")
+    verdicts.report(name, Verdict.FAIL if problem else Verdict.PASS, str(problem)[:600])
 
 
-def check(test, *arguments):
-    try:
-        test(*arguments)
-        report(test.__name__, None)
-    except (AssertionError, OSError, ValueError, subprocess.SubprocessError) as error:
-        report(test.__name__, repr(error))
+@functools.cache
+def build_kit():
+    subprocess.run(["strip", "-o", WORK / "ottla", os.environ["OTTLA_BINARY"]], check=True)
+    subprocess.run([CHECKOUT / "kits/jvm/build", f"--output={WORK / 'kit'}", WORK / "ottla"], check=True)
 
 
 @functools.cache
@@ -35,9 +35,32 @@ def sample(name):
     return Sample(name, WORK)
 
 
+def built_sample(name):
+    """Only a test's report tells the class path, and a test also unpacks the binary."""
+    project = sample(name)
+    if not project.reports() or not (WORK / "cache/ottla").exists():
+        build_kit()
+        result = project.test("-Dtest=OrdersTest")
+        assert project.reports(), result.stdout[-500:]
+    return project
+
+
+def selected_classes(label, project, summary):
+    """The classes with a test that the pattern selects. The build and the `summary` need all of them."""
+    classes = []
+    for file in sorted(project.folder.glob("src/**/*Test.java")):
+        names = [f"{file.stem}.{method}" for method in re.findall(r"(\w+)\([^()]*\)[\w ,]* \{", file.read_text())]
+        if any(is_selected(f"{label}.{name}") for name in ("build", summary, file.stem, *names)):
+            classes.append(file.stem)
+    return classes
+
+
 def run_tests(label, project, classes, *options):
     """Reports each test, and returns what was printed."""
-    result = project.test(*options)
+    build_kit()
+    choice = [f"--tests={name}" for name in classes] if project.name == "gradle" else [f"-Dtest={','.join(classes)}"]
+    is_whole = len(classes) == len(list(project.folder.glob("src/**/*Test.java")))
+    result = project.test(*options, *([] if is_whole else choice))
     (WORK / f"{label}.log").write_text(result.stdout)
     seen, printed = set(), result.stdout
     for suite in project.reports():
@@ -53,17 +76,18 @@ def run_tests(label, project, classes, *options):
 
 
 def run_sample(name):
-    project = sample(name)
-    printed = run_tests(name, project, [file.stem for file in project.folder.glob("src/**/*Test.java")])
-    lines = re.findall(rf"Ottla: \S+ {ANNOUNCEMENT}", printed)
-    report(f"{name}.one_line_for_each_replaced_class", (not lines or len(set(lines)) != len(lines)) and f"lines: {lines}")
+    summary = "one_line_for_each_replaced_class"
+    if classes := selected_classes(name, sample(name), summary):
+        lines = re.findall(rf"Ottla: \S+ {ANNOUNCEMENT}", run_tests(name, sample(name), classes))
+        if is_selected(f"{name}.{summary}"):
+            report(f"{name}.{summary}", (not lines or len(set(lines)) != len(lines)) and f"lines: {lines}")
 
 
 def run_ordinary(name, is_on_ottla):
     label = f"{name}-on-{'ottla' if is_on_ottla else 'kafka'}"
-    classes = ORDINARY[name]
-    printed = run_tests(label, sample(name), classes, f"-Dottla.enabled={is_on_ottla}", f"-Dtest={','.join(classes)}")
-    report(f"{label}.broker", (ANNOUNCEMENT in printed) != is_on_ottla and "the other broker has run")
+    if classes := [it for it in selected_classes(label, sample(name), "broker") if it in ORDINARY[name]]:
+        printed = run_tests(label, sample(name), classes, f"-Dottla.enabled={is_on_ottla}")
+        report(f"{label}.broker", (ANNOUNCEMENT in printed) != is_on_ottla and "the other broker has run")
 
 
 def java(project, *arguments, path=None, **variables):
@@ -151,17 +175,15 @@ def spring_or_one_call_triggers_the_kit_without_the_junit_platform(project):
         expect("1 run, failures: []", output(project, "sample.WithoutPlatform", trigger))
 
 
-def run_programs():
-    for test in (
-        no_broker_outlives_kill_9,
-        parallel_jvms_unpack_one_binary_and_mend_a_cut_one,
-        a_user_without_a_usable_cache_gets_a_private_folder_for_the_run,
-        ottla_bin_takes_the_place_of_the_jar,
-        a_binary_without_its_checksum_is_not_run,
-        the_property_turns_the_replacements_off,
-        a_class_that_was_loaded_before_is_named,
-    ):
-        check(test, sample("boot4"))
+PROGRAM_TESTS = [
+    no_broker_outlives_kill_9,
+    parallel_jvms_unpack_one_binary_and_mend_a_cut_one,
+    a_user_without_a_usable_cache_gets_a_private_folder_for_the_run,
+    ottla_bin_takes_the_place_of_the_jar,
+    a_binary_without_its_checksum_is_not_run,
+    the_property_turns_the_replacements_off,
+    a_class_that_was_loaded_before_is_named,
+]
 
 
 def the_manuals_examples_stand_in_the_samples():
@@ -179,16 +201,15 @@ def the_manuals_examples_stand_in_the_samples():
 
 PARTS = {
     **{name: functools.partial(run_sample, name) for name in ("boot2", "boot3.2", "boot3", "boot4", "kafka", "gradle", "image")},
-    "programs": run_programs,
-    "junit4": lambda: check(spring_or_one_call_triggers_the_kit_without_the_junit_platform, sample("boot3")),
+    "programs": lambda: check_each(PROGRAM_TESTS, Shared(built_sample, "boot4")),
+    "junit4": lambda: check_each([spring_or_one_call_triggers_the_kit_without_the_junit_platform], Shared(built_sample, "boot3")),
     "ordinary": lambda: run_ordinary("boot4", True),
     "ordinary-on-kafka": lambda: run_ordinary("boot4", False),
     "boot3-on-kafka": lambda: run_ordinary("boot3", False),
-    "manual": lambda: check(the_manuals_examples_stand_in_the_samples),
+    "manual": lambda: check_each([the_manuals_examples_stand_in_the_samples]),
 }
 
 if __name__ == "__main__":
-    subprocess.run(["strip", "-o", WORK / "ottla", sys.argv[1]], check=True)
-    build_kit(WORK / "kit", WORK / "ottla")
     for part in sys.argv[2:]:
         PARTS[part]()
+    verdicts.finish()

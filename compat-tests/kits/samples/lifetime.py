@@ -10,21 +10,14 @@ import subprocess
 import time
 from pathlib import Path
 
-PATIENCE_SECONDS = 60
+from verdicts import PATIENCE_SECONDS
 
 
-def check(label, project, binary, *holder):
-    for test in (
-        no_broker_outlives_kill_9,
-        no_broker_outlives_kill_9_of_the_process_group,
-        a_forgotten_broker_neither_stays_nor_holds_up_the_exit,
-        a_megabyte_on_stderr_blocks_nothing,
-        a_failed_start_quotes_the_end_of_stderr,
-        a_missing_binary_is_named,
-    ):
-        test(project, binary, holder)
-        assert not [name for name in os.listdir(project.environment["TMPDIR"]) if "ottla" in name], f"{test.__name__} left files"
-        print(f"PASS {label}: {test.__name__.replace('_', ' ')}", flush=True)
+def check(test, project, binary, holder):
+    before = set(os.listdir(project.environment["TMPDIR"]))
+    test(project, binary, holder)
+    left = [name for name in set(os.listdir(project.environment["TMPDIR"])) - before if "ottla" in name]
+    assert not left, f"it left {left}"
 
 
 def status(pid):
@@ -93,3 +86,13 @@ def a_failed_start_quotes_the_end_of_stderr(project, _, holder):
 
 def a_missing_binary_is_named(project, _, holder):
     assert "cannot run ./nowhere" in project.run(*holder, code=1, OTTLA_BIN="./nowhere")
+
+
+TESTS = [
+    no_broker_outlives_kill_9,
+    no_broker_outlives_kill_9_of_the_process_group,
+    a_forgotten_broker_neither_stays_nor_holds_up_the_exit,
+    a_megabyte_on_stderr_blocks_nothing,
+    a_failed_start_quotes_the_end_of_stderr,
+    a_missing_binary_is_named,
+]

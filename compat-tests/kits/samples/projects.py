@@ -1,4 +1,4 @@
-"""Sample projects outside the checkout, which get a kit by the commands of docs/testing.md, and the running of steps."""
+"""Sample projects outside the checkout, which get a kit by the commands of docs/testing.md, and the choice of steps."""
 
 import os
 import re
@@ -7,28 +7,44 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
-import traceback
 from dataclasses import dataclass
 from pathlib import Path
+
+import verdicts
+from verdicts import Shared, Verdict
 
 HERE = Path(__file__).parent
 REPOSITORY = Path(os.environ["REPOSITORY"])
 PAGE = (REPOSITORY / "docs/testing.md").read_text()
-PATIENCE_SECONDS = 240
+PATIENCE_SECONDS = 600
+PYTEST = ["venv/bin/python", "-m", "pytest", "-rA", "--no-fold-skipped"]
+# Other files belong to the runs of pytest that the sample itself starts.
+PYTEST_RESULT = r"^(?:(?P<passed>PASSED)|FAILED|ERROR|SKIPPED|XFAIL|XPASS) test_(?:kit|page)\.py::(?P<name>\S+).*"
+# TAP calls a test that was skipped `ok`.
+TAP_RESULT = r"^(?:(?P<passed>ok)(?!.* # (?:SKIP|TODO))|ok|not ok) \d+ - (?:\S+ > )?(?P<name>.+?)(?: # .*)?$"
+# How a test begins in Python, Go and JavaScript.
+TEST_HEAD = r"""(?:def (?=test_)|func (?=Test))(\w+)|\btest\((["'])(.+?)\2"""
 
 
-def run(*command, code=0, **options):
-    """Returns stdout and stderr together. With `code=None`, any exit code will do."""
+def finished(*command, **options):
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     done = subprocess.run(command, text=True, timeout=PATIENCE_SECONDS, **streams, **options)
     print(f"$ {' '.join(map(str, command))}\n{done.stdout}", file=sys.stderr)
-    assert code in (None, done.returncode), f"{command[0]} ended with {done.returncode}: {done.stdout[-600:]}"
+    return done
+
+
+def output_of(done, code=0):
+    assert code == done.returncode, f"{done.args[0]} ended with {done.returncode}: {done.stdout[-600:]}"
     return done.stdout
 
 
+def run(*command, code=0, **options):
+    """Returns stdout and stderr together."""
+    return output_of(finished(*command, **options), code)
+
+
 def release(binary, output, *options, code=0):
-    version = run(binary, "--version").split()[-1]
+    version = run(binary, "--version").split()[1]
     return run(REPOSITORY / "deploy/release", version, f"--binary={binary}", f"--output={output}", *options, code=code)
 
 
@@ -50,26 +66,35 @@ class Project:
         [commands] = [block for block in examples("sh") if word in block]
         self.run("bash", "-euc", commands)
 
-    def test(self, label, passed, *command):
-        """Reports each test that the pattern `passed` finds in the runner's output. Its exit code decides the step."""
+    def test(self, label, result_line, *command):
+        """Reports each test that the pattern `result_line` finds in the runner's output. No sample has a reason to skip one."""
         # A kit that heeded these would fail. The proxy's port is ours, and nothing listens on it.
         with socket.socket() as proxy:
             proxy.bind(("127.0.0.1", 0))
             address = f"http://127.0.0.1:{proxy.getsockname()[1]}"
             proxies = {"http_proxy": address, "HTTP_PROXY": address, "no_proxy": "", "NO_PROXY": "", "NODE_USE_ENV_PROXY": "1"}
-            output = self.run(*command, KAFKA_NUM_PARTITIONS="many", OTTLA_BROKERS="many", CLUSTER_ID="not an id", **proxies)
-        names = re.findall(passed, output, re.MULTILINE)
-        assert names, "no test has run"
-        for name in names:
-            print(f"PASS {label}: {name}", flush=True)
+            settings = {"KAFKA_NUM_PARTITIONS": "many", "OTTLA_BROKERS": "many", "CLUSTER_ID": "not an id"}
+            done = finished(*command, cwd=self.folder, env=self.environment | settings | proxies)
+        results = list(re.finditer(result_line, done.stdout, re.MULTILINE))
+        for result in results:
+            verdicts.report(f"{label}: {result['name']}", Verdict.PASS if result["passed"] else Verdict.FAIL, result[0])
+        output_of(done)
+        assert results, "no test has run"
 
 
 class Samples:
-    """Makes the projects, each in a folder of its own with the release as `dist`."""
+    """Makes the projects, each in a folder of its own with the release as `dist`. The first that needs the release packs it."""
 
-    def __init__(self, binary, work):
-        self.binary, self.work, self.dist = binary, work, work / "dist"
+    def __init__(self, work, release_options):
+        self.binary = Path(os.environ["OTTLA_BINARY"])
+        self.work = work
         self.room = Path(run(HERE / "setup.sh").splitlines()[-1])
+        self.packing = Shared(release, self.binary, work / "dist", *release_options)
+
+    @property
+    def dist(self):
+        self.packing.get()
+        return self.work / "dist"
 
     def project(self, language, **variables):
         folder = shutil.copytree(HERE / language, Path(tempfile.mkdtemp(dir=self.work)) / "a project")
@@ -107,21 +132,16 @@ class Samples:
         return project
 
 
-def main(steps):
-    """Each step gets the `Samples`. The first one makes the release, so it always runs."""
-    binary, pattern, failures = Path(sys.argv[1]).resolve(), sys.argv[2], 0
-    with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
-        samples = Samples(binary, Path(work))
-        for step in steps:
-            name, started = step.__name__.replace("_", " "), time.monotonic()
-            if step is not steps[0] and not re.search(pattern, name):
-                continue
-            try:
-                step(samples)
-                print(f"PASS {name}", flush=True)
-            except (AssertionError, OSError, ValueError, subprocess.TimeoutExpired) as error:
-                failures += 1
-                traceback.print_exc()
-                print(f"FAIL {name} -- {error!r}", flush=True)
-            print(f"{name}: {time.monotonic() - started:.1f} s", file=sys.stderr)
-    sys.exit(min(failures, 1))
+def title(test):
+    return test.__name__.replace("_", " ")
+
+
+def names_in(label, file, language=None):
+    """The tests of a sample's file and of the page's examples, so that a pattern can select them before they have run."""
+    source = (HERE / file).read_text() + "".join(examples(language) if language else [])
+    return [f"{label}: {function or text}" for function, _, text in re.findall(TEST_HEAD, source)]
+
+
+def is_wanted(step, names=()):
+    """A step runs as a whole, if the pattern selects it or one of the tests that it reports."""
+    return any(map(verdicts.is_selected, [title(step), *names]))

@@ -1,40 +1,47 @@
 """The steps that CI runs."""
 
 import re
+import tempfile
+from pathlib import Path
 
 import lifetime
-from projects import REPOSITORY, examples, main, release
+from projects import PYTEST, PYTEST_RESULT, REPOSITORY, TAP_RESULT, Samples, examples, is_wanted, names_in, title
+from verdicts import Shared, Verdict, check, finish, is_selected, run
 
-PYTEST_PASSED = r"^PASSED \S+::(\S+)"
-
-
-def the_kits_are_packed(samples):
-    release(samples.binary, samples.dist, "--only=python", "--only=node", "--only=go")
+PACKING = "the kits are packed"
+HOLDERS = {"python": ["venv/bin/python", "holder.py"], "node": ["node", "holder.cjs"], "go": ["./hold"]}
 
 
-def the_python_sample_passes(samples):
-    samples.python().test("python", PYTEST_PASSED, "venv/bin/python", "-m", "pytest", "-rA", "--strict-markers", "-Werror")
+def the_python_sample_passes(project):
+    project.test("python", PYTEST_RESULT, *PYTEST, "--strict-markers", "-Werror")
 
 
-def the_node_sample_passes(samples):
-    project, tsc = samples.node(), samples.room / "node/node_modules/.bin/tsc"
+def the_node_sample_passes(project):
+    tsc = project.folder.parent / "node_modules/.bin/tsc"
     project.run(tsc, "--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16", "--types", "node", "kit.test.mts")
-    project.test("node", r"^ok \d+ - (.+)", "node", "--test", "--test-reporter=tap", "kit.test.mjs", "page.test.mjs")
+    project.test("node", TAP_RESULT, "node", "--test", "--test-reporter=tap", "kit.test.mjs", "page.test.mjs")
 
 
-def the_go_sample_passes(samples):
-    samples.go().test("go", r"^--- PASS: (\S+)", "go", "test", "-v", "-vet=off", ".")
+def the_go_sample_passes(project):
+    project.test("go", r"^--- (?:(?P<passed>PASS)|FAIL|SKIP): (?P<name>\S+)", "go", "test", "-v", "-vet=off", ".")
 
 
-def each_kit_starts_and_ends_its_process(samples):
-    lifetime.check("python", samples.python(), samples.binary, "venv/bin/python", "holder.py")
-    lifetime.check("node", samples.node(), samples.binary, "node", "holder.cjs")
+def go_with_holder(samples):
     project = samples.go()
     project.run("go", "build", "-o", "hold", "./holder")
-    lifetime.check("go", project, samples.binary, "./hold")
+    return project
 
 
-def the_other_examples_stand_in_tests(_):
+def each_kit_starts_and_ends_its_process(results):
+    assert set(results) == {Verdict.PASS}, "see the tests before this one"
+
+
+def lifetime_tests(language):
+    tests = {f"{language}: {title(test)}": test for test in lifetime.TESTS}
+    return {name: test for name, test in tests.items() if is_wanted(each_kit_starts_and_ends_its_process, [name])}
+
+
+def the_other_examples_stand_in_tests():
     """The page's Java and Rust are run where they stand, and README's Python as a part of the page."""
     def lines(text):
         return "\n".join(line.strip() for line in text.splitlines() if line.strip())
@@ -47,12 +54,23 @@ def the_other_examples_stand_in_tests(_):
         assert example in examples("python"), f"README's example is not one of docs/testing.md:\n{example}"
 
 
-if __name__ == "__main__":
-    main([
-        the_kits_are_packed,
-        the_python_sample_passes,
-        the_node_sample_passes,
-        the_go_sample_passes,
-        each_kit_starts_and_ends_its_process,
-        the_other_examples_stand_in_tests,
-    ])
+SAMPLES = {
+    "python": (the_python_sample_passes, names_in("python", "python/test_kit.py", "python")),
+    "node": (the_node_sample_passes, names_in("node", "node/kit.test.mts", "js")),
+    "go": (the_go_sample_passes, names_in("go", "go/kit_test.go", "go")),
+}
+
+with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
+    languages = [it for it in SAMPLES if is_selected(PACKING) or is_wanted(*SAMPLES[it]) or lifetime_tests(it)]
+    samples = Samples(Path(work), [f"--only={language}" for language in languages])
+    projects = {"python": Shared(samples.python), "node": Shared(samples.node), "go": Shared(go_with_holder, samples)}
+    check(PACKING, samples.packing.get)
+    results = []
+    for language, (step, names) in SAMPLES.items():
+        if is_wanted(step, names):
+            run(title(step), step, projects[language])
+        for name, test in lifetime_tests(language).items():
+            results.append(run(name, lifetime.check, test, projects[language], samples.binary, HOLDERS[language]))
+    check(title(each_kit_starts_and_ends_its_process), each_kit_starts_and_ends_its_process, results)
+check(title(the_other_examples_stand_in_tests), the_other_examples_stand_in_tests)
+finish()

@@ -4,14 +4,11 @@ import json
 from typing import Any
 
 from podman import NETWORK, PATIENCE, in_neighbour, run
+from verdicts import expect as equal
 
 HOST = "localhost:9092"
 TOPIC = "greetings"
 GREETINGS = ["from-the-host", "from-a-container"]
-
-
-def equal(seen: object, wanted: object) -> None:
-    assert seen == wanted, f"{seen!r} instead of {wanted!r}"
 
 
 def contains(text: str, part: str) -> None:

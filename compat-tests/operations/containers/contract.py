@@ -270,9 +270,9 @@ def variables_with_hyphens_and_dots_reach_the_broker_by_every_script() -> None:
 @test
 def options_that_narrow_access_stop_the_start_by_every_script() -> None:
     script = """for start in /run.sh /etc/confluent/docker/run; do
-            ! KAFKA_OPTS=-Djava.security.manager $start 2>&1
+            ! KAFKA_OPTS=-Djava.security.manager $start 2>&1 || exit 1
         done
-        ! /work/kafka -Djava.security.manager 2>&1
+        ! /work/kafka -Djava.security.manager 2>&1 || exit 1
         ! KAFKA_EXTRA_FLAGS='--override authorizer.class.name=a.B' /run.sh 2>&1"""
     output = podman("run", "--rm", "--network=none", IMAGE, "timeout", "60", "sh", "-c", script)
     equal(output.count("`java.security.manager` cannot be honoured"), 3)

@@ -4,11 +4,12 @@ import json
 import os
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+import verdicts
 
 IMAGE = "ottla:latest"
 # Some modules take the tag for a version of Confluent's.
@@ -17,6 +18,8 @@ NETWORK = "tests"
 # Only what hangs takes this many seconds; no test judges a time.
 PATIENCE = 120
 READY = "Kafka Server started"
+
+wait_until = partial(verdicts.wait_until, seconds=PATIENCE)
 
 
 def run(*command: str | Path, stdin: str = "") -> str:
@@ -29,13 +32,6 @@ def run(*command: str | Path, stdin: str = "") -> str:
 
 def podman(*arguments: str | Path, stdin: str = "") -> str:
     return run("podman", *arguments, stdin=stdin).strip()
-
-
-def wait_until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.05)
 
 
 def variables(**values: str) -> list[str]:

@@ -130,6 +130,7 @@ class Broker(RunningBroker):
         self._exit_code = 0
         self.launch_time = time.perf_counter()
         self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log, env=variables)
+        self.enter_context(self.process)
         self.callback(self.kill)
         try:
             self.ready = self._read_ready_line()
@@ -154,7 +155,9 @@ class Broker(RunningBroker):
         return Path(self._log.name).read_text(errors="replace")[-600:]
 
     def _stop(self) -> None:
-        self.process.communicate(timeout=PATIENCE_SECONDS)
+        # After the end of stdin the broker would cut a slow shutdown short, and exit with 143.
+        self.process.terminate()
+        self.process.wait(PATIENCE_SECONDS)
         expect(self.process.returncode, self._exit_code, f"the broker's exit code after `{self._log_tail()}`")
 
     def kill(self) -> None:

@@ -1,3 +1,3 @@
 #!/bin/bash
-# run.sh BINARY : the slower parts of ../run.sh
-exec "$(dirname "$(readlink -f "$0")")/../run.sh" "$1" boot2 boot3.2 kafka gradle ordinary-on-kafka boot3-on-kafka
+# run.sh BINARY [PATTERN] : the slower parts of ../run.sh
+exec "$(dirname "$(readlink -f "$0")")/../run.sh" "$1" "${2:-}" boot2 boot3.2 kafka gradle ordinary-on-kafka boot3-on-kafka

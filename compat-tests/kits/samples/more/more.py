@@ -5,11 +5,12 @@ import os
 import platform
 import shutil
 import struct
+import tempfile
 import zipfile
 from pathlib import Path
 
-from projects import HERE, main, release, run
-from suite import PYTEST_PASSED
+import verdicts
+from projects import HERE, PYTEST, PYTEST_RESULT, TAP_RESULT, Samples, is_wanted, names_in, release, run, title
 
 RUNNERS = Path("{OTTLA_CACHE}/kits-runners-{JEST}-{VITEST}-{KAFKAJS}".format(**os.environ))
 # The other processor: its number in ELF, and its names for Python, Node and Go.
@@ -20,12 +21,16 @@ ELF = struct.pack("<16sHHI24xIHHHHHH", b"\x7fELF\x02\x01\x01", 2, ELF_MACHINE, 1
 MACH_O = struct.pack("<8I6I", 0xFEEDFACF, 0x0100000C, 0, 2, 1, 24, 0, 0, 0x32, 24, 1, 13 << 16, 13 << 16, 0)
 
 
-def the_kits_are_packed_for_three_platforms(samples):
+def release_options(work):
     options = ["--only=python", "--only=node", "--only=go"]
     for name, content in (("elf", ELF), ("mach-o", MACH_O)):
-        (samples.work / name).write_bytes(content)
-        options.append(f"--kit-binary={samples.work / name}")
-    release(samples.binary, samples.dist, *options)
+        (work / name).write_bytes(content)
+        options.append(f"--kit-binary={work / name}")
+    return options
+
+
+def the_kits_are_packed_for_three_platforms(samples):
+    samples.packing.get()
 
 
 def a_binary_of_no_or_of_the_same_platform_is_refused(samples):
@@ -64,7 +69,7 @@ def go_takes_each_platforms_module(samples):
 
 
 def the_python_sample_passes_under_xdist(samples):
-    samples.python().test("xdist", PYTEST_PASSED, "venv/bin/python", "-m", "pytest", "-rA", "-n3")
+    samples.python().test("xdist", PYTEST_RESULT, *PYTEST, "-n3")
 
 
 def a_failed_test_shows_the_log_of_its_broker(samples):
@@ -81,21 +86,33 @@ def jest_and_vitest_pass(samples):
     project, programs = samples.node(RUNNERS), RUNNERS / "node_modules/.bin"
     for name in ("jest.test.cjs", "vitest.test.mjs"):
         shutil.copy(HERE / "more" / name, project.folder)
-    project.test("jest", r"✓ (.+?)(?: \(\d+ ms\))?$", programs / "jest", "--verbose", "--no-colors", "--testTimeout=60000", "/jest.test")
+    result_line = r"(?:(?P<passed>✓)|✕|○ skipped) (?P<name>.+?)(?: \(\d+ ms\))?$"
+    project.test("jest", result_line, programs / "jest", "--verbose", "--no-colors", "--testTimeout=60000", "/jest.test")
     for pool in ("forks", "threads"):
         command = [programs / "vitest", "run", f"--pool={pool}", "--reporter=tap-flat", "vitest.test"]
-        project.test(f"vitest {pool}", r"^ok \d+ - .*> (.+) #", *command)
+        project.test(f"vitest {pool}", TAP_RESULT, *command)
 
 
-if __name__ == "__main__":
-    main([
-        the_kits_are_packed_for_three_platforms,
-        a_binary_of_no_or_of_the_same_platform_is_refused,
-        pip_takes_each_platforms_wheel,
-        npm_takes_each_platforms_package,
-        go_takes_each_platforms_module,
-        the_python_sample_passes_under_xdist,
-        a_failed_test_shows_the_log_of_its_broker,
-        the_check_for_a_mac_passes_here,
-        jest_and_vitest_pass,
-    ])
+STEPS = [
+    the_kits_are_packed_for_three_platforms,
+    a_binary_of_no_or_of_the_same_platform_is_refused,
+    pip_takes_each_platforms_wheel,
+    npm_takes_each_platforms_package,
+    go_takes_each_platforms_module,
+    the_python_sample_passes_under_xdist,
+    a_failed_test_shows_the_log_of_its_broker,
+    the_check_for_a_mac_passes_here,
+    jest_and_vitest_pass,
+]
+VITEST_NAMES = [f"vitest {pool}: fork {number} sees only its own records" for pool in ("forks", "threads") for number in (1, 2, 3)]
+NAMES = {
+    the_python_sample_passes_under_xdist: names_in("xdist", "python/test_kit.py", "python"),
+    jest_and_vitest_pass: names_in("jest", "more/jest.test.cjs") + VITEST_NAMES,
+}
+
+with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
+    samples = Samples(Path(work), release_options(Path(work)))
+    for step in STEPS:
+        if is_wanted(step, NAMES.get(step, ())):
+            verdicts.run(title(step), step, samples)
+verdicts.finish()
