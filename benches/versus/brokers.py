@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import calls
 import wire
 
 TIMEOUT_S = 300
@@ -99,8 +100,10 @@ class Broker:
     def start(self, wrapper=()):
         """Starts the broker and returns the milliseconds from exec to the first Metadata
         response."""
+        request = calls.metadata_request()
         start_time = self.spawn(wrapper)
-        wire.metadata(self.port, TIMEOUT_S, lambda: self.process.poll() is None)
+        with calls.connect(self.port, TIMEOUT_S, lambda: self.process.poll() is None) as connection:
+            wire.round_trip(connection, request)
         return (time.perf_counter() - start_time) * 1e3
 
     def spawn(self, wrapper=()):
@@ -159,7 +162,7 @@ class Broker:
 
     def create_topic(self, name, partitions, **configs):
         """In `configs`, underscores stand for the dots in Kafka's names."""
-        wire.create_topic(
+        calls.create_topic(
             self.port,
             name,
             partitions,
@@ -167,7 +170,7 @@ class Broker:
         )
 
     def delete_topic(self, name):
-        wire.delete_topic(self.port, name)
+        calls.delete_topic(self.port, name)
         self.wait_for_deletion(name)
 
     def wait_for_deletion(self, topic):

@@ -3,11 +3,11 @@ of the metadata is made and known, and failover. Partitions have one replica."""
 
 import itertools
 import statistics
-import struct
 import time
 from dataclasses import replace
 
 import brokers
+import calls
 import lifecycle
 import wire
 from brokers import poll
@@ -51,8 +51,8 @@ class Cluster:
             return all(node.process.poll() is None for node in self.nodes)
 
         for port in self.ports:
-            with wire.connect(port, brokers.TIMEOUT_S, is_alive, pause_s=0.001) as connection:
-                poll(lambda: metadata(connection, [])[0] == NODES, pause_s=0.001)
+            with calls.connect(port, brokers.TIMEOUT_S, is_alive, pause_s=0.001) as connection:
+                poll(lambda: len(metadata(connection, []).brokers) == NODES, pause_s=0.001)
 
     def stop(self):
         for node in self.nodes:
@@ -156,11 +156,13 @@ def time_changes(cluster, prefix):
     with Brokers(cluster) as connections:
         for number, asked in zip(range(CHANGES), itertools.cycle(connections)):
             names = [f"{prefix}-{number}"]
+            creation = calls.creation_request(names, 1)
+            question = calls.metadata_request(names)
             start_time = time.perf_counter()
-            create(asked, names, 1)
+            calls.create(asked, creation)
             answered.append(elapsed_ms(start_time))
             for connection in connections:
-                poll(lambda: metadata(connection, names)[1] == 0)
+                poll(lambda: is_known(connection, question))
             known.append(elapsed_ms(start_time))
     return answered, known
 
@@ -168,20 +170,20 @@ def time_changes(cluster, prefix):
 def create_everywhere(connections, names, partitions):
     """Returns once the logs exist, too. Kafka names a leader in Metadata before that, but applies
     changes in order, so a broker that knows a later topic has finished these."""
-    create(connections[0], names, partitions)
+    calls.create(connections[0], calls.creation_request(names, partitions))
     last = [f"{names[-1]}-end"]
     for connection in connections:
-        poll(lambda: metadata(connection, names[-1:])[1] == 0, pause_s=0.001)
-    create(connections[0], last, 1)
+        poll(lambda: is_known(connection, calls.metadata_request(names[-1:])), pause_s=0.001)
+    calls.create(connections[0], calls.creation_request(last, 1))
     for connection in connections:
-        poll(lambda: metadata(connection, last)[1] == 0, pause_s=0.001)
+        poll(lambda: is_known(connection, calls.metadata_request(last)), pause_s=0.001)
 
 
 class Brokers(list):
     """A connection to each broker, in the order of their ids."""
 
     def __init__(self, cluster):
-        super().__init__(wire.connect(port, brokers.TIMEOUT_S) for port in cluster.ports)
+        super().__init__(calls.connect(port, brokers.TIMEOUT_S) for port in cluster.ports)
 
     def __enter__(self):
         return self
@@ -191,43 +193,28 @@ class Brokers(list):
             connection.close()
 
 
-def create(connection, names, partitions):
-    codes = set(wire.create_topics(connection, names, partitions))
-    if codes != {0}:
-        raise RuntimeError(f"topic {names[0]} could not be created: errors {codes}")
-
-
 def try_create(connection, name):
-    (code,) = wire.create_topics(connection, [name], 1)
+    (code,) = calls.creation_codes(wire.round_trip(connection, calls.creation_request([name], 1)))
     if code not in (0, TOPIC_ALREADY_EXISTS, REQUEST_TIMED_OUT, NOT_CONTROLLER):
         raise RuntimeError(f"topic {name} could not be created: error {code}")
     return code in (0, TOPIC_ALREADY_EXISTS)
 
 
 def metadata(connection, names):
-    """Returns the number of brokers and, if there is one, the first topic's error code (v4)."""
-    body = wire.array([wire.text(name) for name in names]) + b"\0"
-    response = wire.call(connection, wire.METADATA, 4, body)
+    return wire.decode_response("Metadata", 4, wire.round_trip(connection, calls.metadata_request(names)))
 
-    def after_text(position):
-        return position + 2 + max(struct.unpack_from(">h", response, position)[0], 0)
 
-    count, position = struct.unpack_from(">i", response, 4)[0], 8
-    for _ in range(count):  # id, host, port, rack
-        position = after_text(after_text(position + 4) + 4)
-    position = after_text(position) + 8  # cluster id, controller, number of topics
-    return count, struct.unpack_from(">h", response, position)[0] if names else None
+def is_known(connection, metadata_request):
+    """Decoding would take as long as what is timed. The response for an unknown topic ends in an empty list of partitions."""
+    return not wire.round_trip(connection, metadata_request).endswith(bytes(4))
 
 
 def quorum_leader(connection):
-    """DescribeQuorum v0 is flexible: headers and structs end in a zero, and lengths count from 1."""
-    name = b"\x13__cluster_metadata"
-    body = b"\0\2" + name + b"\2" + bytes(4) + bytes(3)
-    response = wire.call(connection, wire.DESCRIBE_QUORUM, 0, body)
-    code, leader = struct.unpack_from(">hi", response, response.index(name) + len(name) + 5)
-    if code != 0:
-        raise RuntimeError(f"DescribeQuorum: error {code}")
-    return leader
+    topics = [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]
+    (quorum,) = wire.exchange(connection, "DescribeQuorum", 0, topics=topics).topics[0].partitions
+    if quorum.error_code != 0:
+        raise RuntimeError(f"DescribeQuorum: error {quorum.error_code}")
+    return quorum.leader_id
 
 
 def elapsed_ms(start_time):

@@ -3,14 +3,15 @@ An operation on all items should grow about tenfold, and one on a fixed number o
 at all. A much larger factor points to unintended complexity."""
 
 import resource
-import struct
 import time
 import urllib.request
 from functools import partial
 
+import calls
+import traffic
 import wire
 from rows import OTTLA_ONLY, Figure, Row
-from wire import array
+from verdicts import eventually, expect, wait_until
 
 STEPS = 3
 # The sizes of the last step. The first step is a hundredth of these.
@@ -21,14 +22,6 @@ SAMPLE_SIZE = 50
 IN_FLIGHT = 50
 # All housekeeping, including retention, runs at Kafka's default checkpoint interval.
 HOUSEKEEPING_INTERVAL_MS, IDLE_WINDOW_S = 5000, 10
-OFFSET_COMMIT, DESCRIBE_GROUPS, LIST_GROUPS, DESCRIBE_CONFIGS, DELETE_GROUPS, ALTER_CONFIGS = (
-    8,
-    15,
-    16,
-    32,
-    42,
-    44,
-)
 TOPIC_RESOURCE = 2
 
 
@@ -55,7 +48,7 @@ class MeteredBroker:
             "producer.id.expiration.check.interval.ms": HOUSEKEEPING_INTERVAL_MS,
         }
         self.broker.start()
-        self.connection = wire.connect(self.broker.port, 600.0)
+        self.connection = calls.connect(self.broker.port, 600.0)
 
     def cost(self, work):
         """The broker's CPU time while `work` runs, including any housekeeping during that time."""
@@ -63,8 +56,9 @@ class MeteredBroker:
         work()
         return (self.broker.cpu_s() - before) * 1e3
 
-    def call(self, key, version, body):
-        return wire.call(self.connection, key, version, body)
+    def call(self, api, version, **fields):
+        """Leaves the response undecoded, since housekeeping would count meanwhile."""
+        wire.round_trip(self.connection, wire.encode_request(api, version, **fields))
 
     def housekeeping_cost(self):
         """The CPU time of one housekeeping round on an otherwise idle broker."""
@@ -91,45 +85,29 @@ def chunks(items, size):
 
 def create_topics(broker, names, count):
     for chunk in chunks(names, TOPICS_PER_REQUEST):
-        codes = set(wire.create_topics(broker.connection, chunk, count))
-        if codes != {0}:
-            raise RuntimeError(f"topics from {chunk[0]} could not be created: errors {codes}")
+        calls.create(broker.connection, calls.creation_request(chunk, count))
 
 
 def delete_topics(broker, names):
     for chunk in chunks(names, TOPICS_PER_REQUEST):
-        broker.call(
-            wire.DELETE_TOPICS,
-            1,
-            array([wire.text(name) for name in chunk]) + struct.pack(">i", 600_000),
-        )
+        broker.call("DeleteTopics", 1, topic_names=chunk, timeout_ms=600_000)
 
 
 def metadata(broker, names=None):
-    topic_list = (
-        struct.pack(">i", -1) if names is None else array([wire.text(name) for name in names])
-    )
-    broker.call(wire.METADATA, 4, topic_list + b"\0")
+    wire.round_trip(broker.connection, calls.metadata_request(names))
 
 
 def describe_configs(broker, names):
     for chunk in chunks(names, TOPICS_PER_REQUEST):
-        resources = [
-            struct.pack(">b", TOPIC_RESOURCE) + wire.text(name) + struct.pack(">i", -1)
-            for name in chunk
-        ]
-        broker.call(DESCRIBE_CONFIGS, 1, array(resources) + b"\0")
+        resources = [{"resource_type": TOPIC_RESOURCE, "resource_name": name, "configuration_keys": None} for name in chunk]
+        broker.call("DescribeConfigs", 1, resources=resources)
 
 
 def alter_configs(broker, names):
-    change = array([wire.text("retention.ms") + b"\0" + wire.text("86400000")])
+    change = [{"name": "retention.ms", "value": "86400000"}]
     for chunk in chunks(names, TOPICS_PER_REQUEST):
-        broker.call(
-            ALTER_CONFIGS,
-            0,
-            array([struct.pack(">b", TOPIC_RESOURCE) + wire.text(name) + change for name in chunk])
-            + b"\0",
-        )
+        resources = [{"resource_type": TOPIC_RESOURCE, "resource_name": name, "configs": change} for name in chunk]
+        broker.call("IncrementalAlterConfigs", 0, resources=resources)
 
 
 def measure_topics(broker, count):
@@ -199,36 +177,16 @@ def scrape(broker):
 
 def commit(broker, names):
     """Commits one offset per group as a standalone consumer, with pipelined requests."""
-    offset = array([wire.text("topic") + array([struct.pack(">iqh", 0, 7, -1)])])
     for chunk in chunks(names, IN_FLIGHT):
-        frames = []
-        for name in chunk:
-            body = (
-                wire.text(name)
-                + struct.pack(">i", -1)
-                + wire.text("")
-                + struct.pack(">q", -1)
-                + offset
-            )
-            frames.append(wire.frame(OFFSET_COMMIT, 2, body))
-        broker.connection.sendall(b"".join(frames))
+        broker.connection.sendall(b"".join(wire.framed(traffic.commit_request(name, ["topic"], 7)) for name in chunk))
         for _ in chunk:
-            code = struct.unpack(">h", wire.read_response(broker.connection)[-2:])[0]
-            if code != 0:
-                raise RuntimeError(f"an offset was not committed: error {code}")
+            expect(traffic.commit_codes(wire.read_frame(broker.connection)), {0}, "the errors of a commit")
 
 
 def wait_for_coordinator(broker):
     """The first FindCoordinator creates the offsets topic."""
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        if struct.unpack_from(">h", broker.call(10, 0, wire.text("a")))[0] == 0:
-            try:
-                return commit(broker, ["a"])
-            except RuntimeError:
-                pass
-        time.sleep(0.1)
-    raise TimeoutError("no coordinator")
+    wait_until(lambda: wire.exchange(broker.connection, "FindCoordinator", 0, key="a").error_code == 0, "there is a coordinator")
+    eventually(lambda: commit(broker, ["a"]))
 
 
 def measure_groups(broker, count):
@@ -241,12 +199,12 @@ def measure_groups(broker, count):
         f"100 offsets of {SAMPLE_SIZE}",
         broker.cost(lambda: [commit(broker, sample) for _ in range(100)]),
     )
-    yield "list all", broker.cost(lambda: broker.call(LIST_GROUPS, 0, b""))
+    yield "list all", broker.cost(lambda: broker.call("ListGroups", 0))
     yield (
         "describe all, 100 a request",
         broker.cost(
             lambda: [
-                broker.call(DESCRIBE_GROUPS, 0, array([wire.text(name) for name in chunk]))
+                broker.call("DescribeGroups", 0, groups=chunk)
                 for chunk in chunks(names, 100)
             ]
         ),
@@ -255,7 +213,7 @@ def measure_groups(broker, count):
     yield (
         f"delete {SAMPLE_SIZE}, one by one",
         broker.cost(
-            lambda: [broker.call(DELETE_GROUPS, 0, array([wire.text(name)])) for name in sample]
+            lambda: [broker.call("DeleteGroups", 0, groups_names=[name]) for name in sample]
         ),
     )
     yield from broker.measure_restart()
@@ -268,13 +226,13 @@ def measure_connections(broker, count):
 
     def connect():
         for _ in range(count):
-            clients.append(wire.connect(broker.broker.port, 60.0))
-            wire.api_versions(clients[-1])
+            clients.append(calls.connect(broker.broker.port, 60.0))
+            calls.api_versions(clients[-1])
 
     yield "connect", broker.cost(connect)
     yield (
         "a question of each",
-        broker.cost(lambda: [wire.api_versions(client) for client in clients]),
+        broker.cost(lambda: [calls.api_versions(client) for client in clients]),
     )
     yield "a round of housekeeping", broker.housekeeping_cost()
     yield "disconnect", broker.cost(lambda: ([client.close() for client in clients], time.sleep(1)))

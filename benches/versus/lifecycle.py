@@ -9,7 +9,7 @@ import time
 from functools import partial
 from pathlib import Path
 
-import wire
+import calls
 from rows import OTTLA_ONLY, WITH_KAFKA, WITH_LIMIT, Figure, Row
 
 STARTS = {"kafka": 1, "null": 7, "ottla": 7}
@@ -73,8 +73,8 @@ def measure_connections(kind, work, scale):
     time.sleep(2)
     before, clients = broker.rss_mib(), []
     for _ in range(CONNECTIONS):
-        clients.append(wire.connect(broker.port, 60.0))
-        wire.api_versions(clients[-1])
+        clients.append(calls.connect(broker.port, 60.0))
+        calls.api_versions(clients[-1])
     time.sleep(2)
     yield Figure(f"{CONNECTIONS} idle connections: resident", "MiB more", broker.rss_mib() - before)
     for client in clients:

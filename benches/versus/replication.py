@@ -4,14 +4,15 @@ timeouts."""
 
 import itertools
 import os
-import struct
 import time
 from functools import partial
 
 import brokers
+import calls
 import cluster
 import commit
 import loads
+import traffic
 import wire
 from rows import OTTLA_ONLY, WITH_KAFKA, WITH_LIMIT, Figure, Row
 
@@ -49,7 +50,7 @@ class ReplicatedCluster(cluster.Cluster):
             self.start()
         else:
             configs = {key.replace("_", "."): value for key, value in configs.items()}
-            wire.create_topic(self.port, name, partitions, {"min.insync.replicas": "2", **configs}, cluster.NODES)
+            calls.create_topic(self.port, name, partitions, {"min.insync.replicas": "2", **configs}, cluster.NODES)
         with cluster.Brokers(self) as connections:
             for id, connection in enumerate(connections, 1):
                 brokers.poll(lambda: len(leaders(connection, name)) == partitions, 0.005)
@@ -59,7 +60,7 @@ class ReplicatedCluster(cluster.Cluster):
     def delete_topic(self, name):
         if self.family == "null":
             return self.delete_null_topic(name)
-        wire.delete_topic(self.port, name)
+        calls.delete_topic(self.port, name)
         for node in self.nodes:
             node.wait_for_deletion(name)
 
@@ -74,16 +75,8 @@ class ReplicatedCluster(cluster.Cluster):
 
 def partition_states(connection, topic):
     """Returns each partition's leader and the size of its ISR, by index (Metadata v4)."""
-    response = wire.call(connection, wire.METADATA, 4, wire.array([wire.text(topic)]) + b"\0")
-    position = response.index(wire.text(topic)) + len(wire.text(topic)) + 1
-    (count,), position, states = struct.unpack_from(">i", response, position), position + 4, {}
-    for _ in range(count):
-        _, index, leader, replicas = struct.unpack_from(">hiii", response, position)
-        position += 14 + 4 * replicas
-        (isr,) = struct.unpack_from(">i", response, position)
-        position += 4 + 4 * isr
-        states[index] = leader, isr
-    return states
+    partitions = cluster.metadata(connection, [topic]).topics[0].partitions
+    return {it.partition_index: (it.leader_id, len(it.isr_nodes)) for it in partitions}
 
 
 def leaders(connection, topic):
@@ -100,10 +93,7 @@ def is_in_sync(connection, topic):
 
 def produce(connection, topic, partition):
     """Writes one record with acks=all (v3), and returns the error code."""
-    data = struct.pack(">ii", partition, len(ONE_RECORD)) + ONE_RECORD
-    body = struct.pack(">hhi", -1, -1, 60_000) + wire.array([wire.text(topic) + wire.array([data])])
-    response = wire.call(connection, wire.PRODUCE, 3, body)
-    return struct.unpack_from(">h", response, 4 + len(wire.text(topic)) + 8)[0]
+    return traffic.produce_code(wire.round_trip(connection, traffic.produce_request(topic, partition, ONE_RECORD, acks=-1)))
 
 
 def measure_small_requests(nodes, scale, run_id):
@@ -123,13 +113,11 @@ def measure_small_requests(nodes, scale, run_id):
 def time_requests(connection, topic, partitions, rate=loads.LATENCY_RATE):
     """Yields the µs of each request. They go to `partitions` in turn, one in flight. After a slow
     one, the next follow at once until the rate is met."""
+    requests = [traffic.produce_request(topic, partition, ONE_RECORD, acks=-1) for partition in partitions]
     first_time = time.perf_counter()
-    for number, partition in enumerate(itertools.cycle(partitions)):
+    for number, request in enumerate(itertools.cycle(requests)):
         time.sleep(max(0, first_time + number / rate - time.perf_counter()))
-        start_time = time.perf_counter()
-        if code := produce(connection, topic, partition):
-            raise RuntimeError(f"Produce: error {code}")
-        yield cluster.elapsed_ms(start_time) * 1e3
+        yield traffic.produce_ms(connection, request) * 1e3
 
 
 def percentile(latencies, percent):
@@ -171,7 +159,7 @@ def measure_catch_up(nodes, scale):
         loads.drive(BACKLOG, nodes, "backlog", records)
         loads.prefault_page_cache(absent.work_dir, records * BACKLOG.size)
         absent.spawn()
-        brokers.poll(lambda: cluster.metadata(observer, [])[0] == cluster.NODES, 0.005)
+        brokers.poll(lambda: len(cluster.metadata(observer, []).brokers) == cluster.NODES, 0.005)
         start_time = time.perf_counter()
         requests, during = time_requests(connection, "timed", partitions), []
         while not during or not is_in_sync(observer, "backlog"):

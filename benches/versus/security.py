@@ -6,18 +6,17 @@ import hmac
 import os
 import socket
 import ssl
-import struct
 import subprocess
 import time
 from functools import partial
 from pathlib import Path
 
 import brokers
+import calls
 import loads
 import wire
 from rows import WITH_KAFKA, Figure, Row
 
-SASL_HANDSHAKE, SASL_AUTHENTICATE, ALTER_USER_SCRAM_CREDENTIALS = 17, 36, 51
 USER, PASSWORD, SALT, ITERATIONS = b"bench", b"bench-secret", b"bench-salt", 4096
 SALTED_PASSWORD = hashlib.pbkdf2_hmac("sha256", PASSWORD, SALT, ITERATIONS)
 LOGINS = 1000
@@ -74,7 +73,7 @@ def measure_logins(protocol, broker, scale, run_id):
     count = max(100, int(LOGINS * scale))
 
     def log_in(mechanism):
-        with wire.connect(node.ports[protocol], brokers.TIMEOUT_S) as connection:
+        with calls.connect(node.ports[protocol], brokers.TIMEOUT_S) as connection:
             # Java's client does the same. Otherwise the first request waits for a delayed ACK.
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if protocol == "SASL_PLAINTEXT":
@@ -93,33 +92,27 @@ def measure_logins(protocol, broker, scale, run_id):
 
 
 def create_scram_user(broker):
-    def compact(value):
-        return bytes([len(value) + 1]) + value
-
-    user = compact(USER) + struct.pack(">bi", 1, ITERATIONS) + compact(SALT)
-    # The header's tags, no deletions, and one upsertion.
-    body = b"\0\1\2" + user + compact(SALTED_PASSWORD) + b"\0\0"
-    with wire.connect(broker.port, brokers.TIMEOUT_S) as connection:
-        wire.call(connection, ALTER_USER_SCRAM_CREDENTIALS, 0, body)
+    user = {"name": USER.decode(), "mechanism": 1, "iterations": ITERATIONS, "salt": SALT, "salted_password": SALTED_PASSWORD}
+    with calls.connect(broker.port, brokers.TIMEOUT_S) as connection:
+        wire.exchange(connection, "AlterUserScramCredentials", 0, upsertions=[user])
     time.sleep(1.0)  # Kafka responds before its broker knows the user.
 
 
 def authenticate(connection, token):
     """Returns the broker's token (v0)."""
-    response = wire.call(connection, SASL_AUTHENTICATE, 0, struct.pack(">i", len(token)) + token)
-    code, message_length = struct.unpack_from(">hh", response)
-    if code:
-        raise RuntimeError(f"SaslAuthenticate: error {code}")
-    return response[4 + max(0, message_length) + 4 :]
+    response = wire.exchange(connection, "SaslAuthenticate", 0, auth_bytes=token)
+    if response.error_code:
+        raise RuntimeError(f"SaslAuthenticate: error {response.error_code}")
+    return response.auth_bytes
 
 
 def exchange_plain(connection):
-    wire.call(connection, SASL_HANDSHAKE, 1, wire.text("PLAIN"))
+    wire.exchange(connection, "SaslHandshake", 1, mechanism="PLAIN")
     authenticate(connection, b"\0" + USER + b"\0" + PASSWORD)
 
 
 def exchange_scram(connection):
-    wire.call(connection, SASL_HANDSHAKE, 1, wire.text("SCRAM-SHA-256"))
+    wire.exchange(connection, "SaslHandshake", 1, mechanism="SCRAM-SHA-256")
     first = b"n=" + USER + b",r=" + os.urandom(12).hex().encode()
     challenge = authenticate(connection, b"n,," + first)
     final = b"c=biws," + challenge.split(b",")[0]

@@ -7,6 +7,7 @@ import re
 import subprocess
 import time
 
+import calls
 import loads
 import wire
 from rows import OTTLA_ONLY, Row
@@ -59,9 +60,13 @@ def measure_terabyte(kind, work, scale):
     output = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
     steps, first_ms = (int(run_id) for run_id in re.findall(r"(\d+) (?:steps|ms)", output))
     row = f"a log of {segments} sparse segments of 1 GiB"
+    # The first seeks are timed, so their schemas are read before.
+    for api, version in ("ListOffsets", 1), ("Fetch", 4):
+        wire.Message(f"{api}Request", version)
+        wire.Message(f"{api}Response", version)
     for _ in range(3):
         yield loads.Figure(f"{row}: exec → first Metadata", "ms", restart(broker))
-    with wire.connect(broker.port, 60.0) as connection:
+    with calls.connect(broker.port, 60.0) as connection:
         for key, seek in (
             ("time", lambda step: seek_by_time(connection, topic, step, first_ms)),
             ("offset", lambda step: seek_by_offset(connection, topic, step)),
@@ -92,13 +97,18 @@ def measure_seeks(name, broker, steps, seek):
 
 def seek_by_time(connection, topic, step, first_ms):
     """The generator gives each step its own millisecond and two offsets."""
-    offset = wire.offset_at(connection, topic, first_ms + step)
-    if offset != 2 * step:
-        raise RuntimeError(f"step {step} has the offset {2 * step}, ListOffsets says {offset}")
+    topics = [{"name": topic, "partitions": [{"timestamp": first_ms + step}]}]
+    (result,) = wire.exchange(connection, "ListOffsets", 1, replica_id=-1, topics=topics).topics[0].partitions
+    if result.error_code or result.offset != 2 * step:
+        raise RuntimeError(f"step {step} has the offset {2 * step}, ListOffsets says {result}")
 
 
 def seek_by_offset(connection, topic, step):
-    offset = wire.fetch_base_offset(connection, topic, 2 * step, 1)
+    topics = [{"topic": topic, "partitions": [{"fetch_offset": 2 * step, "partition_max_bytes": 1}]}]
+    (result,) = wire.exchange(connection, "Fetch", 4, max_wait_ms=500, min_bytes=1, max_bytes=1, topics=topics).responses[0].partitions
+    if result.error_code or not result.records:
+        raise RuntimeError(f"Fetch from {2 * step}: {result}")
+    offset = int.from_bytes(result.records[:8], "big")
     if offset != 2 * step:
         raise RuntimeError(f"Fetch from {2 * step} begins at {offset}")
 

@@ -17,10 +17,10 @@ PARTS = {"kafka": "ordinary-on-kafka", "ottla": "ordinary"}
 def seconds_of_tests(binary: str, part: str, work: str) -> float:
     """As Surefire reports them: with the starts of contexts and brokers, and without Maven and the compiler."""
     with tempfile.TemporaryDirectory(dir=work) as folder:
-        command = [str(SUITE / "run.sh"), binary, part]
-        printed = subprocess.run(command, env={**os.environ, "WORK": folder}, stdout=subprocess.PIPE, text=True, check=True).stdout
-        if "FAIL " in printed:
-            raise RuntimeError(printed)
+        command = [str(SUITE / "run.sh"), binary, "", part]
+        result = subprocess.run(command, env={**os.environ, "WORK": folder}, stdout=subprocess.PIPE, text=True)
+        if result.returncode != 0:
+            raise RuntimeError(result.stdout)
         return sum(float(ElementTree.parse(report).getroot().attrib["time"]) for report in Path(folder).rglob("TEST-*.xml"))
 
 
