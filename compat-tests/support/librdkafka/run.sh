@@ -11,12 +11,4 @@ export LD_LIBRARY_PATH=$source/src:$source/src-cpp TEST_KAFKA_VERSION=$KAFKA BRO
 # -L leaves out tests that never touch a broker; three at once
 TESTS=$2 ./test-runner -L -p3 > "$WORK/runner.log" 2>&1
 sed -i 's/\x1b\[[0-9;]*m//g' "$WORK/runner.log"
-{
-  grep -aoE 'Test [0-9]{4}_[A-Za-z0-9_]+ (PASSED|SKIPPED)' "$WORK/runner.log" | awk '{print $2, ($3 == "PASSED" ? "PASS" : "SKIP")}'
-  grep -aoE '^### Test "[0-9]{4}_[A-Za-z0-9_]+' "$WORK/runner.log" | sed 's/.*"\(.*\)/\1 FAIL/'
-} | sort -u | while read -r name verdict; do
-  case $verdict in
-    FAIL) echo "FAIL $name -- $(grep -aE "^### Test \"$name" "$WORK/runner.log" | head -1)" ;;
-    *) echo "$verdict $name" ;;
-  esac
-done
+awk -f "$SUPPORT/librdkafka/verdicts.awk" "$WORK/runner.log"

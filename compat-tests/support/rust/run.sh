@@ -12,11 +12,13 @@ for program in "$folder"/*; do
   awk -v program="$name" '
     match($0, /^test [A-Za-z0-9_:]+( - should panic)? \.\.\. /) { test = $2; $0 = substr($0, RLENGTH + 1) }
     test != "" && /(^|[^A-Za-z])(ok|FAILED|ignored)(, .*)?$/ {
-      verdict[test] = /ok$/ ? "PASS" : /FAILED$/ ? "FAIL" : "SKIP"; order[++count] = test; test = ""
+      verdict[test] = /^ignored/ ? "SKIP" : /ok$/ ? "PASS" : "FAIL"
+      if (verdict[test] == "SKIP") why[test] = "its authors marked it as " $0
+      order[++count] = test; test = ""
     }
     /panicked at/ && match($0, /^thread .([A-Za-z0-9_:]+)./) { about = $2; gsub(/[^A-Za-z0-9_:]/, "", about); getline; why[about] = $0 }
     END { for (at = 1; at <= count; at++) {
-      name = order[at]; print verdict[name], program "::" name, (verdict[name] == "FAIL" ? "-- " why[name] : "") } }
+      name = order[at]; print verdict[name], program "::" name, (verdict[name] == "PASS" ? "" : "-- " why[name]) } }
   ' "$name.log"
   grep -q '^test result: ' "$name.log" || echo "$name was cut short" >&2
 done
