@@ -39,6 +39,8 @@ func main() {
 
 func newClient(options ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(options,
+		// Otherwise the death of a node during a connection's first request is taken for a missing login.
+		kgo.AlwaysRetryEOF(),
 		kgo.SeedBrokers(strings.Split(os.Args[1], ",")...), kgo.MetadataMinAge(10*time.Millisecond),
 		kgo.RetryBackoffFn(func(tries int) time.Duration { return time.Duration(min(tries, 25)) * 20 * time.Millisecond }))...)
 	if err != nil {
