@@ -17,7 +17,8 @@ HERE = Path(__file__).parent
 REPOSITORY = Path(os.environ["REPOSITORY"])
 PAGE = (REPOSITORY / "docs/testing.md").read_text()
 PATIENCE_SECONDS = 600
-PYTEST = ["venv/bin/python", "-m", "pytest", "-rA", "--no-fold-skipped"]
+# pytest cuts the reason of a failure to the width of the terminal.
+PYTEST = ["env", "COLUMNS=500", "venv/bin/python", "-m", "pytest", "-rA", "--no-fold-skipped"]
 # Other files belong to the runs of pytest that the sample itself starts.
 PYTEST_RESULT = r"^(?:(?P<passed>PASSED)|FAILED|ERROR|SKIPPED|XFAIL|XPASS) test_(?:kit|page)\.py::(?P<name>\S+).*"
 # TAP calls a test that was skipped `ok`.
