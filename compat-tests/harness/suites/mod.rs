@@ -3,18 +3,18 @@
 
 pub mod compaction;
 pub mod differential;
-mod faults;
+pub mod faults;
 pub mod formats;
 mod from_kafka;
 mod fuzz;
-mod hostile;
-mod jbod;
+pub mod hostile;
+pub mod jbod;
 pub mod metrics;
 pub mod restart;
 pub mod retention;
 pub mod scripts;
 mod simulation;
-mod tables;
+pub mod tables;
 pub mod tools;
 pub mod torture;
 

@@ -4,7 +4,7 @@
 use crate::context::RunContext;
 use crate::verdict::TestResult;
 use crate::wire::codec::default_value;
-use crate::wire::schema::{Field, FieldType, Message, Schemas};
+use crate::wire::schema::{Field, FieldType, Message, Schemas, Versions};
 use ottla_protocol::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -23,8 +23,39 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
             TestResult::new(format!("schema {}", message.name), compare_schema(&kafka, message))
         })
         .collect();
-    tests.push(TestResult::new("error codes", compare_error_codes(context)));
+    tests.push(TestResult::new("error codes", compare_error_codes(context, ErrorCode::ALL)));
     Ok(tests)
+}
+
+/// The tables are compiled into the harness, so the defects go into copies and not into a binary.
+pub fn self_check(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    type Defect = fn(&mut Message);
+    let defects: [(&str, Defect, &str); 6] = [
+        ("a version too many", |request| request.valid.max += 1, "Kafka's versions"),
+        ("a late flexible version", |request| request.flexible.min += 1, "flexible with Kafka"),
+        ("a lost field", |request| drop(request.fields.pop()), "ours None"),
+        ("swapped fields", |request| request.fields.swap(0, 1), r#"ours Some("acks"#),
+        ("another type", |request| request.fields[1].kind = FieldType::Int8, "acks int8"),
+        ("a refused null", |request| request.fields[0].nullable = Versions::NONE, "null:false"),
+    ];
+    let kafka = Schemas::load(&context.schemas_dir())?;
+    let ours = Schemas::parse(&ottla_protocol::schema::to_json())?;
+    let mut tests = Vec::new();
+    for (name, plant, complaint) in defects {
+        let mut request = ours.request("Produce")?.clone();
+        plant(&mut request);
+        tests.push(expect_complaint(name, compare_schema(&kafka, &request), complaint));
+    }
+    let result = compare_error_codes(context, &ErrorCode::ALL[1..]);
+    tests.push(expect_complaint("a lost error code", result, ErrorCode::ALL[0].name()));
+    Ok(tests)
+}
+
+fn expect_complaint(name: &str, result: Result<(), String>, complaint: &str) -> TestResult {
+    match result {
+        Err(reason) if reason.contains(complaint) => TestResult::pass(name),
+        other => TestResult::fail(name, format!("no `{complaint}` in {other:?}")),
+    }
 }
 
 fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
@@ -98,7 +129,7 @@ fn nested_fields(kind: &FieldType) -> Option<&[Field]> {
     }
 }
 
-fn compare_error_codes(context: &RunContext) -> Result<(), String> {
+fn compare_error_codes(context: &RunContext, codes: &[ErrorCode]) -> Result<(), String> {
     let mut java = Command::new("java");
     java.arg("-cp").arg(format!("{}/*", context.kafka_jars().display()));
     java.arg(context.root_dir.join("protocol/tables/Errors.java"));
@@ -107,7 +138,7 @@ fn compare_error_codes(context: &RunContext) -> Result<(), String> {
     let kafka: BTreeSet<String> = printed.lines().map(String::from).collect();
     let line =
         |code: &ErrorCode| format!("{} {} {}", *code as i16, code.name(), code.is_retriable());
-    let ours: BTreeSet<String> = ErrorCode::ALL.iter().map(line).collect();
+    let ours: BTreeSet<String> = codes.iter().map(line).collect();
     match kafka.symmetric_difference(&ours).next() {
         None if !kafka.is_empty() => Ok(()),
         difference => Err(format!("only one side has {difference:?}")),

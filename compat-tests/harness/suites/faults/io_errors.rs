@@ -105,12 +105,14 @@ const CASES: [IoErrorCase; 7] = [
 const ONE_OF_TWO_TEST: &str = "EIO in one of two directories";
 
 pub fn run(scenario: &FaultScenario) -> Vec<TestResult> {
-    let mut tests: Vec<TestResult> = CASES
-        .iter()
-        .map(|case| report_activity(case.name, fail_only_directory(scenario, case)))
-        .collect();
+    let mut tests = run_cases(scenario, |_| true);
     tests.push(report_activity(ONE_OF_TWO_TEST, fail_one_of_two_directories(scenario)));
     tests
+}
+
+pub fn run_cases(scenario: &FaultScenario, is_wanted: impl Fn(&str) -> bool) -> Vec<TestResult> {
+    let cases = CASES.iter().filter(|case| is_wanted(case.name));
+    cases.map(|case| report_activity(case.name, fail_only_directory(scenario, case))).collect()
 }
 
 /// When the only log directory or the metadata directory fails, the process must exit and log why.

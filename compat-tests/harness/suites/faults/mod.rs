@@ -34,6 +34,16 @@ pub fn run(context: &RunContext, suite_dir: &SuiteDir) -> Result<Vec<TestResult>
     Ok(tests)
 }
 
+/// Runs only the test of `io_errors` that has this name.
+pub fn run_io_error(
+    context: &RunContext,
+    suite_dir: &SuiteDir,
+    name: &str,
+) -> Result<Vec<TestResult>, String> {
+    let scenario = FaultScenario { context, suite_dir, seed: context.seed };
+    Ok(io_errors::run_cases(&scenario, |case| case == name))
+}
+
 pub struct FaultScenario<'a> {
     pub context: &'a RunContext,
     pub suite_dir: &'a SuiteDir,

@@ -28,6 +28,7 @@ use std::time::{Duration, Instant};
 /// The allowed growth of resident memory.
 const PEAK_ABOVE_IDLE_KIB: u64 = 32 * 1024;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+const CEILING_TEST: &str = "the memory ceiling is kept";
 
 pub fn run(
     context: &RunContext,
@@ -74,10 +75,17 @@ pub fn run(
         "what clients held goes back to the system when they have gone",
         || check_memory_is_released(context, suite_dir),
     ));
-    tests.push(run_on_ottla_only(kind, "the memory ceiling is kept", || {
+    tests.push(run_on_ottla_only(kind, CEILING_TEST, || {
         ceiling::check_memory_ceiling(context, suite_dir, &schemas)
     }));
     Ok(tests)
+}
+
+/// Runs only the test of `ceiling`.
+pub fn run_ceiling(context: &RunContext, suite_dir: &SuiteDir) -> Result<Vec<TestResult>, String> {
+    let schemas = Schemas::load(&context.schemas_dir())?;
+    let result = ceiling::check_memory_ceiling(context, suite_dir, &schemas);
+    Ok(vec![TestResult::new(CEILING_TEST, result)])
 }
 
 /// Runs a test of a guarantee that only Ottla gives, and skips it on Kafka.

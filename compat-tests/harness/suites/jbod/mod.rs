@@ -26,16 +26,7 @@ pub fn run(
     suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let work_dir = context.scratch_dir(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
-    let mut disk = LoopDisk::create(work_dir.join("disk"), DISK_MIB, "")?;
-    let dirs = [work_dir.join("first"), disk.mount_point.join("logs"), work_dir.join("third")];
-    let mut settings = suite_dir.settings()?;
-    let list: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
-    settings.properties.insert("log.dirs".into(), list.join(","));
-    let metadata = work_dir.join("metadata").display().to_string();
-    settings.properties.insert("metadata.log.dir".into(), metadata);
-    let mut broker = Broker::start(kind, context, "jbod", &settings)?;
-    let scenario = JbodScenario { context, dirs };
+    let (scenario, mut disk, mut broker) = start(context, suite_dir, kind)?;
     client::create_topic(context, &broker.bootstrap(), TOPIC, 4)?;
     let mut tests = vec![
         TestResult::new(
@@ -48,6 +39,32 @@ pub fn run(
     tests.push(TestResult::new("all is there after a restart", scenario.check_records(&broker)));
     tests.extend(failure::run(&scenario, &mut broker, &mut disk)?);
     Ok(tests)
+}
+
+/// Runs only the tests of `failure`, on Ottla.
+pub fn run_disk_failure(
+    context: &RunContext,
+    suite_dir: &SuiteDir,
+) -> Result<Vec<TestResult>, String> {
+    let (scenario, mut disk, mut broker) = start(context, suite_dir, BrokerKind::Ottla)?;
+    failure::run(&scenario, &mut broker, &mut disk)
+}
+
+fn start<'a>(
+    context: &'a RunContext,
+    suite_dir: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<(JbodScenario<'a>, LoopDisk, Broker), String> {
+    let work_dir = context.scratch_dir(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
+    let disk = LoopDisk::create(work_dir.join("disk"), DISK_MIB, "")?;
+    let dirs = [work_dir.join("first"), disk.mount_point.join("logs"), work_dir.join("third")];
+    let mut settings = suite_dir.settings()?;
+    let list: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
+    settings.properties.insert("log.dirs".into(), list.join(","));
+    let metadata = work_dir.join("metadata").display().to_string();
+    settings.properties.insert("metadata.log.dir".into(), metadata);
+    let broker = Broker::start(kind, context, "jbod", &settings)?;
+    Ok((JbodScenario { context, dirs }, disk, broker))
 }
 
 pub struct JbodScenario<'a> {
