@@ -4,17 +4,19 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
-use hyper::{Request, StatusCode};
 use serde_json::{Value, json};
 
 use ottla_base::common::{Failure, Secret};
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, StartupSources};
 use ottla_node::{JournalQuery, JournalResult};
+use ottla_security::http::{CallError, HttpUrl};
 
 const SEED_BYTES_MAX: u64 = 2 << 30;
+/// Above a full journal of `--test`.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Debug, clap::Args)]
 pub struct TestCall {
@@ -148,13 +150,14 @@ impl TestCall {
         address: &str,
         path: &str,
         body: Vec<u8>,
-    ) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
-        let mut request = Request::post(path);
+    ) -> Result<(StatusCode, Vec<u8>), CallError> {
+        let url = HttpUrl::at_address(address, path)?;
+        let mut request = url.request().method("POST");
         if let Some(login) = &self.login {
             request =
                 request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(login.expose())));
         }
-        let response = ottla_vendors::http::call(env, address, request, body).await?;
+        let response = url.send(request.body(body.into())?, None, ANSWER_BYTES_MAX, env).await?;
         Ok((response.status(), response.into_body()))
     }
 }

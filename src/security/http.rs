@@ -1,4 +1,4 @@
-//! One HTTP request on a connection of its own, to an identity provider or a schema registry.
+//! One HTTP request on a connection of its own, to an identity provider, a registry or a node.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
+use url::Url;
 
 use crate::tls::server_name;
 use ottla_base::env::Env;
@@ -54,18 +55,29 @@ impl HttpUrl {
         })
     }
 
+    /// The `path` at `host:port`, without TLS. Unlike a URL, an address has no default port.
+    pub fn at_address(address: &str, path: &str) -> Result<Self, CallError> {
+        let (host, port) = address.rsplit_once(':').ok_or("the address is not HOST:PORT")?;
+        Ok(Self {
+            is_https: false,
+            host: host.to_ascii_lowercase(),
+            port: port.parse().map_err(|_| "a port is a number from 0 to 65535")?,
+            path_and_query: path.to_owned(),
+        })
+    }
+
     /// Resolves the `Location` of a redirect from this URL.
     pub(crate) fn join(&self, location: &str) -> Option<Self> {
         let scheme = if self.is_https { "https" } else { "http" };
-        let server = format!("{scheme}://{}", self.address());
-        let path = self.path_and_query.split('?').next()?;
-        Self::parse(&match location.find([':', '/', '?']).map(|at| location.split_at(at)) {
-            Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
-            Some(("", rest)) if rest.starts_with("//") => format!("{scheme}:{location}"),
-            Some(("", rest)) if rest.starts_with('/') => format!("{server}{location}"),
-            Some(("", _)) => format!("{server}{path}{location}"),
-            _ => format!("{server}{}/{location}", path.rsplit_once('/')?.0),
-        })
+        let base = format!("{scheme}://{}{}", self.address(), self.path_and_query);
+        let base = Url::parse(&base).ok()?;
+        let target = base.join(location).ok()?;
+        let mut url = Self::parse(target.as_str())?;
+        // `Url` respells IP addresses, which would make this server look like another.
+        if target.host() == base.host() {
+            url.host.clone_from(&self.host);
+        }
+        Some(url)
     }
 
     pub fn address(&self) -> String {
@@ -131,5 +143,18 @@ async fn send(
         biased;
         response = response => response,
         never = connection => never,
+    }
+}
+
+#[test]
+fn a_location_is_resolved_as_in_a_browser_and_the_host_keeps_its_spelling() {
+    let base = HttpUrl::parse("http://[0:0::1]:8080/a/b/keys?x").unwrap();
+    for (location, expected) in [
+        ("../certs", "[0:0::1]:8080/a/certs"),
+        ("/new keys#first", "[0:0::1]:8080/new%20keys"),
+        ("/\\other/keys", "other:80/keys"),
+    ] {
+        let target = base.join(location).unwrap();
+        assert_eq!(target.address() + &target.path_and_query, expected);
     }
 }

@@ -7,7 +7,6 @@
 //! Nothing that a broker needs outside the image belongs here. The variables of Kafka's images
 //! become settings in `config`. Redpanda's command lines are tested whole, in `cli/redpanda_tests.rs`.
 
-pub mod http;
 pub mod image;
 pub mod redpanda;
 pub mod registry_service;

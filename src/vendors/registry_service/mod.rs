@@ -8,17 +8,17 @@ mod tests;
 use std::time::Duration;
 
 use hyper::header::CONTENT_TYPE;
-use hyper::http::request::Builder;
-use hyper::{Request, StatusCode};
+use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use super::http::{self, HttpResult};
 use super::image;
 use super::relay::{Address, OpenPort};
 use ottla_base::common::{Failure, format_address};
 use ottla_base::env::Env;
+use ottla_security::http::{CallError, HttpUrl};
 
 const DEFAULT_LEVEL: &str = "BACKWARD";
+const ANSWER_BYTES_MAX: usize = 16 << 20;
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A broker opens its registry after its listeners.
 const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -157,8 +157,7 @@ impl RegistryService {
             }
             _ => return Ok(finding),
         }
-        let request = Request::put("/config").header(CONTENT_TYPE, "application/json");
-        match call(env, address, request, json!({ "compatibility": wanted }).to_string()).await {
+        match call_config(env, address, Some(json!({ "compatibility": wanted }))).await {
             Ok(answer) if answer.status().is_success() => Ok(Finding::Level(wanted.clone())),
             Ok(answer) if answer.status().is_server_error() => Ok(Finding::Outage(answer.status())),
             Ok(answer) => Err(refusal(&String::from_utf8_lossy(answer.body()))),
@@ -176,7 +175,7 @@ pub async fn healthcheck(env: &Env, address: &str) -> Result<String, Failure> {
 }
 
 async fn ask(env: &Env, address: &str) -> Finding {
-    let answer = match call(env, address, Request::get("/config"), String::new()).await {
+    let answer = match call_config(env, address, None).await {
         Ok(answer) => answer,
         Err(error) => return Finding::NoRegistry(error.to_string()),
     };
@@ -189,8 +188,22 @@ async fn ask(env: &Env, address: &str) -> Finding {
     }
 }
 
-async fn call(env: &Env, address: &str, request: Builder, body: String) -> HttpResult {
-    let answer = http::call(env, address, request, body.into_bytes());
+/// Reads the registry's `/config`, or makes the `change` to it.
+async fn call_config(
+    env: &Env,
+    address: &str,
+    change: Option<Value>,
+) -> Result<Response<Vec<u8>>, CallError> {
+    let url = HttpUrl::at_address(address, "/config")?;
+    let request = match change {
+        Some(change) => url
+            .request()
+            .method("PUT")
+            .header(CONTENT_TYPE, "application/json")
+            .body(change.to_string().into())?,
+        None => url.request().body(Default::default())?,
+    };
+    let answer = url.send(request, None, ANSWER_BYTES_MAX, env);
     let deadline = env.clock.deadline_in(ANSWER_WAIT_MAX);
     env.clock.timeout_at(deadline, answer).await.ok_or("no answer in time")?
 }
