@@ -63,7 +63,8 @@ use std::process::ExitCode;
 use error::{ToolError, ToolResult, ensure};
 use exception::Exception;
 use output::Output;
-use table::{Support, TOOLS, Tool};
+pub use table::Tool;
+use table::{Support, TOOLS};
 
 /// The release of Kafka whose tools these follow.
 const KAFKA_VERSION: &str = "4.4.0";
@@ -79,7 +80,7 @@ pub fn dispatch(command_line: &[OsString]) -> Option<ExitCode> {
         (None, [word]) if word == "tools" => Err(ToolError::Message(help())),
         (None, [word, name, arguments @ ..]) if word == "tools" => {
             let name = name.to_string_lossy();
-            match Tool::for_script(&name).or_else(|| Tool::for_script(&format!("kafka-{name}"))) {
+            match Tool::for_name(&name) {
                 Some(tool) => run(tool, arguments, &mut out)?,
                 None => handle_non_tool_argument(&name, &mut out),
             }
@@ -130,12 +131,13 @@ fn handle_non_tool_argument(word: &str, out: &mut Output) -> ToolResult {
 }
 
 fn help() -> String {
-    let tools = TOOLS.iter().filter(|it| matches!(it.support, Support::Main(_) | Support::Broker));
-    let names = java::join(tools.map(|tool| tool.script.trim_start_matches("kafka-")), "\n  ");
+    let width = Tool::included().map(|tool| tool.name().len()).max().unwrap_or_default();
+    let lines = Tool::included().map(|tool| format!("{:width$}  {}", tool.name(), tool.summary));
+    let lines = java::join(lines, "\n  ");
     format!(
         "Kafka's command-line tools, with the options and the output of Kafka {KAFKA_VERSION}.\n\n\
          Usage: ottla tools <TOOL> [OPTIONS]\n       ottla tools <TOOL> --help\n\n\
-         Tools:\n  {names}\n\n\
+         Tools:\n  {lines}\n\n\
          A link to ottla that is named as Kafka's script, such as kafka-topics.sh, runs that tool.\n\
          `ottla tools --names` lists the names for such links."
     )
