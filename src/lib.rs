@@ -22,7 +22,8 @@
 //!
 //! # Features
 //!
-//! `tools` (default) adds Kafka's command-line tools to the binary. Turn default features off if you
+//! `tools` (default) adds Kafka's command-line tools to the binary. It includes `vendors`, with
+//! which the binary stands in for other vendors' container images. Turn default features off if you
 //! only need the library.
 
 #![warn(missing_docs)]
@@ -37,3 +38,6 @@ pub use ottla_node::{
 };
 #[doc(hidden)]
 pub use program::run_program;
+
+/// The release, and what `build.rs` has found to tell this build from others.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILD_NAME"), ")");

@@ -4,7 +4,6 @@
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::net::SocketAddr;
 use std::panic::PanicHookInfo;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::Level;
 
-use crate::cli::{self, Command, ProcessContext};
+use crate::VERSION;
+use crate::cli::{self, Command, Launch, ProcessContext};
 use ottla_base::common::Failure;
 use ottla_base::env::{
     BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
@@ -24,6 +24,7 @@ use ottla_node::{
     ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, NodeOptions, Runtimes,
     SHUTDOWN_GRACE,
 };
+#[cfg(feature = "vendors")]
 use ottla_vendors::{image, redpanda::RedpandaPorts, registry_service::RegistryService};
 
 /// How long the exiting process waits for its remaining output to be read.
@@ -71,9 +72,8 @@ pub fn run_program() -> ExitCode {
 fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
     let context = ProcessContext::current(Files::Real, &Random::Os);
     match cli::parse(std::env::args_os(), &context)? {
-        Command::Run { options, stops_with_stdin, redpanda_ports } => {
-            return run_until_signal(*options, stops_with_stdin, redpanda_ports, streams);
-        }
+        Command::Run(launch) => return run_until_signal(launch, streams),
+        #[cfg(feature = "vendors")]
         Command::RegistryService(service) => run_registry_service(&service, streams)?,
         Command::Healthcheck { bootstrap } => {
             run_client(async |env| cli::healthcheck(env, &bootstrap).await)?;
@@ -100,23 +100,18 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
 
 /// Runs the node on the control thread while this thread waits for signals, so that a hanging disk
 /// cannot keep the process from reacting to one.
-fn run_until_signal(
-    options: NodeOptions,
-    stops_with_stdin: bool,
-    redpanda_ports: Option<RedpandaPorts>,
-    streams: &StandardStreams,
-) -> Result<ExitCode, Failure> {
-    let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
+fn run_until_signal(launch: Launch, streams: &StandardStreams) -> Result<ExitCode, Failure> {
+    let Runtimes { data, control, env } = set_up_process(&launch.options, &streams.stderr)?;
     let signals = data.block_on(async { watch_signals() })?;
-    if stops_with_stdin {
+    if launch.stops_with_stdin {
         process::terminate_at_end_of_stdin(2 * SHUTDOWN_GRACE).map_err(runtime_failure)?;
     }
     let lifecycle = Arc::new(Lifecycle::default());
-    let ephemeral_dir = options.ephemeral_dir();
+    let ephemeral_dir = launch.options.ephemeral_dir();
     // Exiting at once would leave an ephemeral directory behind.
     let may_interrupt_startup = ephemeral_dir.is_none();
     let (result_sender, result) = oneshot::channel();
-    let node = run_server(options, redpanda_ports, env, lifecycle.clone(), streams.stdout.clone());
+    let node = run_server(launch, env, lifecycle.clone(), streams.stdout.clone());
     Runtimes::control_thread()
         // The receiver is gone if a signal has interrupted the node.
         .spawn(move || _ = result_sender.send(control.block_on(node)))
@@ -151,6 +146,7 @@ fn run_until_signal(
     }
 }
 
+#[cfg(feature = "vendors")]
 fn run_registry_service(
     service: &RegistryService,
     streams: &StandardStreams,
@@ -187,7 +183,9 @@ fn start_logging(filter: &str, stderr: &BackgroundWriter) -> Result<(), Failure>
         _ => log_output.write(line),
     };
     init_logging(filter, io::stderr().is_terminal(), write_line)
-        .map_err(|error| Failure::usage(error).at("ottla.log.filter"))
+        .map_err(|error| Failure::usage(error).at("ottla.log.filter"))?;
+    tracing::info!("Ottla {VERSION} is starting");
+    Ok(())
 }
 
 fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Runtimes, Failure> {
@@ -223,10 +221,24 @@ impl Server {
         })
     }
 
-    fn addresses(&self) -> Vec<SocketAddr> {
+    #[cfg(feature = "vendors")]
+    fn addresses(&self) -> Vec<std::net::SocketAddr> {
         match self {
             Self::Node(node) => vec![node.address()],
             Self::Cluster(cluster) => cluster.addresses().to_vec(),
+        }
+    }
+
+    /// What it does, as part of a sentence.
+    fn service(&self) -> String {
+        match self {
+            Self::Node(node) => match node.advertised_address() {
+                Some(address) => format!("serves clients at {address}"),
+                None => format!("is a controller at {}", node.address()),
+            },
+            Self::Cluster(cluster) => {
+                format!("serves clients at {}", cluster.nodes().bootstrap_servers())
+            }
         }
     }
 
@@ -246,15 +258,17 @@ impl Server {
 }
 
 async fn run_server(
-    options: NodeOptions,
-    redpanda_ports: Option<RedpandaPorts>,
+    launch: Launch,
     env: Env,
     lifecycle: Arc<Lifecycle>,
     stdout: BackgroundWriter,
 ) -> Result<(), Failure> {
+    let options = *launch.options;
     options.notices.log();
+    let directories = absolute_paths(options.config.log.directories(), &env.files);
     let is_image = options.is_image;
     let (node_id, is_broker) = (options.config.node.node_id, options.config.node.has_broker_role());
+    #[cfg(feature = "vendors")]
     let protocol = options.config.listeners.first_protocol();
     let server = tokio::select! {
         biased;
@@ -262,22 +276,29 @@ async fn run_server(
         // A node of several may wait for its quorum for ever.
         () = lifecycle.wait_for_stop_request() => return Ok(()),
     };
-    let ports = match (&redpanda_ports, &server) {
+    #[cfg(feature = "vendors")]
+    let ports = match (&launch.redpanda_ports, &server) {
         (Some(ports), Server::Node(node)) if is_broker => ports.open(node.broker(), is_image),
         _ => Ok(Vec::new()),
     };
+    #[cfg(feature = "vendors")]
     if let Err(failure) = ports {
         let _ = server.shut_down().await;
         return Err(failure);
     }
     if lifecycle.mark_running() {
+        tracing::info!("Ottla {VERSION} {} and keeps its data in {directories}", server.service());
+        let unfenced_line = is_broker.then(|| unfenced_line(node_id));
+        if !is_image && let Some(line) = &unfenced_line {
+            tracing::info!(target: "ottla::node", "{line}");
+        }
+        #[cfg(feature = "vendors")]
         if is_image {
             image::publish_addresses(&env.files, &server.addresses(), protocol);
-            stdout.write(image::ready_lines(node_id, is_broker).as_bytes());
-        } else if is_broker {
-            tracing::info!(target: "ottla::node", "{}", image::unfenced_line(node_id));
+            stdout.write(image::ready_lines(node_id, unfenced_line.as_deref()).as_bytes());
         }
-        if redpanda_ports.is_some() {
+        #[cfg(feature = "vendors")]
+        if launch.redpanda_ports.is_some() {
             stdout.write(RedpandaPorts::READY_LINES.as_bytes());
         }
         stdout.write(format!("{}\n", server.ready_line()).as_bytes());
@@ -287,8 +308,23 @@ async fn run_server(
         () = heap::trim_periodically(&env) => {}
     }
     tracing::info!("stopping");
+    #[cfg(feature = "vendors")]
     drop(ports);
     server.shut_down().await.map_err(NodeError::into_failure)
+}
+
+fn absolute_paths(paths: &[String], files: &Files) -> String {
+    let absolute = |path: &String| files.absolute(path.as_ref()).unwrap_or_else(|_| path.into());
+    let paths: Vec<_> = paths.iter().map(|path| absolute(path).display().to_string()).collect();
+    paths.join(", ")
+}
+
+/// The line with which Kafka's log announces that the broker serves clients.
+fn unfenced_line(node_id: i32) -> String {
+    format!(
+        "[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from \
+         RECOVERY to RUNNING."
+    )
 }
 
 /// Runs a command that asks a broker, and prints its answer.

@@ -4,82 +4,102 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Parser, ValueHint};
 
-use super::TestCall;
+use super::completions::{self, Shell};
+use super::{TestCall, suggestion};
+use crate::VERSION;
 use ottla_base::common::{Failure, hide_after_name, hide_argument, hide_in_value};
 use ottla_config::may_be_secret;
 use ottla_node::TopicList;
 
-/// A broker that speaks the Kafka wire protocol. Without arguments it serves localhost:9092 and
-/// keeps its data in ./data.
+/// A broker that speaks the Kafka wire protocol.
+/// Without arguments it serves localhost:9092 and keeps its data in ./data.
+/// Its web console, at http://localhost:9664/, shows topics, records, groups and problems.
 #[derive(Parser)]
-#[command(name = "ottla", version, subcommand_negates_reqs = true, max_term_width = 100)]
+#[command(name = "ottla", version = VERSION, subcommand_negates_reqs = true, max_term_width = 100)]
+#[command(verbatim_doc_comment, next_line_help = true)]
 #[command(after_help = "\
 Settings are Kafka's keys. Each source overrides the ones before it: the file of --config, the
-environment (KAFKA_NUM_PARTITIONS=3 sets num.partitions), the arguments.")]
+environment (KAFKA_NUM_PARTITIONS=3 sets num.partitions), the arguments.
+
+Examples:
+  ottla --ephemeral --topic orders:3    A throwaway broker with a topic of three partitions
+  ottla --brokers 3 --registry          A local cluster with a schema registry
+  ottla --config server.properties      A broker with Kafka's settings
+  ottla --test --ephemeral --port 0     A broker for tests; its ready line names the ports
+
+  echo hello | ottla tools console-producer --bootstrap-server localhost:9092 --topic orders
+  ottla tools console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning")]
 pub(super) struct Arguments {
+    /// Listen for clients on this port; 0 picks a free one
+    #[arg(long, value_name = "N", value_parser = parse_port, help_heading = "Broker")]
+    pub port: Option<u16>,
+    /// Keep data in this directory (log.dirs)
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, help_heading = "Broker")]
+    data_dir: Option<String>,
+    /// Keep data in a new directory that a clean shutdown removes
+    #[arg(long, conflicts_with = "data_dir", help_heading = "Broker")]
+    pub ephemeral: bool,
+    /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
+    #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
+    #[arg(help_heading = "Broker")]
+    pub topic: Vec<TopicList>,
+    /// Run a local cluster of N nodes in this process, on consecutive ports (OTTLA_BROKERS)
+    #[arg(long, value_name = "N", help_heading = "Broker")]
+    brokers: Option<String>,
+
     /// Read settings from a file in the syntax of Kafka's server.properties
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Settings")]
     pub config: Option<String>,
     /// Set one setting, such as --set num.partitions=3; may be given several times
-    #[arg(long, value_name = "KEY=VALUE")]
+    #[arg(long, value_name = "KEY=VALUE", help_heading = "Settings")]
     set: Vec<Setting>,
     /// The spelling of --set in kafka-server-start
     #[arg(long = "override", value_name = "KEY=VALUE", hide = true)]
     overrides: Vec<Setting>,
-    /// Keep data in this directory (log.dirs)
-    #[arg(long, value_name = "DIR")]
-    data_dir: Option<String>,
-    /// Listen for clients on this port; 0 picks a free one
-    #[arg(long, value_name = "N", value_parser = parse_port)]
-    pub port: Option<u16>,
-    /// Run a local cluster of N nodes in this process, on consecutive ports (OTTLA_BROKERS)
-    #[arg(long, value_name = "N")]
-    brokers: Option<String>,
-    /// Serve /health and /metrics on this port; 0 picks a free one, -1 is none (ottla.http.port)
-    #[arg(long, value_name = "N", value_parser = parse_http_port, allow_negative_numbers = true)]
-    http_port: Option<i32>,
-    /// Serve a schema registry, at port 8081 or with --port 0 at a free one (OTTLA_REGISTRY)
-    #[arg(long)]
-    registry: bool,
-    /// Serve a schema registry at this port; 0 picks a free one (ottla.registry.port)
-    #[arg(long, value_name = "N", value_parser = parse_port)]
-    registry_port: Option<u16>,
-    /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
-    #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
-    pub topic: Vec<TopicList>,
-    /// Keep data in a new directory that a clean shutdown removes
-    #[arg(long, conflicts_with = "data_dir")]
-    pub ephemeral: bool,
-    /// Let tests reset the broker, inject faults and move time, and shorten its waits (OTTLA_TEST)
-    #[arg(long)]
-    test: bool,
-    /// With --test, start with the records of this JSON Lines file (OTTLA_TEST_SEED)
-    #[arg(long, value_name = "FILE")]
-    seed: Option<String>,
-    /// With --test, start from this snapshot of another broker (OTTLA_TEST_FROM)
-    #[arg(long, value_name = "PATH")]
-    from: Option<String>,
-    /// With --test, offer the APIs and features of an older Kafka, such as 3.9 (OTTLA_TEST_AS_KAFKA)
-    #[arg(long, value_name = "VERSION")]
-    as_kafka: Option<String>,
-    /// Stop when stdin ends, so that the broker never outlives a parent that holds its pipe
-    #[arg(long)]
-    pub stop_with_stdin: bool,
-    /// Ask for a login with PLAIN or SCRAM as one of these users; the first may do all (OTTLA_SASL)
-    #[arg(long, value_name = "USER:PASSWORD,...")]
-    sasl: Option<String>,
-    /// Speak TLS with certificates made in the data directory; see the ready line (OTTLA_TLS)
-    #[arg(long, value_name = "auto")]
-    tls: Option<String>,
     /// Check the settings, print them as a file of properties without the passwords, and exit
-    #[arg(long)]
+    #[arg(long, help_heading = "Settings")]
     pub print_config: bool,
     /// Check the settings, write them with the passwords to a file for its owner only, and exit
-    #[arg(long, value_name = "FILE", conflicts_with = "print_config")]
+    #[arg(long, value_name = "FILE", conflicts_with = "print_config", help_heading = "Settings")]
     pub write_config: Option<PathBuf>,
+
+    /// Port of the console, /health and /metrics; 0 picks one, -1 is none (ottla.http.port)
+    #[arg(long, value_name = "N", value_parser = parse_http_port, allow_negative_numbers = true)]
+    #[arg(help_heading = "HTTP")]
+    http_port: Option<i32>,
+    /// Serve a schema registry, at port 8081 or with --port 0 at a free one (OTTLA_REGISTRY)
+    #[arg(long, help_heading = "HTTP")]
+    registry: bool,
+    /// Serve a schema registry at this port; 0 picks a free one (ottla.registry.port)
+    #[arg(long, value_name = "N", value_parser = parse_port, help_heading = "HTTP")]
+    registry_port: Option<u16>,
+
+    /// Ask for a login with PLAIN or SCRAM as one of these users; the first may do all (OTTLA_SASL)
+    #[arg(long, value_name = "USER:PASSWORD,...", help_heading = "Security")]
+    sasl: Option<String>,
+    /// Speak TLS with certificates made in the data directory; see the ready line (OTTLA_TLS)
+    #[arg(long, value_name = "auto", help_heading = "Security")]
+    tls: Option<String>,
+
+    /// Let tests reset the broker, inject faults and move time, and shorten its waits (OTTLA_TEST)
+    #[arg(long, help_heading = "Testing")]
+    test: bool,
+    /// With --test, start with the records of this JSON Lines file (OTTLA_TEST_SEED)
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Testing")]
+    seed: Option<String>,
+    /// With --test, start from this snapshot of another broker (OTTLA_TEST_FROM)
+    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = "Testing")]
+    from: Option<String>,
+    /// With --test, offer the APIs and features of an older Kafka, such as 3.9 (OTTLA_TEST_AS_KAFKA)
+    #[arg(long, value_name = "VERSION", help_heading = "Testing")]
+    as_kafka: Option<String>,
+    /// Stop when stdin ends, so that the broker never outlives a parent that holds its pipe
+    #[arg(long, help_heading = "Testing")]
+    pub stop_with_stdin: bool,
+
     #[command(subcommand)]
     command: Option<Subcommand>,
 }
@@ -99,6 +119,13 @@ enum Subcommand {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Print a completion script for bash, zsh or fish
+    #[command(after_help = "\
+Add the line for your shell to its startup file:
+  ~/.bashrc                     eval \"$(ottla completions bash)\"
+  ~/.zshrc, after compinit      source <(ottla completions zsh)
+  ~/.config/fish/config.fish    ottla completions fish | source")]
+    Completions { shell: Shell },
 }
 
 /// The `key=value` of a `--set` argument.
@@ -154,6 +181,9 @@ pub(super) fn parse(words: &[OsString]) -> Result<Invocation, Failure> {
             Ok(Invocation::Healthcheck { bootstrap })
         }
         Ok(Arguments { command: Some(Subcommand::Test(call)), .. }) => Ok(Invocation::Test(call)),
+        Ok(Arguments { command: Some(Subcommand::Completions { shell }), .. }) => {
+            Ok(Invocation::Show(completions::script(shell)))
+        }
         // If the tools are built in, `ottla_tools::dispatch` has handled their command lines.
         Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
             Err(Failure::usage(match cfg!(feature = "tools") {
@@ -216,14 +246,17 @@ fn usage_failure(error: &clap::Error, words: &[OsString]) -> Failure {
     let option_name = |text: &str| text.split(' ').next().unwrap_or(text).to_owned();
     let argument = context(ContextKind::InvalidArg).map(option_name).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
-    let command = if words.get(1).is_some_and(|it| it == "test") { "ottla test" } else { "ottla" };
-    let help = format!("`{command} --help` lists all arguments");
+    let help = match words.get(1).and_then(|word| word.to_str()) {
+        Some("completions") => "write `ottla completions bash`, `zsh` or `fish`",
+        Some("test") => "`ottla test --help` lists all arguments",
+        _ => "`ottla --help` lists all arguments",
+    };
     let unknown = |what: &str, word: &str, suggestion| {
         let shown = hide_argument(word, words);
         let hint = match context(suggestion) {
             _ if shown != word => "put quotes around a value with spaces".to_owned(),
             Some(suggestion) => format!("did you mean `{suggestion}`?"),
-            None => help.clone(),
+            None => help.to_owned(),
         };
         Failure::usage(format!("unknown {what} `{shown}`")).hint(hint)
     };
@@ -231,7 +264,8 @@ fn usage_failure(error: &clap::Error, words: &[OsString]) -> Failure {
         ErrorKind::UnknownArgument => unknown("argument", &argument, ContextKind::SuggestedArg),
         ErrorKind::InvalidSubcommand => {
             let command = context(ContextKind::InvalidSubcommand).unwrap_or_default();
-            unknown("command", command, ContextKind::SuggestedSubcommand)
+            suggestion::for_unknown_command(command, words)
+                .unwrap_or_else(|| unknown("command", command, ContextKind::SuggestedSubcommand))
         }
         ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             Failure::usage("`ottla test` needs a call, such as `reset`")
@@ -247,7 +281,8 @@ fn usage_failure(error: &clap::Error, words: &[OsString]) -> Failure {
             let source = std::error::Error::source(error).map(ToString::to_string);
             let is_setting = matches!(argument.as_str(), "--set" | "--override");
             let value = if is_setting { hide_after_name(value) } else { hide_in_value(value) };
-            Failure::usage(format!("`{argument}` cannot be `{value}`")).hint(source.unwrap_or(help))
+            Failure::usage(format!("`{argument}` cannot be `{value}`"))
+                .hint(source.as_deref().unwrap_or(help))
         }
         ErrorKind::ArgumentConflict => {
             let other = context(ContextKind::PriorArg).map(option_name).unwrap_or_default();

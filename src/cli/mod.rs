@@ -1,14 +1,17 @@
 //! Turns the command line, the environment and the files that they name into a [`Command`].
 //!
 //! `arguments.rs` declares the arguments, and `server_start.rs` translates those of Kafka's script.
+//! `suggestion.rs` corrects a mistaken command, and `completions.rs` is `ottla completions`.
 //! `healthcheck.rs` is `ottla healthcheck`, and `test_call.rs` is `ottla test`. What differs in
 //! the container image comes from the crate `vendors`.
 //!
 //! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
 mod arguments;
+mod completions;
 mod healthcheck;
 mod server_start;
+mod suggestion;
 mod test_call;
 
 use std::collections::BTreeMap;
@@ -21,8 +24,9 @@ pub use test_call::TestCall;
 use arguments::{Arguments, Invocation};
 use ottla_base::common::{Failure, Secret};
 use ottla_base::env::{Files, Random};
-use ottla_config::{self as config, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
+use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources};
 use ottla_node::{NodeOptions, TopicList, TopicSpec};
+#[cfg(feature = "vendors")]
 use ottla_vendors::{image, redpanda, registry_service::RegistryService, zookeeper};
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
@@ -30,11 +34,8 @@ const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 /// What the program is asked to do.
 #[derive(Debug)]
 pub enum Command {
-    Run {
-        options: Box<NodeOptions>,
-        stops_with_stdin: bool,
-        redpanda_ports: Option<redpanda::RedpandaPorts>,
-    },
+    Run(Launch),
+    #[cfg(feature = "vendors")]
     RegistryService(RegistryService),
     /// Check the broker at this address; see [`healthcheck()`].
     Healthcheck {
@@ -53,6 +54,15 @@ pub enum Command {
     },
     /// Print the help, version or settings on stdout and exit successfully.
     Show(String),
+}
+
+/// A node or a local cluster to run.
+#[derive(Debug)]
+pub struct Launch {
+    pub options: Box<NodeOptions>,
+    pub stops_with_stdin: bool,
+    #[cfg(feature = "vendors")]
+    pub redpanda_ports: Option<redpanda::RedpandaPorts>,
 }
 
 /// The parts of the process's environment that parsing depends on. Tests supply their own.
@@ -91,42 +101,40 @@ pub fn parse(
         sources.is_kafka_script = true;
         (words, daemon) = (script.arguments, script.daemon);
     }
+    #[cfg(feature = "vendors")]
     let redpanda = redpanda::recognize(&words, &mut sources)?;
-    let arguments = match arguments::parse(redpanda.as_ref().map_or(&words, |it| &it.arguments))? {
+    #[cfg(feature = "vendors")]
+    let words = redpanda.as_ref().map_or(words, |it| it.arguments.clone());
+    #[cfg(not(feature = "vendors"))]
+    refuse_vendors(&words, &sources)?;
+    let arguments = match arguments::parse(&words)? {
         Invocation::Run(arguments) => *arguments,
         Invocation::Healthcheck { bootstrap } => {
-            let published =
-                || sources.is_image().then(|| image::published_addresses(&context.files))?;
-            let bootstrap =
-                bootstrap.or_else(published).unwrap_or_else(|| "localhost:9092".to_owned());
+            #[cfg(feature = "vendors")]
+            let bootstrap = bootstrap.or_else(|| {
+                sources.is_image().then(|| image::published_addresses(&context.files))?
+            });
+            let bootstrap = bootstrap.unwrap_or_else(|| "localhost:9092".to_owned());
             return Ok(Command::Healthcheck { bootstrap });
         }
         Invocation::Test(call) => return Ok(Command::Test(call.with_defaults(&sources))),
         Invocation::Show(text) => return Ok(Command::Show(text)),
     };
-    let is_start = arguments.write_config.is_none() && !arguments.print_config;
-    if is_start
+    #[cfg(feature = "vendors")]
+    if arguments.write_config.is_none()
+        && !arguments.print_config
         && redpanda.is_none()
         && let Some(service) = RegistryService::recognize(&sources)?
     {
         return Ok(Command::RegistryService(service));
     }
     add_arguments(&mut sources, &arguments, context)?;
-    let (config, mut notices) = load_settings(&mut sources, daemon.is_none())?;
-    let redpanda_ports =
-        redpanda.map(|it| it.finish(&config, &mut notices.container)).transpose()?;
-    let vendor_topics = image::vendor_topics(&sources, &config, &mut notices.container);
-    let topics = initial_topics(&sources, vendor_topics, arguments.topic)?;
-    let is_image = sources.is_image();
-    if is_image {
-        image::check_volumes(&config, &context.files)?;
-    }
-    let options = NodeOptions {
-        topics,
-        is_ephemeral: arguments.ephemeral,
-        is_image,
-        ..NodeOptions::new(config, notices)
-    };
+    let (config, notices) = config::load(&sources)?;
+    let mut options = Box::new(NodeOptions::new(config, notices));
+    #[cfg(feature = "vendors")]
+    let redpanda_ports = apply_vendors(&mut options, &mut sources, redpanda, daemon.is_none())?;
+    options.topics = initial_topics(&sources, TopicList(options.topics), arguments.topic)?;
+    options.is_ephemeral = arguments.ephemeral;
     let warnings = || format_warnings(&options.notices);
     if let Some(path) = arguments.write_config {
         let text = Secret::new(warnings() + &options.config.static_properties());
@@ -137,11 +145,12 @@ pub fn parse(
             Command::Show(warnings() + &options.config.printable_properties())
         }
         Some(arguments) => Command::Daemon { arguments, log: daemon_log(&sources) },
-        None => Command::Run {
-            options: Box::new(options),
+        None => Command::Run(Launch {
+            options,
             stops_with_stdin: arguments.stop_with_stdin,
+            #[cfg(feature = "vendors")]
             redpanda_ports,
-        },
+        }),
     })
 }
 
@@ -150,20 +159,49 @@ fn daemon_log(sources: &StartupSources) -> PathBuf {
     Path::new(sources.variable("LOG_DIR").unwrap_or(default_dir)).join("kafkaServer.out")
 }
 
-/// A process that only starts the node in the background leaves the asking to that.
-fn load_settings(
+/// A process that only starts the node in the background leaves asking ZooKeeper to that.
+#[cfg(feature = "vendors")]
+fn apply_vendors(
+    options: &mut NodeOptions,
     sources: &mut StartupSources,
+    redpanda: Option<redpanda::RedpandaStart>,
     may_ask: bool,
-) -> Result<(BrokerConfig, ConfigWarnings), Failure> {
-    let (config, mut notices) = config::load(sources)?;
-    if let Some(connect) = config.undecided_zookeeper(sources).filter(|_| may_ask) {
-        let Some(warning) = zookeeper::reason_to_run_alone(&connect)? else {
+) -> Result<Option<redpanda::RedpandaPorts>, Failure> {
+    if let Some(connect) = options.config.undecided_zookeeper(sources).filter(|_| may_ask) {
+        if let Some(warning) = zookeeper::reason_to_run_alone(&connect)? {
+            options.notices.container.push(warning);
+        } else {
             sources.zookeeper_seed = Some(Random::Os.next_u64());
-            return Ok(config::load(sources)?);
-        };
-        notices.container.push(warning);
+            let (config, notices) = config::load(sources)?;
+            *options = NodeOptions::new(config, notices);
+        }
     }
-    Ok((config, notices))
+    let warnings = &mut options.notices.container;
+    let ports = redpanda.map(|it| it.finish(&options.config, warnings)).transpose()?;
+    options.topics = image::vendor_topics(sources, &options.config, warnings).0;
+    options.is_image = sources.is_image();
+    if options.is_image {
+        image::check_volumes(&options.config, &sources.files)?;
+    }
+    Ok(ports)
+}
+
+/// A broker that went on would ignore mounted settings, and those may restrict access.
+#[cfg(not(feature = "vendors"))]
+fn refuse_vendors(words: &[OsString], sources: &StartupSources) -> Result<(), Failure> {
+    let program = words.first().and_then(|program| Path::new(program).file_name());
+    match program.and_then(|name| name.to_str()) {
+        Some(name @ ("rpk" | "redpanda")) => Err(lack_of_vendors(name)),
+        _ if sources.is_image() => Err(lack_of_vendors("OTTLA_IMAGE=1")),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(not(feature = "vendors"))]
+fn lack_of_vendors(cause: &str) -> Failure {
+    Failure::usage("this binary was built without the feature `vendors`")
+        .at(cause)
+        .hint("build it with `--features vendors`")
 }
 
 /// The image's warnings as comments for printed settings, because a startup from those could no
@@ -181,8 +219,10 @@ fn add_arguments(
 ) -> Result<(), Failure> {
     sources.arguments.extend(arguments.settings());
     sources.port = arguments.port;
-    let mounted = || sources.is_image().then(|| image::settings_file(sources))?;
-    if let Some(path) = arguments.config.clone().or_else(mounted) {
+    let path = arguments.config.clone();
+    #[cfg(feature = "vendors")]
+    let path = path.or_else(|| sources.is_image().then(|| image::settings_file(sources))?);
+    if let Some(path) = path {
         let bytes = context
             .files
             .read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX)
@@ -212,7 +252,7 @@ fn initial_topics(
     Ok(by_name.into_values().collect())
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "vendors"))]
 mod redpanda_tests;
 #[cfg(test)]
 mod tests;

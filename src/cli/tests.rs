@@ -17,7 +17,7 @@ fn parse_line(line: &str, context: &ProcessContext) -> Result<Command, Failure> 
 
 fn parse_options(line: &str) -> NodeOptions {
     match parse_line(line, &context_with(&[])) {
-        Ok(Command::Run { options, .. }) => *options,
+        Ok(Command::Run(Launch { options, .. })) => *options,
         Ok(other) => panic!("{other:?}"),
         Err(failure) => panic!("{failure}"),
     }
@@ -94,7 +94,8 @@ fn help_and_version_are_shown() {
         Ok(Command::Show(text)) => text,
         other => panic!("{other:?}"),
     };
-    assert!(output_of("--version").starts_with("ottla "));
+    let version = format!("ottla {} ({})\n", env!("CARGO_PKG_VERSION"), env!("BUILD_NAME"));
+    assert_eq!(output_of("--version"), version);
     insta::assert_snapshot!("help", output_of("--help"));
 }
 
@@ -104,6 +105,8 @@ fn invalid_arguments_are_reported_with_a_hint() {
         "--prot 1",
         "--nothing",
         "serve",
+        "completions",
+        "completions csh",
         "--port",
         "--port x",
         "--port 70000",
@@ -229,6 +232,7 @@ fn no_slip_makes_a_message_repeat_a_password() {
     }
 }
 
+#[cfg(feature = "vendors")]
 #[test]
 fn the_images_health_check_learns_the_protocol_of_a_secured_listener() {
     let files = Files::with_contents(&[("/tmp/other", "")]);
@@ -259,7 +263,7 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     let latin1 = |name: &str| (name.into(), OsString::from_vec(b"/m\xfcll".to_vec()));
     let variables = ["KAFKA_LOG_DIRS", "HOME"].map(latin1).to_vec();
     let command = parse_line("", &ProcessContext { variables, ..context_with(&[]) });
-    let Ok(Command::Run { options, .. }) = command else { panic!("it starts") };
+    let Ok(Command::Run(Launch { options, .. })) = command else { panic!("it starts") };
     assert_eq!(options.notices.non_utf8_variables, ["KAFKA_LOG_DIRS"]);
 }
 
@@ -279,6 +283,7 @@ fn a_variable_of_access_that_is_not_utf8_is_not_dropped() {
     }
 }
 
+#[cfg(feature = "vendors")]
 #[test]
 fn the_image_reads_wurstmeisters_topics_and_bitnamis_folder_of_settings() {
     let variables = [
@@ -290,7 +295,9 @@ fn the_image_reads_wurstmeisters_topics_and_bitnamis_folder_of_settings() {
     ];
     let files = Files::with_contents(&[("/own/server.properties", "node.id=4\nlog.dirs=/tmp")]);
     let context = ProcessContext { files, ..context_with(&variables) };
-    let Ok(Command::Run { options, .. }) = parse_line("", &context) else { panic!("it starts") };
+    let Ok(Command::Run(Launch { options, .. })) = parse_line("", &context) else {
+        panic!("it starts")
+    };
     let topics: Vec<_> = options.topics.iter().map(|it| (&*it.name, it.partitions)).collect();
     assert_eq!(topics, [("a", Some(2)), ("b", Some(5))]);
     assert_eq!((options.config.node.node_id, options.notices), (4, Default::default()));
@@ -299,7 +306,9 @@ fn the_image_reads_wurstmeisters_topics_and_bitnamis_folder_of_settings() {
 #[test]
 fn a_topic_argument_overrides_the_same_topic_in_the_environment() {
     let context = context_with(&[("OTTLA_TOPICS", "a:2\nb:3")]);
-    let Ok(Command::Run { options, .. }) = parse_line("--topic b:5", &context) else { panic!() };
+    let Ok(Command::Run(Launch { options, .. })) = parse_line("--topic b:5", &context) else {
+        panic!()
+    };
     let topics: Vec<_> =
         options.topics.iter().map(|it| (it.name.as_str(), it.partitions)).collect();
     assert_eq!(topics, [("a", Some(2)), ("b", Some(5))]);
@@ -313,7 +322,7 @@ fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
     let parse = |line: String| parse(line.split(' ').map(OsString::from), &context);
     for script in ["/bin/kafka-server-start.sh", "kafka-server-start", "ottla tools server-start"] {
         let line = format!("{script} /k/s.properties --override node.id=5 --override=port=1");
-        let Ok(Command::Run { options, .. }) = parse(line) else { panic!("{script}") };
+        let Ok(Command::Run(Launch { options, .. })) = parse(line) else { panic!("{script}") };
         let config::BrokerConfig { topics, node, ottla, .. } = options.config;
         assert_eq!((topics.num_partitions, node.node_id, ottla.http_port), (3, 5, 1));
         assert_eq!(parse(script.to_owned()).unwrap_err().exit_code, 1);

@@ -1,13 +1,12 @@
 //! The library as another crate sees it, with `ottla tools` as the client.
-//! This file has a single test, because it counts the threads and descriptors of its process.
-#![expect(clippy::disallowed_methods, reason = "a user of the library has no `env` module")]
 
-mod common;
-
+use std::process::Command;
 use std::time::Duration;
 
-use common::{leaders, run_tool};
+use crate::common::{leaders, run_tool};
 use ottla::EmbeddedBroker;
+
+const ALONE_VARIABLE: &str = "TEST_RUNS_ALONE";
 
 /// The names of the broker's threads, and what the process's descriptors refer to.
 fn resources() -> Vec<String> {
@@ -30,8 +29,21 @@ fn assert_released(before: &[String]) {
     assert_eq!(resources(), before);
 }
 
+/// Runs the current test again, as the only one of a new process.
+fn rerun_alone() {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", std::thread::current().name().unwrap()]).env(ALONE_VARIABLE, "1");
+    let output = command.output().unwrap();
+    let report = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
+}
+
 #[test]
 fn what_is_stopped_releases_everything_and_the_next_one_continues_with_its_data() {
+    // The threads and descriptors of other tests would be counted too.
+    if std::env::var_os(ALONE_VARIABLE).is_none() {
+        return rerun_alone();
+    }
     // Tokio's first runtime opens a socket pair for signals, which it never closes.
     drop(tokio::runtime::Builder::new_current_thread().enable_all().build());
     let before = resources();

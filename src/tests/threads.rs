@@ -12,6 +12,7 @@ fn startup_without_threads_fails_with_a_hint() {
         .expect("the binary runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");
-    assert!(stderr.starts_with("error: cannot start the runtime"), "{stderr}");
+    let (_version_line, failure) = stderr.split_once('\n').expect(&stderr);
+    assert!(failure.starts_with("error: cannot start the runtime"), "{stderr}");
     assert!(stderr.contains("ulimit -u") && !stderr.contains("panic"), "{stderr}");
 }

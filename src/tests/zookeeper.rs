@@ -11,7 +11,8 @@ use crate::local_cluster::Process;
 
 fn spawn(name: &str, variables: &[(&str, &str)], dir: &Path) -> Process {
     let variables = [variables, &[("OTTLA_IMAGE", "1"), ("OTTLA_HTTP_PORT", "-1")]].concat();
-    Process::with_variables(&format!("--data-dir {name}"), &variables, dir)
+    // Without a file, it would read that of a Kafka which this machine has in /opt/kafka.
+    Process::with_variables(&format!("--config /dev/null --data-dir {name}"), &variables, dir)
 }
 
 fn start_service(name: &str, address: &str, dir: &Path) -> Process {

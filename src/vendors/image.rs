@@ -73,23 +73,13 @@ pub fn published_addresses(files: &Files) -> Option<String> {
     ADDRESS_FILES.iter().filter_map(read).find(is_valid)
 }
 
-/// The line with which Kafka's log announces that the broker serves clients.
-pub fn unfenced_line(node_id: i32) -> String {
-    format!(
-        "[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from \
-         RECOVERY to RUNNING."
-    )
-}
-
 /// The lines of Kafka's log that Testcontainers' modules and Quarkus wait for on standard output.
-pub fn ready_lines(node_id: i32, is_broker: bool) -> String {
+/// Only a broker has an `unfenced_line`.
+pub fn ready_lines(node_id: i32, unfenced_line: Option<&str>) -> String {
     let started = format!(
         "[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n"
     );
-    if !is_broker {
-        return started;
-    }
-    let unfenced = unfenced_line(node_id);
+    let Some(unfenced) = unfenced_line else { return started };
     format!(
         "{unfenced}\n{started}\
          [KafkaServer id={node_id}] started (kafka.server.KafkaServer)\n\
@@ -99,6 +89,10 @@ pub fn ready_lines(node_id: i32, is_broker: bool) -> String {
 
 /// Refuses a volume that belongs to another user, before anything in it is touched.
 pub fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), Failure> {
+    // Simulated files have no owners, and the real ones at their paths say nothing about them.
+    if matches!(files, Files::Sim(_)) {
+        return Ok(());
+    }
     for dir in config.log.directories().iter().chain(&config.node.metadata_log_dir) {
         let identity = Path::new(dir).join("meta.properties");
         // The directory may be open to all while its files are another user's.

@@ -23,7 +23,7 @@ const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("src/base/env/platform.rs",    "unused",             "other systems need fewer arguments"),
     ("src/storage/segments/mmap.rs",         "unsafe_code",        "it maps files"),
     ("src/program.rs",              "disallowed_methods", "a panic hook cannot return an exit code to main"),
-    ("src/tests/embedded.rs",       "disallowed_methods", "users of the library have no `env`"),
+    ("src/build.rs",                "disallowed_methods", "a build script has no `env`"),
     ("src/tests/main.rs",           "disallowed_methods", "users of the binary have no `env`"),
     ("src/tools/lib.rs",            "disallowed_methods", "tools are not simulated"),
 ];
