@@ -16,6 +16,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
@@ -38,6 +39,8 @@ import org.apache.flink.runtime.taskexecutor.TaskManagerRunner;
 import org.apache.flink.streaming.api.checkpoint.CheckpointedFunction;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.TransactionListing;
+import org.apache.kafka.clients.admin.TransactionState;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.producer.Producer;
@@ -55,11 +58,15 @@ public final class FlinkSoak {
     private static final int PARALLELISM = 8;
     /** One more than the job needs, so that it does not wait for a new one when one is killed. */
     private static final int WORKERS = PARALLELISM / SLOTS + 1;
-    /** So long each fault is had in turn, and once at least. */
+    /** A round has each fault once. Even the slowest machine runs this many. */
+    private static final int ROUNDS_MIN = 2;
+    /** More rounds begin until this time is over. */
     private static final long FAULTS_MS = 4 * 60_000;
     /** A fault is over when so many records more have come through. */
     private static final int PROGRESS = 1000;
-    private static final long PATIENCE_MS = 240_000;
+    private static final long PATIENCE_MS = 600_000;
+    /** The time without any change after which the tasks that are not held count as done with their commits. */
+    private static final long QUIET_MS = 3000;
 
     /** Who is killed, and when: before a task's records are flushed, or when some tasks have committed theirs and some have not. */
     private enum Fault { WORKER_IN_SNAPSHOT, BROKER_IN_SNAPSHOT, WORKER_IN_COMMIT, BROKER_IN_COMMIT }
@@ -71,6 +78,8 @@ public final class FlinkSoak {
     private static final AtomicReference<String> wrong = new AtomicReference<>();
 
     public static void main(String[] args) throws Exception {
+        // A busy machine misses Pekko's 10 s, and Flink's option pekko.startup-timeout does not reach this setting.
+        System.setProperty("pekko.remote.classic.startup-timeout", "300s");
         if (args[0].equals("worker")) {
             Configuration worker = Configuration.fromMap(read(Path.of(args[1])));
             TaskManagerRunner.runTaskManagerProcessSecurely(TaskExecutorResourceUtils.adjustForLocalExecution(worker));
@@ -102,32 +111,35 @@ public final class FlinkSoak {
             await("the first copies", () -> reader.progressed(PROGRESS));
             Random random = new Random(7);
             long end = System.currentTimeMillis() + FAULTS_MS;
-            while (System.currentTimeMillis() < end) {
+            for (int round = 0; round < ROUNDS_MIN || System.currentTimeMillis() < end; round++) {
                 for (Fault fault : Fault.values()) {
                     inject(fault, random);
                     faults.merge(fault, 1, Integer::sum);
-                    long before = reader.count;
+                    // Older records may have been committed before the fault, and would show no recovery.
+                    long before = load.sent;
                     await("copies after " + fault, () -> reader.progressed(before + PROGRESS));
                     System.err.println(fault + " at " + before + " records");
                 }
             }
             long sent = load.end();
             await("all copies", () -> reader.progressed(sent));
-            equal(JobStatus.RUNNING, job.getJobStatus().get());
+            await("a running job", () -> job.getJobStatus().get() == JobStatus.RUNNING);
             job.cancel().get();
             System.err.println(sent + " records, faults " + faults);
         });
         check("every-record-once", () -> {
+            long sent = load.end();
+            isTrue(sent > 0, "no record was sent");
             Reader again = new Reader(out);
             again.readToTheEnd();
-            equal(load.end(), again.count);
-            equal(load.end(), reader.count);
+            equal(sent, again.count);
+            equal(sent, reader.count);
         });
         check("many-transactional-ids", () -> {
             try (Admin admin = Kit.admin()) {
                 int ids = admin.listTransactions().all().get().size();
                 System.err.println(ids + " transactional ids");
-                isTrue(ids >= PARALLELISM * faults.values().stream().mapToInt(times -> times).sum(), "only " + ids);
+                isTrue(ids >= PARALLELISM * Math.max(1, faults.values().stream().mapToInt(times -> times).sum()), "only " + ids);
             }
         });
     }
@@ -180,10 +192,24 @@ public final class FlinkSoak {
             victim.destroyForcibly().waitFor();
             Files.delete(held);
         } else {
+            if (Boolean.getBoolean("soak.kafka")) awaitMarkers();
             Kit.broker("crash");
             Files.delete(held);
             Thread.sleep(random.nextInt(500));
             Kit.broker("start");
+        }
+    }
+
+    /** Kafka can lose the markers that it has yet to write when it is killed (docs/oddities.md). Ottla is given no such time. */
+    private static void awaitMarkers() throws Exception {
+        Set<TransactionState> prepared = Set.of(TransactionState.PREPARE_COMMIT, TransactionState.PREPARE_ABORT);
+        try (Admin admin = Kit.admin()) {
+            await("the markers of all ended transactions", () -> {
+                Set<TransactionListing> before = Set.copyOf(admin.listTransactions().all().get());
+                Thread.sleep(QUIET_MS);
+                Set<TransactionListing> after = Set.copyOf(admin.listTransactions().all().get());
+                return after.equals(before) && after.stream().map(TransactionListing::state).noneMatch(prepared::contains);
+            });
         }
     }
 
@@ -245,7 +271,7 @@ public final class FlinkSoak {
     private static final class Load extends Thread {
         private final String topic;
         private volatile boolean over;
-        private long sent;
+        private volatile long sent;
 
         Load(String topic) {
             this.topic = topic;
