@@ -3,6 +3,7 @@
 set -u
 cd "$WORK" || exit 2
 export COMPAT_BROKER=$1 KAFKA_VERSION=$KAFKA
+# The tests of ACLs need an authorizer, and run in `with-security`.
 timeout 300 "$OTTLA_CACHE/kafka-go-$KAFKA_GO/kafka-go.test" -test.v -test.timeout 290s -test.run '^TestClient' \
-  > tests.log 2>&1
+  -test.skip '^TestClient(Create|Describe|Delete)ACLs$' > tests.log 2>&1
 exec "$SUPPORT/go/verdicts.sh" tests.log

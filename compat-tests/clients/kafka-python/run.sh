@@ -28,9 +28,10 @@ mkdir -p "$WORK/none"
 # a first answer that comes before `subscribe` has returned loses the subscription
 coproc FAR { exec "$room/python/bin/python" -B "$OLDPWD/far_bootstrap.py" "$1"; }
 read -r far <&"${FAR[0]}" || exit 2
+# The tests of TLS and of ACLs need a broker that has those, and run in `with-security`.
 KAFKA_VERSION=$KAFKA KAFKA_URI=kafka://$far KAFKA_ROOT=$WORK/none PYTHONPATH=. timeout 400 \
   "$room/python/bin/python" -m pytest -q --timeout=120 -rA --show-capture=no --tb=line test/integration \
-  --ignore=test/integration/test_ssl_integration.py > "$WORK/pytest.log" 2>&1
+  --ignore=test/integration/test_ssl_integration.py -k 'not test_create_describe_delete_acls' > "$WORK/pytest.log" 2>&1
 sed -nE 's/^PASSED [^ ]*::(.*)$/PASS \1/p; s/^(FAILED|ERROR) [^ ]*::([^ ]+)( - (.*))?$/FAIL \2 -- \4/p' "$WORK/pytest.log"
 # skipped tests are reported by place, with a count
 sed -nE 's/^SKIPPED \[([0-9]+)\] (test[^ ]*): (.*)$/SKIP \2 (\1) -- \3/p' "$WORK/pytest.log"

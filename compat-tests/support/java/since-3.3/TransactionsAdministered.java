@@ -5,6 +5,7 @@ import static compat.Kit.*;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ExecutionException;
 import java.util.stream.Collectors;
 import org.apache.kafka.clients.admin.AbortTransactionSpec;
 import org.apache.kafka.clients.admin.Admin;
@@ -20,6 +21,7 @@ import org.apache.kafka.clients.admin.TransactionState;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.ConcurrentTransactionsException;
 
 /** Open transactions by the admin client: seen, fenced, aborted; and what else it can do since 3.3. */
 final class TransactionsAdministered {
@@ -101,7 +103,7 @@ final class TransactionsAdministered {
         String open = fresh("fenced");
         try (Producer<String, String> producer = begin(open, partition)) {
             TransactionDescription before = describe(admin, open);
-            FenceProducersResult fence = admin.fenceProducers(List.of(open));
+            FenceProducersResult fence = fence(admin, open);
             equal(before.producerId(), fence.producerId(open).get());
             isTrue(fence.epochId(open).get() > before.producerEpoch(), "the epoch stays");
             fails("ProducerFencedException", () -> {
@@ -111,6 +113,23 @@ final class TransactionsAdministered {
         }
         send(partition.topic(), "behind");
         await("what is behind it", () -> Transactions.committed(partition.topic()).equals(List.of("behind")));
+    }
+
+    /** The first request only begins the abort of an open transaction, and gets CONCURRENT_TRANSACTIONS. */
+    private static FenceProducersResult fence(Admin admin, String transactionalId) throws Exception {
+        long deadline = System.currentTimeMillis() + PATIENCE_MS;
+        while (true) {
+            FenceProducersResult result = admin.fenceProducers(List.of(transactionalId));
+            try {
+                result.all().get();
+                return result;
+            } catch (ExecutionException error) {
+                boolean isAborting = error.getCause() instanceof ConcurrentTransactionsException;
+                if (!isAborting || !Boolean.getBoolean("compat.retry.fencing")) throw error;
+            }
+            isTrue(System.currentTimeMillis() < deadline, "not in time: the abort");
+            Thread.sleep(50);
+        }
     }
 
     /** Without its coordinator, which is how a transaction ends that no coordinator knows. */
