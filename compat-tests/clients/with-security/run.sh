@@ -16,7 +16,7 @@ for tool in acls:AclCommand topics:TopicCommand; do
 done
 chmod +x "$KAFKA_PATH"/bin/*
 
-names=(PLAINTEXT SASL_PLAINTEXT SASL_SSL SSL MUTUAL MUTUAL_1_2)
+names=(PLAINTEXT SASL_PLAINTEXT SASL_SSL SSL MUTUAL_1_2)
 read -r -a ports < <(python3 -c 'import socket, sys
 sockets = [socket.create_server(("127.0.0.1", 0)) for _ in sys.argv[1:]]
 print(*[socket.getsockname()[1] for socket in sockets])' "${names[@]}")
@@ -28,7 +28,7 @@ done
 cat > secured.properties << END
 listeners=$listeners
 advertised.listeners=$listeners
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,SSL:SSL,MUTUAL:SSL,MUTUAL_1_2:SSL
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,SSL:SSL,MUTUAL_1_2:SSL
 # The broker must keep its own rights while a test puts an ACL on the cluster.
 super.users=User:ANONYMOUS
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
