@@ -53,7 +53,7 @@ impl Checkout {
     }
 
     fn git(&self, arguments: &str) -> String {
-        let arguments = format!("-c user.name=Ann -c user.email=ann@example.com {arguments}");
+        let arguments = format!("-c user.name=test -c user.email=test@example.com {arguments}");
         stdout_of(&mut self.command("git", &arguments))
     }
 

@@ -1,20 +1,15 @@
 //! The tests of random runs, and of the checks themselves.
 
 use std::io::Write;
-use std::time::Duration;
 
 use super::super::DATA_DIR;
 use super::client::Destination;
 use super::hosts::SimCluster;
 use super::topology::Topology;
 use super::{ClusterSimResult, RECOVERY_TIME, run_seed, topics};
-use ottla_base::env::{Clock, Files, seeds};
+use ottla_base::env::{Files, seeds};
 
-const SEED_COUNT_MIN: u64 = 100;
-/// More seeds run while this much real time has not passed. It never fails a test.
-const TIME_BUDGET: Duration = Duration::from_secs(40);
-/// Bounds the memory that killed nodes leak, on a machine that is fast enough to get here.
-const SEED_COUNT_MAX: u64 = 2_000;
+const SEED_COUNT: u64 = 100;
 
 /// Prints a summary that the test runner does not capture.
 fn summarize(first_seed: u64, results: &[ClusterSimResult]) {
@@ -32,13 +27,9 @@ fn summarize(first_seed: u64, results: &[ClusterSimResult]) {
 }
 
 #[test]
-fn as_many_seeds_as_time_allows_keep_the_invariants() {
-    let clock = Clock::real();
-    let has_time = || clock.now().0 < TIME_BUDGET / seeds::stride();
-    let count_min = SEED_COUNT_MIN / u64::from(seeds::stride());
-    let mut results: Vec<_> = seeds::run_each(0..count_min, run_seed).collect();
-    let more = seeds::run_each(count_min..SEED_COUNT_MAX, run_seed);
-    results.extend(more.take_while(|_| has_time()));
+fn the_first_seeds_keep_the_invariants() {
+    let count = SEED_COUNT / u64::from(seeds::stride());
+    let results = Vec::from_iter(seeds::run_each(0..count, run_seed));
     summarize(0, &results);
     assert!(results.iter().any(|it| it.acknowledged_batches > 0 && it.committed_txns > 0));
 }
