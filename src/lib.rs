@@ -22,9 +22,8 @@
 //!
 //! # Features
 //!
-//! `tools` (default) adds Kafka's command-line tools to the binary. It includes `vendors`, with
-//! which the binary stands in for other vendors' container images. Turn default features off if you
-//! only need the library.
+//! `tools` (default) adds Kafka's command-line tools to the binary. Turn default features off if
+//! you only need the library.
 
 #![warn(missing_docs)]
 

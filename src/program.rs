@@ -24,7 +24,6 @@ use ottla_node::{
     ExitReason, Lifecycle, LocalCluster, MemoryBudget, Node, NodeError, NodeOptions, Runtimes,
     SHUTDOWN_GRACE,
 };
-#[cfg(feature = "vendors")]
 use ottla_vendors::{image, redpanda::RedpandaPorts, registry_service::RegistryService};
 
 /// How long the exiting process waits for its remaining output to be read.
@@ -73,7 +72,6 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
     let context = ProcessContext::current(Files::Real, &Random::Os);
     match cli::parse(std::env::args_os(), &context)? {
         Command::Run(launch) => return run_until_signal(launch, streams),
-        #[cfg(feature = "vendors")]
         Command::RegistryService(service) => run_registry_service(&service, streams)?,
         Command::Healthcheck { bootstrap } => {
             run_client(async |env| cli::healthcheck(env, &bootstrap).await)?;
@@ -93,9 +91,20 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
                 Failure::runtime(format!("cannot write the settings: {error}")).at(path.display())
             })?;
         }
-        Command::Show(text) => streams.stdout.write(text.as_bytes()),
+        Command::Show(text) => show(&text)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn show(text: &str) -> Result<(), Failure> {
+    let mut stdout = io::stdout();
+    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+        // A reader that has seen enough is no failure.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Failure::runtime(format!("cannot write to stdout: {error}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Runs the node on the control thread while this thread waits for signals, so that a hanging disk
@@ -146,7 +155,6 @@ fn run_until_signal(launch: Launch, streams: &StandardStreams) -> Result<ExitCod
     }
 }
 
-#[cfg(feature = "vendors")]
 fn run_registry_service(
     service: &RegistryService,
     streams: &StandardStreams,
@@ -221,7 +229,6 @@ impl Server {
         })
     }
 
-    #[cfg(feature = "vendors")]
     fn addresses(&self) -> Vec<std::net::SocketAddr> {
         match self {
             Self::Node(node) => vec![node.address()],
@@ -268,7 +275,6 @@ async fn run_server(
     let directories = absolute_paths(options.config.log.directories(), &env.files);
     let is_image = options.is_image;
     let (node_id, is_broker) = (options.config.node.node_id, options.config.node.has_broker_role());
-    #[cfg(feature = "vendors")]
     let protocol = options.config.listeners.first_protocol();
     let server = tokio::select! {
         biased;
@@ -276,12 +282,10 @@ async fn run_server(
         // A node of several may wait for its quorum for ever.
         () = lifecycle.wait_for_stop_request() => return Ok(()),
     };
-    #[cfg(feature = "vendors")]
     let ports = match (&launch.redpanda_ports, &server) {
         (Some(ports), Server::Node(node)) if is_broker => ports.open(node.broker(), is_image),
         _ => Ok(Vec::new()),
     };
-    #[cfg(feature = "vendors")]
     if let Err(failure) = ports {
         let _ = server.shut_down().await;
         return Err(failure);
@@ -292,12 +296,10 @@ async fn run_server(
         if !is_image && let Some(line) = &unfenced_line {
             tracing::info!(target: "ottla::node", "{line}");
         }
-        #[cfg(feature = "vendors")]
         if is_image {
             image::publish_addresses(&env.files, &server.addresses(), protocol);
             stdout.write(image::ready_lines(node_id, unfenced_line.as_deref()).as_bytes());
         }
-        #[cfg(feature = "vendors")]
         if launch.redpanda_ports.is_some() {
             stdout.write(RedpandaPorts::READY_LINES.as_bytes());
         }
@@ -308,7 +310,6 @@ async fn run_server(
         () = heap::trim_periodically(&env) => {}
     }
     tracing::info!("stopping");
-    #[cfg(feature = "vendors")]
     drop(ports);
     server.shut_down().await.map_err(NodeError::into_failure)
 }

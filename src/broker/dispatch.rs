@@ -21,8 +21,7 @@ use super::{Broker, Role};
 use ottla_base::common::ShardedArc;
 use ottla_base::env::{Instant, Stream};
 use ottla_net::{
-    Acceptor, CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply,
-    RequestProgress, Service,
+    CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service,
 };
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -185,15 +184,6 @@ impl<S: Role> Dispatcher<S> {
 }
 
 impl Dispatcher {
-    /// Serves the connections of a listener. A future is compiled where it is boxed, and this one
-    /// belongs in a crate that is optimized for speed.
-    pub fn accept(
-        self: &Arc<Self>,
-        acceptor: Acceptor,
-    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(ottla_net::serve(acceptor, self.clone()))
-    }
-
     /// The answer to a request that no handler gets.
     #[inline(always)]
     pub(super) fn refusal(&self, incoming: &IncomingRequest) -> Option<RequestProgress> {
@@ -313,6 +303,8 @@ impl Service for Dispatcher {
         match self.count(header) {
             // Produce is the hottest request, so it avoids the allocation in `route`.
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,
+            // Boxed here and not in `route`, so that the crate `hot` compiles it.
+            None if header.key == ApiKey::Fetch => Box::pin(self.serve_fetch(incoming)).await,
             sample => self.route(incoming, sample).await,
         }
     }

@@ -38,9 +38,6 @@ const LOGIN_SUMMARY: &str = "healthy: it asks for a login";
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     if let Some(address) = bootstrap.strip_prefix("http://") {
         let address = address.trim_end_matches('/');
-        #[cfg(not(feature = "vendors"))]
-        return Err(super::lack_of_vendors(address));
-        #[cfg(feature = "vendors")]
         return ottla_vendors::registry_service::healthcheck(env, address).await;
     }
     let (first, others) = bootstrap.split_once(',').unwrap_or((bootstrap, ""));

@@ -26,7 +26,6 @@ use ottla_base::common::{Failure, Secret};
 use ottla_base::env::{Files, Random};
 use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources};
 use ottla_node::{NodeOptions, TopicList, TopicSpec};
-#[cfg(feature = "vendors")]
 use ottla_vendors::{image, redpanda, registry_service::RegistryService, zookeeper};
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
@@ -35,7 +34,6 @@ const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 #[derive(Debug)]
 pub enum Command {
     Run(Launch),
-    #[cfg(feature = "vendors")]
     RegistryService(RegistryService),
     /// Check the broker at this address; see [`healthcheck()`].
     Healthcheck {
@@ -61,7 +59,6 @@ pub enum Command {
 pub struct Launch {
     pub options: Box<NodeOptions>,
     pub stops_with_stdin: bool,
-    #[cfg(feature = "vendors")]
     pub redpanda_ports: Option<redpanda::RedpandaPorts>,
 }
 
@@ -101,16 +98,11 @@ pub fn parse(
         sources.is_kafka_script = true;
         (words, daemon) = (script.arguments, script.daemon);
     }
-    #[cfg(feature = "vendors")]
     let redpanda = redpanda::recognize(&words, &mut sources)?;
-    #[cfg(feature = "vendors")]
     let words = redpanda.as_ref().map_or(words, |it| it.arguments.clone());
-    #[cfg(not(feature = "vendors"))]
-    refuse_vendors(&words, &sources)?;
     let arguments = match arguments::parse(&words)? {
         Invocation::Run(arguments) => *arguments,
         Invocation::Healthcheck { bootstrap } => {
-            #[cfg(feature = "vendors")]
             let bootstrap = bootstrap.or_else(|| {
                 sources.is_image().then(|| image::published_addresses(&context.files))?
             });
@@ -120,7 +112,6 @@ pub fn parse(
         Invocation::Test(call) => return Ok(Command::Test(call.with_defaults(&sources))),
         Invocation::Show(text) => return Ok(Command::Show(text)),
     };
-    #[cfg(feature = "vendors")]
     if arguments.write_config.is_none()
         && !arguments.print_config
         && redpanda.is_none()
@@ -131,7 +122,6 @@ pub fn parse(
     add_arguments(&mut sources, &arguments, context)?;
     let (config, notices) = config::load(&sources)?;
     let mut options = Box::new(NodeOptions::new(config, notices));
-    #[cfg(feature = "vendors")]
     let redpanda_ports = apply_vendors(&mut options, &mut sources, redpanda, daemon.is_none())?;
     options.topics = initial_topics(&sources, TopicList(options.topics), arguments.topic)?;
     options.is_ephemeral = arguments.ephemeral;
@@ -148,7 +138,6 @@ pub fn parse(
         None => Command::Run(Launch {
             options,
             stops_with_stdin: arguments.stop_with_stdin,
-            #[cfg(feature = "vendors")]
             redpanda_ports,
         }),
     })
@@ -160,7 +149,6 @@ fn daemon_log(sources: &StartupSources) -> PathBuf {
 }
 
 /// A process that only starts the node in the background leaves asking ZooKeeper to that.
-#[cfg(feature = "vendors")]
 fn apply_vendors(
     options: &mut NodeOptions,
     sources: &mut StartupSources,
@@ -186,24 +174,6 @@ fn apply_vendors(
     Ok(ports)
 }
 
-/// A broker that went on would ignore mounted settings, and those may restrict access.
-#[cfg(not(feature = "vendors"))]
-fn refuse_vendors(words: &[OsString], sources: &StartupSources) -> Result<(), Failure> {
-    let program = words.first().and_then(|program| Path::new(program).file_name());
-    match program.and_then(|name| name.to_str()) {
-        Some(name @ ("rpk" | "redpanda")) => Err(lack_of_vendors(name)),
-        _ if sources.is_image() => Err(lack_of_vendors("OTTLA_IMAGE=1")),
-        _ => Ok(()),
-    }
-}
-
-#[cfg(not(feature = "vendors"))]
-fn lack_of_vendors(cause: &str) -> Failure {
-    Failure::usage("this binary was built without the feature `vendors`")
-        .at(cause)
-        .hint("build it with `--features vendors`")
-}
-
 /// The image's warnings as comments for printed settings, because a startup from those could no
 /// longer detect their cause.
 fn format_warnings(notices: &ConfigWarnings) -> String {
@@ -220,7 +190,6 @@ fn add_arguments(
     sources.arguments.extend(arguments.settings());
     sources.port = arguments.port;
     let path = arguments.config.clone();
-    #[cfg(feature = "vendors")]
     let path = path.or_else(|| sources.is_image().then(|| image::settings_file(sources))?);
     if let Some(path) = path {
         let bytes = context
@@ -252,7 +221,7 @@ fn initial_topics(
     Ok(by_name.into_values().collect())
 }
 
-#[cfg(all(test, feature = "vendors"))]
+#[cfg(test)]
 mod redpanda_tests;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 
 use ottla_base::common::{Failure, hide_argument};
 
+const ELLIPSIS: &str = "...";
+
 /// The failure for the unknown command `word` of `words`, if that is a tool or a file of settings.
 pub(super) fn for_unknown_command(word: &str, words: &[OsString]) -> Option<Failure> {
     let position = words.iter().position(|it| it == word)?;
@@ -11,17 +13,23 @@ pub(super) fn for_unknown_command(word: &str, words: &[OsString]) -> Option<Fail
     let after = &words[position + 1..];
     // Any word but the first may be the end of a password.
     let may_show = before.is_empty() || hide_argument(word, words) == word;
-    let takes_config = !words.iter().any(|it| it == "--config") && words[1] != "test";
-    let correction = match word {
+    let has_config = words.iter().any(|it| it.as_encoded_bytes().starts_with(b"--config"));
+    let takes_config = !has_config && words[1] != "test" && words[1] != "help";
+    let (correction, rest) = match word {
+        // A tool's options may be abbreviated, so any of its words may be a password.
         #[cfg(feature = "tools")]
-        _ if before.is_empty() && ottla_tools::Tool::for_name(word).is_some() => "tools",
-        _ if word.ends_with(".properties") && may_show && takes_config => "--config",
+        _ if before.is_empty() && ottla_tools::Tool::for_name(word).is_some() => {
+            ("tools", Vec::from_iter(after.first().map(|_| ELLIPSIS.to_owned())))
+        }
+        _ if word.ends_with(".properties") && may_show && takes_config => {
+            ("--config", repeat(after))
+        }
         _ => return None,
     };
     let mut command = vec!["ottla".to_owned()];
     command.extend(repeat(before));
     command.extend([correction.to_owned(), quote(word)]);
-    command.extend(repeat(after));
+    command.extend(rest);
     let hint = format!("did you mean `{}`?", command.join(" "));
     Some(Failure::usage(format!("unknown command `{word}`")).hint(hint))
 }
@@ -31,11 +39,10 @@ fn repeat(words: &[OsString]) -> Vec<String> {
     let texts: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
     let may_be_secret = |text: &str| {
         let text = text.trim_start_matches('-');
-        // `rpk` takes its password as `-X pass=…`.
-        text.contains("pass=") || hide_argument(text, words) != text
+        hide_argument(text, words) != text
     };
     match texts.iter().any(|text| may_be_secret(text)) {
-        true => vec!["...".to_owned()],
+        true => vec![ELLIPSIS.to_owned()],
         false => texts.iter().map(|text| quote(text)).collect(),
     }
 }

@@ -232,7 +232,6 @@ fn no_slip_makes_a_message_repeat_a_password() {
     }
 }
 
-#[cfg(feature = "vendors")]
 #[test]
 fn the_images_health_check_learns_the_protocol_of_a_secured_listener() {
     let files = Files::with_contents(&[("/tmp/other", "")]);
@@ -283,7 +282,6 @@ fn a_variable_of_access_that_is_not_utf8_is_not_dropped() {
     }
 }
 
-#[cfg(feature = "vendors")]
 #[test]
 fn the_image_reads_wurstmeisters_topics_and_bitnamis_folder_of_settings() {
     let variables = [

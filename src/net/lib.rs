@@ -80,6 +80,10 @@ pub use purpose::PeerPurpose;
 pub use sasl::SaslSettings;
 pub use validation::{ValidatedRequest, validate_frame};
 
+/// Why a listener without TLS closes a connection that has it. Other nodes get a failure's reason
+/// only as text, and their consoles recognize this one.
+pub const UNEXPECTED_TLS: &str = "the client speaks TLS, but this listener does not";
+
 /// The listener that received a request. Its name selects the endpoints in responses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListenerInfo {

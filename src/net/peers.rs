@@ -11,6 +11,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
@@ -146,7 +147,16 @@ impl PeerPool {
         result.unwrap_or(Err(PeerError::TimedOut)).inspect_err(|_| lock(&destination.idle).clear())
     }
 
-    async fn connect(
+    /// Boxed, so that TLS and the logins are compiled once, and not in each crate that calls a peer.
+    fn connect<'a>(
+        &'a self,
+        address: &'a str,
+        destination: &'a Destination,
+    ) -> BoxFuture<'a, Result<PeerConnection, PeerError>> {
+        Box::pin(self.log_in(address, destination))
+    }
+
+    async fn log_in(
         &self,
         address: &str,
         destination: &Destination,

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::error_response::write_error_response;
 use super::events::LoginKind;
 use super::validation::{ValidatedRequest, validate_frame};
-use crate::ConnectionFailure;
+use crate::{ConnectionFailure, UNEXPECTED_TLS};
 use ottla_base::common::quoted;
 use ottla_base::env::{Clock, Instant};
 use ottla_config::BrokerConfig;
@@ -286,7 +286,7 @@ impl SaslAuthenticator {
 /// The rejection of a frame whose `size` is not positive or over the limit.
 pub fn oversized(size: i64) -> LoginRejection {
     let hint = match size >> 16 {
-        0x1603 => "the client speaks TLS, but this listener does not",
+        0x1603 => UNEXPECTED_TLS,
         _ => "does the client use another security protocol?",
     };
     let reason =

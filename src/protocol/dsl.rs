@@ -86,6 +86,7 @@ macro_rules! define_struct {
         }
 
         impl $crate::codec::WireValue for $name {
+            #[inline]
             fn read(
                 bytes: &mut bytes::Bytes,
                 format: $crate::codec::WireFormat,
@@ -143,6 +144,7 @@ macro_rules! define_struct {
                 Ok(())
             }
 
+            #[inline]
             fn read_nullable(
                 bytes: &mut bytes::Bytes,
                 format: $crate::codec::WireFormat,

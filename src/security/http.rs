@@ -1,5 +1,6 @@
 //! One HTTP request on a connection of its own, to an identity provider, a registry or a node.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ const PRODUCT: &str = concat!("Ottla/", env!("CARGO_PKG_VERSION"));
 
 pub(crate) type HttpRequest = Request<Full<Bytes>>;
 pub type CallError = Box<dyn std::error::Error + Send + Sync>;
+type CallResult = Result<Response<Vec<u8>>, CallError>;
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpUrl {
@@ -92,18 +94,22 @@ impl HttpUrl {
     }
 
     /// `bytes_max` bounds the answer's body. The caller bounds the time.
-    pub async fn send(
-        &self,
+    ///
+    /// The future is boxed, so that hyper's client is compiled once, and not in each caller's crate.
+    pub fn send<'a>(
+        &'a self,
         request: HttpRequest,
-        tls: Option<&Arc<ClientConfig>>,
+        tls: Option<&'a Arc<ClientConfig>>,
         bytes_max: usize,
-        env: &Env,
-    ) -> Result<Response<Vec<u8>>, CallError> {
-        let stream = env.net.connect_with(&env.tasks, &self.address()).await?;
-        let Some(config) = tls else { return send(stream, request, bytes_max).await };
-        let name = server_name(self.host.trim_matches(['[', ']']))?;
-        let stream = TlsConnector::from(config.clone()).connect(name, stream).await?;
-        send(stream, request, bytes_max).await
+        env: &'a Env,
+    ) -> Pin<Box<dyn Future<Output = CallResult> + Send + 'a>> {
+        Box::pin(async move {
+            let stream = env.net.connect_with(&env.tasks, &self.address()).await?;
+            let Some(config) = tls else { return send(stream, request, bytes_max).await };
+            let name = server_name(self.host.trim_matches(['[', ']']))?;
+            let stream = TlsConnector::from(config.clone()).connect(name, stream).await?;
+            send(stream, request, bytes_max).await
+        })
     }
 }
 
@@ -115,7 +121,7 @@ async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: HttpRequest,
     bytes_max: usize,
-) -> Result<Response<Vec<u8>>, CallError> {
+) -> CallResult {
     // Some gateways know the headers only as Java spells them.
     let mut builder = hyper::client::conn::http1::Builder::new();
     let (mut sender, connection) =

@@ -44,14 +44,13 @@ fn each_tool_is_described_and_completed_in_each_shell() {
 }
 
 #[test]
-fn a_tool_or_a_file_in_place_of_a_command_gets_the_whole_command_without_passwords() {
+fn a_tool_or_a_file_in_place_of_a_command_gets_the_right_command_without_passwords() {
     #[rustfmt::skip]
     let table = [
         ("topics",                                   "tools topics"),
-        ("topics --bootstrap-server=h:1 --topic a*", "tools topics --bootstrap-server=h:1 --topic 'a*'"),
-        ("kafka-topics.sh --help",                   "tools kafka-topics.sh --help"),
-        ("configs --add-config password=my hunter2", "tools configs ..."),
-        ("rpk topic list -X pass=hunter2",           "tools rpk ..."),
+        ("kafka-delegation-tokens.sh --hm hunter2",  "tools kafka-delegation-tokens.sh ..."),
+        ("rpk acl user create ann -p hunter2",       "tools rpk ..."),
+        ("server.properties --topic a*",             "--config server.properties --topic 'a*'"),
         ("server.properties",                        "--config server.properties"),
         ("--port 1 a/b.properties --override c=d",   "--port 1 --config a/b.properties --override c=d"),
         ("server.properties --sasl ann:hunter2",     "--config server.properties ..."),
@@ -61,4 +60,17 @@ fn a_tool_or_a_file_in_place_of_a_command_gets_the_whole_command_without_passwor
         assert!(text.ends_with(&format!("did you mean `ottla {expected}`?\n")), "{text}");
     }
     assert!(!output_of("--sasl ann:my hunter2.properties").contains("hunter2"));
+    for arguments in ["--config=a b.properties", "help b.properties"] {
+        assert!(!output_of(arguments).contains("did you mean"), "{arguments}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn output_that_does_not_fit_on_the_disk_is_a_failure() {
+    let mut command = Command::new("sh");
+    command.args(["-c", r#""$0" completions bash > /dev/full"#, env!("CARGO_BIN_EXE_ottla")]);
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to stdout"));
 }

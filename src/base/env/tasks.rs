@@ -12,15 +12,18 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+#[cfg(any(test, feature = "testing"))]
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+#[cfg(any(test, feature = "testing"))]
 use super::random::Random;
 #[cfg(any(test, feature = "testing"))]
 use super::scheduler::{SimProcess, SimThread};
 use super::standby_thread::StandbyThread;
 use crate::common::lock;
 
+#[cfg(any(test, feature = "testing"))]
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 
 /// Spawns and counts a node's tasks.
@@ -50,10 +53,7 @@ struct TaskCounts {
 enum ProcessMode {
     Real,
     /// Holds the abort flag and the source of the delays of blocking work.
-    #[cfg_attr(
-        not(any(test, feature = "testing")),
-        expect(dead_code, reason = "only tests simulate a process")
-    )]
+    #[cfg(any(test, feature = "testing"))]
     Simulated(Arc<watch::Sender<bool>>, Random),
 }
 
@@ -120,6 +120,7 @@ impl Tasks {
     pub fn abort_process(&self) {
         match &self.process {
             ProcessMode::Real => std::process::abort(),
+            #[cfg(any(test, feature = "testing"))]
             ProcessMode::Simulated(aborted, _) => _ = aborted.send_replace(true),
         }
     }
@@ -213,6 +214,7 @@ impl Tasks {
                     work()
                 })
             }
+            #[cfg(any(test, feature = "testing"))]
             ProcessMode::Simulated(_, random) => {
                 let delay_us = random.below(BLOCKING_DELAY_US_MAX);
                 self.spawn_data(async move {

@@ -174,6 +174,7 @@ fn other_brokers_in_rack(broker: &Broker, rack: &str) -> Vec<BrokerId> {
     if ids.contains(&broker.id) { Vec::new() } else { ids }
 }
 
+#[inline]
 fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSessionParams<'a> {
     let request = &call.request;
     let by_topic_id = call.header.version >= 13;
@@ -226,6 +227,7 @@ fn known_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
     Some(LeaderEpoch(wire_epoch)).filter(|epoch| epoch.0 >= 0)
 }
 
+#[inline]
 fn partition_count(request: &FetchRequest) -> usize {
     request.topics.iter().map(|topic| topic.partitions.len()).sum()
 }
@@ -234,6 +236,7 @@ fn max_wait(request: &FetchRequest) -> Duration {
     millis(request.max_wait_ms)
 }
 
+#[inline]
 fn fetch_params(
     request: &FetchRequest,
     version: i16,
@@ -253,6 +256,7 @@ fn fetch_params(
     }
 }
 
+#[inline]
 fn to_response(
     broker: &Broker,
     call: &Call<FetchRequest>,
@@ -381,6 +385,7 @@ fn partition_error(
     }
 }
 
+#[inline]
 fn partition_data(
     partition_index: i32,
     read: LogReadInfo,

@@ -95,6 +95,7 @@ pub async fn handle(
 
 /// Drops every slice of the request's frame. A slow follower makes many requests wait, and each
 /// would otherwise keep all its records in memory.
+#[inline]
 fn release_frame(call: &mut Call<ProduceRequest>) {
     call.header.client_id = None;
     call.request.transactional_id = None;
@@ -161,6 +162,7 @@ async fn enroll_transactional_partitions(
 }
 
 /// As in Kafka, only the last entry of a duplicate partition counts.
+#[inline]
 fn remove_duplicate_partitions(request: &mut ProduceRequest) {
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if count < 2 {
@@ -178,6 +180,7 @@ fn remove_duplicate_partitions(request: &mut ProduceRequest) {
 }
 
 /// Collects the partitions to append to, skipping those whose enrollment failed.
+#[inline]
 fn to_params(
     broker: &Broker,
     call: &Call<ProduceRequest>,
@@ -214,6 +217,7 @@ fn to_params(
     }
 }
 
+#[inline]
 fn find_topic(
     broker: &Broker,
     data: &TopicProduceData,
@@ -231,6 +235,7 @@ fn find_topic(
     }
 }
 
+#[inline]
 pub fn has_transactional_records(request: &ProduceRequest) -> bool {
     let mut partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     partitions.any(|entry| {
@@ -260,6 +265,7 @@ fn merge_outcomes(
     })
 }
 
+#[inline]
 fn to_reply(
     broker: &Broker,
     call: &Call<ProduceRequest>,
@@ -355,6 +361,7 @@ fn topic_name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String
     known.map(|topic| topic.name.to_string()).unwrap_or_default()
 }
 
+#[inline]
 fn partition_response(
     topic: impl FnOnce() -> String,
     index: i32,
@@ -397,6 +404,7 @@ fn with_error(
 }
 
 /// The response for a partition to which nothing was appended.
+#[inline]
 fn empty_partition_response() -> PartitionProduceResponse {
     PartitionProduceResponse { base_offset: NO_OFFSET, ..PartitionProduceResponse::default() }
 }

@@ -11,12 +11,11 @@ use ottla_base::common::quoted;
 use ottla_broker::activity::{
     Cause, ClientKey, ErrorEntry, Failure, FailureKind, Subject, shorten,
 };
+use ottla_net::UNEXPECTED_TLS;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_security::{AclOperation, ClientIdentity, Principal, Resource};
 
-/// Part of the reason with which a listener without TLS closes a connection that has it.
-const UNEXPECTED_TLS: &str = "speaks TLS, but";
 /// What consumers send besides [`CONSUMER_KEYS`].
 const SHARED_KEYS: &[ApiKey] = &[
     ApiKey::Metadata,

@@ -36,7 +36,7 @@ use super::sasl::SaslAuthenticator;
 use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
     CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply, RequestProgress,
-    Service, ShutdownSignal,
+    Service, ShutdownSignal, UNEXPECTED_TLS,
 };
 use alarm::Alarm;
 use charges::RequestCharges;
@@ -347,7 +347,7 @@ impl<S: Service> Connection<S> {
         let Some(text) = self.service.answer_word(&self.listener, word) else {
             let reason = match word {
                 [0x16, 3, ..] => {
-                    format!("the client speaks TLS, but this listener does not: {error}")
+                    format!("{UNEXPECTED_TLS}: {error}")
                 }
                 _ => error.to_string(),
             };

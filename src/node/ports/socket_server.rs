@@ -55,7 +55,8 @@ impl SocketServer {
         }
         for listener in bound_listeners {
             if self.should_stay_open(&listener.endpoint, &config) {
-                self.listeners.listen(listener, |it| self.dispatcher.accept(it))?;
+                self.listeners
+                    .listen(listener, |it| ottla_hot::serve(it, self.dispatcher.clone()))?;
             }
         }
         Ok(())
@@ -174,7 +175,7 @@ impl SocketServer {
             last_error = error;
             self.context.env.clock.sleep(PROVIDER_PAUSE).await;
         }
-        match self.listeners.listen(listener, |it| self.dispatcher.accept(it)) {
+        match self.listeners.listen(listener, |it| ottla_hot::serve(it, self.dispatcher.clone())) {
             Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
             Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
         }

@@ -92,6 +92,7 @@ pub use kafka_protocol::messages::{
 };
 
 /// Re-exports each request and response, and implements the wire traits with the selected codec.
+/// With `inline`, only the codecs in use are compiled, and only those of the hot path for speed.
 macro_rules! api_messages {
     ($($key:ident: $codec:ident $request:ident, $response:ident
         $(in $module:ident)? $(where $check:ident)?;)*) => {
@@ -155,16 +156,19 @@ macro_rules! api_messages {
             const KEY: ApiKey = ApiKey::$key;
             type Response = $response;
 
+            #[inline]
             fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
                 MessageCodec::decode(body, version)
             }
         }
 
         impl WireResponse for $response {
+            #[inline]
             fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
                 MessageCodec::encode(self, out, version)
             }
 
+            #[inline]
             fn encode_chunks(
                 &self,
                 out: &mut ResponseChunks,
@@ -177,7 +181,6 @@ macro_rules! api_messages {
     (@library $key:ident, $request:ident, $response:ident $(where $check:ident)?) => {
         pub use kafka_protocol::messages::{$request, $response};
 
-        // `inline` defers code generation to the few requests that nodes really send.
         impl PeerRequest for $request {
             #[inline]
             fn encode_request(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
@@ -203,6 +206,7 @@ macro_rules! api_messages {
             const KEY: ApiKey = ApiKey::$key;
             type Response = $response;
 
+            #[inline]
             fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
                 let body = &mut LossyBody::new(body, &<Self as HasMessageSchema>::MESSAGE, version);
                 <Self as Decodable>::decode(body, version).map_err(|error| DecodeError::Library {
@@ -217,6 +221,7 @@ macro_rules! api_messages {
         }
 
         impl WireResponse for $response {
+            #[inline]
             fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
                 Encodable::encode(self, out, version).map_err(|error| EncodeError::Library {
                     message: stringify!($response),
