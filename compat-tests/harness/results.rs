@@ -21,7 +21,16 @@ pub struct Build {
 }
 
 impl Build {
-    pub fn of(binary: &Path) -> Result<Build, String> {
+    /// The binary's build. It counts as dirty also if the tests are not those of its commit.
+    pub fn under_test(context: &RunContext) -> Result<Build, String> {
+        let mut build = Build::of(&context.binary)?;
+        if build.is_of_a_commit() && !build.is_current(context) {
+            build.commit += "-dirty";
+        }
+        Ok(build)
+    }
+
+    fn of(binary: &Path) -> Result<Build, String> {
         let output = Command::new(binary).arg("--version").output();
         let output = output.map_err(|e| format!("{binary:?}: {e}"))?;
         let text = String::from_utf8_lossy(&output.stdout);
@@ -65,6 +74,17 @@ pub struct SuiteResult {
     pub seeds: Option<Range<u64>>,
 }
 
+impl SuiteResult {
+    /// Other seeds say nothing about one that has failed on the same build.
+    fn would_hide(&self, earlier: &SuiteResult) -> bool {
+        let (Some(seeds), Some(earlier_seeds)) = (&self.seeds, &earlier.seeds) else {
+            return false;
+        };
+        let repeats_last_round = seeds.contains(&(earlier_seeds.end - 1));
+        earlier.failed > 0 && earlier.build == self.build && !repeats_last_round
+    }
+}
+
 #[derive(Default, Serialize, Deserialize)]
 pub struct Results(pub BTreeMap<String, SuiteResult>);
 
@@ -97,6 +117,9 @@ impl Results {
         rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive)
             .map_err(|e| format!("{dir:?}: {e}"))?;
         let mut results = Results::load(dir)?;
+        if results.0.get(&row.suite).is_some_and(|earlier| result.would_hide(earlier)) {
+            return Ok(());
+        }
         results.0.insert(row.suite.clone(), result);
         let text = serde_json::to_string_pretty(&results).map_err(|e| e.to_string())? + "\n";
         let path = dir.join(FILE_NAME);
@@ -150,5 +173,20 @@ mod tests {
             Results::record(dir.path(), &Build::parse(version).unwrap(), &row).unwrap();
             assert_eq!(obstacle().as_deref(), expected, "{version}");
         }
+    }
+
+    #[test]
+    fn a_failed_round_stays_recorded_until_its_seeds_pass() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(FILE_NAME), "{}").unwrap();
+        let has_passed_after = |seeds, result| {
+            let tally = Tally::of(&[TestResult::new("t", result)]);
+            let row = ReportRow { tally, seeds: Some(seeds), ..ReportRow::default() };
+            Results::record(dir.path(), &Build::default(), &row).unwrap();
+            Results::load(dir.path()).unwrap().pass_of(&row.suite).is_some()
+        };
+        assert!(!has_passed_after(0..200, Err("why".into())));
+        assert!(!has_passed_after(200..300, Ok(())));
+        assert!(has_passed_after(100..200, Ok(())));
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the selected suites in the order of the schedule, judges each, and records its result.
 
-use crate::broker::BrokerKind;
+use crate::broker::{BrokerKind, ottla};
 use crate::cli::Options;
 use crate::context::{RunContext, SEEDS_PER_ROUND, Tier};
 use crate::report::ReportRow;
@@ -42,7 +42,7 @@ pub fn run(
         // Record one suite at a time, so that results do not depend on concurrent load.
         BrokerKind::Kafka => (1, Vec::new()),
     };
-    let build = options.records().then(|| Build::of(&context.binary)).transpose()?;
+    let build = options.records().then(|| Build::under_test(context)).transpose()?;
     let long_count = suites.iter().filter(|suite| suite.description.tier == Tier::Long).count();
     let long_time = Duration::from_secs(u64::from(options.minutes) * 60) / long_count.max(1) as u32;
     let runner = Runner { context, options, capabilities, build, long_time };
@@ -75,6 +75,7 @@ impl Runner<'_> {
         println!("--- {}", suite.name());
         let mut context = self.context.clone();
         context.tier = suite.description.tier;
+        context.work_dir.push(suite.name());
         let mut row = ReportRow { suite: suite.name().into(), ..ReportRow::default() };
         let tally = match self.options.broker_kind() {
             kind if self.options.self_check => {
@@ -107,7 +108,6 @@ impl Runner<'_> {
         row: &mut ReportRow,
     ) -> Result<Tally, String> {
         suite.compile(&context)?;
-        context.work_dir.push(suite.name());
         let start = Instant::now();
         loop {
             let round_start = Instant::now();
@@ -136,7 +136,10 @@ impl Runner<'_> {
             test_list::write(suite.dir(), &tests)?;
         }
         let serves = |name: &str| self.capabilities.iter().any(|served| served == name);
-        Ok(compare::compare_results(&suite.expected_tests(context)?, &tests, &allowed, serves))
+        let expected = suite.expected_tests(context)?;
+        let mut tally = compare::compare_results(&expected, &tests, &allowed, serves);
+        tally.problems.extend(ottla::find_panics(&context.work_dir)?);
+        Ok(tally)
     }
 }
 

@@ -7,13 +7,15 @@
 pub mod control;
 pub mod data_dir;
 mod kafka;
-mod ottla;
+pub mod ottla;
 pub mod ports;
 pub mod settings;
 
 use crate::context::RunContext;
+use rustix::process::Signal;
 use settings::Settings;
 use std::fs::File;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -148,7 +150,7 @@ impl Broker {
     }
 
     /// Signals the broker and waits for it to exit. Returns the exit code, or `None` if a signal
-    /// killed it.
+    /// killed it. It is an error if Ottla has crashed, before the signal or because of it.
     pub fn stop(&mut self, signal: StopSignal) -> Result<Option<i32>, String> {
         if self.is_running() {
             self.signal(if signal == StopSignal::Term { "-TERM" } else { "-KILL" })?;
@@ -156,6 +158,11 @@ impl Broker {
         let deadline = Instant::now() + START_STOP_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
+                let was_killed =
+                    signal == StopSignal::Kill && status.signal() == Some(Signal::KILL.as_raw());
+                if self.kind == BrokerKind::Ottla && !status.success() && !was_killed {
+                    return Err(format!("Ottla ended with {status}: {}", last_lines(&self.log())));
+                }
                 return Ok(status.code());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -168,7 +175,7 @@ impl Broker {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
-                let signal = std::os::unix::process::ExitStatusExt::signal(&status);
+                let signal = status.signal();
                 let code = status.code().map(|code| code.to_string());
                 return Ok(code.unwrap_or(format!("signal {}", signal.unwrap_or(0))));
             }

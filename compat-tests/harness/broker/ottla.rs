@@ -34,3 +34,13 @@ pub fn is_ready(log: &str) -> bool {
     let ready = line.and_then(|line| serde_json::from_str::<Value>(line).ok());
     ready.is_some_and(|ready| ready["bootstrap"].is_string())
 }
+
+/// Returns the first panic in each log below `dir`. A handler's panic only closes the connection,
+/// so a client that tries again hides it from its test.
+pub fn find_panics(dir: &Path) -> Result<Vec<String>, String> {
+    let mut grep = std::process::Command::new("grep");
+    grep.args(["--recursive", "--binary-files=without-match", "--max-count=1"]);
+    let output =
+        grep.arg("panic=.*panicked at").arg(dir).output().map_err(|e| format!("grep: {e}"))?;
+    Ok(String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect())
+}

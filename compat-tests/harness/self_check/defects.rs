@@ -7,7 +7,7 @@ use super::stand_in::{self, Defect};
 use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
 use crate::suite_dir::script::Script;
-use crate::suites::{faults, hostile, jbod};
+use crate::suites::{faults, hostile, jbod, retention};
 use crate::verdict::{TestResult, Verdict};
 
 pub struct BrokenBroker {
@@ -19,7 +19,7 @@ pub struct BrokenBroker {
     complaint: &'static str,
 }
 
-/// Choose tests that fail at once. One that waits for the right answer fails only by a timeout.
+/// Prefer tests that fail at once. One that waits for the right answer must name the wrong one.
 pub const BROKEN_BROKERS: &[BrokenBroker] = &[
     BrokenBroker {
         suite: "console",
@@ -88,6 +88,13 @@ pub const BROKEN_BROKERS: &[BrokenBroker] = &[
         complaint: "records that are neither served nor set aside",
     },
     BrokenBroker {
+        suite: "retention",
+        symptom: "a retention of an hour deletes new records too",
+        defect: Defect::WrongInput { right: "3600000", wrong: "0000001" },
+        test: "segments whose newest record is too old go",
+        complaint: "earliest: 8, latest: 8",
+    },
+    BrokenBroker {
         suite: "serializers",
         symptom: "the registry returns another schema than it was given",
         defect: Defect::WrongOutput { right: r#"\"item\""#, wrong: r#"\"meti\""# },
@@ -137,6 +144,7 @@ impl BrokenBroker {
             "faults" => faults::run_io_error(context, dir, self.test),
             "hostile" => hostile::run_ceiling(context, dir),
             "jbod" => jbod::run_disk_failure(context, dir),
+            "retention" => retention::run_scenario(context, dir, self.test),
             _ => {
                 // JUnit adds the types of a test's parameters only when it reports the test.
                 let pattern = self.test.split_once('(').map_or(self.test, |(method, _)| method);

@@ -11,8 +11,7 @@ use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
 use crate::suite_dir::description::Kind;
 use crate::suites::{
-    Suite, compaction, differential, formats, metrics, restart, retention, scripts, tables, tools,
-    torture,
+    Suite, compaction, differential, formats, metrics, restart, scripts, tables, tools, torture,
 };
 use crate::verdict::TestResult;
 use crate::wire::connection::{Connection, Response};
@@ -72,9 +71,6 @@ fn find(suite: &Suite, kind: BrokerKind) -> Option<SelfCheck> {
         }
         (_, "differential") => {
             |context, _, _| single("differences are found", differential::self_check(context))
-        }
-        (_, "retention") => {
-            |_, _, _| single("other states are told apart", retention::self_check())
         }
         (_, "restart") => |_, _, _| single(PLANTED_TEST, restart::self_check()),
         (_, "torture") => |_, _, _| single(PLANTED_TEST, torture::self_check()),

@@ -100,7 +100,12 @@ impl Oracle {
                 }
                 Ok(problems)
             }
-            _ => current.write(suite_dir).map(|()| Vec::new()),
+            stale => {
+                current.write(suite_dir)?;
+                let names = stale.into_iter().flat_map(|oracle| oracle.tests.into_keys());
+                let vanished = names.filter(|name| !current.tests.contains_key(name));
+                Ok(vanished.map(|name| format!("{name}: the new recording lacks it")).collect())
+            }
         }
     }
 
@@ -108,5 +113,23 @@ impl Oracle {
         let path = suite_dir.path.join("oracle.json");
         let text = serde_json::to_string_pretty(self).map_err(|e| e.to_string())? + "\n";
         std::fs::write(&path, text).map_err(|e| format!("{path:?}: {e}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recording_a_changed_suite_names_the_tests_that_have_vanished() {
+        let context = RunContext::from_env().unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let suite_dir = SuiteDir { path: folder.path().into(), ..SuiteDir::default() };
+        let tests = [TestResult::pass("a"), TestResult::pass("b")];
+        assert_eq!(Oracle::record(&context, &suite_dir, &tests), Ok(Vec::new()));
+
+        std::fs::write(folder.path().join("run.sh"), "changed").unwrap();
+        let problems = Oracle::record(&context, &suite_dir, &tests[..1]).unwrap();
+        assert_eq!(problems, ["b: the new recording lacks it"]);
     }
 }

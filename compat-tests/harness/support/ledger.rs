@@ -126,6 +126,9 @@ impl Ledger {
         let (Some(code), Some(base)) = (code, base) else { return Err(format!("{response}")) };
         if code == 0 {
             let acked = self.acked.entry(TopicPartition::new(topic, partition)).or_default();
+            if acked.range(base..).next().is_some() {
+                return Err(format!("{topic}-{partition}: offset {base} was acknowledged before"));
+            }
             acked.extend((base..).zip(values));
         } else {
             *self.rejections_by_code.entry(code).or_default() += 1;
@@ -215,19 +218,20 @@ pub fn read_partition(
         json!({ "replicaId": -1, "topics": topics }),
         is_available,
     )?;
-    fetch_all(client, topic_partition)
+    fetch_all(client, topic_partition, FETCH_BYTES)
 }
 
-fn fetch_all(
+pub fn fetch_all(
     client: &mut Client,
     topic_partition: &TopicPartition,
+    fetch_bytes_max: i64,
 ) -> Result<PartitionContents, String> {
     let TopicPartition { topic, partition } = topic_partition;
     let mut values = BTreeMap::new();
     let mut next = 0;
     loop {
         let row = json!({
-            "partition": partition, "fetchOffset": next, "partitionMaxBytes": FETCH_BYTES
+            "partition": partition, "fetchOffset": next, "partitionMaxBytes": fetch_bytes_max
         });
         let request = json!({
             "replicaId": -1, "maxWaitMs": 0, "minBytes": 0, "maxBytes": FETCH_BYTES,

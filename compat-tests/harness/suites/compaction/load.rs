@@ -146,11 +146,14 @@ pub fn self_check() -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the last offset that was committed.
+/// Returns the last offset of partition 0. Only the others are committed after it, so that it leaves
+/// the active segment, which is never compacted.
 pub fn commit_repeatedly(client: &mut Client, topic: &str) -> Result<i64, String> {
     let metadata = "n".repeat(4_000);
+    let last_offset = 2;
     for offset in 1..=COMMITS {
         let partitions: Vec<Value> = (0..PARTITIONS)
+            .filter(|partition| *partition != 0 || offset <= last_offset)
             .map(|p| {
                 json!({
                     "partitionIndex": p, "committedOffset": offset, "committedMetadata": metadata
@@ -163,7 +166,7 @@ pub fn commit_repeatedly(client: &mut Client, topic: &str) -> Result<i64, String
             |response: &Value| response["topics"][0]["partitions"][0]["errorCode"] == 0;
         client.call_until("OffsetCommit", 8, request, is_accepted)?;
     }
-    Ok(COMMITS)
+    Ok(last_offset)
 }
 
 /// Returns the committed offset of partition 0.

@@ -124,7 +124,7 @@ fn check_commits_survive(context: &RunContext, broker: &mut Broker) -> Result<()
     let mut client = Client::open(context, &broker.bootstrap())?;
     let actual = load::fetch_committed_offset(&mut client, COMMITTED_TOPIC)?;
     match actual {
-        actual if actual == last && active > last => Ok(()),
+        actual if actual == last && active > last * i64::from(load::PARTITIONS) => Ok(()),
         actual => Err(format!("{actual} is committed, not {last}; compacted to {active}")),
     }
 }

@@ -163,8 +163,12 @@ fn align_arrays(
     (left, right)
 }
 
+/// What a mask leaves to compare. That includes the name of a kept id, and the values for "none".
 fn describe_shape(value: &Value) -> String {
     match value {
+        Value::String(text) if text.starts_with("${") => value.to_string(),
+        Value::String(text) if text.bytes().all(|byte| byte == b'0') => value.to_string(),
+        Value::Number(_) if *value == -1 => value.to_string(),
         Value::Null => "null".into(),
         Value::Bool(_) => "a boolean".into(),
         Value::Number(_) => "a number".into(),

@@ -224,6 +224,9 @@ fn compare(
         };
         let differences = masks.differences(&left.api, &filter(left), &filter(right));
         let location = format!("step {}, {} v{}", left.step + 1, left.api, left.version);
+        if right.response == "timed out" {
+            problems.push(format!("{location}: timed out"));
+        }
         problems.extend(differences.into_iter().map(|d| format!("{location}: {d}")));
     }
     if kafka.len() != other.len() {

@@ -212,7 +212,7 @@ impl CaseRun<'_> {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Ok(()); // The comparison will report the last response.
+                return Err(format!("`{path}` did not become {value}: {}", recorded.response));
             }
             std::thread::sleep(Duration::from_millis(10));
             let schemas = self.player.schemas;

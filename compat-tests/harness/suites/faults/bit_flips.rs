@@ -226,6 +226,15 @@ impl<'a> FlipFixture<'a> {
                 return Err(format!("{topic_partition} returned error {}", contents.error_code));
             }
             self.ledger.check(&topic_partition, &contents, false)?;
+            // Only a fetch that begins inside a segment depends on its index.
+            let has_flipped_index = partition == 0 && target.file.ends_with(".index");
+            if has_flipped_index
+                && ledger::fetch_all(&mut client, &topic_partition, 1)?.values != contents.values
+            {
+                return Err(format!(
+                    "{topic_partition} has other records when read batch by batch"
+                ));
+            }
             // The last batches were written after the copy of the clean shutdown was taken.
             let has_all_acked = self.ledger.check(&topic_partition, &contents, true).is_ok();
             let end = contents.values.keys().next_back().map_or(0, |last| last + 1);
@@ -233,7 +242,8 @@ impl<'a> FlipFixture<'a> {
                 self.ledger.end_offset(&topic_partition) - if is_clean { 3 } else { 0 };
             let complete = has_all_acked || (contents.error_code == 0 && end >= expected_end);
             all_complete &= complete;
-            if !complete && target.allowed_effect != RecordsLost {
+            let may_lose_records = partition == 0 && target.allowed_effect == RecordsLost;
+            if !complete && !may_lose_records {
                 return Err(format!(
                     "{topic_partition} ends at {end} with code {}",
                     contents.error_code
@@ -241,10 +251,12 @@ impl<'a> FlipFixture<'a> {
             }
         }
         let mut times = look_up_timestamps(&mut client)?;
-        if !is_clean || target.allowed_effect == RecordsLost {
+        if target.allowed_effect == RecordsLost {
             times.clear();
         }
-        for (now, before) in times.iter().zip(&self.timestamp_lookups) {
+        // The last batches have raised each partition's maximum.
+        let outdated_count = if is_clean { 0 } else { PARTITIONS.len() };
+        for (now, before) in times.iter().zip(&self.timestamp_lookups).skip(outdated_count) {
             if now != before {
                 return Err(format!("a timestamp lookup changed from {before} to {now}"));
             }

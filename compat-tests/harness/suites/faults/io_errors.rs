@@ -133,8 +133,7 @@ fn fail_only_directory(
     }
     let injection =
         EioInjection::start(&broker, case.syscalls, &broker.data_dir().join(case.file))?;
-    let mut topics = Vec::new();
-    run_operation(scenario, case, &mut client, &mut ledger, &mut topics)?;
+    run_operation(case, &mut client, &mut ledger)?;
     let code = broker.wait_for_exit(TIMEOUT)?;
     let injected = injection.count()?;
     if code == "0" {
@@ -149,10 +148,6 @@ fn fail_only_directory(
     let contents = ledger::read_partition(&mut client, &topic_partition)?;
     expect_code(contents.error_code, 0)?;
     ledger.check(&topic_partition, &contents, true)?;
-    let missing = ledger::find_missing_topics(&mut client, &topics)?;
-    if !missing.is_empty() {
-        return Err(format!("acknowledged topics are lost: {missing:?}"));
-    }
     expect_code(ledger.produce(&mut client, TOPIC, 0, 5, 200)?, 0)?;
     Ok(vec![("faults injected", injected), ("records acknowledged", ledger.acked_count())])
 }
@@ -160,11 +155,9 @@ fn fail_only_directory(
 /// # Errors
 /// The broker reported success for an operation that must have failed.
 fn run_operation(
-    scenario: &FaultScenario,
     case: &IoErrorCase,
     client: &mut Client,
     ledger: &mut Ledger,
-    topics: &mut Vec<String>,
 ) -> Result<(), String> {
     match case.operation {
         Operation::Produce => match ledger.produce(client, TOPIC, 0, 5, 200) {
@@ -187,16 +180,10 @@ fn run_operation(
             }
             Ok(_) | Err(_) => Ok(()),
         },
-        Operation::CreateTopics => {
-            for number in 0..3 {
-                let name = format!("created-{number}-{}", scenario.seed);
-                match ledger::create_topic(client, &name, 1, &[]) {
-                    Ok(0) => topics.push(name),
-                    Ok(_) | Err(_) => return Ok(()),
-                }
-            }
-            Err(format!("{topics:?} were all created despite the fault"))
-        }
+        Operation::CreateTopics => match ledger::create_topic(client, "created", 1, &[]) {
+            Ok(0) => Err("a topic was acknowledged despite the fault".into()),
+            Ok(_) | Err(_) => Ok(()),
+        },
     }
 }
 

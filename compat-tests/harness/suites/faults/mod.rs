@@ -10,7 +10,7 @@ mod full_disk;
 mod io_errors;
 mod power_loss;
 
-use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
 use crate::context::{RunContext, Tier};
 use crate::suite_dir::SuiteDir;
 use crate::support::client::Client;
@@ -24,8 +24,8 @@ const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing
 pub type ActivityCounts = Vec<(&'static str, usize)>;
 
 pub fn run(context: &RunContext, suite_dir: &SuiteDir) -> Result<Vec<TestResult>, String> {
-    let scenario = FaultScenario { context, suite_dir, seed: context.seed };
-    println!("    seed {}", scenario.seed);
+    let scenario = FaultScenario { context, suite_dir };
+    println!("    seed {}", context.seed);
     let mut tests = vec![report_activity(KILL_LOOP_TEST, scenario.run_kill_loop())];
     tests.extend(power_loss::run(&scenario));
     tests.extend(full_disk::run(&scenario));
@@ -40,14 +40,13 @@ pub fn run_io_error(
     suite_dir: &SuiteDir,
     name: &str,
 ) -> Result<Vec<TestResult>, String> {
-    let scenario = FaultScenario { context, suite_dir, seed: context.seed };
+    let scenario = FaultScenario { context, suite_dir };
     Ok(io_errors::run_cases(&scenario, |case| case == name))
 }
 
 pub struct FaultScenario<'a> {
     pub context: &'a RunContext,
     pub suite_dir: &'a SuiteDir,
-    pub seed: u64,
 }
 
 impl FaultScenario<'_> {
@@ -57,7 +56,7 @@ impl FaultScenario<'_> {
 
     /// Returns a seeded xorshift generator, which yields numbers below the bound it is called with.
     pub fn random(&self, salt: u64) -> impl FnMut(u64) -> u64 + use<> {
-        let mut state = self.seed ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
+        let mut state = self.context.seed ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         move |bound| {
             state ^= state << 13;
             state ^= state >> 7;
@@ -75,7 +74,8 @@ impl FaultScenario<'_> {
         )?;
         let mut client = Client::open(self.context, &broker.bootstrap())?;
         // Use small segments, so that some kills interrupt a segment roll.
-        ledger::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
+        let configs = [("segment.bytes", "1048576"), ("segment.ms", "50")];
+        ledger::ensure_topic(&mut client, "kills", 4, &configs)?;
         let records = if self.is_long() { 50_000 } else { 500 };
         let load = Load {
             name: "kills",
@@ -91,7 +91,9 @@ impl FaultScenario<'_> {
         if self.is_long() && acked < 1_000_000 {
             return Err(format!("only {acked} records were acknowledged"));
         }
-        Ok(vec![("kills", kills), ("records acknowledged", acked)])
+        let segments = data_dir::list_base_offsets(&broker.data_dir(), "kills", ".log");
+        let rolls = segments.len().saturating_sub(1);
+        Ok(vec![("kills", kills), ("segments rolled", rolls), ("records acknowledged", acked)])
     }
 }
 

@@ -184,7 +184,19 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
             return Err(format!("{fixture}: lost records were not detected"));
         }
     }
-    Ok(())
+    check_wrong_index_is_reported(context)
+}
+
+fn check_wrong_index_is_reported(context: &RunContext) -> Result<(), String> {
+    let fixtures = list_fixtures(context)?;
+    let data = unpack(context, &fixtures[0], "formats-wrong-index")?.data;
+    let index = data.join("of-none-0/00000000000000000000.index");
+    let [offset, position] = [1_000_000_u32, 0].map(u32::to_be_bytes);
+    std::fs::write(&index, [offset, position].concat()).map_err(|e| format!("{index:?}: {e}"))?;
+    match kafka_tools::dump_log(context, &[index]) {
+        Err(complaint) if complaint.contains("Index offset: 1000000") => Ok(()),
+        other => Err(format!("a wrong index was not detected: {other:?}")),
+    }
 }
 
 fn empty_last_segment(data: &Path) -> Result<(), String> {

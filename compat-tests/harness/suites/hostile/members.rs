@@ -94,13 +94,25 @@ fn run_bystander_while(
     }
 }
 
+/// Returns the first other error code.
+fn heartbeat_while(member: &mut Member<'_>, code: i64) -> Result<i64, String> {
+    let start = Instant::now();
+    while start.elapsed() < super::RESPONSE_TIMEOUT {
+        match member.heartbeat()? {
+            other if other != code => return Ok(other),
+            _ => thread::sleep(Duration::from_millis(10)),
+        }
+    }
+    Err(format!("heartbeats go on returning error code {code}"))
+}
+
 /// Returns a leader and a follower of the same generation. Neither has synced yet.
 fn join_pair<'a>(endpoint: GroupEndpoint<'a>) -> Result<[Member<'a>; 2], String> {
     let mut leader = Member::new_joined(endpoint)?;
     expect_eq("a sync alone", leader.sync(&[])?, NONE)?;
     let mut follower = Member::new_with_id(endpoint)?;
     follower.send_join()?;
-    while leader.heartbeat()? != REBALANCE_IN_PROGRESS {}
+    expect_eq("a heartbeat", heartbeat_while(&mut leader, NONE)?, REBALANCE_IN_PROGRESS)?;
     leader.join()?;
     follower.receive_join()?;
     Ok([leader, follower])
@@ -213,10 +225,8 @@ fn stall_rebalance(endpoint: GroupEndpoint<'_>) -> Result<(), String> {
     let start = Instant::now();
     rejoining.metadata = b"again".to_vec();
     rejoining.send_join()?;
-    while stalling.heartbeat()? == NONE {}
-    while stalling.heartbeat()? == REBALANCE_IN_PROGRESS {
-        thread::sleep(Duration::from_millis(50));
-    }
+    heartbeat_while(&mut stalling, NONE)?;
+    heartbeat_while(&mut stalling, REBALANCE_IN_PROGRESS)?;
     let elapsed = start.elapsed();
     expect_eq("members after the limit", rejoining.receive_join()?.len() as i64, 1)?;
     expect_eq("the heartbeat after the limit", stalling.heartbeat()?, UNKNOWN_MEMBER_ID)?;

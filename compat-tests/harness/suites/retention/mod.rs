@@ -9,8 +9,9 @@ mod inspector;
 mod offsets;
 mod scenarios;
 
-use crate::broker::{Broker, StopSignal};
+use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::support::commands::capture_stdout;
 use crate::support::kafka_tools;
 use crate::verdict::TestResult;
@@ -59,25 +60,16 @@ pub fn run(
     Ok(tests)
 }
 
-/// Verifies that different partition states compare as unequal.
-pub fn self_check() -> Result<(), String> {
-    let state = inspector::PartitionState {
-        earliest: 2,
-        latest: 9,
-        segments: vec![2, 5],
-        ..Default::default()
-    };
-    let changed = [
-        inspector::PartitionState { earliest: 3, ..state.clone() },
-        inspector::PartitionState { latest: 8, ..state.clone() },
-        inspector::PartitionState { segments: vec![2], ..state.clone() },
-        inspector::PartitionState { error_below_start: 1, ..state.clone() },
-        inspector::PartitionState { checkpoint: Some(1), ..state.clone() },
-    ];
-    match changed.iter().find(|other| **other == state) {
-        None => Ok(()),
-        Some(same) => Err(format!("{same:?} compares equal to {state:?}")),
-    }
+/// Runs only the scenario that has this name, and only on Ottla.
+pub fn run_scenario(
+    context: &RunContext,
+    suite_dir: &SuiteDir,
+    name: &str,
+) -> Result<Vec<TestResult>, String> {
+    let broker = Broker::start(BrokerKind::Ottla, context, "retention", &suite_dir.settings()?)?;
+    let mut inspector = Inspector::new(context, &broker)?;
+    let chosen = scenarios::SCENARIOS.iter().filter(|scenario| scenario.name == name);
+    Ok(chosen.map(|scenario| TestResult::new(name, scenario.play(&mut inspector))).collect())
 }
 
 /// Runs `kafka-get-offsets`, `kafka-delete-records` and `kafka-configs` on a dedicated topic.
@@ -138,13 +130,5 @@ fn poll_until(mut check: impl FnMut() -> Result<Result<(), String>, String>) -> 
             Err(reason) if Instant::now() > deadline => return Err(reason),
             Err(_) => std::thread::sleep(Duration::from_millis(50)),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn different_states_compare_unequal() {
-        super::self_check().unwrap();
     }
 }

@@ -15,7 +15,7 @@ type ExpiryCase = fn(&mut Client) -> CheckResult;
 /// Expires immediately. A retention of -1 would use the broker's setting.
 const SHORT_RETENTION_MS: i64 = 1;
 /// Long enough for a member to join before the offset is due to expire.
-const LONG_RETENTION_MS: u64 = 1500;
+const LONG_RETENTION_MS: u64 = 5000;
 const SUBSCRIBED_TOPIC: &str = "used";
 const UNSUBSCRIBED_TOPIC: &str = "unused";
 

@@ -97,7 +97,10 @@ impl History {
             Some(format!("{label}: {first} and {} more", examples.len() - 1))
         };
         let mut problems: Vec<String> = anomalies.into_iter().filter_map(problems).collect();
-        if self.copies.is_empty() || self.live_reads.is_empty() || self.committed.is_empty() {
+        if self.live_reads.len() * 2 < self.copies.len() {
+            problems.push("the live reader saw less than half of the records".into());
+        }
+        if self.copies.is_empty() || self.committed.is_empty() {
             problems.push("nothing to check".into());
         }
         if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }

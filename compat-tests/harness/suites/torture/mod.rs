@@ -44,8 +44,8 @@ pub fn run(
     suite_dir: &SuiteDir,
     kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
-    let scenario = FaultScenario { context, suite_dir, seed: context.seed };
-    println!("    seed {}", scenario.seed);
+    let scenario = FaultScenario { context, suite_dir };
+    println!("    seed {}", context.seed);
     let self_check_result =
         TestResult::new("the checker names planted anomalies", history::self_check());
     let result = run_workload(&scenario, kind)?;
@@ -74,7 +74,7 @@ fn run_workload(scenario: &FaultScenario<'_>, kind: BrokerKind) -> Result<Tortur
     let work_dir =
         context.scratch_dir(&format!("torture-{}-clients", kind.to_string().to_lowercase()))?;
     let port = ports::find_free()?;
-    let relay = DelayingRelay::new(port, scenario.seed);
+    let relay = DelayingRelay::new(port, context.seed);
     let shared_relay = relay.clone();
     let proxy = Proxy::serve(port, move |client, broker| shared_relay.start(client, broker))?;
     let mut broker =
