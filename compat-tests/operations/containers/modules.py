@@ -10,14 +10,16 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from clients import GREETINGS, equal, exchange, expect_records, produce
 from podman import PATIENCE, READY, Container, containers, podman
 
 STARTERS = Path(os.environ["OTTLA_CACHE"], "containers")
+EXIT_CANNOT_EXECUTE = "126"
 Command = list[str | Path]
 
 JVM = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
@@ -56,7 +58,25 @@ def use_and_restart(kafka: Container, outside: str, inside: str) -> None:
 
 @contextmanager
 def started(command: Command) -> Iterator[tuple[Container, str]]:
-    """The container of a starter, and its bootstrap address."""
+    """The container of a starter, and its bootstrap address.
+
+    The modules run their start script as soon as it exists, and podman gives it its mode a moment later. With any image, the
+    shell can therefore be refused. Only that is tried a second time."""
+    deaths = ["events", "--stream=false", f"--since={time.time():.6f}", "--filter=event=died", "--format={{.ContainerExitCode}}"]
+    with ExitStack() as stack:
+        try:
+            kafka_and_address = stack.enter_context(started_once(command))
+        except AssertionError:
+            if EXIT_CANNOT_EXECUTE not in podman(*deaths).split():
+                raise
+            for container in containers():
+                container.remove()
+            kafka_and_address = stack.enter_context(started_once(command))
+        yield kafka_and_address
+
+
+@contextmanager
+def started_once(command: Command) -> Iterator[tuple[Container, str]]:
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, process_group=0) as starter:
         try:
