@@ -29,7 +29,6 @@ permissions:
 jobs:
   run:
     runs-on: ${{ inputs.runner }}
-    timeout-minutes: ${{ inputs.minutes }}
     container:
       # A later Rust may bring new lints, which would fail CI.
       image: rust:1.95-bookworm
@@ -61,6 +60,8 @@ jobs:
           apt-get update
           apt-get install -y --no-install-recommends maven openjdk-17-jdk-headless python3-venv
       - run: bash -eu -o pipefail -c "$SCRIPT"
+        # A timeout of the whole job would cancel the uploads.
+        timeout-minutes: ${{ inputs.minutes }}
         env:
           SCRIPT: ${{ inputs.script }}
       - if: ${{ !cancelled() && inputs.keep != '' }}
@@ -74,6 +75,6 @@ jobs:
         with:
           name: logs-${{ inputs.name }}
           path: |
-            /tmp/ottla-compat-*/*/stderr
-            /tmp/ottla-compat-*/*/*.log
+            /tmp/ottla-compat-*/*/*/stderr
+            /tmp/ottla-compat-*/*/*/*.log
           retention-days: 14

@@ -41,9 +41,11 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           pattern: files-*
+          path: parts
       - name: Take each suite's latest result
         run: |
-          jq --slurp 'map(to_entries[]) | group_by(.key) | map(max_by(.value.time)) | from_entries' files-*/results.json > results.json
+          find parts -name results.json -print0 |
+            xargs -0 jq --slurp 'map(to_entries[]) | group_by(.key) | map(max_by(.value.time)) | from_entries' > results.json
       - uses: actions/upload-artifact@v4
         with:
           name: results
