@@ -14,7 +14,7 @@ build_java() {
 build_go() {
   go mod init starter
   go get github.com/testcontainers/testcontainers-go/modules/{kafka,redpanda}@"$TESTCONTAINERS_GO"
-  go build -mod=mod -ldflags=-s -o starter .
+  go build -mod=mod -gcflags='github.com/...=-N -l -dwarf=false' -ldflags=-s -o starter .
 }
 
 build_python() {

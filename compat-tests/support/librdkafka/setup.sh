@@ -13,6 +13,7 @@ mv fetch/vendor/rdkafka-sys/librdkafka source; rm -rf fetch; cd source
 find . \( -name '*.sh' -o -name configure -o -name '*.py' \) -exec chmod +x {} +
 chmod +x mklove/modules/*
 ./configure --disable-gssapi
-make -j2 libs
-make -C tests -j2 build
+# The benches need an optimized library. Its tests compile much faster without optimization.
+CFLAGS=-g0 CXXFLAGS=-g0 make -j2 libs
+CFLAGS='-O0 -g0' CXXFLAGS='-O0 -g0' make -C tests -j2 build
 touch "$room/complete"
