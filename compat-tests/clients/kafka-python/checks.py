@@ -3,10 +3,10 @@
 import os
 import subprocess
 import sys
-import threading
 import time
 import traceback
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewTopic
@@ -122,8 +122,7 @@ class Member:
 
     def __init__(self, consumer):
         self.consumer, self.wanted = consumer, True
-        self.thread = threading.Thread(target=self.poll)
-        self.thread.start()
+        self.polling = ThreadPoolExecutor(1).submit(self.poll)
 
     def poll(self):
         while self.wanted:
@@ -131,7 +130,7 @@ class Member:
 
     def close(self):
         self.wanted = False
-        self.thread.join()
+        self.polling.result()
         self.consumer.close()
 
 

@@ -43,7 +43,7 @@ check query-end "$($kcat -Q -t $topic:0:-1)" "$topic [0] offset 5"
 check query-time "$($kcat -Q -t $topic:0:1600000000000) $($kcat -Q -t $topic:0:4000000000000)" \
   "$topic [0] offset 0 $topic [0] offset -1"
 check from-time "$(consume $topic -p 0 -o s@1600000000000 -e -f '%o ')" '0 1 2 3 4 '
-check out-of-range "$(consume $topic -p 0 -o 1000 -e -X auto.offset.reset=latest -f '%s' | wc -c)" 0
+check out-of-range "$(consume $topic -p 0 -o 1000 -e -X auto.offset.reset=earliest -f '%o ')" '0 1 2 3 4 '
 
 # --- codecs; idempotence; partitioner; limits ----------------------------------------------------------------
 for codec in gzip snappy lz4 zstd; do

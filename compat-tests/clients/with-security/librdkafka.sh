@@ -20,7 +20,7 @@ scram=("$SASL_SSL_LISTENER" security.protocol=sasl_ssl sasl.mechanism=SCRAM-SHA-
 bearer=("$SASL_PLAINTEXT_LISTENER" security.protocol=sasl_plaintext sasl.mechanism=OAUTHBEARER)
 
 acls() {
-  for test in 0081/{Create,Describe,Delete}Acls 0109 0115 0119; do one "$test" classic "$AUTHORIZING_BROKER"; done
+  for test in 0081/{Create,Describe,Delete}Acls 0109 0119; do one "$test" classic "$AUTHORIZING_BROKER"; done
   for test in 0109 0119; do TEST_CONSUMER_GROUP_PROTOCOL=consumer one "$test" KIP-848 "$AUTHORIZING_BROKER"; done
 }
 

@@ -2,30 +2,19 @@
 
 import json
 import os
-import subprocess
-import sys
 import tarfile
 import tempfile
 from pathlib import Path
 
+from checkout import REPOSITORY, run
 from local_broker import binary
 from verdicts import Shared, check, expect, finish
 
-REPOSITORY = Path(os.environ["REPOSITORY"])
 CONTAINERS = REPOSITORY / "compat-tests/operations/containers"
 WORK = Path(os.environ["WORK"])
 IMAGE = "docker.io/library/ottla:latest"
 BASE = "localhost/base"
 COMMIT = "0123abcd"
-
-
-def run(*command):
-    """Returns stdout. All output is also in the suite's log."""
-    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True)
-    sys.stderr.write(done.stdout + done.stderr)
-    failures = [line for line in done.stdout.splitlines() if line.startswith("FAIL ")]
-    assert done.returncode == 0, f"exit code {done.returncode}: {failures or done.stderr[-800:]}"
-    return done.stdout
 
 
 def build_with_dockerfile():

@@ -3,15 +3,13 @@
 import os
 import re
 import shlex
-import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
+from checkout import REPOSITORY, run
 from local_broker import binary
 from verdicts import Shared, check, finish
 
-REPOSITORY = Path(os.environ["REPOSITORY"])
 WORK = Path(os.environ["WORK"])
 # What depends on the processor: codecs, checksums, compression, cryptography and file formats; and three nodes with three clients.
 # These suites assert nothing that emulation would change, such as the broker's memory or its system calls.
@@ -20,16 +18,8 @@ ARM64_SUITES = ["differential", "kcat", "franz-go", "formats", "compaction", "se
 PORTABLE_SUITES = [*ARM64_SUITES, "probes", "restart", "torture", "cluster", "kits"]
 
 
-def run(*command, code=0):
-    """Returns stdout. All output is also in the suite's log."""
-    done = subprocess.run(command, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True)
-    sys.stderr.write(done.stdout)
-    assert done.returncode == code, f"`{shlex.join(map(str, command))}` ended with {done.returncode}: {done.stdout[-600:]}"
-    return done.stdout.strip()
-
-
 def cross_build(*arguments):
-    return run("env", "CARGO_INCREMENTAL=0", "CARGO_PROFILE_DEV_DEBUG=0", "deploy/cross-build", *arguments)
+    return run("env", "CARGO_INCREMENTAL=0", "deploy/cross-build", *arguments)
 
 
 def release_kits(kit_binary, wheel_tag):

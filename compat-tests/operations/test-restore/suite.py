@@ -38,6 +38,8 @@ def a_new_member_reads_all_new_records_after_a_late_commit() -> None:
         broker.call("restore", name="early")
         consumer = broker.consumer("g")
         consumer.commit(offsets=[TopicPartition("t", 0, 15, leader_epoch=0)], asynchronous=False)
+        [committed] = consumer.committed([TopicPartition("t", 0)], PATIENCE_SECONDS)
+        expect(committed.offset, 5, "the committed offset")
         values = new_values(20)
         write(broker, {"t": values})
         consumer.subscribe(["t"])

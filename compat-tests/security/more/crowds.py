@@ -1,8 +1,8 @@
 """Clients that take more than their share: before they have logged in, and under a quota."""
 
 import re
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import keys
@@ -98,17 +98,18 @@ def _():
             while time.monotonic() < began + seconds:
                 written.append(size * (greedy.produce("shared", size).code == 0))
 
-        threads = [threading.Thread(target=flood) for _ in range(connections)]
-        for thread in threads:
-            thread.start()
+        pool = ThreadPoolExecutor(connections)
+        floods = [pool.submit(flood) for _ in range(connections)]
         modest, longest = node.user("modest"), 0.0
-        while any(thread.is_alive() for thread in threads):
+        while not all(future.done() for future in floods):
             sent = time.monotonic()
             expect(
                 vars(modest.produce("shared", 1000)), {"code": 0, "throttle_time_ms": 0}, "the modest client's answer"
             )
             longest = max(longest, time.monotonic() - sent)
             time.sleep(0.02)
+        for future in floods:
+            future.result()
         elapsed = time.monotonic() - began
         note(f"the greedy client wrote {sum(written) / elapsed:.0f} B/s at a quota of {rate}")
         note(f"the modest client waited {longest * 1000:.0f} ms at most")

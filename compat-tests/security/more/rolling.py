@@ -2,6 +2,7 @@
 
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 
 import confluent_kafka
@@ -81,7 +82,7 @@ def writing(settings: dict[str, str], acknowledged: list[bytes]):
             producer.produce(TOPIC, str(time.monotonic_ns()), on_delivery=report)
             producer.poll(0)
 
-    (thread := threading.Thread(target=write)).start()
+    writer = ThreadPoolExecutor(1).submit(write)
     try:
         yield
         eventually(
@@ -89,7 +90,7 @@ def writing(settings: dict[str, str], acknowledged: list[bytes]):
         )
     finally:
         done.set()
-        thread.join()
+        writer.result()
     expect((producer.flush(PATIENCE_SECONDS), errors[:1]), (0, []), "unsent records and errors")
 
 

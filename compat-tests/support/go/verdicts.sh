@@ -24,6 +24,8 @@ awk '
         if (inside) continue
       }
       print verdict[name], name, (verdict[name] == "PASS" ? "" : "-- " (ended[name] ? why[name] : "did not end; " broken))
+      if (verdict[name] == "FAIL") failed = 1
     }
+    if (broken != "" && !failed) print "FAIL run.sh --", broken
   }
 ' "$1"
