@@ -369,6 +369,7 @@ pub(super) fn encode_response<R: WireResponse>(
 }
 
 /// Puts a frame around a body. It is not generic, so that all APIs share one copy.
+#[inline]
 pub(super) fn encode_frame(
     header: &RequestHeader,
     has_error: bool,

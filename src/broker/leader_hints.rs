@@ -26,6 +26,7 @@ pub struct LeaderEndpoint {
 }
 
 impl<'a> LeaderHints<'a> {
+    #[inline]
     pub fn new(broker: &'a Broker, listener: &'a ListenerInfo) -> Self {
         Self { broker, listener, leader_ids: BTreeSet::new() }
     }
@@ -44,6 +45,7 @@ impl<'a> LeaderHints<'a> {
         Some((leader, epoch.0))
     }
 
+    #[inline]
     pub fn endpoints(&self) -> Vec<LeaderEndpoint> {
         if self.leader_ids.is_empty() {
             return Vec::new();

@@ -20,11 +20,13 @@ pub struct Principal {
 }
 
 impl Principal {
+    #[inline]
     pub fn user(name: impl Into<Arc<str>>) -> Self {
         Self { principal_type: USER_TYPE.into(), name: name.into() }
     }
 
     /// The principal of an unauthenticated client.
+    #[inline]
     pub fn anonymous() -> Self {
         Self::user(ANONYMOUS_NAME)
     }
@@ -73,12 +75,14 @@ enum Origin {
 }
 
 impl Session {
+    #[inline]
     fn new(principal: Principal, origin: Origin, is_token_authenticated: bool) -> Self {
         let connection = Mutex::default();
         Self(Arc::new(SessionState { principal, origin, is_token_authenticated, connection }))
     }
 
     /// Creates the session of a connection with neither a SASL login nor a client certificate.
+    #[inline]
     pub fn anonymous() -> Self {
         Self::new(Principal::anonymous(), Origin::Connection, false)
     }

@@ -253,6 +253,7 @@ enum PartitionOutcome<'a> {
 }
 
 /// Merges enrollment errors and append results back into request order.
+#[inline]
 fn merge_outcomes(
     enrollments: &Enrollments,
     outcomes: Vec<PartitionAppendResult>,

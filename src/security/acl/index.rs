@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use imbl::{HashMap, OrdMap, OrdSet};
+use imbl::shared_ptr::DefaultSharedPtr;
+use imbl::{GenericHashMap, OrdMap, OrdSet};
 
 use super::binding::{AclBinding, PatternType, Permission, ResourceType, WILDCARD};
 use super::host::HostRange;
@@ -27,7 +28,8 @@ pub(super) enum AclMatch<'a> {
 
 #[derive(Clone, Default)]
 pub(super) struct AclIndex {
-    by_principal: HashMap<Principal, PrincipalAcls>,
+    /// The default hasher would take a fifth of a decision.
+    by_principal: GenericHashMap<Principal, PrincipalAcls, ahash::RandomState, DefaultSharedPtr>,
     of_everybody: PrincipalAcls,
     /// The number of ACLs of each pattern, whomever they name.
     counts: OrdMap<ResourceType, Trie<ByPattern<u32>>>,
