@@ -44,7 +44,7 @@ jobs:
           path: parts
       - name: Take each suite's latest result
         run: |
-          find parts -name results.json -print0 |
+          find parts -type f -print0 |
             xargs -0 jq --slurp 'map(to_entries[]) | group_by(.key) | map(max_by(.value.time)) | from_entries' > results.json
       - uses: actions/upload-artifact@v4
         with:
