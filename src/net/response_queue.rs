@@ -355,8 +355,14 @@ mod tests {
     }
 
     /// Uses `/proc`, whose file system cannot report what is cached.
-    #[tokio::test]
-    async fn cold_records_are_prefetched_off_the_runtime_thread() {
+    #[test]
+    fn cold_records_are_prefetched_off_the_runtime_thread() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().max_blocking_threads(1).build().unwrap();
+        let _entered = runtime.enter();
+        // With the pool's only thread held up, no prefetch can end before it is first polled.
+        let (gate, waiter) = std::sync::mpsc::channel::<()>();
+        runtime.spawn_blocking(move || waiter.recv());
         let stored = Files::Real.read(Path::new("/proc/version")).unwrap();
         let file = open(&Files::Real, "/proc/version");
         let mut queue = ResponseQueue::default();
@@ -371,7 +377,8 @@ mod tests {
             once.as_mut().poll(&mut context).is_pending(),
             "the runtime's thread does not wait"
         );
-        let (received, result) = send(queue, 1000).await;
+        drop(gate);
+        let (received, result) = runtime.block_on(send(queue, 1000));
         assert!(result.is_ok());
         assert_eq!(received, [&stored[..], b"|"].concat().repeat(3 * PREFETCH_SLICES));
     }
