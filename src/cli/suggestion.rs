@@ -39,7 +39,8 @@ fn repeat(words: &[OsString]) -> Vec<String> {
     let texts: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
     let may_be_secret = |text: &str| {
         let text = text.trim_start_matches('-');
-        hide_argument(text, words) != text
+        // `rpk` takes its password as `-X pass=…`.
+        text.contains("pass=") || hide_argument(text, words) != text
     };
     match texts.iter().any(|text| may_be_secret(text)) {
         true => vec![ELLIPSIS.to_owned()],
