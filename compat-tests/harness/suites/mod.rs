@@ -115,7 +115,7 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
         "restart" => (Recording, restart::run),
         "retention" => (LiveKafka, run_retention),
         "simulation" => (OwnAssertions, |context, _, _| simulation::run(context)),
-        "simulation-growth" => (OwnAssertions, |context, _, _| simulation::run_growth(context)),
+        "simulation-more" => (OwnAssertions, |context, _, _| simulation::run_more(context)),
         "tables" => (OwnAssertions, |context, _, _| tables::run(context)),
         "tools" => (LiveKafka, |context, dir, kind| tools::run(context, dir, kind, &[])),
         "tools-security" => (LiveKafka, tools::run_with_security),

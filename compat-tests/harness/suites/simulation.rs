@@ -1,17 +1,26 @@
-//! The suites `simulation` and `simulation-growth`, which run tests that `cargo test` ignores: the
+//! The suites `simulation` and `simulation-more`, which run what is too slow for `cargo test`: the
 //! deterministic simulations with further seeds, and a cluster of 100 brokers.
 
 use crate::context::{RunContext, SEEDS_PER_ROUND};
 use crate::verdict::TestResult;
 use std::process::Command;
 
+/// The names of the tests that take their seeds from `OTTLA_SIM_SEEDS` begin with this.
+const SEARCHES: &str = "simulation_of_many";
+
 /// Runs each simulation with the seeds of one round.
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    run_ignored_tests(context, "simulation_of_many")
+    let seeds = context.seed..context.seed + SEEDS_PER_ROUND;
+    let mut command = cargo_test(context);
+    command.args(["--", SEARCHES]).env("OTTLA_SIM_SEEDS", format!("{seeds:?}"));
+    run_tests(command).map_err(|reason| format!("with OTTLA_SIM_SEEDS={seeds:?}, {reason}"))
 }
 
-pub fn run_growth(context: &RunContext) -> Result<Vec<TestResult>, String> {
-    run_ignored_tests(context, "a_hundred_brokers")
+/// Runs the simulations whose seeds are fixed.
+pub fn run_more(context: &RunContext) -> Result<Vec<TestResult>, String> {
+    let mut command = cargo_test(context);
+    command.args(["--", "sim::", "--skip", SEARCHES]).env("OTTLA_ALL_CASES", "1");
+    run_tests(command)
 }
 
 pub fn compile(context: &RunContext) -> Result<(), String> {
@@ -30,19 +39,15 @@ fn cargo_test(context: &RunContext) -> Command {
     command
 }
 
-fn run_ignored_tests(context: &RunContext, filter: &str) -> Result<Vec<TestResult>, String> {
-    let seeds = context.seed..context.seed + SEEDS_PER_ROUND;
+fn run_tests(mut command: Command) -> Result<Vec<TestResult>, String> {
     // With one thread, what a test prints would come between its name and its verdict.
-    let output = cargo_test(context)
-        .args(["--", filter, "--ignored", "--test-threads=2", "--show-output"])
-        .env("OTTLA_SIM_SEEDS", format!("{seeds:?}"))
-        .output()
-        .map_err(|e| format!("cargo: {e}"))?;
+    command.args(["--include-ignored", "--test-threads=2", "--show-output"]);
+    let output = command.output().map_err(|e| format!("cargo: {e}"))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     print!("{printed}");
     if !output.status.success() {
         let error = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("failed with OTTLA_SIM_SEEDS={seeds:?}, as printed above: {error}"));
+        return Err(format!("the tests failed as printed above: {error}"));
     }
     let names =
         printed.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... ok"));
