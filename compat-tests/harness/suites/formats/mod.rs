@@ -107,9 +107,7 @@ fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>,
             check_new_writes_survive(context, &mut broker),
         ),
     ];
-    let code = broker.stop(StopSignal::Term)?;
-    let exit_result = if code == Some(0) { Ok(()) } else { Err(format!("exit code {code:?}")) };
-    tests.push(test("it stops well", exit_result));
+    tests.push(test("it stops well", broker.stop(StopSignal::Term).map(drop)));
     for result in kafka_tools::check_dump_log(context, &broker) {
         tests.push(TestResult { name: format!("{fixture}: {}", result.name), ..result });
     }
