@@ -51,5 +51,5 @@ fn run_tests(mut command: Command) -> Result<Vec<TestResult>, String> {
     }
     let names =
         printed.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... ok"));
-    Ok(names.map(TestResult::pass).collect())
+    Ok(names.map(|name| TestResult::pass(name.trim_end_matches(" - should panic"))).collect())
 }
