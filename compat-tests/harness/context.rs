@@ -52,7 +52,7 @@ impl RunContext {
         let cache_dir = path_from_env("OTTLA_CACHE")
             .or_else(|| Some(path_from_env("HOME")?.join(".cache/ottla-compat")));
         let cache_dir = cache_dir.ok_or("neither OTTLA_CACHE nor HOME is set")?;
-        let work_dir = std::env::temp_dir().join(format!("ottla-compat-{}", std::process::id()));
+        let work_dir = unused_work_dir()?;
         let pins = read_pins(&root_dir.join("versions"))?;
         let binary = path_from_env("OTTLA_BINARY");
         let binary = binary.unwrap_or_else(|| root_dir.with_file_name("target/release/ottla"));
@@ -96,6 +96,21 @@ impl RunContext {
         std::fs::create_dir_all(&dir).map_err(|e| format!("{dir:?}: {e}"))?;
         Ok(dir)
     }
+}
+
+/// A failed run leaves its directory, and in a container the next one gets the same process id.
+fn unused_work_dir() -> Result<PathBuf, String> {
+    let parent = std::env::temp_dir();
+    if parent.to_string_lossy().contains(char::is_whitespace) {
+        return Err(format!("TMPDIR is {parent:?}, but the suites need a path without spaces"));
+    }
+    let mut dir = parent.join(format!("ottla-compat-{}", std::process::id()));
+    let mut number = 1;
+    while dir.exists() {
+        number += 1;
+        dir.set_extension(number.to_string());
+    }
+    Ok(dir)
 }
 
 fn read_pins(path: &Path) -> Result<BTreeMap<String, String>, String> {

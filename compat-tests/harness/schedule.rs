@@ -67,7 +67,10 @@ impl FromStr for Shard {
 }
 
 impl Shard {
-    pub fn of<'a>(self, suites: &[&'a Suite]) -> Vec<&'a Suite> {
+    pub fn of<'a>(self, suites: &[&'a Suite]) -> Result<Vec<&'a Suite>, String> {
+        if suites.len() < self.count.into() {
+            return Err(format!("there are fewer suites than shards: {}", suites.len()));
+        }
         let mut shards = vec![Vec::new(); self.count.into()];
         for start in [Start::Alone, Start::Beside, Start::Queued] {
             for suite in lane(suites, start) {
@@ -76,6 +79,6 @@ impl Shard {
                 shortest.expect("there is a shard").push(suite);
             }
         }
-        shards.swap_remove(usize::from(self.number) - 1)
+        Ok(shards.swap_remove(usize::from(self.number) - 1))
     }
 }

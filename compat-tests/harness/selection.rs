@@ -67,10 +67,14 @@ fn wanted<'a>(all: &'a [Suite], options: &Options) -> Result<Vec<&'a Suite>, Str
         tier => suite.description.tier <= tier,
     };
     let suites = Vec::from_iter(all.iter().filter(is_wanted));
-    Ok(match options.shard {
+    let seedless = suites.iter().find(|suite| suite.description.tier != Tier::Long);
+    if let (Tier::Long, Some(suite)) = (options.tier(), seedless) {
+        return Err(format!("`{}` takes no seeds; run it without --long", suite.name()));
+    }
+    match options.shard {
         Some(shard) => shard.of(&suites),
-        None => suites,
-    })
+        None => Ok(suites),
+    }
 }
 
 fn obstacle(suite: &Suite, kind: BrokerKind, user: User) -> Option<&'static str> {

@@ -4,6 +4,7 @@
 use super::SuiteDir;
 use crate::context::{RunContext, Tier};
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -105,7 +106,12 @@ pub struct Description {
 
 /// Reads every `suite.toml`, in the order of their paths.
 pub fn load_all(context: &RunContext) -> Result<Vec<Description>, String> {
-    load_below(&context.root_dir, &context.root_dir)
+    let suites = load_below(&context.root_dir, &context.root_dir)?;
+    let mut names = BTreeSet::new();
+    match suites.iter().find(|suite| !names.insert(&suite.dir.name)) {
+        Some(suite) => Err(format!("two suites are named `{}`", suite.dir.name)),
+        None => Ok(suites),
+    }
 }
 
 fn load_below(root_dir: &Path, folder: &Path) -> Result<Vec<Description>, String> {
@@ -165,7 +171,6 @@ fn describe(root_dir: &Path, folder: &Path, file: SuiteFile) -> Vec<Description>
 mod tests {
     use super::*;
     use crate::suite_dir::oracle::Oracle;
-    use std::collections::BTreeSet;
     use std::process::Command;
 
     fn load() -> (RunContext, Vec<Description>) {
@@ -190,17 +195,15 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_needs_are_known() {
+    fn needs_are_known() {
         let (context, suites) = load();
         let packages = std::fs::read_to_string(context.root_dir.join("support/packages")).unwrap();
-        let mut names = BTreeSet::new();
         for suite in suites {
             let name = suite.dir.name;
             for need in suite.needs {
                 let is_known = packages.contains(&format!("\n{need} "));
                 assert!(is_known, "{name}: support/packages has no `{need}`");
             }
-            assert!(names.insert(name.clone()), "two suites are named `{name}`");
         }
     }
 

@@ -27,14 +27,23 @@ pub fn load(suite_dir: &SuiteDir) -> Result<BTreeMap<String, Verdict>, String> {
     Ok(entries.collect())
 }
 
-/// A test that has failed is listed as one that must pass.
+/// A test that has failed is listed as one that must pass. It may have kept others from running,
+/// so then no name is removed.
 pub fn write(suite_dir: &SuiteDir, tests: &[TestResult]) -> Result<(), String> {
     if let Some(broken) = tests.iter().find(|test| test.is_script_failure()) {
         return Err(format!("{}: {}", broken.name, broken.detail));
     }
-    let lines = tests.iter().map(|test| match test.verdict {
-        Verdict::Skip => format!("{SKIP_MARK}{}\n", test.name),
-        Verdict::Pass | Verdict::Fail => format!("{}\n", test.name),
+    if tests.is_empty() {
+        return Err("no test ran".into());
+    }
+    let mut entries = BTreeMap::new();
+    if tests.iter().any(|test| test.verdict == Verdict::Fail) {
+        entries = load(suite_dir).unwrap_or_default();
+    }
+    entries.extend(tests.iter().map(|test| (test.name.clone(), test.verdict)));
+    let lines = entries.iter().map(|(name, verdict)| match verdict {
+        Verdict::Skip => format!("{SKIP_MARK}{name}\n"),
+        Verdict::Pass | Verdict::Fail => format!("{name}\n"),
     });
     let mut lines = Vec::from_iter(lines);
     lines.sort();
@@ -54,6 +63,8 @@ mod tests {
 
         write(&suite_dir, &[TestResult::fail("a", "why"), TestResult::skip("b", "why")]).unwrap();
         write(&suite_dir, &[TestResult::fail("run.sh", "timed out")]).unwrap_err();
+        write(&suite_dir, &[]).unwrap_err();
+        write(&suite_dir, &[TestResult::fail("a", "and so `b` did not run")]).unwrap();
         let expected = [("a".to_owned(), Verdict::Pass), ("b".to_owned(), Verdict::Skip)];
         assert_eq!(load(&suite_dir), Ok(expected.into()));
     }
