@@ -11,6 +11,7 @@ mod cli;
 mod context;
 #[cfg(test)]
 mod docs;
+mod process_group;
 mod proxy;
 mod report;
 mod results;
@@ -64,7 +65,11 @@ fn check_results(context: &RunContext) -> Result<(), String> {
     let version = env!("CARGO_PKG_VERSION");
     let results = Results::load(&context.root_dir)?;
     let mut obstacles = String::new();
-    for suite in suites::all(context)? {
+    let suites = suites::all(context)?;
+    for name in results.0.keys().filter(|name| suites.iter().all(|suite| suite.name() != *name)) {
+        obstacles += &format!("\n  {name} has vanished; if that is meant, delete its result");
+    }
+    for suite in suites {
         if let Some(obstacle) = results.obstacle_to_release(suite.name(), version) {
             obstacles += &format!("\n  {} {obstacle}", suite.name());
         }
@@ -79,6 +84,7 @@ fn check_results(context: &RunContext) -> Result<(), String> {
 fn run_suites(options: &Options) -> Result<u8, String> {
     let started = Instant::now();
     let mut context = RunContext::from_env()?;
+    broker::ports::port_range()?;
     context.seed = options.first_seed.unwrap_or(context.seed);
     let is_whole_run = options.only.is_empty() || options.records() || options.update_tests;
     if is_whole_run && suites::differential::chosen_word().is_some() {

@@ -1,6 +1,6 @@
 //! `results.json`: each suite's latest result, and the build of Ottla that gave it.
 
-use crate::context::RunContext;
+use crate::context::{RunContext, SEEDS_PER_ROUND};
 use crate::report::ReportRow;
 use crate::verdict::Reasons;
 use jiff::{Timestamp, Unit};
@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 const FILE_NAME: &str = "results.json";
+const DIRTY_SUFFIX: &str = "-dirty";
 
 /// What `ottla --version` prints.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -25,9 +26,18 @@ impl Build {
     pub fn under_test(context: &RunContext) -> Result<Build, String> {
         let mut build = Build::of(&context.binary)?;
         if build.is_of_a_commit() && !build.is_current(context) {
-            build.commit += "-dirty";
+            build.commit += DIRTY_SUFFIX;
         }
         Ok(build)
+    }
+
+    /// Returns this build, as dirty if the binary or the tests have changed since.
+    pub fn recheck(&self, context: &RunContext) -> Build {
+        let mut build = self.clone();
+        if build.is_of_a_commit() && Build::under_test(context).as_ref() != Ok(self) {
+            build.commit += DIRTY_SUFFIX;
+        }
+        build
     }
 
     fn of(binary: &Path) -> Result<Build, String> {
@@ -43,17 +53,21 @@ impl Build {
         Some(Build { version: version.into(), commit: commit.into() })
     }
 
-    fn is_of_a_commit(&self) -> bool {
+    pub fn is_of_a_commit(&self) -> bool {
         self.commit.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 
     /// Whether the checkout still has the files of this build's commit, apart from the results.
     pub fn is_current(&self, context: &RunContext) -> bool {
-        let mut diff = Command::new("git");
-        diff.current_dir(context.repository_dir());
-        diff.args(["diff", "--quiet", &self.commit, "--", ":!docs/compatibility.md"]);
-        diff.arg(format!(":!compat-tests/{FILE_NAME}"));
-        self.is_of_a_commit() && diff.output().is_ok_and(|output| output.status.success())
+        let lists_nothing = |arguments: &[&str]| {
+            let mut git = Command::new("git");
+            git.current_dir(context.repository_dir()).args(arguments);
+            git.args([":!docs/compatibility.md", ":!compat-tests/results.*"]);
+            git.output().is_ok_and(|output| output.status.success() && output.stdout.is_empty())
+        };
+        self.is_of_a_commit()
+            && lists_nothing(&["diff", "--shortstat", &self.commit, "--"])
+            && lists_nothing(&["ls-files", "--others", "--exclude-standard", "compat-tests"])
     }
 }
 
@@ -75,13 +89,16 @@ pub struct SuiteResult {
 }
 
 impl SuiteResult {
-    /// Other seeds say nothing about one that has failed on the same build.
+    /// The first seed of the round that has failed, which is the last round.
+    fn failed_seed(&self) -> Option<u64> {
+        let seeds = self.seeds.as_ref().filter(|_| self.failed > 0)?;
+        Some(seeds.end - SEEDS_PER_ROUND)
+    }
+
+    /// Other seeds say nothing about a round that has failed.
     fn would_hide(&self, earlier: &SuiteResult) -> bool {
-        let (Some(seeds), Some(earlier_seeds)) = (&self.seeds, &earlier.seeds) else {
-            return false;
-        };
-        let repeats_last_round = seeds.contains(&(earlier_seeds.end - 1));
-        earlier.failed > 0 && earlier.build == self.build && !repeats_last_round
+        let mut rounds = self.seeds.clone().unwrap_or_default().step_by(SEEDS_PER_ROUND as usize);
+        earlier.failed_seed().is_some_and(|failed| rounds.all(|seed| seed != failed))
     }
 }
 
@@ -132,7 +149,9 @@ impl Results {
     pub fn obstacle_to_release(&self, suite: &str, version: &str) -> Option<String> {
         let Some(result) = self.0.get(suite) else { return Some("has no result".into()) };
         let build = &result.build;
-        if result.failed > 0 {
+        if let Some(seed) = result.failed_seed() {
+            Some(format!("failed on {}, and must pass with --first-seed {seed}", build.commit))
+        } else if result.failed > 0 {
             Some(format!("failed on {}", build.commit))
         } else if !build.is_of_a_commit() {
             Some(format!("ran on `{}`, which is no commit", build.commit))
@@ -179,14 +198,32 @@ mod tests {
     fn a_failed_round_stays_recorded_until_its_seeds_pass() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE_NAME), "{}").unwrap();
-        let has_passed_after = |seeds, result| {
+        let has_passed_after = |commit: &str, seeds, result| {
             let tally = Tally::of(&[TestResult::new("t", result)]);
-            let row = ReportRow { tally, seeds: Some(seeds), ..ReportRow::default() };
-            Results::record(dir.path(), &Build::default(), &row).unwrap();
+            let row = ReportRow { tally, seeds, ..ReportRow::default() };
+            let build = Build { commit: commit.into(), ..Build::default() };
+            Results::record(dir.path(), &build, &row).unwrap();
             Results::load(dir.path()).unwrap().pass_of(&row.suite).is_some()
         };
-        assert!(!has_passed_after(0..200, Err("why".into())));
-        assert!(!has_passed_after(200..300, Ok(())));
-        assert!(has_passed_after(100..200, Ok(())));
+        assert!(!has_passed_after("a", Some(0..200), Err("why".into())));
+        assert!(!has_passed_after("a", Some(150..250), Ok(())));
+        assert!(!has_passed_after("b", None, Err("the build failed".into())));
+        assert!(!has_passed_after("c", Some(200..300), Ok(())));
+        assert!(has_passed_after("c", Some(100..200), Ok(())));
+    }
+
+    #[test]
+    fn a_checkout_with_an_untracked_test_is_not_that_of_its_commit() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut context = RunContext::from_env().unwrap();
+        context.root_dir = dir.path().join("compat-tests");
+        // The id of the empty tree serves as the commit, which would need an author.
+        let script = "mkdir compat-tests && git init --quiet && git write-tree";
+        let output = Command::new("sh").args(["-c", script]).current_dir(&dir).output().unwrap();
+        let commit = String::from_utf8(output.stdout).unwrap().trim().to_owned();
+        let build = Build { commit, ..Build::default() };
+        assert!(build.is_current(&context));
+        std::fs::write(context.root_dir.join("expect.toml"), "").unwrap();
+        assert!(!build.is_current(&context));
     }
 }

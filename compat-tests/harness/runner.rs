@@ -1,6 +1,7 @@
 //! Runs the selected suites in the order of the schedule, judges each, and records its result.
 
-use crate::broker::{BrokerKind, ottla};
+use crate::broker::settings::Settings;
+use crate::broker::{Broker, BrokerKind, ottla};
 use crate::cli::Options;
 use crate::context::{RunContext, SEEDS_PER_ROUND, Tier};
 use crate::report::ReportRow;
@@ -22,8 +23,6 @@ const SELF_CHECK_WORKERS: usize = 5;
 struct Runner<'a> {
     context: &'a RunContext,
     options: &'a Options,
-    /// The APIs and features that Ottla serves.
-    capabilities: Vec<String>,
     /// The binary's build, if the results are recorded.
     build: Option<Build>,
     /// How long each suite of the long tier starts new rounds.
@@ -36,16 +35,26 @@ pub fn run(
     options: &Options,
     suites: &[&Suite],
 ) -> Result<Vec<ReportRow>, String> {
-    let (workers, capabilities) = match options.broker_kind() {
-        _ if options.self_check => (SELF_CHECK_WORKERS, Vec::new()),
-        BrokerKind::Ottla => (QUEUE_WORKERS, self_check::fetch_capabilities(context)?),
+    let workers = match options.broker_kind() {
+        _ if options.self_check => SELF_CHECK_WORKERS,
+        BrokerKind::Ottla => QUEUE_WORKERS,
         // Record one suite at a time, so that results do not depend on concurrent load.
-        BrokerKind::Kafka => (1, Vec::new()),
+        BrokerKind::Kafka => 1,
     };
+    if options.broker_kind() == BrokerKind::Ottla {
+        // A binary that does not start is one error, and not a failure of every suite.
+        Broker::start(BrokerKind::Ottla, context, "first", &Settings::base())?;
+    }
     let build = options.records().then(|| Build::under_test(context)).transpose()?;
+    if let Some(build) = build.as_ref().filter(|build| !build.is_of_a_commit()) {
+        println!(
+            "warning: results of `{}` count neither for --resume nor for a release",
+            build.commit
+        );
+    }
     let long_count = suites.iter().filter(|suite| suite.description.tier == Tier::Long).count();
     let long_time = Duration::from_secs(u64::from(options.minutes) * 60) / long_count.max(1) as u32;
-    let runner = Runner { context, options, capabilities, build, long_time };
+    let runner = Runner { context, options, build, long_time };
     Ok(runner.run_all(suites, workers))
 }
 
@@ -76,6 +85,7 @@ impl Runner<'_> {
         let mut context = self.context.clone();
         context.tier = suite.description.tier;
         context.work_dir.push(suite.name());
+        let build = self.build.as_ref().map(|build| build.recheck(self.context));
         let mut row = ReportRow { suite: suite.name().into(), ..ReportRow::default() };
         let tally = match self.options.broker_kind() {
             kind if self.options.self_check => {
@@ -90,8 +100,8 @@ impl Runner<'_> {
         row.tally =
             tally.unwrap_or_else(|reason| Tally { problems: vec![reason], ..Tally::default() });
         row.elapsed = start.elapsed();
-        if let Some(build) = &self.build
-            && let Err(reason) = Results::record(&self.context.root_dir, build, &row)
+        if let Some(build) = build.map(|build| build.recheck(self.context))
+            && let Err(reason) = Results::record(&self.context.root_dir, &build, &row)
         {
             row.tally.problems.push(reason);
         }
@@ -135,10 +145,9 @@ impl Runner<'_> {
         if updates_list {
             test_list::write(suite.dir(), &tests)?;
         }
-        let serves = |name: &str| self.capabilities.iter().any(|served| served == name);
         let expected = suite.expected_tests(context)?;
-        let mut tally = compare::compare_results(&expected, &tests, &allowed, serves);
-        tally.problems.extend(ottla::find_panics(&context.work_dir)?);
+        let mut tally = compare::compare_results(&expected, &tests, &allowed);
+        tally.problems.extend(ottla::find_crashes(&context.scratch_dir("")?)?);
         Ok(tally)
     }
 }

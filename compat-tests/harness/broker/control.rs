@@ -55,10 +55,9 @@ impl ControlServer {
         Ok(ControlServer { socket, stop_requested, thread: Some(thread) })
     }
 
-    /// The value of `$BROKER_CTL`.
-    pub fn command(&self) -> Result<String, String> {
-        let executable = std::env::current_exe().map_err(|e| e.to_string())?;
-        Ok(format!("{} ctl {}", executable.display(), self.socket.display()))
+    /// The value of `$BROKER_CTL`. It stays valid when a build replaces this program's file.
+    pub fn command(&self) -> String {
+        format!("/proc/{}/exe ctl {}", std::process::id(), self.socket.display())
     }
 }
 

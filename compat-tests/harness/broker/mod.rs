@@ -12,12 +12,13 @@ pub mod ports;
 pub mod settings;
 
 use crate::context::RunContext;
+use crate::process_group::ProcessGroup;
 use rustix::process::Signal;
 use settings::Settings;
 use std::fs::File;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +55,10 @@ pub struct Broker {
     /// A prefix for the broker's command line, such as `strace -f`.
     wrapper: Vec<String>,
     paths: ProgramPaths,
+    group: ProcessGroup,
     child: Child,
+    /// Whether a caller has been told how the process ended.
+    is_exit_reported: bool,
 }
 
 /// The locations of both brokers' programs, stored for restarts.
@@ -90,8 +94,9 @@ impl Broker {
             BrokerKind::Ottla => ottla::prepare(&work_dir, &settings)?,
         }
         let port = settings.port()?;
-        let child = launch(kind, &paths, &work_dir, &wrapper)?;
-        Ok(Broker { kind, port, work_dir, wrapper, paths, child })
+        let group = ProcessGroup::new()?;
+        let child = launch(kind, &paths, &work_dir, &wrapper, &group)?;
+        Ok(Broker { kind, port, work_dir, wrapper, paths, group, child, is_exit_reported: false })
     }
 
     pub fn bootstrap(&self) -> String {
@@ -155,38 +160,38 @@ impl Broker {
         if self.is_running() {
             self.signal(if signal == StopSignal::Term { "-TERM" } else { "-KILL" })?;
         }
-        let deadline = Instant::now() + START_STOP_TIMEOUT;
-        while Instant::now() < deadline {
-            if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
-                let was_killed =
-                    signal == StopSignal::Kill && status.signal() == Some(Signal::KILL.as_raw());
-                if self.kind == BrokerKind::Ottla && !status.success() && !was_killed {
-                    return Err(format!("Ottla ended with {status}: {}", last_lines(&self.log())));
-                }
-                return Ok(status.code());
-            }
-            std::thread::sleep(Duration::from_millis(5));
+        let status = self.wait(START_STOP_TIMEOUT)?;
+        let was_killed =
+            signal == StopSignal::Kill && status.signal() == Some(Signal::KILL.as_raw());
+        if self.kind == BrokerKind::Ottla && !status.success() && !was_killed {
+            return Err(format!("Ottla ended with {status}: {}", last_lines(&self.log())));
         }
-        Err(format!("{} did not stop within {START_STOP_TIMEOUT:?}", self.kind))
+        Ok(status.code())
     }
 
     /// Waits for the broker to exit on its own. Returns its exit code or `signal N`.
     pub fn wait_for_exit(&mut self, timeout: Duration) -> Result<String, String> {
+        let status = self.wait(timeout)?;
+        let code = status.code().map(|code| code.to_string());
+        Ok(code.unwrap_or(format!("signal {}", status.signal().unwrap_or(0))))
+    }
+
+    fn wait(&mut self, timeout: Duration) -> Result<ExitStatus, String> {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
-                let signal = status.signal();
-                let code = status.code().map(|code| code.to_string());
-                return Ok(code.unwrap_or(format!("signal {}", signal.unwrap_or(0))));
+                self.is_exit_reported = true;
+                return Ok(status);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Err(format!("{} is still running", self.kind))
+        Err(format!("{} is still running after {timeout:?}", self.kind))
     }
 
     /// Starts the stopped broker again on the same port and data.
     pub fn start_again(&mut self) -> Result<(), String> {
-        self.child = launch(self.kind, &self.paths, &self.work_dir, &self.wrapper)?;
+        self.child = launch(self.kind, &self.paths, &self.work_dir, &self.wrapper, &self.group)?;
+        self.is_exit_reported = false;
         Ok(())
     }
 
@@ -218,7 +223,13 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        let _ = self.stop(StopSignal::Kill);
+        if self.is_exit_reported {
+            return;
+        }
+        match self.child.try_wait() {
+            Ok(Some(status)) => ottla::note_crash(&self.work_dir, status),
+            _ => drop(self.stop(StopSignal::Kill)),
+        }
     }
 }
 
@@ -227,6 +238,7 @@ fn launch(
     paths: &ProgramPaths,
     work_dir: &Path,
     wrapper: &[String],
+    group: &ProcessGroup,
 ) -> Result<Child, String> {
     let mut args: Vec<String> = wrapper.to_vec();
     args.extend(match kind {
@@ -240,7 +252,7 @@ fn launch(
     let err = open().map_err(|e| format!("{log:?}: {e}"))?;
     let mut command = Command::new(&args[0]);
     command.args(&args[1..]).stdin(Stdio::null()).stdout(out).stderr(err);
-    let mut child = command.spawn().map_err(|e| format!("{}: {e}", args[0]))?;
+    let mut child = group.spawn(&mut command).map_err(|e| format!("{}: {e}", args[0]))?;
     let deadline = Instant::now() + START_STOP_TIMEOUT;
     while Instant::now() < deadline {
         // Check for exit before reading the log, so that the log includes the last message.
@@ -266,4 +278,27 @@ fn launch(
 fn last_lines(log: &str) -> String {
     let lines: Vec<&str> = log.lines().collect();
     lines[lines.len().saturating_sub(6)..].join(" | ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_that_no_test_has_noticed_is_found() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut context = RunContext::from_env().unwrap();
+        context.work_dir = dir.path().into();
+        let script = r#"echo 'ottla ready {"bootstrap":""}'; exit 7"#;
+        let start = || {
+            let wrapper = ["sh", "-c", script].map(String::from).to_vec();
+            Broker::start_wrapped(BrokerKind::Ottla, &context, "", &Settings::base(), wrapper)
+        };
+
+        assert_eq!(start().unwrap().wait_for_exit(START_STOP_TIMEOUT).unwrap(), "7");
+        assert_eq!(ottla::find_crashes(dir.path()).unwrap(), [""; 0]);
+
+        start().unwrap().child.wait().unwrap();
+        assert!(ottla::find_crashes(dir.path()).unwrap().concat().contains("exit status: 7"));
+    }
 }

@@ -4,6 +4,9 @@
 use super::settings::Settings;
 use serde_json::Value;
 use std::path::Path;
+use std::process::{Command, ExitStatus};
+
+const CRASH_NOTE: &str = "the broker has ended unnoticed";
 
 /// Writes `server.properties`.
 pub fn prepare(work_dir: &Path, settings: &Settings) -> Result<(), String> {
@@ -35,12 +38,25 @@ pub fn is_ready(log: &str) -> bool {
     ready.is_some_and(|ready| ready["bootstrap"].is_string())
 }
 
-/// Returns the first panic in each log below `dir`. A handler's panic only closes the connection,
-/// so a client that tries again hides it from its test.
-pub fn find_panics(dir: &Path) -> Result<Vec<String>, String> {
-    let mut grep = std::process::Command::new("grep");
+/// A signal leaves no line in the log, so this leaves one beside it.
+pub fn note_crash(work_dir: &Path, status: ExitStatus) {
+    let note = format!("{CRASH_NOTE}, with {status}\n");
+    std::fs::write(work_dir.join("crash"), &note).expect(&note);
+}
+
+/// Returns the first panic or note of a crash in each file below `dir`. A handler's panic only
+/// closes the connection, so a client that tries again hides it from its test.
+pub fn find_crashes(dir: &Path) -> Result<Vec<String>, String> {
+    let mut grep = Command::new("grep");
+    // In this locale only a NUL makes a file binary.
+    grep.env("LC_ALL", "C");
     grep.args(["--recursive", "--binary-files=without-match", "--max-count=1"]);
-    let output =
-        grep.arg("panic=.*panicked at").arg(dir).output().map_err(|e| format!("grep: {e}"))?;
-    Ok(String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect())
+    grep.args(["-e", "panic=.*panicked at", "-e", CRASH_NOTE]).arg(dir);
+    let output = grep.output().map_err(|e| format!("grep: {e}"))?;
+    match output.status.code() {
+        Some(0 | 1) => {
+            Ok(String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect())
+        }
+        _ => Err(format!("cannot search the logs: {}", String::from_utf8_lossy(&output.stderr))),
+    }
 }

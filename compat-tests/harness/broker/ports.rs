@@ -15,7 +15,7 @@ pub fn find_free() -> Result<u16, String> {
 
 /// Returns the first of `run` consecutive ports that are currently unused.
 pub fn find_consecutive(run: u16) -> Result<u16, String> {
-    let (first, last) = port_range();
+    let (first, last) = port_range()?;
     let count = u32::from(last - first) + 1;
     // Concurrent runs start at different points of the range.
     let start = std::process::id().wrapping_mul(37) % count;
@@ -30,9 +30,9 @@ pub fn find_consecutive(run: u16) -> Result<u16, String> {
     Err(format!("no free port between {first} and {last}"))
 }
 
-fn port_range() -> (u16, u16) {
-    let configured = std::env::var("OTTLA_COMPAT_PORTS").unwrap_or_default();
-    let parsed =
-        configured.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
-    parsed.filter(|(first, last)| first <= last).unwrap_or(DEFAULT_RANGE)
+pub fn port_range() -> Result<(u16, u16), String> {
+    let Ok(text) = std::env::var("OTTLA_COMPAT_PORTS") else { return Ok(DEFAULT_RANGE) };
+    let parsed = text.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
+    let range = parsed.filter(|(first, last)| first <= last);
+    range.ok_or(format!("OTTLA_COMPAT_PORTS is `{text}`; expected FIRST-LAST, such as 20000-29999"))
 }

@@ -49,7 +49,7 @@ fn check_behind_proxy(context: &RunContext, suite: &Suite, kind: BrokerKind) -> 
     // Without this, a test that restarts the broker would fail whatever the answers are.
     let control = ControlServer::serve(context, broker, settings)?;
     let mut script = Script::new(context, dir, "corrupted", format!("127.0.0.1:{}", entrance.port));
-    script.broker_ctl = control.command()?;
+    script.broker_ctl = control.command();
 
     let mut unanswered = Vec::new();
     let mut is_noticed = false;

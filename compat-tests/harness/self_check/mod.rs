@@ -6,42 +6,19 @@ mod clients;
 mod defects;
 mod stand_in;
 
-use crate::broker::settings::Settings;
-use crate::broker::{Broker, BrokerKind};
+use crate::broker::BrokerKind;
 use crate::context::RunContext;
 use crate::suite_dir::description::Kind;
 use crate::suites::{
     Suite, compaction, differential, formats, metrics, restart, scripts, tables, tools, torture,
 };
 use crate::verdict::TestResult;
-use crate::wire::connection::{Connection, Response};
-use crate::wire::schema::Schemas;
 use defects::BROKEN_BROKERS;
-use serde_json::json;
-use std::time::Duration;
 
 type Outcome = Result<Vec<TestResult>, String>;
 type SelfCheck = fn(&RunContext, &Suite, BrokerKind) -> Outcome;
 
 const PLANTED_TEST: &str = "planted anomalies are named";
-
-/// Returns the names of the APIs and finalized features that Ottla serves, for checking `waits_for`
-/// in `expect.toml`.
-pub fn fetch_capabilities(context: &RunContext) -> Result<Vec<String>, String> {
-    let schemas = Schemas::load(&context.schemas_dir())?;
-    let broker = Broker::start(BrokerKind::Ottla, context, "served", &Settings::base())?;
-    let address = broker.bootstrap();
-    let mut names: Vec<String> =
-        differential::fetch_api_versions(&schemas, &address)?.into_keys().collect();
-    let mut connection = Connection::open(&address, Duration::from_secs(15))?;
-    let request = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
-    if let Response::Body(response) = connection.call(&schemas, "ApiVersions", 3, &request)? {
-        let features = response["finalizedFeatures"].as_array().cloned().unwrap_or_default();
-        let enabled = features.iter().filter(|f| f["maxVersionLevel"].as_i64() > Some(0));
-        names.extend(enabled.filter_map(|f| f["name"].as_str().map(String::from)));
-    }
-    Ok(names)
-}
 
 pub fn run(context: &RunContext, suite: &Suite, kind: BrokerKind) -> Outcome {
     match find(suite, kind) {

@@ -6,13 +6,11 @@ use crate::verdict::{Tally, TestResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Each test of `expected` must be in `tests`, and no other. A test may be skipped if it is
-/// expected to be, and may fail if `allowed` covers it. `serves` reports whether Ottla advertises
-/// an API or feature.
+/// expected to be, and may fail if `allowed` covers it.
 pub fn compare_results(
     expected: &BTreeMap<String, Verdict>,
     tests: &[TestResult],
     allowed: &[AllowedDifference],
-    serves: impl Fn(&str) -> bool,
 ) -> Tally {
     let mut tally = Tally::default();
     let mut names = BTreeSet::new();
@@ -47,9 +45,6 @@ pub fn compare_results(
         if !used_entries.contains(test) {
             tally.problems.push(format!("expect.toml: `{test}` matches no failing test"));
         }
-        if let Some(name) = entry.waits_for.as_deref().filter(|name| serves(name)) {
-            tally.problems.push(format!("expect.toml: `{test}` waits for {name}, which is served"));
-        }
     }
     if tally.passed == 0 && tally.problems.is_empty() {
         tally.problems.push("no test passed".into());
@@ -66,8 +61,7 @@ mod tests {
         AllowedDifference {
             test: test.into(),
             reason: "not served".into(),
-            waits_for: Some("EndTxn".into()),
-            issue: None,
+            issue: Some(5),
             passes_in: None,
         }
     }
@@ -77,42 +71,41 @@ mod tests {
     }
 
     fn problems(expected: Verdict, tests: &[TestResult]) -> Vec<String> {
-        compare_results(&[("t".into(), expected)].into(), tests, &[], |_| false).problems
+        compare_results(&[("t".into(), expected)].into(), tests, &[]).problems
     }
 
     #[test]
     fn only_a_pass_on_ottla_counts_as_passed() {
         #[rustfmt::skip] // columns
         let table = [
-            // expected  Ottla       allowed     served  passed, skipped, excused, problems
-            (Some(Pass), Some(Pass), None,       false,  [1, 0, 0, 0]),
-            (Some(Pass), Some(Fail), None,       false,  [0, 0, 0, 1]),
-            (Some(Pass), Some(Skip), None,       false,  [0, 0, 0, 1]),
-            (Some(Pass), None,       None,       false,  [0, 0, 0, 1]),
-            (Some(Fail), Some(Pass), None,       false,  [1, 0, 0, 0]),
-            (Some(Fail), Some(Fail), None,       false,  [0, 0, 0, 1]),
-            (Some(Fail), Some(Skip), None,       false,  [0, 0, 0, 1]),
-            (Some(Skip), Some(Pass), None,       false,  [1, 0, 0, 0]),
-            (Some(Skip), Some(Skip), None,       false,  [0, 1, 0, 0]),
-            (Some(Skip), Some(Fail), None,       false,  [0, 0, 0, 1]),
-            (Some(Skip), None,       None,       false,  [0, 0, 0, 1]),
-            (None,       Some(Pass), None,       false,  [0, 0, 0, 1]),
-            (Some(Pass), Some(Fail), Some("t"),  false,  [0, 0, 1, 0]),
-            (Some(Fail), Some(Fail), Some("t*"), false,  [0, 0, 1, 0]),
-            (Some(Pass), Some(Skip), Some("t"),  false,  [0, 0, 1, 0]),
-            (Some(Pass), None,       Some("t"),  false,  [0, 0, 0, 2]), // vanishing has no excuse
-            (None,       Some(Fail), Some("*"),  false,  [0, 0, 0, 2]), // nor has a broken script
-            (Some(Pass), Some(Pass), Some("t"),  false,  [1, 0, 0, 1]), // an obsolete entry
-            (Some(Pass), Some(Fail), Some("t"),  true,   [0, 0, 1, 1]), // the awaited API is served
+            // expected  Ottla       allowed     passed, skipped, excused, problems
+            (Some(Pass), Some(Pass), None,       [1, 0, 0, 0]),
+            (Some(Pass), Some(Fail), None,       [0, 0, 0, 1]),
+            (Some(Pass), Some(Skip), None,       [0, 0, 0, 1]),
+            (Some(Pass), None,       None,       [0, 0, 0, 1]),
+            (Some(Fail), Some(Pass), None,       [1, 0, 0, 0]),
+            (Some(Fail), Some(Fail), None,       [0, 0, 0, 1]),
+            (Some(Fail), Some(Skip), None,       [0, 0, 0, 1]),
+            (Some(Skip), Some(Pass), None,       [1, 0, 0, 0]),
+            (Some(Skip), Some(Skip), None,       [0, 1, 0, 0]),
+            (Some(Skip), Some(Fail), None,       [0, 0, 0, 1]),
+            (Some(Skip), None,       None,       [0, 0, 0, 1]),
+            (None,       Some(Pass), None,       [0, 0, 0, 1]),
+            (Some(Pass), Some(Fail), Some("t"),  [0, 0, 1, 0]),
+            (Some(Fail), Some(Fail), Some("t*"), [0, 0, 1, 0]),
+            (Some(Pass), Some(Skip), Some("t"),  [0, 0, 1, 0]),
+            (Some(Pass), None,       Some("t"),  [0, 0, 0, 2]), // vanishing has no excuse
+            (None,       Some(Fail), Some("*"),  [0, 0, 0, 2]), // nor has a broken script
+            (Some(Pass), Some(Pass), Some("t"),  [1, 0, 0, 1]), // an obsolete entry
         ];
         for row in table {
-            let (expected_verdict, verdict, allowed, served, counts) = row;
+            let (expected_verdict, verdict, allowed, counts) = row;
             let mut expected = BTreeMap::from([("other".to_owned(), Pass)]);
             expected.extend(expected_verdict.map(|verdict| ("t".to_owned(), verdict)));
             let mut tests = vec![TestResult::pass("other")];
             tests.extend(verdict.map(result));
             let allowed = Vec::from_iter(allowed.map(allow));
-            let tally = compare_results(&expected, &tests, &allowed, |_| served);
+            let tally = compare_results(&expected, &tests, &allowed);
             let actual = [
                 tally.passed - 1,
                 tally.skipped.total(),

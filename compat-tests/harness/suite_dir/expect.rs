@@ -1,12 +1,11 @@
 //! Parses `expect.toml`, a suite's list of temporarily allowed differences from Kafka. An entry
-//! fails the run once the API it waits for is advertised, once its test passes, or if it matches no
-//! test.
+//! fails the run once its test passes, or if it matches no test.
 //!
 //! ```toml
 //! [[allow]]
 //! test = "shares"
 //! reason = "share groups are not served yet"
-//! waits_for = "ShareFetch"   # an API, or a feature listed by ApiVersions
+//! issue = 5
 //! ```
 
 use super::SuiteDir;
@@ -23,9 +22,7 @@ pub struct AllowedDifference {
     /// A test name. A trailing `*` matches any suffix.
     pub test: String,
     pub reason: String,
-    /// The API or feature whose implementation makes this entry obsolete.
-    pub waits_for: Option<String>,
-    /// The issue that tracks the difference, if it is not tied to an API.
+    /// The issue that tracks the difference.
     pub issue: Option<u32>,
     /// Another suite that requires this test to pass, if only that one can give it its cluster.
     pub passes_in: Option<String>,
@@ -91,8 +88,8 @@ fn parse(text: &str) -> Result<Vec<AllowedDifference>, String> {
                 entry.test, entry.reason
             ));
         }
-        if entry.waits_for.is_none() && entry.issue.is_none() && entry.passes_in.is_none() {
-            return Err(format!("`{}` needs `waits_for`, `issue` or `passes_in`", entry.test));
+        if entry.issue.is_none() && entry.passes_in.is_none() {
+            return Err(format!("`{}` needs `issue` or `passes_in`", entry.test));
         }
     }
     Ok(file.allow)
@@ -106,7 +103,6 @@ mod tests {
     fn an_entry_needs_a_reason_and_an_expiry_condition() {
         #[rustfmt::skip] // columns
         let table = [
-            ("reason = \"not served\"\nwaits_for = \"EndTxn\"", true),
             ("reason = \"not served\"\nissue = 5",              true),
             ("reason = \"one node\"\npasses_in = \"other\"",    true),
             ("reason = \"not served\"",                         false),

@@ -5,12 +5,17 @@
 
 use super::SuiteDir;
 use crate::context::RunContext;
+use crate::process_group::ProcessGroup;
 use crate::verdict::{TestResult, Verdict};
 use std::io::{BufRead, BufReader};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
+
+enum ScriptEvent {
+    Test(TestResult),
+    Exit(ExitStatus),
+}
 
 pub struct Script<'a> {
     pub context: &'a RunContext,
@@ -56,45 +61,44 @@ impl<'a> Script<'a> {
                 format!("{name} could not be installed: {reason}"),
             )]);
         }
-        let mut child = self.spawn()?;
-        let lines = stream_stdout_lines(&mut child);
+        let group = ProcessGroup::new()?;
+        let events = watch(self.spawn(&group)?);
         let deadline = Instant::now() + self.timeout;
         let mut tests = Vec::new();
-        loop {
-            let should_stop =
-                match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                    Ok(line) => {
-                        let Some(test) = parse_result_line(&line) else { continue };
-                        tests.push(test);
-                        tests.last().is_some_and(&mut stop)
-                    }
-                    Err(mpsc::RecvTimeoutError::Disconnected) => break,
-                    Err(mpsc::RecvTimeoutError::Timeout) => {
-                        let reason = format!("timed out after {:?}", self.timeout);
-                        tests.push(TestResult::fail("run.sh", reason));
-                        true
-                    }
-                };
-            if should_stop {
-                kill_process_group(&mut child);
+        while let Some(time_left) = deadline.checked_duration_since(Instant::now()) {
+            match events.recv_timeout(time_left) {
+                Ok(ScriptEvent::Test(test)) => tests.push(test),
+                Ok(ScriptEvent::Exit(status)) => {
+                    tests.extend(self.failure_of(status, &tests));
+                    return Ok(tests);
+                }
+                Err(_) => break,
+            }
+            if tests.last().is_some_and(&mut stop) {
                 return Ok(tests);
             }
         }
-        let status = child.wait().map_err(|e| e.to_string())?;
-        if !status.success() && tests.iter().all(|t| t.verdict != Verdict::Fail) {
-            tests.push(TestResult::fail(
+        tests.push(TestResult::fail("run.sh", format!("timed out after {:?}", self.timeout)));
+        Ok(tests)
+    }
+
+    /// A failed test may be excused, so it must not hide a crash of its script.
+    fn failure_of(&self, status: ExitStatus, tests: &[TestResult]) -> Option<TestResult> {
+        match status.code() {
+            Some(0) => None,
+            Some(1) if tests.iter().any(|test| test.verdict == Verdict::Fail) => None,
+            _ => Some(TestResult::fail(
                 "run.sh",
                 format!("exited with {status}; {}", self.log_tail()),
-            ));
+            )),
         }
-        Ok(tests)
     }
 
     pub fn scratch_dir(&self) -> Result<std::path::PathBuf, String> {
         self.context.scratch_dir(&format!("{}-{}", self.suite_dir.name, self.label))
     }
 
-    fn spawn(&self) -> Result<Child, String> {
+    fn spawn(&self, group: &ProcessGroup) -> Result<Child, String> {
         let scratch = self.scratch_dir()?;
         let log = std::fs::File::create(scratch.join("stderr")).map_err(|e| e.to_string())?;
         let script = self.suite_dir.path.join("run.sh");
@@ -116,38 +120,29 @@ impl<'a> Script<'a> {
             .env("BROKER_CTL", &self.broker_ctl)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(log)
-            .process_group(0);
-        command.spawn().map_err(|e| format!("{script:?}: {e}"))
+            .stderr(log);
+        group.spawn(&mut command).map_err(|e| format!("{script:?}: {e}"))
     }
 
     fn log_tail(&self) -> String {
         let path = self.scratch_dir().map(|s| s.join("stderr")).unwrap_or_default();
-        let log = std::fs::read_to_string(path).unwrap_or_default();
+        let log = std::fs::read(path).unwrap_or_default();
+        let log = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(5)..].join(" | ")
     }
 }
 
-/// Kills the script and every process that it started.
-fn kill_process_group(child: &mut Child) {
-    let group = format!("-{}", child.id());
-    let _ = Command::new("kill").args(["-KILL", "--", &group]).status();
-    let _ = child.wait();
-}
-
-fn stream_stdout_lines(child: &mut Child) -> mpsc::Receiver<String> {
+fn watch(mut child: Child) -> mpsc::Receiver<ScriptEvent> {
     let (sender, receiver) = mpsc::channel();
-    if let Some(stdout) = child.stdout.take() {
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines() {
-                let Ok(line) = line else { break };
-                if sender.send(line).is_err() {
-                    break;
-                }
-            }
-        });
-    }
+    let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
+    std::thread::spawn(move || {
+        let lines = stdout.split(b'\n').map_while(Result::ok);
+        for test in lines.filter_map(|line| parse_result_line(&String::from_utf8_lossy(&line))) {
+            let _ = sender.send(ScriptEvent::Test(test));
+        }
+        let _ = sender.send(ScriptEvent::Exit(child.wait().expect("the script is our child")));
+    });
     receiver
 }
 
@@ -161,4 +156,55 @@ fn parse_result_line(line: &str) -> Option<TestResult> {
     };
     let (name, detail) = rest.split_once(" -- ").unwrap_or((rest, ""));
     Some(TestResult { name: name.trim().into(), verdict, detail: detail.trim().into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    /// Returns the names of the tests that fail in a script of these commands.
+    fn failures(dir: &Path, commands: &str, timeout: Duration) -> Vec<String> {
+        let mut context = RunContext::from_env().unwrap();
+        context.work_dir = dir.into();
+        std::os::unix::fs::symlink("/bin/sh", dir.join("run.sh")).unwrap();
+        let arguments = vec![commands.to_owned()];
+        let suite_dir = SuiteDir { path: dir.into(), arguments, timeout, ..SuiteDir::default() };
+        let mut tests = Script::new(&context, &suite_dir, "", "-c".into()).run(|_| false).unwrap();
+        tests.retain(|test| test.verdict == Verdict::Fail);
+        tests.into_iter().map(|test| test.name).collect()
+    }
+
+    const PATIENCE: Duration = Duration::from_secs(600);
+
+    #[test]
+    fn a_failure_is_reported_whatever_its_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(failures(dir.path(), r"printf 'FAIL a -- \377\n'", PATIENCE), ["a"]);
+    }
+
+    #[test]
+    fn a_failed_test_explains_only_the_exit_code_1() {
+        let failures = |commands| failures(tempfile::tempdir().unwrap().path(), commands, PATIENCE);
+        assert_eq!(failures("echo FAIL a; exit 1"), ["a"]);
+        assert_eq!(failures("echo PASS a; exit 1"), ["run.sh"]);
+        assert_eq!(failures("echo FAIL a; kill -KILL $$"), ["a", "run.sh"]);
+    }
+
+    #[test]
+    fn the_time_limit_holds_after_stdout_is_closed() {
+        let dir = tempfile::tempdir().unwrap();
+        let timeout = Duration::from_millis(200);
+        assert_eq!(failures(dir.path(), "exec >&-; sleep 20", timeout), ["run.sh"]);
+    }
+
+    #[test]
+    fn nothing_outlives_a_script() {
+        let dir = tempfile::tempdir().unwrap();
+        let commands = "exec 9> lock; flock 9; (sleep 20; touch survivor) > /dev/null &";
+        assert_eq!(failures(dir.path(), commands, PATIENCE), [""; 0]);
+        let lock = std::fs::File::open(dir.path().join("lock")).unwrap();
+        rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive).unwrap();
+        assert!(!dir.path().join("survivor").exists());
+    }
 }

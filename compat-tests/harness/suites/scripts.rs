@@ -19,7 +19,7 @@ pub fn run_on_broker(
     let label = format!("{kind}-client").to_lowercase();
     let script = Script::new(context, suite_dir, &label, broker.bootstrap());
     let control = ControlServer::serve(context, broker, settings)?;
-    Script { extra_args, broker_ctl: control.command()?, ..script }.run(|_| false)
+    Script { extra_args, broker_ctl: control.command(), ..script }.run(|_| false)
 }
 
 /// The script starts its own nodes, so it gets `kafka` or Ottla's binary in place of an address.

@@ -83,7 +83,7 @@ pub fn fetch_tested_versions(
     Ok(api_versions)
 }
 
-pub fn fetch_api_versions(schemas: &Schemas, address: &str) -> Result<ApiVersions, String> {
+fn fetch_api_versions(schemas: &Schemas, address: &str) -> Result<ApiVersions, String> {
     let mut connection = Connection::open(address, Duration::from_secs(15))?;
     let request = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
     let Response::Body(response) = connection.call(schemas, "ApiVersions", 3, &request)? else {
