@@ -213,7 +213,7 @@ proptest! {
         let mut rebuilt = Image::default();
         for record in image.to_records() {
             let decoded = <MetadataRecord as Record>::decode(&Record::encode(&record));
-            prop_assert_eq!(decoded.as_ref(), Ok(&Some(record)));
+            prop_assert_eq!(&decoded, &Ok(Some(record)));
             rebuilt.apply_record(&decoded.unwrap().unwrap());
         }
         rebuilt.end_offset = image.end_offset;

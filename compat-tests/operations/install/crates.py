@@ -62,4 +62,4 @@ def the_oldest_rust_accepts_all_code(_):
     # The user's own toolchains stay as they are.
     rustup = [*QUICK_BUILD, f"RUSTUP_HOME={CACHE}/rustup", "rustup"]
     run(*rustup, "toolchain", "install", version, "--profile=minimal", "--no-self-update")
-    run(*rustup, "run", version, "cargo", "check", MANIFEST, "--locked", "--workspace", "--all-targets")
+    run(*rustup, "run", version, "cargo", "check", MANIFEST, "--locked", "--workspace", "--all-targets", "--keep-going")
