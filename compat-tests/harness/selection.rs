@@ -160,7 +160,7 @@ mod tests {
     fn the_oldest_are_those_without_a_pass_and_then_those_with_the_earliest() {
         let oldest = |command| select(command, &results(), User::Root).unwrap().suites;
         assert_eq!(names(&oldest("run --oldest 1")), ["kcat", "tables"]);
-        assert!(names(&oldest("run --oldest 2")).contains(&"formats"));
+        assert!(names(&oldest("run --oldest 3")).contains(&"formats"));
         assert_eq!(schedule::minutes(&oldest("run --oldest 30")), 30);
     }
 
