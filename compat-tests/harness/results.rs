@@ -5,7 +5,7 @@ use crate::report::ReportRow;
 use crate::verdict::Reasons;
 use jiff::{Timestamp, Unit};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
@@ -86,19 +86,24 @@ pub struct SuiteResult {
     pub excused: Reasons,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeds: Option<Range<u64>>,
+    /// The first seeds of the rounds that have failed, in any run, and have not passed since.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed_seeds: BTreeSet<u64>,
 }
 
 impl SuiteResult {
-    /// The first seed of the round that has failed, which is the last round.
-    fn failed_seed(&self) -> Option<u64> {
-        let seeds = self.seeds.as_ref().filter(|_| self.failed > 0)?;
-        Some(seeds.end - SEEDS_PER_ROUND)
-    }
-
-    /// Other seeds say nothing about a round that has failed.
-    fn would_hide(&self, earlier: &SuiteResult) -> bool {
-        let mut rounds = self.seeds.clone().unwrap_or_default().step_by(SEEDS_PER_ROUND as usize);
-        earlier.failed_seed().is_some_and(|failed| rounds.all(|seed| seed != failed))
+    /// Other seeds say nothing about a round that has failed, so it counts until it is repeated.
+    fn carry_failed_seeds(&mut self, earlier: BTreeSet<u64>) {
+        self.failed_seeds = earlier;
+        let rounds = self.seeds.clone().unwrap_or_default().step_by(SEEDS_PER_ROUND as usize);
+        for seed in rounds.clone() {
+            self.failed_seeds.remove(&seed);
+        }
+        // A search ends with its first failure.
+        if self.failed > 0 {
+            self.failed_seeds.extend(rounds.last());
+        }
+        self.failed = self.failed.max(self.failed_seeds.len());
     }
 }
 
@@ -119,7 +124,7 @@ impl Results {
 
     /// Enters a suite's result as soon as it is known, so that an interrupted run can be resumed.
     pub fn record(dir: &Path, build: &Build, row: &ReportRow) -> Result<(), String> {
-        let result = SuiteResult {
+        let mut result = SuiteResult {
             build: build.clone(),
             time: Timestamp::now().round(Unit::Second).map_err(|e| e.to_string())?.to_string(),
             seconds: row.elapsed.as_secs(),
@@ -128,15 +133,15 @@ impl Results {
             skipped: row.tally.skipped.clone(),
             excused: row.tally.excused.clone(),
             seeds: row.seeds.clone(),
+            failed_seeds: BTreeSet::new(),
         };
         // Other workers, and other shards on this machine, write the same file.
         let lock = std::fs::File::open(dir).map_err(|e| format!("{dir:?}: {e}"))?;
         rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive)
             .map_err(|e| format!("{dir:?}: {e}"))?;
         let mut results = Results::load(dir)?;
-        if results.0.get(&row.suite).is_some_and(|earlier| result.would_hide(earlier)) {
-            return Ok(());
-        }
+        let earlier = results.0.remove(&row.suite).unwrap_or_default();
+        result.carry_failed_seeds(earlier.failed_seeds);
         results.0.insert(row.suite.clone(), result);
         let text = serde_json::to_string_pretty(&results).map_err(|e| e.to_string())? + "\n";
         let path = dir.join(FILE_NAME);
@@ -149,8 +154,8 @@ impl Results {
     pub fn obstacle_to_release(&self, suite: &str, version: &str) -> Option<String> {
         let Some(result) = self.0.get(suite) else { return Some("has no result".into()) };
         let build = &result.build;
-        if let Some(seed) = result.failed_seed() {
-            Some(format!("failed on {}, and must pass with --first-seed {seed}", build.commit))
+        if let Some(seed) = result.failed_seeds.first() {
+            Some(format!("must pass with --first-seed {seed}, where it has failed"))
         } else if result.failed > 0 {
             Some(format!("failed on {}", build.commit))
         } else if !build.is_of_a_commit() {
@@ -209,7 +214,9 @@ mod tests {
         assert!(!has_passed_after("a", Some(150..250), Ok(())));
         assert!(!has_passed_after("b", None, Err("the build failed".into())));
         assert!(!has_passed_after("c", Some(200..300), Ok(())));
-        assert!(has_passed_after("c", Some(100..200), Ok(())));
+        assert!(!has_passed_after("c", Some(900..1000), Err("why".into())));
+        assert!(!has_passed_after("d", Some(100..200), Ok(())));
+        assert!(has_passed_after("d", Some(800..1100), Ok(())));
     }
 
     #[test]

@@ -147,7 +147,7 @@ impl Runner<'_> {
         }
         let expected = suite.expected_tests(context)?;
         let mut tally = compare::compare_results(&expected, &tests, &allowed);
-        tally.problems.extend(ottla::find_crashes(&context.scratch_dir("")?)?);
+        tally.problems.extend(ottla::find_crashes(&context.work_dir)?);
         Ok(tally)
     }
 }

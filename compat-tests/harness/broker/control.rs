@@ -66,7 +66,7 @@ impl Drop for ControlServer {
         self.stop_requested.store(true, Ordering::Relaxed);
         let _ = UnixStream::connect(&self.socket);
         if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+            thread.join().expect("the supervisor has panicked");
         }
     }
 }

@@ -164,6 +164,8 @@ impl Broker {
         let was_killed =
             signal == StopSignal::Kill && status.signal() == Some(Signal::KILL.as_raw());
         if self.kind == BrokerKind::Ottla && !status.success() && !was_killed {
+            // A script may ignore the error.
+            ottla::note_crash(&self.work_dir, status);
             return Err(format!("Ottla ended with {status}: {}", last_lines(&self.log())));
         }
         Ok(status.code())
@@ -295,6 +297,7 @@ mod tests {
             Broker::start_wrapped(BrokerKind::Ottla, &context, "", &Settings::base(), wrapper)
         };
 
+        assert_eq!(ottla::find_crashes(&dir.path().join("deleted")).unwrap(), [""; 0]);
         assert_eq!(start().unwrap().wait_for_exit(START_STOP_TIMEOUT).unwrap(), "7");
         assert_eq!(ottla::find_crashes(dir.path()).unwrap(), [""; 0]);
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
-const CRASH_NOTE: &str = "the broker has ended unnoticed";
+const CRASH_NOTE: &str = "the broker has ended unexpectedly";
 
 /// Writes `server.properties`.
 pub fn prepare(work_dir: &Path, settings: &Settings) -> Result<(), String> {
@@ -53,10 +53,12 @@ pub fn find_crashes(dir: &Path) -> Result<Vec<String>, String> {
     grep.args(["--recursive", "--binary-files=without-match", "--max-count=1"]);
     grep.args(["-e", "panic=.*panicked at", "-e", CRASH_NOTE]).arg(dir);
     let output = grep.output().map_err(|e| format!("grep: {e}"))?;
-    match output.status.code() {
-        Some(0 | 1) => {
-            Ok(String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect())
-        }
-        _ => Err(format!("cannot search the logs: {}", String::from_utf8_lossy(&output.stderr))),
-    }
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    // A log that cannot be read counts too, but a container engine is still deleting its files.
+    let lines = text.lines().filter(|line| !is_about_deleted_file(line));
+    Ok(lines.map(String::from).collect())
+}
+
+fn is_about_deleted_file(line: &str) -> bool {
+    line.starts_with("grep: ") && line.ends_with("No such file or directory")
 }
