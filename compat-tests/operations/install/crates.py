@@ -9,7 +9,7 @@ from processes import CACHE, REPOSITORY, check_broker_and_tools, run
 
 MANIFEST = f"--manifest-path={REPOSITORY}/Cargo.toml"
 # The subject is which files and features a build gets, so it is not optimized. All builds share their dependencies.
-QUICK_BUILD = ["env", f"CARGO_TARGET_DIR={CACHE}/install-target"]
+QUICK_BUILD = ["env", f"CARGO_TARGET_DIR={CACHE}/install-target", "CARGO_INCREMENTAL=0"]
 INSTALL = [*QUICK_BUILD, "cargo", "install", "--debug", "--locked", "--root=."]
 
 

@@ -19,7 +19,7 @@ PORTABLE_SUITES = [*ARM64_SUITES, "probes", "restart", "torture", "cluster", "ki
 
 
 def cross_build(*arguments):
-    return run("deploy/cross-build", *arguments)
+    return run("env", "CARGO_INCREMENTAL=0", "deploy/cross-build", *arguments)
 
 
 def release_kits(kit_binary, wheel_tag):
