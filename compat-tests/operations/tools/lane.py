@@ -13,6 +13,8 @@ from case_file import Case
 from programs import Job, KafkaTools, Outcome, start_process
 
 UNTIL_SECONDS = 30
+# Fewer than a million names have the hash, so a run would now and then draw one twice.
+USED_NAMES: set[str] = set()
 
 
 @dataclass(frozen=True)
@@ -36,7 +38,8 @@ def fresh_name() -> str:
         start = "n" + "".join(random.choices(string.ascii_lowercase, k=5))
         missing = (java_hash("name") - java_hash(start + "aaaaaa")) % 2**32
         digits = [missing // 31**place % 31 for place in reversed(range(6))]
-        if missing < 31**6 and max(digits) < 26:
+        if missing < 31**6 and max(digits) < 26 and start not in USED_NAMES:
+            USED_NAMES.add(start)
             return start + "".join(string.ascii_lowercase[digit] for digit in digits)
 
 
