@@ -277,7 +277,7 @@ fn launch(
     Err(format!("{kind} was not ready within {START_STOP_TIMEOUT:?}; log: {log:?}"))
 }
 
-fn last_lines(log: &str) -> String {
+pub fn last_lines(log: &str) -> String {
     let lines: Vec<&str> = log.lines().collect();
     lines[lines.len().saturating_sub(6)..].join(" | ")
 }

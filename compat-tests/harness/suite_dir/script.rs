@@ -4,6 +4,7 @@
 //! (see `broker::control`).
 
 use super::SuiteDir;
+use crate::broker::last_lines;
 use crate::context::RunContext;
 use crate::process_group::ProcessGroup;
 use crate::verdict::{TestResult, Verdict};
@@ -127,9 +128,7 @@ impl<'a> Script<'a> {
     fn log_tail(&self) -> String {
         let path = self.scratch_dir().map(|s| s.join("stderr")).unwrap_or_default();
         let log = std::fs::read(path).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(5)..].join(" | ")
+        last_lines(&String::from_utf8_lossy(&log))
     }
 }
 
