@@ -17,7 +17,8 @@ use crate::VERSION;
 use crate::cli::{self, Command, Launch, ProcessContext};
 use ottla_base::common::Failure;
 use ottla_base::env::{
-    BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
+    BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, if_found,
+    process,
 };
 use ottla_base::telemetry::init_logging;
 use ottla_node::{
@@ -131,10 +132,10 @@ fn run_until_signal(launch: Launch, streams: &StandardStreams) -> Result<ExitCod
     if !matches!(exit, ExitReason::Finished(_)) {
         // The node is still running and would mistake the loss of its runtime for a failure.
         std::mem::forget(data);
-    } else if let Some(dir) = ephemeral_dir.filter(|dir| Files::Real.exists(dir)) {
+    } else if let Some(dir) = ephemeral_dir {
         // A task that is still running would take its loss for a failure of the disk.
         data.shutdown_timeout(SHUTDOWN_GRACE);
-        if let Err(error) = Files::Real.remove_dir_all(&dir) {
+        if let Err(error) = if_found(Files::Real.remove_dir_all(&dir)) {
             tracing::warn!(dir = %dir.display(), %error, "cannot remove the ephemeral directory");
         }
     } else {

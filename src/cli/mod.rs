@@ -189,8 +189,10 @@ fn add_arguments(
 ) -> Result<(), Failure> {
     sources.arguments.extend(arguments.settings());
     sources.port = arguments.port;
-    let path = arguments.config.clone();
-    let path = path.or_else(|| sources.is_image().then(|| image::settings_file(sources))?);
+    let path = match arguments.config.clone() {
+        None if sources.is_image() => image::settings_file(sources)?,
+        path => path,
+    };
     if let Some(path) = path {
         let bytes = context
             .files

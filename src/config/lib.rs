@@ -40,6 +40,7 @@ mod encoding;
 mod error;
 mod image;
 mod keys;
+pub mod lookup;
 mod per_listener;
 mod properties;
 mod startup;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::directories::exists;
 use crate::directories::{dirs, membership};
 use crate::security::NodeSecurity;
 use crate::{NodeError, NodeFuture};
@@ -45,7 +46,7 @@ pub fn recover_quorum(
         let dir = dirs::metadata_parent(&config).join(METADATA_DIR_NAME);
         let publisher = Arc::new(Publisher::new());
         let read = || StoredLog::read(&env.files, &dir, publisher.clone());
-        let log = env.files.exists(&dir).then(read).transpose()?.flatten();
+        let log = exists(&env.files, &dir)?.then(read).transpose()?.flatten();
         let Some((position, log)) = log.and_then(|log| Some((log.position?, log))) else {
             return Err(NodeError::NothingToRecover { dir: dir.display().to_string() });
         };

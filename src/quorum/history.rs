@@ -258,20 +258,28 @@ impl Quorum {
     }
 }
 
-fn copy_paths(dir: &Path, prefix: &str) -> impl Iterator<Item = PathBuf> {
-    (1..u32::MAX).map(move |number| dir.join(format!("{prefix}-{number}-stray")))
+fn copy_path(dir: &Path, prefix: &str, number: u32) -> PathBuf {
+    dir.join(format!("{prefix}-{number}-stray"))
+}
+
+fn count_copies(files: &Files, dir: &Path, prefix: &str) -> io::Result<u32> {
+    let mut count = 0;
+    while files.try_exists(&copy_path(dir, prefix, count + 1))? {
+        count += 1;
+    }
+    Ok(count)
 }
 
 /// The directory of the log that was last set aside in the quorum's `dir`.
-pub fn last_set_aside_log(files: &Files, dir: &Path) -> Option<PathBuf> {
-    copy_paths(dir, CONFLICT_PREFIX).take_while(|path| files.exists(path)).last()
+pub fn last_set_aside_log(files: &Files, dir: &Path) -> Result<Option<PathBuf>, QuorumError> {
+    let count = count_copies(files, dir, CONFLICT_PREFIX).map_err(QuorumError::io(dir))?;
+    Ok((count > 0).then(|| copy_path(dir, CONFLICT_PREFIX, count)))
 }
 
 /// Copies the files of `log` into a new directory below `dir`, which keeps them as private as they
 /// were. The originals stay, so that a crash at any step leaves a log that opens.
 fn copy_aside(files: &Files, dir: &Path, prefix: &str, log: &SharedRaftLog) -> io::Result<PathBuf> {
-    let copy = copy_paths(dir, prefix).find(|path| !files.exists(path));
-    let copy = copy.ok_or(io::ErrorKind::AlreadyExists)?;
+    let copy = copy_path(dir, prefix, count_copies(files, dir, prefix)? + 1);
     files.create_dir_all(&copy)?;
     let checkpoint = log.lock().checkpoint_id().map(|id| id.file_name());
     for name in checkpoint.iter().map(String::as_str).chain([wal::FILE_NAME]) {

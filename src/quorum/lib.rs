@@ -111,6 +111,8 @@ mod purge_tests;
 #[cfg(test)]
 mod shortage_tests;
 #[cfg(test)]
+mod sweep_tests;
+#[cfg(test)]
 mod tests;
 
 pub use batches::decode_batches;

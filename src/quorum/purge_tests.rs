@@ -9,7 +9,7 @@ use openraft::storage::RaftLogStorage;
 use super::crash_tests::{DIR, env_with_disk, new_disk, open};
 use super::frame::WalFrame;
 use super::log_store::LogStore;
-use super::tests::{RecordingSink, append_all, config, numbered_values, with_bootstrap};
+use super::tests::{RecordingSink, append_all, config, numbered_values};
 use super::types::{LogId, SnapshotMeta, StoredMembership, log_id};
 use super::wal::{self, RaftLog};
 use super::writer::WriteStall;
@@ -39,38 +39,6 @@ fn snapshot_up_to(store: &LogStore, last: LogId) -> SnapshotMeta {
 fn log_after_power_loss(disk: &SimFiles) -> RaftLog {
     disk.crash(1);
     wal::load(&Files::Sim(disk.clone()), Path::new(DIR)).expect("read").expect("a log").log
-}
-
-#[test]
-fn a_power_loss_at_any_point_of_a_snapshot_and_its_purge_loses_nothing() {
-    let mut has_completed = false;
-    for (calls, seed) in (0..24).flat_map(|calls| (0..4).map(move |seed| (calls, seed))) {
-        let disk = new_disk();
-        on_virtual_time(async {
-            let config = QuorumConfig { on_fatal: Arc::new(|_| {}), ..config(Path::new(DIR)) };
-            let (quorum, _) = open(&disk, config).await;
-            append_all(&quorum, &numbered_values(0..5)).await;
-            disk.lose_power_after(calls);
-            let compaction = async {
-                quorum.compact().await;
-                // Raft works in order, so the purge is over when this returns.
-                quorum.member.raft.with_raft_state(|_| ()).await.is_ok()
-            };
-            tokio::select! {
-                biased;
-                () = disk.power_lost() => {}
-                is_running = compaction => has_completed |= is_running && disk.has_power(),
-            }
-        });
-        disk.crash(seed);
-        on_virtual_time(async {
-            let (quorum, sink) = open(&disk, config(Path::new(DIR))).await;
-            append_all(&quorum, &numbered_values(5..6)).await;
-            let expected = with_bootstrap(&numbered_values(0..6));
-            assert_eq!(sink.values(), expected, "after {calls} calls, seed {seed}");
-        });
-    }
-    assert!(has_completed, "the last steps of the purge were never reached");
 }
 
 /// openraft purges for a leader's snapshot while the state machine is still saving that.

@@ -71,7 +71,11 @@ impl QuorumStorage {
         dir: &Path,
         sink: Arc<dyn CommitSink>,
     ) -> Result<Self, QuorumError> {
-        let lock = if files.exists(dir) { Some(lock_dir(files, dir)?) } else { None };
+        let lock = if files.try_exists(dir).map_err(QuorumError::io(dir))? {
+            Some(lock_dir(files, dir)?)
+        } else {
+            None
+        };
         let wal = wal::load(files, dir)?;
         let state = CommittedState::new(sink);
         if let Some(wal) = &wal {

@@ -233,7 +233,7 @@ pub(super) struct RecoveredWal {
 /// [`QuorumError::Corrupt`] or [`QuorumError::Io`].
 pub(super) fn load(files: &Files, dir: &Path) -> Result<Option<LoadedWal>, QuorumError> {
     let path = dir.join(FILE_NAME);
-    if !files.exists(&path) {
+    if !files.try_exists(&path).map_err(QuorumError::io(&path))? {
         return ensure_no_snapshots(files, dir, &path).map(|()| None);
     }
     let file = Bytes::from(files.read(&path).map_err(QuorumError::io(&path))?);
@@ -342,7 +342,7 @@ pub(super) fn found(
 /// Fails if `dir` has a snapshot although the WAL is missing. The WAL has then been lost, and
 /// creating a new one would silently start a different, empty cluster.
 fn ensure_no_snapshots(files: &Files, dir: &Path, path: &Path) -> Result<(), QuorumError> {
-    if !files.exists(dir) {
+    if !files.try_exists(dir).map_err(QuorumError::io(dir))? {
         return Ok(());
     }
     let names = files.list(dir).map_err(QuorumError::io(dir))?;

@@ -210,7 +210,7 @@ async fn a_full_directory_does_not_prevent_the_clean_shutdown_of_others() {
         sim_disk(&node).inject_fault(FileOp::Write, skipped_calls, 28);
         assert!(node.replicas.lifecycle.close(7).unwrap_err().is_full(), "call {skipped_calls}");
         let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
-        let [a, b] = marks.map(|mark| node.env.files.exists(mark.as_ref()));
+        let [a, b] = marks.map(|mark| node.env.files.try_exists(mark.as_ref()).unwrap());
         assert_ne!(a, b, "call {skipped_calls}");
     }
 }

@@ -69,12 +69,22 @@ impl TestNode {
         unopened: &[&str],
         options: &LogDirOptions,
     ) -> Self {
+        Self::with_tasks(files, paths, unopened, options, Tasks::current())
+    }
+
+    pub fn with_tasks(
+        files: Files,
+        paths: &[&str],
+        unopened: &[&str],
+        options: &LogDirOptions,
+        tasks: Tasks,
+    ) -> Self {
         let env = Env {
             clock: Clock::simulated(NOW_MS),
             random: Random::seeded(1),
             files,
             net: Net::default(),
-            tasks: Tasks::current(),
+            tasks,
         };
         let identity = LogDirOwner { cluster_id: Some("c".to_owned()), node_id: BrokerId(1) };
         let open = |path: &&str| {

@@ -232,7 +232,7 @@ fn partitions_of_a_missing_directory_are_offline_and_return_intact() {
 fn a_new_directory_is_accepted_unless_a_known_one_is_missing() {
     let mut host = TestHost::with_records(Ending::Shutdown);
     assert_eq!(host.produce_and_read_ends("/a,/b,/c,/a/", 0), [Some(3); 4]);
-    assert!(host.files.exists(Path::new("/c/meta.properties")));
+    assert!(host.files.try_exists(Path::new("/c/meta.properties")).unwrap());
     host.rename("/c", "/away");
     assert!(host.startup_error(&[("log.dirs", "/a,/b,/c")]).contains("`/c` is empty"));
     // As the hint says: after one startup without it, the directory counts as new.
@@ -301,7 +301,7 @@ fn a_first_start_that_fails_leaves_directories_that_kafka_starts_from() {
             host.disk.inject_fault(on, calls, FULL);
             if let Err(message) = host.start(&[("log.dirs", "/a,/b")], async |_| (), Ending::Kill) {
                 rejections += 1;
-                let remains = host.files.exists(Path::new(OWN_METADATA));
+                let remains = host.files.try_exists(Path::new(OWN_METADATA)).unwrap();
                 assert!(!remains, "{on:?}, call {calls}: {message}");
             }
         }
@@ -408,7 +408,7 @@ fn an_import_logs_how_to_undo_it_before_it_creates_anything() {
         let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
         let start = || host.start(&[("log.dirs", "/a,/b")], async |_| (), Ending::Kill);
         assert!(tracing::subscriber::with_default(log, start).is_err());
-        if host.files.exists(Path::new(OWN_METADATA)) {
+        if host.files.try_exists(Path::new(OWN_METADATA)).unwrap() {
             let mut message = String::new();
             (&*file).rewind().and_then(|()| (&*file).read_to_string(&mut message)).unwrap();
             let is_undo_hint =

@@ -366,5 +366,5 @@ fn an_unreadable_key_store_stops_the_start_before_anything_is_written() {
         ("ssl.keystore.password", "secret"),
     ]);
     assert!(error.contains("/absent.p12"), "{error}");
-    assert!(!host.files.exists(Path::new("/data")));
+    assert!(!host.files.try_exists(Path::new("/data")).unwrap());
 }

@@ -129,6 +129,14 @@ impl DiskError {
     }
 }
 
+/// Turns corruption, which the reads and the repair deal with, into `None`.
+pub(crate) fn unless_corrupt<T>(result: Result<T, DiskError>) -> Result<Option<T>, DiskError> {
+    match result {
+        Err(error) if error.is_corruption() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Adds the operation and the path to an I/O error.
 pub(super) trait IoContext<T> {
     fn context(self, operation: &'static str, path: &Path) -> Result<T, DiskError>;

@@ -33,6 +33,7 @@ mod error;
 mod formats;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+mod optional_files;
 mod reading;
 mod repair;
 mod segments;

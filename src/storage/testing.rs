@@ -52,9 +52,17 @@ impl TestDisk {
     }
 
     pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> LoadLogsResult {
+        self.try_load(dir, last_broker_epoch).unwrap()
+    }
+
+    pub fn try_load(
+        &self,
+        dir: &LogDir,
+        last_broker_epoch: Option<i64>,
+    ) -> Result<LoadLogsResult, StorageError> {
         let config = |_: &TopicPartition| self.config.clone();
         let params = LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
-        dir.load(&params).unwrap()
+        dir.load(&params)
     }
 
     /// Creates the log that most tests use.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use ottla_base::common::Failure;
 use ottla_base::env::{Files, process};
+use ottla_config::lookup::first_visible;
 use ottla_config::{BrokerConfig, SecurityProtocol, StartupSources};
 use ottla_node::TopicList;
 
@@ -24,10 +25,10 @@ const SETTINGS_FILES: &[&str] = &[
 /// the broker leaves its address here. The second place is writable on a read-only root.
 const ADDRESS_FILES: [&str; 2] = ["/tmp/.ottla-address", "/dev/shm/.ottla-address"];
 
-pub fn settings_file(sources: &StartupSources) -> Option<String> {
+pub fn settings_file(sources: &StartupSources) -> Result<Option<String>, Failure> {
     let named = sources.mounted_config_dir().map(|dir| format!("{dir}/server.properties"));
-    let mut paths = named.into_iter().chain(SETTINGS_FILES.iter().map(|path| (*path).to_owned()));
-    paths.find(|path| sources.files.exists(path.as_ref()))
+    let paths = named.into_iter().chain(SETTINGS_FILES.iter().map(|path| (*path).to_owned()));
+    Ok(first_visible(&sources.files, paths)?)
 }
 
 /// The topics of `KAFKA_CREATE_TOPICS`, which only the image reads.
@@ -96,7 +97,8 @@ pub fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), Failure
     for dir in config.log.directories().iter().chain(&config.node.metadata_log_dir) {
         let identity = Path::new(dir).join("meta.properties");
         // The directory may be open to all while its files are another user's.
-        let nearest = Path::new(dir).ancestors().find(|path| files.exists(path));
+        let nearest =
+            Path::new(dir).ancestors().find(|path| matches!(files.try_exists(path), Ok(true)));
         let Some(volume) = nearest else { continue };
         let Some(owner) =
             [&*identity, volume].into_iter().find_map(process::foreign_owner_if_unwritable)

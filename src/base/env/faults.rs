@@ -14,22 +14,35 @@ pub enum FileOp {
     DirChange,
     /// Any call that needs a new descriptor: opening a file, or listing or syncing a directory.
     Open,
+    /// Reading the content of a file.
+    Read,
+    /// Asking whether a file exists, how large it is, or how much space is free.
+    Stat,
+    /// A write or a change of a directory, which are the calls that can run out of space.
+    Change,
+    Any,
 }
 
 impl FileOp {
     fn matches(self, call: Self) -> bool {
-        self == call || (self == Self::Sync && call == Self::SyncData)
+        let is_change = matches!(call, Self::Write | Self::DirChange);
+        self == call
+            || self == Self::Any
+            || (self == Self::Change && is_change)
+            || (self == Self::Sync && call == Self::SyncData)
     }
 }
 
-struct InjectedFault {
-    op: FileOp,
-    /// How many matching calls succeed before the fault fires. It fires once.
-    calls_to_skip: u64,
-    errno: i32,
+pub(super) struct InjectedFault {
+    pub op: FileOp,
+    /// How many matching calls succeed before the fault fires.
+    pub calls_to_skip: u64,
+    /// How many matching calls fail from then on.
+    pub calls_to_fail: u64,
+    pub errno: i32,
 }
 
-/// The faults that have been injected but have not fired yet.
+/// The faults that have been injected and have not ended yet.
 #[derive(Default)]
 pub(super) struct FaultInjector {
     pending: Vec<InjectedFault>,
@@ -39,8 +52,13 @@ pub(super) struct FaultInjector {
 
 impl FaultInjector {
     #[cfg(any(test, feature = "testing"))]
-    pub fn add(&mut self, op: FileOp, calls_to_skip: u64, errno: i32) {
-        self.pending.push(InjectedFault { op, calls_to_skip, errno });
+    pub fn add(&mut self, fault: InjectedFault) {
+        self.pending.push(fault);
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub fn clear(&mut self) {
+        self.pending.clear();
     }
 
     /// Counts `call` against the pending faults and returns the error of one that is due.
@@ -56,6 +74,9 @@ impl FaultInjector {
         }
         let Some(index) = due else { return Ok(()) };
         self.hit_count += 1;
-        Err(io::Error::from_raw_os_error(self.pending.remove(index).errno))
+        let error = io::Error::from_raw_os_error(self.pending[index].errno);
+        self.pending[index].calls_to_fail -= 1;
+        self.pending.retain(|fault| fault.calls_to_fail > 0);
+        Err(error)
     }
 }

@@ -150,7 +150,7 @@ impl Files {
         let (Self::Real | Self::Unsynced) = self else { return self.write_atomic(path, content) };
         let temporary = with_suffix(path, ".tmp");
         // A file that is left over would keep its permissions, and whoever has it open.
-        let _ = fs::remove_file(&temporary);
+        if_found(fs::remove_file(&temporary))?;
         let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
         self.fill_and_rename(&self.wrap(file), content, &temporary, path)
     }
@@ -244,10 +244,15 @@ impl Files {
         Ok(DiskSpace { total_bytes: bytes(stats.f_blocks), usable_bytes: bytes(stats.f_bavail) })
     }
 
-    pub fn exists(&self, path: &Path) -> bool {
-        match self {
-            Self::Real | Self::Unsynced => path.exists(),
-            Self::Sim(sim) => sim.exists(path),
+    /// An error says nothing about the file. A path that leads through a regular file does not exist.
+    pub fn try_exists(&self, path: &Path) -> io::Result<bool> {
+        let result = match self {
+            Self::Real | Self::Unsynced => fs::metadata(path).map(drop),
+            Self::Sim(sim) => sim.stat(path),
+        };
+        match result {
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
+            result => Ok(if_found(result)?.is_some()),
         }
     }
 
@@ -298,7 +303,7 @@ impl Files {
     pub fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         match self {
             Self::Real | Self::Unsynced => Ok(self.disk_space(dir)?.usable_bytes),
-            Self::Sim(sim) => Ok(sim.free_bytes()),
+            Self::Sim(sim) => sim.free_bytes(),
         }
     }
 
@@ -330,6 +335,14 @@ impl Files {
             .collect();
         let Ok(result) = try_map_parallel(threads, chunks, sync_chunk);
         result.into_iter().flatten().next().map_or(Ok(()), Err)
+    }
+}
+
+/// Turns the error of a missing file, and no other, into `None`.
+pub fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 

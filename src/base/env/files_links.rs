@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::files::{File, Files, OpenMode, with_suffix};
+use super::files::{File, Files, OpenMode, if_found, with_suffix};
 
 const COPY_CHUNK_BYTES: u64 = 1 << 20;
 
@@ -39,16 +39,17 @@ impl Files {
     }
 
     /// Whether the file exists and has other names too.
-    pub fn is_shared(&self, path: &Path) -> bool {
-        match self {
+    pub fn is_shared(&self, path: &Path) -> io::Result<bool> {
+        let result = match self {
             Self::Sim(sim) => sim.is_shared(path),
-            _ => fs::metadata(path).is_ok_and(|metadata| metadata.nlink() > 1),
-        }
+            _ => fs::metadata(path).map(|metadata| metadata.nlink() > 1),
+        };
+        Ok(if_found(result)? == Some(true))
     }
 
     /// Durably replaces a [shared](Self::is_shared) file with a copy. Open handles keep the old one.
     pub fn unshare(&self, path: &Path) -> io::Result<()> {
-        if !self.is_shared(path) {
+        if !self.is_shared(path)? {
             return Ok(());
         }
         let temporary = with_suffix(path, ".tmp");
@@ -88,11 +89,11 @@ mod tests {
             let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
             files.create_dir_all(dir.path()).unwrap();
             files.write(&first, b"old").unwrap();
-            assert!(!files.is_shared(&first));
+            assert!(!files.is_shared(&first).unwrap());
             files.link_or_copy(&first, &files, &second).unwrap();
-            assert!(files.is_shared(&first) && files.is_shared(&second));
+            assert!(files.is_shared(&first).unwrap() && files.is_shared(&second).unwrap());
             files.unshare(&second).unwrap();
-            assert!(!files.is_shared(&first));
+            assert!(!files.is_shared(&first).unwrap());
             assert_eq!(files.read(&second).unwrap(), b"old");
             files.write(&second, b"new").unwrap();
             assert_eq!(files.read(&first).unwrap(), b"old");
@@ -113,7 +114,9 @@ mod tests {
         real.link_or_copy_foreign(&first, &second).unwrap();
         real.link_or_copy(&first, &sim, &second).unwrap();
         for target in [&real, &sim] {
-            assert!(!target.is_shared(&second) && target.read(&second).unwrap() == content);
+            assert!(
+                !target.is_shared(&second).unwrap() && target.read(&second).unwrap() == content
+            );
         }
     }
 }

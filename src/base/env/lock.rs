@@ -82,20 +82,20 @@ impl Files {
     pub fn lock(&self, path: &Path) -> io::Result<FileLock> {
         let (handle, remove_on_drop) = match self {
             Self::Sim(sim) => {
-                let is_new = !sim.exists(path);
+                let is_new = !self.try_exists(path)?;
                 (LockHandle::Sim(sim.lock(path)?), is_new)
             }
             Self::Real | Self::Unsynced => loop {
                 let mut locked = locked_files();
-                let id_at_path = || fs::metadata(path).map(FileId::from).ok();
-                if id_at_path().is_some_and(|id| locked.contains_key(&id)) {
+                let id_at_path = || super::if_found(fs::metadata(path).map(FileId::from));
+                if id_at_path()?.is_some_and(|id| locked.contains_key(&id)) {
                     return Err(Errno::WOULDBLOCK.into());
                 }
                 let (file, is_new) = open_or_create(path)?;
                 platform::lock_exclusive(&file)?;
                 let id = FileId::from(file.metadata()?);
                 // The previous holder may have removed the file between the open and the lock.
-                if id_at_path() == Some(id) {
+                if id_at_path()? == Some(id) {
                     locked.insert(id, file);
                     break (LockHandle::Real(id), is_new);
                 }
@@ -161,10 +161,10 @@ mod tests {
             let path = dir.path().join(".lock");
             files.create_dir_all(dir.path()).unwrap();
             drop(files.lock(&path).unwrap());
-            assert!(!files.exists(&path));
+            assert!(!files.try_exists(&path).unwrap());
             files.write(&path, b"").unwrap();
             drop(files.lock(&path).unwrap());
-            assert!(files.exists(&path), "an existing file is not removed");
+            assert!(files.try_exists(&path).unwrap(), "an existing file is not removed");
         }
     }
 }

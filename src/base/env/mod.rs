@@ -13,7 +13,7 @@
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
 //! - What differs between Linux and other systems: `platform`.
-//! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
+//! - Simulation: `files_sim`, `faults`, `fault_sweep`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
 //!   `net_links` and `scheduler`.
 //! - Documentation tests: `generated_docs`.
 //!
@@ -25,6 +25,8 @@ mod background_writer;
 mod clock;
 pub mod container;
 pub mod descriptors;
+#[cfg(any(test, feature = "testing"))]
+pub mod fault_sweep;
 mod faults;
 mod file_cache;
 mod files;
@@ -61,7 +63,7 @@ pub use clock::{Clock, Instant};
 #[cfg(any(test, feature = "testing"))]
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
-pub use files::{DirEntry, DiskSpace, File, Files, OpenMode};
+pub use files::{DirEntry, DiskSpace, File, Files, OpenMode, if_found};
 pub use files_dir::Dir;
 pub use files_sim::SimFiles;
 pub use headroom::Headroom;

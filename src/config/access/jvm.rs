@@ -8,6 +8,7 @@ use crate::keys::broker::{BrokerConfig, SslKeys};
 use crate::keys::known::PROVIDERS_KEY;
 use crate::keys::table::RawConfig;
 use crate::keys::value::ClientAuth;
+use crate::lookup::is_visible;
 use crate::per_listener::ListenerView;
 use crate::startup::java_options::UNREAD_FILE_MARK;
 use ottla_base::common::Secret;
@@ -314,7 +315,7 @@ pub(super) fn check_trust_store(config: &BrokerConfig, files: &Files) -> Result<
     // A listener's own store may have the same path, and is then missing under its own name.
     let uses_it = |name| config.listener_ssl(name).truststore_location.as_deref() == Some(path);
     let is_used = config.tls_listeners().any(uses_it) || config.has_https_provider();
-    if path.is_empty() || !is_used || files.exists(path.as_ref()) {
+    if path.is_empty() || !is_used || is_visible(files, path.as_ref())? {
         return Ok(());
     }
     let reason = format!("there is no file `{}`", path.escape_debug());

@@ -10,6 +10,7 @@ use super::container_image::{read_password, read_secret};
 use crate::accounts::{Account, ListenerAccounts, PASSWORD_MECHANISMS};
 use crate::error::ConfigError;
 use crate::keys::table::RawConfig;
+use crate::lookup::first_visible;
 use crate::per_listener::listener_key;
 use crate::startup::sources::StartupSources;
 use crate::static_config::{ConfigOrigin, StaticConfig};
@@ -67,7 +68,7 @@ impl BitnamiVariables {
     /// Adds the settings for the secured listeners among those of `statics`.
     pub fn apply(&self, statics: &mut StaticConfig, files: &Files) -> Result<(), ConfigError> {
         let Some(listeners) = statics.preview_listeners() else { return Ok(()) };
-        let login_file = self.find_file("kafka_jaas.conf", files);
+        let login_file = self.find_file("kafka_jaas.conf", files)?;
         if let Some(path) = &login_file
             && statics.java_property(LOGIN_FILE_PROPERTY).is_none()
         {
@@ -216,7 +217,7 @@ impl BitnamiVariables {
         let is_pem = kind.is_some_and(|kind| kind.expose().eq_ignore_ascii_case("PEM"));
         let extension = if is_pem { "pem" } else { "jks" };
         let store = |name: &str| self.find_file(&format!("certs/kafka.{name}.{extension}"), files);
-        let Some(keystore) = store("keystore") else { return Ok(()) };
+        let Some(keystore) = store("keystore")? else { return Ok(()) };
         let mut settings = Vec::new();
         let password = self.value("certificate.password", files)?;
         if is_pem {
@@ -237,7 +238,7 @@ impl BitnamiVariables {
         }
         settings.push(("ssl.key.password", password));
         let truststore = self.value("tls.truststore.file", files)?;
-        let truststore = truststore.or(store("truststore").map(Secret::new)).ok_or_else(|| {
+        let truststore = truststore.or(store("truststore")?.map(Secret::new)).ok_or_else(|| {
             ConfigError::rule(format!(
                 "kafka.truststore.{extension} is missing beside the key store"
             ))
@@ -250,8 +251,8 @@ impl BitnamiVariables {
         Ok(())
     }
 
-    fn find_file(&self, name: &str, files: &Files) -> Option<String> {
+    fn find_file(&self, name: &str, files: &Files) -> Result<Option<String>, ConfigError> {
         let dirs = self.mounted_dir.as_deref().into_iter().chain(CONFIG_DIRS);
-        dirs.map(|dir| format!("{dir}/{name}")).find(|path| files.exists(path.as_ref()))
+        first_visible(files, dirs.map(|dir| format!("{dir}/{name}")))
     }
 }

@@ -11,6 +11,7 @@ use super::wurstmeister::OldAddress;
 use crate::error::ConfigError;
 use crate::keys::broker::{LogKeys, NodeKeys};
 use crate::keys::table::RawConfig;
+use crate::lookup::is_visible;
 use crate::startup::legacy::read_meta_properties;
 use crate::startup::local_cluster::BROKERS_KEY;
 use crate::startup::sources::StartupSources;
@@ -228,7 +229,9 @@ pub(super) fn expose_listeners(
 }
 
 pub(super) fn formatted_dirs(files: &Files, dirs: [&'static str; 4]) -> Vec<&'static str> {
-    let is_formatted = |dir: &&str| files.exists(&Path::new(dir).join("meta.properties"));
+    // A directory that fails may have the data, so the startup must open it and report the error.
+    let is_formatted =
+        |dir: &&str| is_visible(files, &Path::new(dir).join("meta.properties")).unwrap_or(true);
     dirs.into_iter().filter(is_formatted).collect()
 }
 

@@ -8,6 +8,7 @@ use super::zookeeper_service::{DEFAULT_PORT, NODE_ID_BASE};
 use crate::error::ConfigError;
 use crate::keys::broker::{BrokerConfig, LogKeys};
 use crate::keys::table::RawConfig;
+use crate::lookup::is_visible;
 use crate::startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME, read_meta_properties};
 use crate::startup::sources::StartupSources;
 use crate::static_config::{ConfigOrigin, StaticConfig};
@@ -78,8 +79,9 @@ impl Past {
         let dirs = log.directories().iter().map(String::as_str);
         let dirs: Vec<_> = dirs.chain(statics.raw_value("metadata.log.dir")).collect();
         let names = [METADATA_DIR_NAME, KAFKA_METADATA_DIR_NAME, "bootstrap.checkpoint"];
-        let has_metadata =
-            |dir: &&str| names.iter().any(|it| files.exists(&Path::new(dir).join(it)));
+        // Another directory decides in place of one that fails. Opening them checks the result.
+        let has = |path: std::path::PathBuf| is_visible(files, &path).unwrap_or(dirs.len() == 1);
+        let has_metadata = |dir: &&str| names.iter().any(|it| has(Path::new(dir).join(it)));
         if dirs.iter().any(has_metadata) {
             return Self::Alone;
         }

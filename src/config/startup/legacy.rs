@@ -10,6 +10,7 @@ use super::sources::StartupSources;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
 use crate::keys::broker::LogKeys;
 use crate::keys::table::RawConfig;
+use crate::lookup::is_visible;
 use crate::properties::{self, PropertyLine};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles::BOOTSTRAP_SERVERS_KEY;
@@ -131,8 +132,10 @@ fn existing_metadata_dir(statics: &StaticConfig, sources: &StartupSources) -> Op
     let log = LogKeys::read(&identity).ok()?;
     let parent = identity.raw_value("metadata.log.dir").unwrap_or(&log.directories()[0]).trim();
     let dir = Path::new(parent).join(METADATA_DIR_NAME);
+    // If the disk fails, the startup must stay with this directory and report the error.
+    let may_exist = is_visible(&sources.files, &dir).unwrap_or(true);
     // The two parsers may yield a relative and an absolute path for the same directory.
-    sources.files.exists(&dir).then(|| std::path::absolute(&dir).unwrap_or(dir))
+    may_exist.then(|| std::path::absolute(&dir).unwrap_or(dir))
 }
 
 fn identity_settings(statics: &StaticConfig) -> StaticConfig {

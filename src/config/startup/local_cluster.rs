@@ -11,6 +11,7 @@ use crate::error::ConfigError;
 use crate::keys::broker::BrokerConfig;
 use crate::keys::known;
 use crate::keys::table::RawConfig;
+use crate::lookup::is_visible;
 use crate::per_listener::{is_security_key, listener_key};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::listeners::EndPoint;
@@ -232,7 +233,12 @@ fn check_listeners(config: &BrokerConfig) -> Result<(), ConfigError> {
 
 fn check_directory(dir: &str, config: &BrokerConfig, files: &Files) -> Result<(), ConfigError> {
     let path = Path::new(dir);
-    let (reason, hint) = if files.exists(&path.join("meta.properties")) {
+    let is_formatted = match is_visible(files, &path.join("meta.properties")) {
+        // A single node opens the directory itself, and may be able to start without it.
+        Err(_) if config.ottla.brokers.is_none() => return Ok(()),
+        result => result?,
+    };
+    let (reason, hint) = if is_formatted {
         if config.ottla.brokers.is_none() {
             return Ok(());
         }
@@ -264,11 +270,11 @@ fn check_directory(dir: &str, config: &BrokerConfig, files: &Files) -> Result<()
     Err(ConfigError::rule_with_hint(reason, hint))
 }
 
-/// The ids of the nodes that have run in `dir`.
+/// The ids of the nodes that have or may have run in `dir`.
 fn stored_node_ids(dir: &Path, files: &Files) -> Vec<i32> {
     let id_of = |name: String| {
         let id = name.strip_prefix(NODE_DIR_PREFIX)?.parse().ok()?;
-        files.exists(&dir.join(name).join("meta.properties")).then_some(id)
+        is_visible(files, &dir.join(name).join("meta.properties")).unwrap_or(true).then_some(id)
     };
     files.list(dir).into_iter().flatten().filter_map(|entry| id_of(entry.name)).collect()
 }

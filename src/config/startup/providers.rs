@@ -11,6 +11,7 @@ use super::sources::StartupSources;
 use crate::error::ConfigError;
 use crate::keys::known::PROVIDERS_KEY;
 use crate::keys::table::RawConfig;
+use crate::lookup::is_visible;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::{encoding, properties};
 
@@ -171,7 +172,7 @@ impl AllowedPaths {
     fn new(list: &str, sources: &StartupSources) -> Result<Self, ConfigError> {
         let check = |text: &str| {
             let path = normalize_path(text);
-            match (path.is_absolute(), sources.files.exists(&path)) {
+            match (path.is_absolute(), is_visible(&sources.files, &path)?) {
                 (false, _) => Err(ConfigError::rule(format!("Path {text} is not absolute"))),
                 (true, false) => Err(ConfigError::rule(format!("Path {text} does not exist"))),
                 (true, true) => Ok(path),

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::import::ImportedMetadata;
 use super::metadata_dir::MetadataDir;
 use super::{founding_mark, import, membership};
+use crate::directories::exists;
 use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
 use ottla_base::common::BrokerId;
@@ -163,10 +164,12 @@ impl LockedDirs {
 
     /// Fails if a directory has served a cluster. Founding anew would make a second one with its id.
     fn check_never_joined(&self, files: &Files) -> Result<(), NodeError> {
-        match self.dirs.iter().find(|dir| founding_mark::read(files, dir.path()).is_some()) {
-            Some(used) => Err(NodeError::LeftCluster { dir: used.path().display().to_string() }),
-            None => Ok(()),
+        for dir in self.dirs.iter().map(LockedDir::path) {
+            if founding_mark::read(files, dir)?.is_some() {
+                return Err(NodeError::LeftCluster { dir: dir.display().to_string() });
+            }
         }
+        Ok(())
     }
 
     /// Reads the metadata that Kafka or `kafka-storage format` left, if there is any. Logs without
@@ -333,7 +336,7 @@ pub fn inspect(
         // Among others, a replaced metadata disk is filled again from theirs.
         let is_prepared = is_formatted || metadata.is_prepared || has_others;
         locked.check_unused(&env.files, &parent, is_prepared)?;
-        if !has_others && !env.files.exists(&parent.join(KAFKA_METADATA_DIR_NAME)) {
+        if !has_others && !exists(&env.files, &parent.join(KAFKA_METADATA_DIR_NAME))? {
             locked.check_never_joined(&env.files)?;
         }
         imported = locked.import(&env.files, &parent, has_others)?;
@@ -452,16 +455,13 @@ impl LockedDirs {
         let id = self.identity.node_id;
         let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
         let is_known = image.broker(id).is_some() || partitions.any(|it| it.replicas.contains(&id));
-        let is_foreign = |dir: &&LockedDir| {
-            let ids = founding_mark::read(files, dir.path()).zip(founding_id);
-            dir.summary().has_logs && ids.map_or(!is_known, |(marked, own)| marked != own)
-        };
-        match self.dirs.iter().find(is_foreign) {
-            Some(used) => {
-                Err(NodeError::UnknownToCluster { dir: used.path().display().to_string() })
+        for dir in self.dirs.iter().filter(|dir| dir.summary().has_logs).map(LockedDir::path) {
+            let ids = founding_mark::read(files, dir)?.zip(founding_id);
+            if ids.map_or(!is_known, |(marked, own)| marked != own) {
+                return Err(NodeError::UnknownToCluster { dir: dir.display().to_string() });
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 
     /// Opens the directories of a broker among other nodes, given the cluster's current `image`.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::directories::exists;
 use crate::error::NodeError;
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Files};
@@ -45,10 +46,10 @@ impl MetadataDir {
     ) -> Result<Self, NodeError> {
         let dir = parent.join(METADATA_DIR_NAME);
         let committed_metadata = Arc::new(Publisher::new());
-        let is_formatted = is_dedicated && env.files.exists(&parent.join(META_PROPERTIES));
+        let is_formatted = is_dedicated && exists(&env.files, &parent.join(META_PROPERTIES))?;
         let lock = || LockedDir::acquire(&env.files, parent, identity);
         let dedicated_parent = is_formatted.then(lock).transpose()?;
-        let is_prepared = dedicated_parent.is_some() || env.files.exists(&dir);
+        let is_prepared = dedicated_parent.is_some() || exists(&env.files, &dir)?;
         let log = QuorumStorage::load_and_preview(&env.files, &dir, committed_metadata.clone())?;
         if let Some(error) = committed_metadata.failure().borrow().clone() {
             return Err(error.into());
@@ -96,8 +97,8 @@ impl MetadataDir {
         self.log.preview_whole_log(publisher.clone());
         // Without the users of a log that it has just set aside, the node would let no leader in.
         if publisher.image().end_offset == 0
-            && let Some(copy) = last_set_aside_log(files, &self.dir)
-            && let Err(error) = StoredLog::read(files, &copy, publisher.clone())
+            && let Some(copy) = last_set_aside_log(files, &self.dir).transpose()
+            && let Err(error) = copy.and_then(|it| StoredLog::read(files, &it, publisher.clone()))
         {
             tracing::warn!(%error, "cannot read the users of the metadata that was set aside");
         }

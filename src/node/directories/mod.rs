@@ -7,3 +7,12 @@ mod founding_mark;
 pub(crate) mod import;
 pub(crate) mod membership;
 pub(crate) mod metadata_dir;
+
+use std::path::Path;
+
+use crate::NodeError;
+use ottla_base::env::Files;
+
+pub(crate) fn exists(files: &Files, path: &Path) -> Result<bool, NodeError> {
+    files.try_exists(path).map_err(NodeError::directory(path))
+}

@@ -32,6 +32,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use crate::directories::exists;
 use crate::{NodeError, TopicSpec, topics};
 use ottla_base::common::{BrokerId, lock};
 use ottla_base::env::{Env, Files};
@@ -125,10 +126,11 @@ impl TestControl {
         let hooks = Arc::new(TestHooks::new(release::configured_release(config)?));
         let dirs = config.log.directories();
         let dir = Path::new(&dirs[0]).join(DIR_NAME);
-        if !env.files.exists(&dir) {
-            let mut all = dirs.iter().chain(&config.node.metadata_log_dir);
-            if let Some(used) = all.find(|dir| is_used(dir.as_ref(), &env.files)) {
-                return Err(NodeError::NoTestDirectory { dir: used.clone() });
+        if !exists(&env.files, &dir)? {
+            for dir in dirs.iter().chain(&config.node.metadata_log_dir) {
+                if is_used(dir.as_ref(), &env.files)? {
+                    return Err(NodeError::NoTestDirectory { dir: dir.clone() });
+                }
             }
             env.files.create_dir_all(&dir).map_err(NodeError::directory(&dir))?;
         }
@@ -158,7 +160,7 @@ impl TestControl {
         let adds_nothing = self.late_topics.is_empty() && self.config.ottla.test_seed.is_none();
         match &self.config.ottla.test_from {
             // A start may have ended between the seeding and the snapshot.
-            Some(path) if !has_start() && !self.is_seeded() => {
+            Some(path) if !has_start()? && !self.is_seeded()? => {
                 self.fork(Path::new(path), adds_nothing).await?
             }
             Some(path) => {
@@ -168,7 +170,7 @@ impl TestControl {
         }
         topics::create(&broker, self.late_topics.clone()).await?;
         self.seed_from_file().await?;
-        if !has_start() {
+        if !has_start()? {
             self.snapshot(SnapshotParams { name: START_SNAPSHOT.to_owned() }).await?;
         }
         Ok(())
@@ -203,7 +205,8 @@ impl TestControl {
     }
 }
 
-fn is_used(dir: &Path, files: &Files) -> bool {
-    let mut names = files.list(dir).into_iter().flatten().map(|entry| entry.name);
-    names.any(|name| !name.starts_with('.') && !UNUSED_ENTRIES.contains(&name.as_str()))
+fn is_used(dir: &Path, files: &Files) -> Result<bool, NodeError> {
+    let is_content = |name: &str| !name.starts_with('.') && !UNUSED_ENTRIES.contains(&name);
+    Ok(exists(files, dir)?
+        && files.has_entry(dir, |it| is_content(&it.name)).map_err(NodeError::directory(dir))?)
 }

@@ -40,7 +40,7 @@ impl TestControl {
         let running = self.running_brokers().await?;
         let (dir, defaults) = (self.dir.clone(), self.config.topic_defaults.clone());
         let opening = self.run_blocking(move |env| {
-            if snapshot_store::exists(&env.files, &path) {
+            if snapshot_store::exists(&env.files, &path)? {
                 return Snapshot::open(&env.files, &path, &defaults).map_err(TestError::Invalid);
             }
             let names =

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::TestError;
 use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 use ottla_base::env::{Env, Files, OpenMode, try_map_parallel};
 use ottla_config::TopicConfig;
@@ -115,7 +116,7 @@ fn explain(operation: &str, path: &Path) -> impl FnOnce(io::Error) -> String {
 /// The names of the whole snapshots in `dir`.
 pub(super) fn names(files: &Files, dir: &Path) -> impl Iterator<Item = String> {
     let names = files.list(dir).into_iter().flatten().map(|entry| entry.name);
-    names.filter(|name| exists(files, &dir.join(name)))
+    names.filter(|name| matches!(exists(files, &dir.join(name)), Ok(true)))
 }
 
 fn read_manifest(files: &Files, dir: &Path) -> io::Result<Vec<u8>> {
@@ -126,8 +127,12 @@ fn current_folder(files: &Files, dir: &Path) -> io::Result<String> {
     Ok(serde_json::from_slice::<ManifestHead>(&read_manifest(files, dir)?)?.folder)
 }
 
-pub(super) fn exists(files: &Files, dir: &Path) -> bool {
-    files.exists(&dir.join(MANIFEST_NAME))
+pub(super) fn exists(files: &Files, dir: &Path) -> Result<bool, TestError> {
+    has_file(files, &dir.join(MANIFEST_NAME))
+}
+
+pub(super) fn has_file(files: &Files, path: &Path) -> Result<bool, TestError> {
+    files.try_exists(path).map_err(explain("stat", path)).map_err(TestError::Failure)
 }
 
 /// Creates an empty folder for the logs of a new snapshot in `dir`.
@@ -155,7 +160,9 @@ impl Snapshot {
     pub fn open(files: &Files, dir: &Path, defaults: &TopicConfig) -> Result<Self, String> {
         let shown = dir.display();
         let bytes = read_manifest(files, dir).map_err(|error| match error.kind() {
-            ErrorKind::NotFound if !files.exists(dir) => format!("`{shown}` does not exist"),
+            ErrorKind::NotFound if matches!(files.try_exists(dir), Ok(false)) => {
+                format!("`{shown}` does not exist")
+            }
             ErrorKind::NotFound | ErrorKind::NotADirectory => {
                 format!("`{shown}` is no snapshot, which is a directory with a {MANIFEST_NAME}")
             }

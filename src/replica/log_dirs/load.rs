@@ -39,6 +39,7 @@ pub fn load_directories(
     let mut had_clean_shutdown = true;
     let mut logs = LogsByPartition::new();
     let mut vanished = BTreeSet::new();
+    let mut registrations = Vec::new();
     let mut last_failure = None;
     let log_config = |name: &TopicPartition| {
         Arc::new(ArcSwap::from_pointee(initial_log_config(&config.topic_defaults, image, name)))
@@ -53,7 +54,8 @@ pub fn load_directories(
             config: &log_config,
         };
         storage.set_producer_expiration(config.directories.producer_expiration_ms);
-        let loaded = match storage.load(&params) {
+        let load = || Ok((storage.read_registration()?, storage.load(&params)?));
+        let (registration, loaded) = match load() {
             Ok(loaded) => loaded,
             Err(StorageError::Disk(error)) if !error.is_shortage() => {
                 tracing::error!(dir = path, %error, "log directory offline");
@@ -64,6 +66,7 @@ pub fn load_directories(
             Err(error) => return Err(error),
         };
         had_clean_shutdown &= loaded.had_clean_shutdown;
+        registrations.push(registration);
         vanished.extend(loaded.vanished);
         let dir_index = opened.len();
         let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
@@ -87,7 +90,7 @@ pub fn load_directories(
     added.retain(|id| registration.is_some_and(|broker| !broker.log_dirs.contains(id)));
     let last_epoch = last_broker_epoch.filter(|_| image.has_replication());
     let (flushed_topics, is_later) =
-        last_epoch.map(|epoch| read_registrations(&opened, epoch)).unwrap_or_default();
+        last_epoch.map(|epoch| merge_registrations(registrations, epoch)).unwrap_or_default();
     let has_newer_dir = is_later || (last_epoch.is_some() && has_newer_log(image, &logs));
     let flushed_topics = verify_flushed_topics(flushed_topics, config.broker_id, image, &logs);
     let loaded =
@@ -103,11 +106,14 @@ fn add_unclaimed(logs: &mut LogsByPartition, loaded: LoadedLog, dir_index: usize
     logs.entry(partition).or_insert_with(|| Vec::with_capacity(1)).push(log);
 }
 
-/// Returns the topics that all `dirs` list as flushed under `last_epoch`, and whether one was used
+/// Returns the topics that all directories list as flushed under `last_epoch`, and whether one was used
 /// under a later registration.
-fn read_registrations(dirs: &[ManagedLogDir], last_epoch: i64) -> (BTreeSet<TopicId>, bool) {
+fn merge_registrations(
+    stored: Vec<Option<StoredRegistration>>,
+    last_epoch: i64,
+) -> (BTreeSet<TopicId>, bool) {
     let mut is_later = false;
-    let lists = dirs.iter().map(|dir| match dir.storage().read_registration() {
+    let lists = stored.into_iter().map(|stored| match stored {
         Some(StoredRegistration { broker_epoch, flushed_topics }) if broker_epoch == last_epoch => {
             flushed_topics
         }

@@ -26,6 +26,8 @@ mod load;
 mod moves;
 mod shutdown;
 #[cfg(test)]
+mod sweep_tests;
+#[cfg(test)]
 mod tests;
 mod unclaimed;
 

@@ -37,7 +37,7 @@ fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord
 }
 
 /// Acts as the controller: commits all pending assignments and returns the last one's directory.
-fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
+pub(super) fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
     let assignments = node.replicas.mover.placements().pending;
     node.apply(
         assignments
@@ -63,7 +63,7 @@ fn dir_index(node: &TestNode, index: i32) -> usize {
     node.partition(index).dir_index()
 }
 
-fn values(partition: &Partition) -> Vec<String> {
+pub(super) fn values(partition: &Partition) -> Vec<String> {
     let bytes = partition
         .with_log(|log| log.read(log.start_offset(), log.end_offset(), 1 << 20, true).unwrap())
         .unwrap()
@@ -252,57 +252,6 @@ async fn a_move_waits_until_its_target_has_stored_the_logs_offsets() {
     }
 }
 
-/// Fails each file creation or rename of a move in turn, then kills the process or cuts the power.
-#[tokio::test(start_paused = true)]
-async fn a_move_survives_a_crash_at_every_step() {
-    let mut swapped = 0;
-    for (step, power_loss) in (0..14).flat_map(|step| [(step, false), (step, true)]) {
-        let sim = SimFiles::default();
-        let mut node = TestNode::with_dirs(Files::Sim(sim.clone()), &DIRS);
-        node.env.files.sync_dir(std::path::Path::new("/")).unwrap();
-        node.create_topic("t", 1, 1, &[("flush.messages", "1")]);
-        let mut directory = commit_assignments(&mut node).unwrap();
-        let flush = |node: &TestNode| {
-            let flushed = node.partition(0).with_log_mut(|log| log.flush());
-            flushed.unwrap();
-        };
-        node.partition(0).with_log_mut(|log| {
-            log.append_copied(&batch(&["a", "b", "c"]), NOW_MS).unwrap();
-        });
-        flush(&node);
-        node.replicas.log_dirs.write_checkpoints();
-        sim.inject_fault(FileOp::DirChange, step, 5);
-        let _ = node.replicas.lifecycle.move_replica(&name(0), "/b");
-        let partition = node.partition(0);
-        for _ in 0..4 {
-            node.replicas.mover.advance_move(&partition);
-            directory = commit_assignments(&mut node).unwrap_or(directory);
-        }
-        swapped += usize::from(partition.dir_index() == 1);
-        drop(partition);
-        drop(node.stop().await);
-        match power_loss {
-            true => sim.crash(step),
-            false => sim.kill(),
-        }
-        let mut node = TestNode::with_dirs(Files::Sim(sim), &DIRS);
-        let MetadataRecord::Partition(mut record) = first_partition_record() else {
-            unreachable!()
-        };
-        record.directories = vec![directory];
-        node.apply([topic_record(), MetadataRecord::Partition(record)]);
-        let partition = node.partition(0);
-        let case = format!("step {step}, power loss: {power_loss}");
-        assert_eq!(values(&partition), ["a", "b", "c"], "{case}");
-        while node.replicas.mover.advance_move(&partition) != MoveProgress::Finished {
-            commit_assignments(&mut node);
-        }
-        assert_eq!(values(&partition), ["a", "b", "c"], "{case}, moved on");
-        assert_eq!(describe_logs(&node).len(), 1, "{case}");
-    }
-    assert!(swapped > 0 && swapped < 28, "{swapped} of 28 got as far as the swap");
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_restart() {
     for is_cut in [false, true] {
@@ -416,13 +365,13 @@ async fn a_replica_is_not_reported_as_whole_while_its_directory_lists_it_as_dama
     assert_eq!(Vec::from_iter(reports.try_iter())[..2], [vec![1, 2], vec![0, 1, 2]]);
 }
 
-fn topic_record() -> MetadataRecord {
+pub(super) fn topic_record() -> MetadataRecord {
     let topic_id = Uuid::from_u128(1);
     let record = ottla_protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };
     MetadataRecord::Topic(record)
 }
 
-fn first_partition_record() -> MetadataRecord {
+pub(super) fn first_partition_record() -> MetadataRecord {
     partition_record(1, 0, 1, &[1])
 }
 

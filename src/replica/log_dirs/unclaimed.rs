@@ -226,8 +226,11 @@ impl LogClaim<'_> {
         // the log been damaged before, its directory would say so.
         let has_returned = self.assigned_id == LOST_DIRECTORY_ID && changes.added.contains(&dir_id);
         let is_outdated = self.is_dir_gone() && !has_returned;
-        let offsets =
-            [log.find_cut_segment(), current.damaged_from, is_outdated.then(|| log.end_offset())];
+        let cut_segment = log.find_cut_segment().unwrap_or_else(|error| {
+            self.log_dirs.handle_dir_error(current.dir_index, &error);
+            None
+        });
+        let offsets = [cut_segment, current.damaged_from, is_outdated.then(|| log.end_offset())];
         offsets.into_iter().flatten().min()
     }
 

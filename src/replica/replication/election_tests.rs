@@ -99,7 +99,8 @@ async fn a_topic_is_stored_as_flushed_only_while_all_its_records_are() {
     node.use_manual_flusher();
     let is_listed = |node: &TestNode| {
         node.replicas.lifecycle.store_flushed_topics();
-        let stored = node.replicas.log_dirs.opened()[0].storage().read_registration().unwrap();
+        let stored =
+            node.replicas.log_dirs.opened()[0].storage().read_registration().unwrap().unwrap();
         assert_eq!(stored.broker_epoch, 7);
         stored.flushed_topics.contains(&TopicId(Uuid::from_u128(1)))
     };

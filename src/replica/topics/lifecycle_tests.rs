@@ -224,7 +224,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
     let housekeeping =
         node.env.tasks.spawn_data(node.replicas.housekeeper.clone().run_housekeeping(intervals));
     node.env.clock.sleep(Duration::from_secs(6)).await;
-    assert!(files.exists(&path("replication-offset-checkpoint")));
+    assert!(files.try_exists(&path("replication-offset-checkpoint")).unwrap());
     node.delete_topic(1);
     node.env.clock.sleep(Duration::from_secs(30)).await;
     assert!(has_deleted());

@@ -30,7 +30,7 @@ mod purge_tests;
 #[cfg(test)]
 mod swap_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 

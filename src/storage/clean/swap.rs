@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::segments::CleanedSegment;
-use crate::error::{DiskError, IoContext};
+use crate::error::DiskError;
 use crate::formats::file_names::SWAP_SUFFIX;
+use crate::optional_files::remove_if_exists;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::writing::log::Log;
 use crate::writing::truncation::DeletedSegments;
@@ -59,7 +60,7 @@ impl Log {
             return Ok(None);
         }
         let new = cleaned.file();
-        new.change_suffix(SWAP_SUFFIX)?;
+        new.change_suffix(SWAP_SUFFIX).map_err(|error| roll_back_renames(cleaned, 0, error))?;
         for (count, segment) in old.iter().enumerate() {
             if let Err(error) = segment.file.mark_deleted() {
                 return Err(roll_back_renames(cleaned, count, error));
@@ -85,8 +86,8 @@ impl Log {
             let needed = self.producers.snapshot_offset == offset
                 || self.snapshots_unsynced.contains(&offset);
             let path = segment.file.snapshot_path();
-            if !needed && files.exists(&path) {
-                files.remove_file(&path).context("remove", &path)?;
+            if !needed {
+                remove_if_exists(files, &path)?;
             }
         }
         Ok(())

@@ -12,7 +12,7 @@ use ottla_protocol::batch::{
 pub(super) const DAY_MS: i64 = 24 * 3_600_000;
 
 /// A compacted log whose segments hold a few batches each.
-pub(super) fn config() -> LogConfig {
+pub(crate) fn config() -> LogConfig {
     LogConfig {
         segment_bytes: 600,
         index_interval_bytes: 100,
@@ -41,11 +41,11 @@ impl KeyedBatch<'_> {
     }
 }
 
-pub(super) fn plain_batch(records: &[(&str, Option<&str>)]) -> CheckedBatch {
+pub(crate) fn plain_batch(records: &[(&str, Option<&str>)]) -> CheckedBatch {
     KeyedBatch { records, producer: None, codec: Compression::None }.build()
 }
 
-fn producer_batch(
+pub(crate) fn producer_batch(
     id: i64,
     sequence: i32,
     transactional: bool,
@@ -76,7 +76,7 @@ impl CleanerHooks for TestHooks<'_> {
     }
 }
 
-pub(super) fn limits(now_ms: i64) -> CleanLimits {
+pub(crate) fn limits(now_ms: i64) -> CleanLimits {
     CleanLimits {
         map_bytes: 1 << 20,
         load_factor: 0.9,
@@ -100,7 +100,7 @@ pub(super) fn bounds(log: &mut Log, clean_until: Option<Offset>) -> CleanBounds 
 }
 
 /// Flushes the log, runs one pass starting at `from`, and removes the replaced segments.
-pub(super) fn run_pass_with(
+pub(crate) fn run_pass_with(
     log: &mut Log,
     from: Option<Offset>,
     limits: &CleanLimits,
@@ -121,7 +121,7 @@ pub(super) fn run_pass(log: &mut Log, from: Option<Offset>, now_ms: i64) -> Clea
 }
 
 /// Reads all batches of the log.
-pub(super) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
+pub(crate) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
     let mut all = Vec::new();
     let mut next = log.start_offset();
     while next < log.end_offset() {

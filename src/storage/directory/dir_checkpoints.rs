@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use super::log_dir::{LogDir, read_if_exists};
+use super::log_dir::LogDir;
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
     self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
     PURGED_FILE, RECOVERY_POINT_FILE,
 };
 use crate::formats::file_names::{DirName, LogLocation, parse_dir};
+use crate::optional_files::read_if_exists;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::Log;
 use ottla_base::common::{Offset, TopicPartition};

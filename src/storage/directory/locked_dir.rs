@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use super::log_dir::{LogDirOwner, META_PROPERTIES, check_owner, read_if_exists};
+use super::log_dir::{LogDirOwner, META_PROPERTIES, check_owner};
 use crate::error::{DiskError, IoContext, LogDirError, StorageError};
 use crate::formats::clean_shutdown;
 use crate::formats::file_names::DirName;
 use crate::formats::meta_properties::MetaProperties;
+use crate::optional_files::read_if_exists;
 use crate::startup::foreign_records;
 use crate::startup::load_dir::{classify_entry, list_partition_dirs};
 use ottla_base::common::TopicPartition;

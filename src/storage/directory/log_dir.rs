@@ -4,7 +4,6 @@
 //! only after everything else in the directory is durable.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -23,12 +22,13 @@ use crate::formats::file_names::{
 };
 use crate::formats::meta_properties::MetaProperties;
 use crate::formats::partition_metadata::{NEVER_COMPACTED, encode_partition_metadata};
+use crate::optional_files::exists;
 use crate::segments::fd_cache::FdCache;
 use crate::startup::load::LogLoader;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
-use ottla_base::env::{Dir, FileLock, Files, Random};
+use ottla_base::env::{FileLock, Files, Random};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
@@ -149,7 +149,7 @@ impl LogDir {
         partition: &TopicPartition,
     ) -> Result<PathBuf, DiskError> {
         let dir = self.path.join(partition.to_string());
-        if self.context.files.exists(&dir) && self.has_records_or_foreign_files(&dir)? {
+        if exists(&self.context.files, &dir)? && self.has_records_or_foreign_files(&dir)? {
             let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
             tracing::warn!(
                 %partition, to = %to.display(),
@@ -399,7 +399,7 @@ impl LockedDir {
             Some(id) => {
                 // A killed startup may have left the entries of `meta.properties` and the metadata
                 // log's directory in the page cache only.
-                if !files.exists(&path.join(CLEAN_SHUTDOWN)) {
+                if !exists(&files, &path.join(CLEAN_SHUTDOWN))? {
                     files.sync_dir(&path).context("sync", &path)?;
                 }
                 id
@@ -432,21 +432,6 @@ impl LockedDir {
             is_closed: Mutex::default(),
             _lock: lock.keep_file(),
         })
-    }
-}
-
-pub(crate) fn read_if_exists(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
-    match files.read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        result => result.context("read", path).map(Some),
-    }
-}
-
-/// Like [`read_if_exists`], for the file `name` in `dir`.
-pub(crate) fn read_entry(dir: &Dir, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
-    match dir.read(name) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        result => result.with_context("read", || dir.path().join(name)).map(Some),
     }
 }
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::CutReason;
 use crate::testing::*;
 use ottla_base::env::FileOp;
+use ottla_base::env::fault_sweep::sweep_faults;
 
 struct Fixture {
     disk: TestDisk,
@@ -169,25 +170,26 @@ fn a_startup_that_cuts_or_continues_a_linked_segment_leaves_the_snapshot_unchang
 }
 
 #[test]
-fn a_full_disk_at_any_step_of_a_restore_leaves_the_live_log_and_nothing_else() {
-    for calls in 0.. {
+fn the_sweep_of_a_restore_leaves_one_whole_log() {
+    sweep_faults(|case| {
         let mut fixture = Fixture::new();
         fill(&mut fixture.log, 10);
         let snapshot = fixture.snapshot();
         fill(&mut fixture.log, 2);
         let entries = fixture.disk.files.list(&fixture.disk.path).unwrap();
-        fixture.disk.sim.inject_fault(FileOp::DirChange, calls, 28);
+        case.begin(&fixture.disk.sim);
         let restored = fixture.stage(&snapshot).and_then(|staged| {
             Ok(fixture.dir.replace_log(&partition(), &mut fixture.log, staged)?)
         });
+        case.end(&fixture.disk.sim);
+        if matches!(&restored, Err(StorageError::Disk(error)) if error.fails_directory()) {
+            return;
+        }
         assert_eq!(contents(&fixture.log, 0).len(), if restored.is_ok() { 10 } else { 12 });
-        if restored.is_err() {
+        if restored.is_err() && case.is_brief_shortage() {
             assert_eq!(fixture.disk.files.list(&fixture.disk.path).unwrap(), entries);
         }
-        if fixture.disk.sim.faults_hit() == 0 {
-            return assert!(calls > 8, "{calls}");
-        }
-    }
+    });
 }
 
 #[test]

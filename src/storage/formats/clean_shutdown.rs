@@ -13,8 +13,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::directory::log_dir::read_if_exists;
 use crate::error::{DiskError, IoContext};
+use crate::optional_files::read_if_exists;
 use ottla_base::env::Files;
 
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";

@@ -6,6 +6,7 @@ use super::checkpoint::{CheckpointOffsets, decode_offsets, encode_offsets};
 use super::clean_shutdown::CleanShutdownMarker;
 use crate::directory::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
+use crate::optional_files::exists;
 use crate::startup::load_dir::LoadLogsResult;
 
 const DAMAGE_FILE: &str = ".ottla_damaged";
@@ -51,7 +52,7 @@ impl LogDir {
         if !damaged.is_empty() {
             return files.write_atomic(&path, &encode_offsets(damaged)).context("write", &path);
         }
-        if !files.exists(&path) {
+        if !exists(files, &path)? {
             return Ok(());
         }
         files.remove_file(&path).context("remove", &path)?;
@@ -86,7 +87,7 @@ impl LogDir {
 
     fn read_damaged_logs(&self) -> Result<CheckpointOffsets, DiskError> {
         let (files, path) = (&self.context.files, self.path.join(DAMAGE_FILE));
-        if !files.exists(&path) {
+        if !exists(files, &path)? {
             return Ok(CheckpointOffsets::new());
         }
         let bytes = files.read(&path).context("read", &path)?;

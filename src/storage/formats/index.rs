@@ -10,6 +10,7 @@
 use std::path::Path;
 
 use crate::error::{DiskError, IoContext};
+use crate::optional_files::remove_if_exists;
 use ottla_base::env::{Files, OpenMode};
 
 /// An active index is written to its file in chunks of this many entries.
@@ -187,9 +188,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
             Some(written_count) => written_count,
             None => {
                 // Unlink rather than truncate, because a reader may have the old file mapped.
-                if files.exists(path) {
-                    files.remove_file(path).context("remove", path)?;
-                }
+                remove_if_exists(files, path)?;
                 0
             }
         };

@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::checkpoint;
-use crate::directory::log_dir::{LogDir, read_if_exists};
+use crate::directory::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
+use crate::optional_files::{read_if_exists, remove_if_exists};
 use ottla_base::common::{TopicId, format_uuid, parse_uuid};
 
 const REGISTRATION_FILE: &str = ".ottla_registration";
@@ -39,19 +40,25 @@ impl LogDir {
     /// [`DiskError`] if a file operation fails.
     pub fn remove_registration(&self) -> Result<(), DiskError> {
         let (files, path) = (&self.context.files, self.path.join(REGISTRATION_FILE));
-        if files.exists(&path) {
-            files.remove_file(&path).context("remove", &path)?;
-        }
+        remove_if_exists(files, &path)?;
         files.sync_dir(&self.path).context("sync", &self.path)
     }
 
-    /// Returns `None` if the file is missing or unreadable.
-    pub fn read_registration(&self) -> Option<StoredRegistration> {
-        let bytes =
-            read_if_exists(&self.context.files, &self.path.join(REGISTRATION_FILE)).ok()??;
-        let mut rows = checkpoint::decode(&bytes).ok()?.into_iter().map(|row| row.1);
+    /// Returns `None` if the file is missing or corrupt.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn read_registration(&self) -> Result<Option<StoredRegistration>, DiskError> {
+        let bytes = read_if_exists(&self.context.files, &self.path.join(REGISTRATION_FILE))?;
+        Ok(bytes.and_then(|bytes| StoredRegistration::decode(&bytes)))
+    }
+}
+
+impl StoredRegistration {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut rows = checkpoint::decode(bytes).ok()?.into_iter().map(|row| row.1);
         let broker_epoch = rows.next()?.parse().ok()?;
         let flushed_topics = rows.filter_map(|id| parse_uuid(id).ok()).map(TopicId).collect();
-        Some(StoredRegistration { broker_epoch, flushed_topics })
+        Some(Self { broker_epoch, flushed_topics })
     }
 }

@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::directory::log_dir::read_if_exists;
-use crate::error::{DiskError, IoContext};
+use crate::error::{DiskError, IoContext, unless_corrupt};
 use crate::formats::file_names::{FileKind, PARTITION_METADATA};
 use crate::formats::partition_metadata::NEVER_COMPACTED;
+use crate::optional_files::read_if_exists;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
@@ -100,18 +100,22 @@ impl Log {
     /// those that end early are marked for a repair, and no read passes over what they lack.
     /// Otherwise this returns the base offset of the first one that has lost its end.
     ///
-    /// A segment that cannot be read now is left to the reads that need it.
-    pub fn find_cut_segment(&self) -> Option<Offset> {
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn find_cut_segment(&self) -> Result<Option<Offset>, DiskError> {
         let meaning = self.gap_meaning();
-        let is_cut = |segment: &&Arc<SealedSegment>| {
-            let is_cut = meaning != GapMeaning::Damage && segment.is_cut_short().unwrap_or(false);
+        for segment in self.sealed.iter() {
+            let is_cut = meaning != GapMeaning::Damage
+                && unless_corrupt(segment.is_cut_short())? == Some(true);
             if !is_cut && meaning != GapMeaning::Compaction {
                 self.has_damaging_gap_after(segment);
             }
             segment.file.close();
-            is_cut
-        };
-        self.sealed.iter().find(is_cut).map(|segment| segment.base_offset())
+            if is_cut {
+                return Ok(Some(segment.base_offset()));
+            }
+        }
+        Ok(None)
     }
 
     /// Marks the whole segments that a gap follows, and returns the number of gaps.

@@ -10,6 +10,7 @@ use crate::testing::{
 };
 use crate::{DiskError, Log, LogConfig, LogDir, OfferOutcome, RepairStep, SegmentCheck};
 use ottla_base::common::Offset;
+use ottla_base::env::fault_sweep::sweep_faults;
 use ottla_protocol::batch::BatchBuilder;
 
 struct Replica {
@@ -233,7 +234,7 @@ fn removed_first_segments_return_unless_there_is_no_other_replica() {
     assert!(replica.log.read(first, 33, 200, true).is_err());
     assert!(replica.log.plan_timestamp_search(0).first_at_or_after().is_err());
     let mut replica = replica.restart(|_| {});
-    assert_eq!(replica.log.find_cut_segment(), None);
+    assert_eq!(replica.log.find_cut_segment().unwrap(), None);
     replica.repair_from(&other).unwrap();
     assert!(replica.bytes() == other.bytes());
 
@@ -333,7 +334,7 @@ fn a_gap_is_no_damage_once_the_log_may_have_been_compacted() {
         change(&mut replica);
         let removed = replica.log.segments()[1];
         let replica = replica.restart(|disk| remove_segments(disk, &[removed.base_offset]));
-        assert_eq!((replica.scan(), replica.log.find_cut_segment()), (0, None), "{case}");
+        assert_eq!((replica.scan(), replica.log.find_cut_segment().unwrap()), (0, None), "{case}");
         assert_eq!(contents(&replica.log, removed.base_offset)[0].0, removed.next_base_offset);
     }
 }
@@ -352,24 +353,23 @@ fn bad_bytes_below_the_log_start_are_dropped_without_another_replica() {
 }
 
 #[test]
-fn a_power_loss_at_any_call_of_a_repair_loses_no_record() {
+fn the_sweep_of_a_repair_loses_no_record() {
     let other = Replica::filled();
     let removed = [1, 2].map(|segment| other.log.segments()[segment].base_offset);
-    for calls in 0.. {
+    sweep_faults(|case| {
         let mut replica = Replica::filled().restart(|disk| remove_segments(disk, &removed));
         replica.disk.files.sync_dir(&replica.disk.path.join("orders-0")).unwrap();
         replica.edit(0, |bytes| bytes[70] ^= 1);
         replica.scan();
-        replica.disk.sim.lose_power_after(calls);
+        case.begin(&replica.disk.sim);
         let is_complete = replica.repair(|it| other.fetch(it), Offset::MAX).is_ok();
-        let mut replica = replica.restart(|disk| disk.sim.crash(calls));
-        replica.log.find_cut_segment();
+        case.end(&replica.disk.sim);
+        let mut replica = replica.restart(|disk| case.restart(&disk.sim));
+        replica.log.find_cut_segment().unwrap();
         replica.scan();
         let fetched = replica.repair_from(&other).unwrap();
-        assert!(replica.bytes() == other.bytes(), "call {calls}");
+        assert!(replica.bytes() == other.bytes());
         assert!(fetched.iter().all(|it| *it == 0 || (removed[0]..23).contains(it)), "{fetched:?}");
-        if is_complete {
-            return assert!(calls > 20 && fetched.is_empty());
-        }
-    }
+        assert!(!is_complete || fetched.is_empty());
+    });
 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::batch_reader::{BatchLocation, HeaderReader};
 use super::segment_files::SegmentFiles;
-use crate::directory::log_dir::read_entry;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{ActiveIndex, OffsetEntry, TimeEntry};
 use crate::formats::txn_index::{self, AbortedTxn};
+use crate::optional_files::{read_entry, remove_if_exists};
 use crate::writing::producer_state::CompletedTxn;
 use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
 use ottla_base::env::{Dir, Files};
@@ -200,7 +200,7 @@ impl ActiveSegment {
     /// Removes what a failed write has left. In a sealed segment, recovery would end the log there.
     pub(crate) fn cut_partial_write(&self, files: &Files) -> Result<(), DiskError> {
         let (path, size_bytes) = (self.file.path(FileKind::Log), u64::from(self.size_bytes));
-        if files.file_size(&path).is_ok_and(|it| it > size_bytes) {
+        if files.file_size(&path).context("stat", &path)? > size_bytes {
             self.file.open_log()?.set_len(size_bytes).context("truncate", &path)?;
         }
         Ok(())
@@ -314,8 +314,8 @@ impl ActiveSegment {
 
     fn write_txn_index(&mut self, files: &Files) -> Result<(), DiskError> {
         let path = self.file.path(FileKind::TxnIndex);
-        if self.aborted_written.is_none() && files.exists(&path) {
-            files.remove_file(&path).context("remove", &path)?;
+        if self.aborted_written.is_none() {
+            remove_if_exists(files, &path)?;
         }
         let written = self.aborted_written.unwrap_or(0);
         if written < self.aborted_txns.len() {

@@ -15,6 +15,7 @@ use crate::formats::file_names::{
     CUT_SUFFIX, DELETED_SUFFIX, FileKind, LogLocation, segment_file_name,
 };
 use crate::formats::txn_index::{self, AbortedTxn};
+use crate::optional_files::{exists, remove_if_exists};
 use crate::reading::crc_check::VerifiedRanges;
 use crate::writing::flush::FlushPlan;
 use ottla_base::common::{Offset, lock};
@@ -135,7 +136,7 @@ impl SegmentFiles {
         let result = FileKind::LOG_AND_INDEXES.into_iter().try_for_each(|kind| {
             let (from, to) =
                 (self.path_with_suffix(kind, &old), self.path_with_suffix(kind, suffix));
-            if self.files.exists(&from) {
+            if exists(&self.files, &from)? {
                 self.files.rename(&from, &to).context("rename", &from)?;
                 renamed.push((from, to));
             }
@@ -155,13 +156,21 @@ impl SegmentFiles {
     /// # Errors
     /// The same as [`SegmentFiles::change_suffix`].
     pub(crate) fn mark_deleted(&self) -> Result<(), DiskError> {
-        let is_free = |suffix: &String| {
-            let exists = |kind| self.files.exists(&self.path_with_suffix(kind, suffix));
-            !FileKind::LOG_AND_INDEXES.into_iter().any(exists)
-        };
-        let numbered = (1_u64..).map(|number| format!(".{number}{DELETED_SUFFIX}"));
-        let free = std::iter::once(DELETED_SUFFIX.to_owned()).chain(numbered).find(is_free);
-        self.change_suffix(&free.unwrap_or_else(|| DELETED_SUFFIX.to_owned()))
+        let (mut suffix, mut number) = (DELETED_SUFFIX.to_owned(), 0_u64);
+        while self.is_suffix_taken(&suffix)? {
+            number += 1;
+            suffix = format!(".{number}{DELETED_SUFFIX}");
+        }
+        self.change_suffix(&suffix)
+    }
+
+    fn is_suffix_taken(&self, suffix: &str) -> Result<bool, DiskError> {
+        for kind in FileKind::LOG_AND_INDEXES {
+            if exists(&self.files, &self.path_with_suffix(kind, suffix))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Adds the `.deleted` suffix to the producer snapshot at the base offset, if there is one.
@@ -171,7 +180,7 @@ impl SegmentFiles {
     pub(crate) fn mark_snapshot_deleted(&self) -> Result<(), DiskError> {
         let (from, to) =
             (self.snapshot_path(), self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX));
-        match self.files.exists(&from) {
+        match exists(&self.files, &from)? {
             true => self.files.rename(&from, &to).context("rename", &from),
             false => Ok(()),
         }
@@ -185,13 +194,7 @@ impl SegmentFiles {
     pub(crate) fn remove(&self) -> Result<(), DiskError> {
         let snapshot = self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX);
         let paths = FileKind::LOG_AND_INDEXES.into_iter().map(|kind| self.path(kind));
-        for path in paths.chain([snapshot]) {
-            match self.files.remove_file(&path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                result => result.context("remove", &path)?,
-            }
-        }
-        Ok(())
+        paths.chain([snapshot]).try_for_each(|path| remove_if_exists(&self.files, &path))
     }
 
     /// Removes the data and index files at once, whereas Kafka delays this for readers. They are
@@ -206,7 +209,8 @@ impl SegmentFiles {
     /// # Errors
     /// [`DiskError`]; nothing may be written then.
     pub(crate) fn unshare(&self) -> Result<(), DiskError> {
-        if !self.files.is_shared(&self.path(FileKind::Log)) {
+        let path = self.path(FileKind::Log);
+        if !self.files.is_shared(&path).context("stat", &path)? {
             return Ok(());
         }
         // The data file goes last, since it tells whether the indexes may be shared.

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 
 use super::foreign_records::was_compacted;
 use super::load::LogLoader;
-use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_entry};
+use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir};
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
     CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, PURGED_FILE,
@@ -24,6 +24,7 @@ use crate::formats::file_names::{
 use crate::formats::partition_metadata::{
     NEVER_COMPACTED, decode_partition_metadata, is_torn_partition_metadata,
 };
+use crate::optional_files::{exists, read_entry};
 use crate::repair::gaps::remove_never_compacted;
 use crate::writing::flush::run_flush_plans;
 use crate::writing::log::{Log, LogConfig};
@@ -148,7 +149,7 @@ impl LogDir {
     /// again makes the kernel retry.
     fn repair_after_failure(&self, logs: &mut [LoadedLog]) -> Result<(), StorageError> {
         let path = self.path.join(FAILURE_MARKER);
-        if !self.context.files.exists(&path) {
+        if !exists(&self.context.files, &path)? {
             return Ok(());
         }
         tracing::warn!(dir = %self.path.display(), "rewriting unflushed data after a disk failure");
@@ -220,8 +221,8 @@ impl LogDir {
     ) -> Result<StartupCheckpoints, StorageError> {
         // Without either file, the directory has not reached its first checkpoint and was never
         // compacted: the cleaner forces a checkpoint before it starts.
-        let exists = |name: &str| self.context.files.exists(&self.path.join(name));
-        let is_new_dir = !exists(RECOVERY_POINT_FILE) && !exists(CLEANER_FILE);
+        let has = |name: &str| exists(&self.context.files, &self.path.join(name));
+        let is_new_dir = !has(RECOVERY_POINT_FILE)? && !has(CLEANER_FILE)?;
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_FILE)?;
         let is_valid = self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE);
         Ok(StartupCheckpoints {
@@ -312,7 +313,7 @@ impl LogDir {
         };
         let scanned_from =
             loader.recovery_point.filter(|_| !was_marked_clean && !loader.written_by_kafka);
-        let gap = scanned_from.and_then(|offset| log.find_unflushed_gap(offset));
+        let gap = scanned_from.map_or(Ok(None), |offset| log.find_unflushed_gap(offset))?;
         // The next recovery would end the log at a gap that is not below its recovery point.
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
         let damaged_from = log.lost_start.filter(|_| !is_start_flushed).or(gap).or(damaged_from);
@@ -409,7 +410,10 @@ fn decode_topic_id(dir: &Dir, content: &[u8]) -> Option<TopicId> {
 /// Returns `None` unless `entry` is a current, future, deleted or stray partition directory.
 /// Symlinks to directories count, because operators use them to put logs on other disks.
 pub(crate) fn classify_entry(files: &Files, dir: &Path, entry: &DirEntry) -> Option<DirName> {
-    let is_dir = || entry.is_dir || files.list(&dir.join(&entry.name)).is_ok();
+    // Any other error is left to the loading of the log, which reports it.
+    let is_no_dir =
+        |it: std::io::Error| matches!(it.kind(), ErrorKind::NotADirectory | ErrorKind::NotFound);
+    let is_dir = || entry.is_dir || !files.list(&dir.join(&entry.name)).is_err_and(is_no_dir);
     Some(parse_dir(&entry.name)).filter(|name| *name != DirName::Other && is_dir())
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::reindex::replay_batch;
-use crate::directory::log_dir::read_entry;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{FileKind, segment_file_name};
 use crate::formats::producer_snapshot;
+use crate::optional_files::read_entry;
 use crate::segments::batch_reader::{HeaderReader, for_each_header};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;

@@ -15,6 +15,7 @@ use super::producer_replay::rebuild_producers;
 use super::startup_cleanup::PartitionDirListing;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::FileKind;
+use crate::optional_files::remove_if_exists;
 use crate::segments::batch_reader::{RecoveryReader, ValidBatch};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds};
@@ -203,8 +204,7 @@ impl LogLoader {
         }
         foreign_records::mark_stray(&self.dir, &path)?;
         let paths = FileKind::LOG_AND_INDEXES.map(|kind| segment.path(kind));
-        let mut indexes = paths.iter().filter(|path| files.exists(path));
-        indexes.try_for_each(|path| files.remove_file(path).context("remove", path))
+        paths.iter().try_for_each(|path| remove_if_exists(files, path))
     }
 
     /// Copies the active segment's `handle` from `byte` on, before it is truncated there, and logs

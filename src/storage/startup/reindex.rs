@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::directory::log_dir::read_if_exists;
 use crate::error::DiskError;
 use crate::formats::file_names::FileKind;
 use crate::formats::producer_snapshot;
 use crate::formats::txn_index::{self, AbortedTxn};
+use crate::optional_files::read_if_exists;
 use crate::segments::batch_reader::{for_each_header, read_batch};
 use crate::segments::segment::{ActiveSegment, BatchBounds};
 use crate::segments::segment_files::SegmentFiles;

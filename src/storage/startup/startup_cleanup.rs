@@ -12,6 +12,7 @@ use crate::formats::file_names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX, TMP_SUFFIX,
     parse_segment_file, segment_file_name,
 };
+use crate::optional_files::remove_if_exists;
 use crate::writing::set_aside::SetAsideSegment;
 use ottla_base::common::Offset;
 use ottla_base::env::{DirEntry, Files, OpenMode};
@@ -186,11 +187,4 @@ fn read_next_offset(files: &Files, path: &Path, base_offset: Offset) -> Result<O
         }
         position += cursor as u64;
     }
-}
-
-fn remove_if_exists(files: &Files, path: &Path) -> Result<(), DiskError> {
-    if files.exists(path) {
-        files.remove_file(path).context("remove", path)?;
-    }
-    Ok(())
 }

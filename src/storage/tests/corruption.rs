@@ -476,7 +476,7 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     log.allow_gaps().unwrap();
     let segment = log.segments()[1];
     let path = log.location.segment_path(segment.base_offset, FileKind::Log);
-    assert_eq!(log.find_cut_segment(), None);
+    assert_eq!(log.find_cut_segment().unwrap(), None);
     let bytes = disk.files.read(&path).unwrap();
     let batch_bytes = bytes.len() / (segment.next_base_offset - segment.base_offset) as usize;
     disk.shut_down(dir, log);
@@ -484,7 +484,7 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     for size in [0, 2 * batch_bytes, bytes.len() - 1] {
         disk.files.write(&path, &bytes[..size]).unwrap();
         let (dir, log) = disk.reopen(Some(7));
-        assert_eq!(log.find_cut_segment(), Some(segment.base_offset), "{size} bytes");
+        assert_eq!(log.find_cut_segment().unwrap(), Some(segment.base_offset), "{size} bytes");
         disk.shut_down(dir, log);
     }
     disk.files.write(&path, &bytes[..batch_bytes + 1]).unwrap();
@@ -493,6 +493,6 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     fill(&mut log, 30);
     disk.shut_down(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
-    assert_eq!(log.find_cut_segment(), None);
+    assert_eq!(log.find_cut_segment().unwrap(), None);
     assert_eq!(contents(&log, 0).len() as Offset, segment.base_offset + 30);
 }

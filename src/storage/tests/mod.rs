@@ -8,3 +8,4 @@ mod model;
 mod producer_state;
 mod recovery;
 mod shortage;
+mod sweep;

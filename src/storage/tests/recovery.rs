@@ -203,7 +203,10 @@ fn a_swap_that_had_not_begun_for_all_its_files_is_undone() {
     let (_dir, log) = disk.reopen(Some(7));
     let read: Vec<i64> = contents(&log, 0).into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(read, (0..30).collect::<Vec<_>>());
-    assert!(!disk.files.exists(&at(".log.swap")) && !disk.files.exists(&at(".index.cleaned")));
+    assert!(
+        !disk.files.try_exists(&at(".log.swap")).unwrap()
+            && !disk.files.try_exists(&at(".index.cleaned")).unwrap()
+    );
 }
 
 #[test]
@@ -347,7 +350,7 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
         let dir = disk.open().unwrap();
         let mut loaded = disk.load(&dir, Some(7)).logs.remove(0);
         let lost_start = loaded.log.settle_lost_start(true, NOW);
-        let found = loaded.log.find_cut_segment().or(lost_start).or(loaded.damaged_from);
+        let found = loaded.log.find_cut_segment().unwrap().or(lost_start).or(loaded.damaged_from);
         assert_eq!(found, damaged_from, "segment {removed}");
         assert_eq!(loaded.log.corrupt_segments(), corrupt, "segment {removed}");
     }

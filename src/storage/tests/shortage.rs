@@ -1,8 +1,8 @@
 //! Tests of temporary descriptor and memory shortages: no data is lost, and retries succeed.
 
+use crate::Log;
 use crate::error::DiskError;
 use crate::testing::*;
-use crate::{Log, StorageError};
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
 use ottla_base::env::FileOp;
 
@@ -24,41 +24,6 @@ fn only_real_disk_failures_take_a_directory_offline() {
     }
     assert!(error_for(ENOSPC).is_full() && !error_for(ENOSPC).fails_directory());
     assert!(!DiskError::corrupt("/data/a".as_ref(), "torn").fails_directory());
-}
-
-/// Repeats `work` until it succeeds, and returns its result and the number of retries.
-fn retry_on_shortage<T, E: Into<StorageError>>(mut work: impl FnMut() -> Result<T, E>) -> (T, u32) {
-    let mut retries = 0;
-    loop {
-        match work().map_err(Into::into) {
-            Ok(value) => return (value, retries),
-            Err(StorageError::Disk(error)) if error.is_shortage() && retries < 20 => retries += 1,
-            Err(error) => panic!("after {retries} tries: {error}"),
-        }
-    }
-}
-
-/// Runs appends with rolls, a read, flushes, retention and a checkpoint. Returns the retry count.
-fn run_workload(disk: &TestDisk, inject_faults: impl Fn()) -> u32 {
-    let dir = disk.open().unwrap();
-    let mut log = disk.create(&dir);
-    inject_faults();
-    let mut retries = 0;
-    let mut count = |times: u32| retries += times;
-    for at in 0..30 {
-        let batch = producer_batch(1, 0, at, 1, false);
-        let epoch = LeaderEpoch(at / 7);
-        let append = || log.append(&batch, VerificationGuard::NotRequired, epoch, NOW, None);
-        count(retry_on_shortage(append).1);
-        if at % 5 == 3 {
-            count(retry_on_shortage(|| log.flush()).1);
-        }
-    }
-    count(retry_on_shortage(|| log.read(0, 30, 300, true).map(drop)).1);
-    count(retry_on_shortage(|| log.delete_segments_below(5).map(drop)).1);
-    count(retry_on_shortage(|| log.flush()).1);
-    count(retry_on_shortage(|| dir.write_checkpoints([row(&log)])).1);
-    retries
 }
 
 #[test]
@@ -103,37 +68,6 @@ fn offsets(log: &Log) -> Vec<Offset> {
 }
 
 #[test]
-fn a_shortage_at_any_call_delays_and_loses_nothing() {
-    let mut retries = 0;
-    for (on, calls, errno) in [(FileOp::Open, 200, 24), (FileOp::Write, 90, 12)] {
-        for skipped_calls in 0..calls {
-            // The cache's own retry often hides a single fault; several in a row reach the caller.
-            for in_a_row in [1, 6] {
-                let disk = TestDisk::new(small_config());
-                retries += run_workload(&disk, || {
-                    (0..in_a_row).for_each(|_| disk.sim.inject_fault(on, skipped_calls, errno));
-                });
-                disk.sim.crash(skipped_calls);
-                let log = disk.reopen(None).1;
-                let start = log.start_offset();
-                assert!(start <= 5, "{on:?} {skipped_calls}: begins at {start}");
-                assert_eq!(
-                    offsets(&log),
-                    (start..30).collect::<Vec<_>>(),
-                    "{on:?} {skipped_calls}"
-                );
-                assert_eq!(
-                    log.epochs.latest().map(|epoch| epoch.0),
-                    Some(4),
-                    "{on:?} {skipped_calls}"
-                );
-            }
-        }
-    }
-    assert!(retries > 0, "no shortage reached the caller");
-}
-
-#[test]
 fn an_epoch_that_a_failed_flush_has_stored_is_gone_after_its_records_were_cut() {
     let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
@@ -148,24 +82,6 @@ fn an_epoch_that_a_failed_flush_has_stored_is_gone_after_its_records_were_cut() 
     fill(&mut log, 3);
     disk.shut_down(dir, log);
     assert_eq!(disk.reopen(Some(7)).1.last_epoch(), Some(EPOCH));
-}
-
-#[test]
-fn records_that_follow_a_failed_roll_are_there_after_a_restart() {
-    for skipped_calls in 0.. {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        fill(&mut log, 3);
-        disk.sim.inject_fault(FileOp::Write, skipped_calls, ENOSPC);
-        if log.roll(NOW).is_ok() {
-            assert!(skipped_calls > 0, "no roll has failed");
-            break;
-        }
-        fill(&mut log, 20);
-        disk.shut_down(dir, log);
-        assert_eq!(offsets(&disk.reopen(Some(7)).1), Vec::from_iter(0..23), "{skipped_calls}");
-    }
 }
 
 #[test]

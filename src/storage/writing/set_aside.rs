@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use super::log::Log;
 use super::truncation::DeletedSegments;
-use crate::error::{DiskError, IoContext};
+use crate::error::{DiskError, IoContext, unless_corrupt};
 use crate::formats::file_names::{CUT_SUFFIX, FileKind, parse_segment_file, segment_file_name};
+use crate::optional_files::exists;
 use crate::reading::view::{LogView, SegmentView};
 use crate::segments::batch_reader::{PositionedHeader, find_batch};
 use crate::segments::sealed_segment::SealedSegment;
@@ -174,12 +175,12 @@ impl Log {
             let file = self.cut_files(segment);
             match segment.label {
                 CutLabel::Refetch { end_offset, .. } if end_offset > self.start_offset => {
-                    match self.keep_if_replaced(&file, end_offset, now_ms) {
-                        Ok(true) => {}
+                    match unless_corrupt(self.keep_if_replaced(&file, end_offset, now_ms)) {
+                        Ok(Some(true)) => {}
+                        // The file may have been cut for being corrupt.
+                        Ok(Some(false) | None) => files.push(file),
                         // The next round looks again.
-                        Err(error) if error.is_transient() => _ = self.set_aside.insert(segment),
-                        // The file was cut for being corrupt, or the operator has removed it.
-                        Ok(false) | Err(_) => files.push(file),
+                        Err(_) => _ = self.set_aside.insert(segment),
                     }
                 }
                 _ => files.push(file),
@@ -223,6 +224,10 @@ impl Log {
         now_ms: i64,
     ) -> Result<bool, DiskError> {
         let path = file.path(FileKind::Log);
+        // The operator may have removed it.
+        if !exists(&self.dir.files, &path)? {
+            return Ok(false);
+        }
         let size_bytes = self.dir.files.file_size(&path).context("stat", &path)? as u32;
         let from = SealedSegment::new(file.clone(), size_bytes, end_offset)
             .position_before(end_offset - 1);
@@ -420,27 +425,6 @@ mod tests {
         log.flush().unwrap();
         assert!(log.take_obsolete_cuts(NOW).is_empty());
         assert_eq!(offsets_in(&disk, ".committed.cut"), Vec::from_iter(10..15));
-    }
-
-    #[test]
-    fn a_power_loss_at_any_call_destroys_no_record() {
-        let cuts = [(0, CutReason::Refetch), (5, CutReason::Refetch), (7, CutReason::Unconfirmed)];
-        for ((offset, reason), calls) in
-            cuts.into_iter().flat_map(|it| (0..36).map(move |n| (it, n)))
-        {
-            let disk = TestDisk::new(small_config());
-            let (dir, mut log) = three_segments(&disk);
-            log.prepare_truncation(offset);
-            dir.write_checkpoints([row(&log)]).unwrap();
-            disk.sim.lose_power_after(calls);
-            drop(log.set_aside_from(offset, reason, NOW));
-            drop((dir, log));
-            disk.sim.crash(calls);
-            let (_dir, mut log) = disk.reopen(None);
-            log.take_obsolete_cuts(NOW).remove().unwrap();
-            let kept = BTreeSet::from_iter(offsets_in(&disk, ""));
-            assert_eq!(kept, BTreeSet::from_iter(0..15), "{offset}, call {calls}");
-        }
     }
 
     fn offsets_in(disk: &TestDisk, suffix: &str) -> Vec<Offset> {

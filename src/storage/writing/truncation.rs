@@ -7,8 +7,9 @@ use std::sync::Arc;
 use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
 use super::producer_state::ProducerTable;
-use crate::error::{DiskError, IoContext, LogClientError, StorageError};
+use crate::error::{DiskError, IoContext, LogClientError, StorageError, unless_corrupt};
 use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, parse_segment_file};
+use crate::optional_files::remove_if_exists;
 use crate::segments::batch_reader::find_batch;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, SegmentIndexes};
@@ -177,14 +178,18 @@ impl Log {
     /// The base offset of the first sealed segment that was not flushed at `recovery_point` and ends
     /// before the next one begins. A roll leaves no gap and the cleaner takes only flushed segments,
     /// so a power loss has taken its end. Recovery keeps such a gap in a compacted log.
-    pub(crate) fn find_unflushed_gap(&self, recovery_point: Offset) -> Option<Offset> {
-        let has_gap = |segment: &&Arc<SealedSegment>| {
-            let is_whole = segment.reaches(segment.next_base_offset - 1).unwrap_or(true);
+    pub(crate) fn find_unflushed_gap(
+        &self,
+        recovery_point: Offset,
+    ) -> Result<Option<Offset>, DiskError> {
+        for segment in self.sealed.iter().filter(|it| it.next_base_offset > recovery_point) {
+            let is_whole = unless_corrupt(segment.reaches(segment.next_base_offset - 1))?;
             segment.file.close();
-            !is_whole
-        };
-        let mut unflushed = self.sealed.iter().filter(|it| it.next_base_offset > recovery_point);
-        unflushed.find(has_gap).map(|segment| segment.base_offset())
+            if is_whole == Some(false) {
+                return Ok(Some(segment.base_offset()));
+            }
+        }
+        Ok(None)
     }
 
     /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
@@ -209,6 +214,10 @@ impl Log {
         while self.active.base_offset() > offset {
             self.active.file.delete_now()?;
             self.reopen_last_sealed(offset, now_ms)?;
+        }
+        // Later segments that came back after a power loss would follow a hole.
+        if self.dir_unsynced {
+            self.sync_dir()?;
         }
         let active = &mut self.active;
         let from = active.position_before(offset);
@@ -251,9 +260,7 @@ impl Log {
         self.remove_snapshots_above(-1)?;
         // After a crash, the old checkpoint would name an epoch for the records before `offset`.
         let path = self.location.file_path(EPOCH_CHECKPOINT);
-        if self.dir.files.exists(&path) {
-            self.dir.files.remove_file(&path).context("remove", &path)?;
-        }
+        remove_if_exists(&self.dir.files, &path)?;
         self.preallocation = None;
         self.active = self.create_segment(offset, now_ms)?;
         self.start_offset = offset;
@@ -306,6 +313,7 @@ impl Log {
         };
         // The index files will be rewritten, so no mapping of them may stay cached.
         last.file.close_indexes();
+        self.dir_unsynced = true;
         let files = &self.dir.files;
         let jitter_ms = self.random_jitter_ms();
         self.end_offset = last.next_base_offset;

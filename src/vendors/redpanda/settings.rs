@@ -10,6 +10,7 @@ use super::refusal;
 use ottla_base::common::Failure;
 use ottla_base::env::container;
 use ottla_config::StartupSources;
+use ottla_config::lookup::is_visible;
 
 const DATA_DIR: &str = "/var/lib/redpanda/data";
 
@@ -117,7 +118,7 @@ impl Settings {
         let is_mounted =
             mounts.iter().any(|it| it.parent().is_some() && Path::new(DATA_DIR).starts_with(it));
         let dir = properties.take_text(path)?.unwrap_or(DATA_DIR.to_owned());
-        if sources.files.exists(&Path::new(&dir).join("redpanda/controller")) {
+        if is_visible(&sources.files, &Path::new(&dir).join("redpanda/controller"))? {
             return Err(Failure::runtime("Ottla cannot open the data that Redpanda has written")
                 .at(dir)
                 .hint("give it a new volume, and copy the topics that you need with a client"));

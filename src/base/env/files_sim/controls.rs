@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{FileChange, FileOpCounts, Inode, SECTOR_BYTES, SimDisk, SimFiles, apply_dir_change};
 use crate::env::Random;
-use crate::env::faults::{FaultInjector, FileOp};
+use crate::env::faults::{FaultInjector, FileOp, InjectedFault};
 
 impl SimFiles {
     /// Simulates a reboot after power loss. `seed` decides which unsynced changes survive, are torn
@@ -97,7 +97,24 @@ impl SimFiles {
     /// `calls_to_skip` have succeeded. A failed write stores half its bytes, and a failed fsync
     /// discards the changes that it should have made durable.
     pub fn inject_fault(&self, op: FileOp, calls_to_skip: u64, errno: i32) {
-        self.state().faults.add(op, calls_to_skip, errno);
+        self.state().faults.add(InjectedFault { op, calls_to_skip, calls_to_fail: 1, errno });
+    }
+
+    /// Like [`SimFiles::inject_fault`], but all later calls of the class fail too.
+    pub fn inject_lasting_fault(&self, op: FileOp, calls_to_skip: u64, errno: i32) {
+        self.state().faults.add(InjectedFault {
+            op,
+            calls_to_skip,
+            calls_to_fail: u64::MAX,
+            errno,
+        });
+    }
+
+    /// Ends the injected faults, and calls off a power loss that is still to come.
+    pub fn clear_faults(&self) {
+        let mut state = self.state();
+        state.faults.clear();
+        state.calls_until_power_loss = None;
     }
 
     /// Sets the reported free space. Writes are not checked against it.

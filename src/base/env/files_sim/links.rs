@@ -21,9 +21,10 @@ impl SimFiles {
         state.change_dir(dir, vec![(name, Some(inode))])
     }
 
-    pub(in crate::env) fn is_shared(&self, path: &Path) -> bool {
-        let state = self.state();
-        state.has_links && state.find(path).is_ok_and(|it| state.count_names(it, ROOT_INODE) > 1)
+    pub(in crate::env) fn is_shared(&self, path: &Path) -> io::Result<bool> {
+        let mut state = self.state();
+        let inode = state.stat(path)?;
+        Ok(state.has_links && state.count_names(inode, ROOT_INODE) > 1)
     }
 }
 

@@ -177,16 +177,20 @@ impl SimDisk {
             FileOp::Write => self.counts.writes += 1,
             FileOp::Sync | FileOp::SyncData => self.counts.syncs += 1,
             FileOp::DirChange => self.counts.dir_changes += 1,
-            FileOp::Open => {}
+            _ => {}
         }
         self.faults.intercept(op)
     }
 
-    /// Simulates allocating a descriptor. This changes nothing on disk, so it never triggers a
-    /// power loss.
-    fn take_descriptor(&mut self) -> io::Result<()> {
+    /// Begins a call that changes nothing on disk, and so never triggers a power loss.
+    fn begin_query(&mut self, op: FileOp) -> io::Result<()> {
         self.check_power()?;
-        self.faults.intercept(FileOp::Open)
+        self.faults.intercept(op)
+    }
+
+    fn stat(&mut self, path: &Path) -> io::Result<usize> {
+        self.begin_query(FileOp::Stat)?;
+        self.find(path)
     }
 
     fn find(&self, path: &Path) -> io::Result<usize> {
@@ -270,7 +274,9 @@ impl SimDisk {
             FileChange::SetLen(size) => self.trace.update(&size.to_be_bytes()),
         }
         let allocated_end = self.allocated_ends.as_ref().and_then(|ends| ends.get(&inode).copied());
+        let has_first_sector = !self.content(inode)?.is_empty();
         let needs_space = match &change {
+            _ if has_first_sector && change.is_header_overwrite(SECTOR_BYTES) => false,
             FileChange::Write { position, bytes } => {
                 allocated_end.is_none_or(|end| position + bytes.len() > end)
             }
@@ -311,7 +317,7 @@ impl SimFiles {
     pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimFile> {
         let mut state = self.state();
         state.counts.opens += 1;
-        state.take_descriptor()?;
+        state.begin_query(FileOp::Open)?;
         let inode = match (state.find(path), mode) {
             (Ok(_), OpenMode::CreateNew) => {
                 return Err(io::Error::from(io::ErrorKind::AlreadyExists));
@@ -329,20 +335,21 @@ impl SimFiles {
     }
 
     pub(super) fn file_size(&self, path: &Path) -> io::Result<u64> {
-        let state = self.state();
-        state.content(state.find(path)?).map(|content| content.len() as u64)
+        let mut state = self.state();
+        let inode = state.stat(path)?;
+        state.content(inode).map(|content| content.len() as u64)
     }
 
     /// Returns the time set by `SimFiles::set_modified`. Writes do not update it.
     pub(super) fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
-        let state = self.state();
-        let inode = state.find(path)?;
+        let mut state = self.state();
+        let inode = state.stat(path)?;
         Ok(state.modified_ms.get(&inode).copied())
     }
 
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
-        state.take_descriptor()?;
+        state.begin_query(FileOp::Open)?;
         let Inode::Dir { names, .. } = &state.inodes[state.find(dir)?] else {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
         };
@@ -388,22 +395,23 @@ impl SimFiles {
         state.change_dir(dir, vec![(name, None)])
     }
 
-    pub(super) fn free_bytes(&self) -> u64 {
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
         let mut state = self.state();
+        state.begin_query(FileOp::Stat)?;
         if state.is_full {
             state.faults.hit_count += 1;
-            return 0;
+            return Ok(0);
         }
-        state.free_bytes
+        Ok(state.free_bytes)
     }
 
-    pub(super) fn exists(&self, path: &Path) -> bool {
-        self.state().find(path).is_ok()
+    pub(super) fn stat(&self, path: &Path) -> io::Result<()> {
+        self.state().stat(path).map(drop)
     }
 
     pub(super) fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.take_descriptor()?;
+        state.begin_query(FileOp::Open)?;
         let inode = state.find(dir)?;
         state.sync(inode).map_err(fatal_sync_error)
     }
@@ -463,7 +471,8 @@ impl SimFile {
 
     /// Returns the number of bytes read, which is less than requested at the end of the file.
     pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let state = self.state()?;
+        let mut state = self.state()?;
+        state.begin_query(FileOp::Read)?;
         let content = state.content(self.inode)?;
         let rest = content.get(position as usize..).unwrap_or(&[]);
         let count = rest.len().min(buffer.len());
@@ -496,7 +505,9 @@ impl SimFile {
     }
 
     pub(super) fn size_bytes(&self) -> io::Result<u64> {
-        self.state()?.content(self.inode).map(|content| content.len() as u64)
+        let mut state = self.state()?;
+        state.begin_query(FileOp::Stat)?;
+        state.content(self.inode).map(|content| content.len() as u64)
     }
 
     pub(super) fn sync_data(&self) -> io::Result<()> {

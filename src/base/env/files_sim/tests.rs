@@ -130,7 +130,7 @@ fn failed_open_is_a_resource_shortage_but_failed_fsync_is_not() {
     for errno in [24, 12, 4] {
         sim.inject_fault(FileOp::Open, 0, errno);
         assert!(is_resource_shortage(&files.open(&path("b"), OpenMode::Create).err().unwrap()));
-        assert!(!files.exists(&path("b")));
+        assert!(!files.try_exists(&path("b")).unwrap());
         // `sync_dir` retries only a limited number of times.
         (0..7).for_each(|_| sim.inject_fault(FileOp::Open, 0, errno));
         assert!(is_resource_shortage(&files.sync_dir(Path::new(DIR)).unwrap_err()));
@@ -173,7 +173,10 @@ fn real_and_simulated_files_behave_alike() {
         let names: Vec<String> = files.list(dir).unwrap().into_iter().map(|e| e.name).collect();
         assert_eq!(names, ["b", "g"]);
         files.remove_dir_all(&dir.join("g")).unwrap();
-        assert!(!files.exists(&dir.join("g/e/f")) && files.exists(&dir.join("b")));
+        assert!(
+            !files.try_exists(&dir.join("g/e/f")).unwrap()
+                && files.try_exists(&dir.join("b")).unwrap()
+        );
         assert!(files.open(&dir.join("b"), OpenMode::CreateNew).is_err());
         assert!(files.open(&dir.join("c"), OpenMode::Read).is_err());
     }

@@ -24,9 +24,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use crate::directories::exists;
 use crate::error::NodeError;
 use ottla_base::common::BrokerId;
-use ottla_base::env::Files;
+use ottla_base::env::{Files, if_found};
 use ottla_config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use ottla_controller::FeatureLevels;
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -80,8 +81,8 @@ pub fn read_kafka_metadata(
     };
     let log = parent.join(KAFKA_METADATA_DIR_NAME);
     let bootstrap = parent.join(BOOTSTRAP_FILE_NAME);
-    let from = if files.exists(&log) { &log } else { &bootstrap };
-    if !files.exists(from) {
+    let from = if exists(files, &log)? { &log } else { &bootstrap };
+    if !exists(files, from)? {
         let Some((dir, _)) = dirs.iter().find(|(_, inspected)| inspected.has_logs) else {
             return Ok(None);
         };
@@ -110,7 +111,7 @@ pub fn read_kafka_metadata(
 pub fn check_unused_by_kafka(files: &Files, parent: &Path) -> Result<(), NodeError> {
     let log = parent.join(KAFKA_METADATA_DIR_NAME);
     // Ottla's own log shows that Kafka's was imported earlier.
-    if !files.exists(&log) || files.exists(&parent.join(METADATA_DIR_NAME)) {
+    if !exists(files, &log)? || exists(files, &parent.join(METADATA_DIR_NAME))? {
         return Ok(());
     }
     let reason = match read_log(files, &log) {
@@ -130,12 +131,13 @@ fn read_log_or_bootstrap(
     log: &Path,
     bootstrap: &Path,
 ) -> Result<KafkaLogReplay, String> {
-    let mut replay = match files.exists(log) {
+    let has = |path| files.try_exists(path).map_err(|error| error_with_path(path, &error));
+    let mut replay = match has(log)? {
         true => read_log(files, log)?,
         false => KafkaLogReplay::default(),
     };
     // Before a broker has run, the log may exist but contain only the voters.
-    if replay.is_empty() && files.exists(bootstrap) {
+    if replay.is_empty() && has(bootstrap)? {
         read_snapshot(&mut replay, files, bootstrap)?;
     }
     Ok(replay)
@@ -166,7 +168,8 @@ fn read_log(files: &Files, dir: &Path) -> Result<KafkaLogReplay, String> {
             return Err(error_with_path(path, &format!("corrupt at byte {valid_bytes}")));
         }
     }
-    if let Ok(content) = files.read(&dir.join(QUORUM_STATE_FILE_NAME)) {
+    let path = dir.join(QUORUM_STATE_FILE_NAME);
+    if let Some(content) = if_found(files.read(&path)).map_err(|it| error_with_path(&path, &it))? {
         replay.quorum.apply_quorum_state(&content);
     }
     Ok(replay)

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use serde::Serialize;
 
+use super::snapshot_store::has_file;
 use super::{TestControl, TestError};
 use lines::{LINE_BYTES_MAX, LineReader};
 use ottla_base::env::Env;
@@ -106,8 +107,8 @@ impl TestControl {
         self.write_records(self.stage_lines(chunks).await?, None).await
     }
 
-    pub(super) fn is_seeded(&self) -> bool {
-        self.env.files.exists(&self.dir.join(DONE_MARK))
+    pub(super) fn is_seeded(&self) -> Result<bool, TestError> {
+        has_file(&self.env.files, &self.dir.join(DONE_MARK))
     }
 
     /// Applies `--seed`, unless an earlier start on this data directory has.
@@ -115,11 +116,11 @@ impl TestControl {
         let Some(path) = &self.config.ottla.test_seed else { return Ok(()) };
         let files = &self.env.files;
         let [begun, done] = [BEGUN_MARK, DONE_MARK].map(|name| self.dir.join(name));
-        if self.is_seeded() {
+        if self.is_seeded()? {
             tracing::warn!(path, "the seed file is ignored: this data directory has been seeded");
             return Ok(());
         }
-        if files.exists(&begun) {
+        if has_file(files, &begun)? {
             let reason = "an earlier start has seeded this data directory only in part; remove it";
             return Err(TestError::Conflict(reason.to_owned()));
         }

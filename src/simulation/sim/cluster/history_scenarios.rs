@@ -59,7 +59,7 @@ impl SimCluster {
     fn has_set_metadata_aside(&self, node: NodeId) -> bool {
         let copy = Path::new(DATA_DIR).join("__ottla_metadata/conflict-1-stray/quorum.log");
         let is_named = self.warnings.of(node).iter().any(|line| line.contains("conflict-1-stray"));
-        self.files(node).exists(&copy) && is_named
+        self.files(node).try_exists(&copy).unwrap() && is_named
     }
 
     /// Asserts that the cluster has gone on without the topic `later`, whose log `node` still has.

@@ -63,7 +63,10 @@ impl SimCluster {
     pub fn assert_clean_shutdowns(&self) {
         let mark = Path::new(DATA_DIR).join(".kafka_cleanshutdown");
         for broker in &self.topology.brokers {
-            assert!(Files::Sim(self.disk(*broker).clone()).exists(&mark), "broker {broker}");
+            assert!(
+                Files::Sim(self.disk(*broker).clone()).try_exists(&mark).unwrap(),
+                "broker {broker}"
+            );
         }
     }
 

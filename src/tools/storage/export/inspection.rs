@@ -56,7 +56,7 @@ impl NodeDir {
             path: path.to_owned(),
             meta,
             locked,
-            has_ottla_log: files.exists(&path.join(METADATA_DIR_NAME)),
+            has_ottla_log: files.try_exists(&path.join(METADATA_DIR_NAME)).map_err(io_error)?,
             ottla_backup: ottla_backup.map_err(io_error)?,
         };
         if dir.meta.is_none() && !dir.has_ottla_log {
@@ -228,7 +228,7 @@ fn read_exported_controllers<'a>(
         if !is_member || remaining.iter().any(|it| it.log.owner == *owner) {
             continue;
         }
-        if replacement::has_kafka_run(files, &dir.path) {
+        if replacement::has_kafka_run(files, &dir.path).map_err(|error| dir.error(error))? {
             return Err(dir.error(
                 "Kafka has run on it since an earlier export, and its changes would be lost",
             ));

@@ -51,9 +51,9 @@ pub fn latest_backup(files: &Files, dir: &Path, kind: BackupKind) -> io::Result<
 }
 
 /// Kafka creates a segment when it starts, whereas an export writes only a snapshot.
-pub fn has_kafka_run(files: &Files, dir: &Path) -> bool {
-    let entries = files.list(&dir.join(KAFKA_METADATA_DIR_NAME)).unwrap_or_default();
-    entries.iter().any(|entry| entry.name.ends_with(".log"))
+pub fn has_kafka_run(files: &Files, dir: &Path) -> io::Result<bool> {
+    let log = dir.join(KAFKA_METADATA_DIR_NAME);
+    Ok(files.try_exists(&log)? && files.has_entry(&log, |entry| entry.name.ends_with(".log"))?)
 }
 
 /// Returns the new paths of Ottla's metadata logs.
@@ -97,7 +97,7 @@ fn write_meta_properties(
 
 fn install_snapshot(files: &Files, dir: &Path, snapshot: &KafkaSnapshot) -> io::Result<()> {
     let staging = dir.join(STAGING_DIR_NAME);
-    if files.exists(&staging) {
+    if files.try_exists(&staging)? {
         files.remove_dir_all(&staging)?;
     }
     files.create_dir_all(&staging)?;
@@ -108,7 +108,7 @@ fn install_snapshot(files: &Files, dir: &Path, snapshot: &KafkaSnapshot) -> io::
 }
 
 fn set_kafka_log_aside(files: &Files, dir: &Path) -> io::Result<()> {
-    if files.exists(&dir.join(KAFKA_METADATA_DIR_NAME)) {
+    if files.try_exists(&dir.join(KAFKA_METADATA_DIR_NAME))? {
         set_aside(files, dir, KAFKA_METADATA_DIR_NAME, BackupKind::Kafka)?;
     }
     Ok(())

@@ -167,7 +167,7 @@ impl Disk {
     }
 
     fn exists(&self, path: &str) -> bool {
-        self.files.exists(Path::new(path))
+        self.files.try_exists(Path::new(path)).unwrap()
     }
 
     fn snapshot(&self, dir: &str) -> Snapshot {

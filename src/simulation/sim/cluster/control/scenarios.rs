@@ -259,9 +259,13 @@ fn a_reset_frees_the_room_of_a_large_log_which_is_no_damage_after_a_crash() {
         let records = vec![Record::new("t", 0_u64.to_be_bytes()).key(vec![0; 600_000]); 2];
         cluster.control().seed(records).await.expect("seeded");
         let segment = format!("{DATA_DIR}/t-0/{:020}.log", 0);
-        assert!(nodes.iter().all(|node| cluster.files(*node).exists(segment.as_ref())));
+        assert!(
+            nodes.iter().all(|node| cluster.files(*node).try_exists(segment.as_ref()).unwrap())
+        );
         cluster.reset(&[]).await.expect("reset");
-        assert!(!nodes.iter().any(|node| cluster.files(*node).exists(segment.as_ref())));
+        assert!(
+            !nodes.iter().any(|node| cluster.files(*node).try_exists(segment.as_ref()).unwrap())
+        );
         cluster.kill(&nodes).await;
         cluster.start_complete().await;
         assert_eq!(actor.bounds("t", 0).await, [2, 2]);

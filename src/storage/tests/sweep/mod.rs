@@ -1,0 +1,159 @@
+//! Each operation of a log meets a fault at each of its file calls, and is compared with a model.
+//!
+//! An operation withdraws promises before it begins, and makes new ones when it has succeeded.
+
+mod model;
+mod subject;
+
+use self::model::Promise;
+use self::subject::{Outcome, Subject, epoch_at, sweep, sweep_after, sweep_startup};
+use crate::clean::tests::{limits, plain_batch, run_pass_with};
+use crate::testing::{NOW, abort_marker_offsets, row};
+use crate::{CleanError, CutReason, DiskError};
+use ottla_base::common::Offset;
+
+fn append_across_a_roll(it: &mut Subject) -> Outcome {
+    it.append()?;
+    it.log.roll(NOW)?;
+    it.append()
+}
+
+fn compact(it: &mut Subject) -> Outcome {
+    [0, 2, 4].into_iter().for_each(|offset| it.model.promise(offset..=offset, Promise::Nothing));
+    match run_pass_with(&mut it.log, None, &limits(NOW)) {
+        Err(CleanError::Disk(error)) => return Err(error.into()),
+        result => result.unwrap(),
+    };
+    Ok(())
+}
+
+fn prepare_cut(it: &mut Subject, offset: Offset) -> Outcome {
+    it.log.prepare_truncation(offset);
+    it.checkpoint()
+}
+
+fn set_aside(it: &mut Subject, offset: Offset, reason: CutReason) -> Outcome {
+    it.model.promise(offset.., Promise::SetAside);
+    Ok(it.log.set_aside_from(offset, reason, NOW).map_err(DiskError::into_fatal)?)
+}
+
+fn shut_down(it: &mut Subject) -> Outcome {
+    let plans = [it.log.close().map_err(DiskError::into_fatal)?];
+    it.log.complete_flush(&plans[0]);
+    it.dir.close_cleanly(&plans, &[row(&it.log)], 7).map_err(DiskError::into_fatal)?;
+    it.model.replace(Promise::Unflushed, Promise::Durable);
+    Ok(())
+}
+
+#[test]
+fn appends_and_a_roll() {
+    sweep(append_across_a_roll);
+}
+
+#[test]
+fn a_flush_and_its_checkpoints() {
+    sweep_after(append_across_a_roll, |it| it.flush().and_then(|()| it.checkpoint()));
+}
+
+#[test]
+fn a_copy_from_a_compacted_leader() {
+    sweep(|it| {
+        let batch = plain_batch(&[("copied", Some("value"))]);
+        let header = batch.patched_header(12, epoch_at(12), None);
+        let bytes = [&header, &batch.bytes[header.len()..]].concat();
+        it.model.add(12, &batch);
+        it.log.append_replicated(&bytes.into(), epoch_at(12), NOW)?;
+        it.model.promise(12.., Promise::Unflushed);
+        it.flush()
+    });
+}
+
+#[test]
+fn a_read_of_committed_records() {
+    sweep(|it| abort_marker_offsets(&it.log, 0).map(|markers| assert_eq!(markers, [4])));
+}
+
+#[test]
+fn retention() {
+    sweep(|it| {
+        it.model.promise(..6, Promise::Nothing);
+        let segments = it.log.delete_segments_below(6)?;
+        it.checkpoint()?;
+        it.model.promise(..6, Promise::Absent);
+        Ok(segments.remove()?)
+    });
+}
+
+#[test]
+fn compaction() {
+    sweep(compact);
+}
+
+#[test]
+fn a_cut_of_committed_records_inside_a_segment() {
+    sweep_after(|it| prepare_cut(it, 1), |it| set_aside(it, 1, CutReason::Committed));
+}
+
+#[test]
+fn a_cut_of_the_whole_log_to_fetch_it_again() {
+    sweep_after(|it| prepare_cut(it, 0), |it| set_aside(it, 0, CutReason::Refetch));
+}
+
+#[test]
+fn appends_that_follow_a_failed_roll() {
+    sweep(|it| match it.log.roll(NOW) {
+        Err(error) if error.fails_directory() => Err(error.into()),
+        _ => it.append(),
+    });
+}
+
+#[test]
+fn a_truncation() {
+    sweep_after(
+        |it| prepare_cut(it, 4),
+        |it| {
+            it.model.promise(4.., Promise::Nothing);
+            it.log.truncate_to(4, NOW).map_err(DiskError::into_fatal)?;
+            it.model.promise(4.., Promise::Absent);
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn a_new_start_beyond_the_end() {
+    sweep(|it| {
+        it.model.promise(.., Promise::Nothing);
+        it.log.restart_at(20, NOW).map_err(DiskError::into_fatal)?;
+        it.model.promise(.., Promise::Absent);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_clean_shutdown() {
+    sweep_after(Subject::append, shut_down);
+}
+
+#[test]
+fn a_startup_after_a_clean_shutdown() {
+    sweep_startup(shut_down);
+}
+
+#[test]
+fn a_startup_after_a_kill() {
+    sweep_startup(append_across_a_roll);
+}
+
+#[test]
+fn a_startup_after_a_disk_failure() {
+    sweep_startup(|it| it.append().map(|()| it.dir.write_failure_marker()));
+}
+
+#[test]
+fn a_startup_that_finishes_a_swap() {
+    sweep_startup(|it| {
+        compact(it)?;
+        Ok(it.log.sealed[0].file.change_suffix(".swap")?)
+    });
+}
