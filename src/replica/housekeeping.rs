@@ -150,6 +150,7 @@ impl Housekeeper {
     /// Deletes what was cut from the logs, once it is back or has expired.
     fn delete_obsolete_cuts(&self, now_ms: i64) {
         for partition in self.topics.local_partitions() {
+            self.log_dirs.store_state(&partition);
             let segments = partition.take_obsolete_cuts(now_ms);
             if !segments.is_empty() {
                 let files = DeletedFiles::Segments(segments);

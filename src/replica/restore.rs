@@ -3,7 +3,6 @@
 //! Replicas whose logs differ would copy or cut each other's records. So all brokers begin a
 //! [`LogRestore`] before the first replaces a log, and none ends it before the last has done so.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::log_dirs::DeletedFiles;
@@ -115,22 +114,7 @@ impl LogRestore {
         })?;
         let staged = self.staged.iter_mut().map(|(_, staged)| staged);
         flush_staged_logs(&self.env.files, staged).map_err(StorageError::from)?;
-        self.forget_compaction()?;
         self.replicas.write_checkpoints()
-    }
-
-    /// After a restart, the cleaner would take new records at the old offsets for compacted.
-    fn forget_compaction(&self) -> Result<(), StorageError> {
-        let names = BTreeSet::from_iter(self.staged.iter().map(|(partition, _)| partition.name()));
-        for dir in self.replicas.log_dirs.opened().iter().filter(|dir| !dir.is_offline()) {
-            let mut offsets = dir.storage().read_cleaner_checkpoint()?;
-            let count = offsets.len();
-            offsets.retain(|name, _| !names.contains(name));
-            if offsets.len() < count {
-                dir.storage().write_cleaner_checkpoint(&offsets)?;
-            }
-        }
-        Ok(())
     }
 
     /// Puts the staged logs in place. Blocks on the disk.

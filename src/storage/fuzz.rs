@@ -3,7 +3,7 @@
 use crate::formats::clean_shutdown::CleanShutdownMarker;
 use crate::formats::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last_entry, lookup};
 use crate::formats::meta_properties::MetaProperties;
-use crate::formats::partition_metadata::decode_partition_metadata;
+use crate::formats::partition_metadata::{LogState, decode_partition_metadata};
 use crate::formats::{file_names, producer_snapshot};
 use crate::writing::leader_epochs::LeaderEpochs;
 
@@ -79,6 +79,7 @@ pub fn small_files(data: &[u8]) {
         assert!(MetaProperties::decode(&meta.encode()).is_ok());
     }
     let _ = decode_partition_metadata(&text);
+    let _ = LogState::decode(&text);
     let _ = file_names::parse_segment_file(&text);
     let _ = file_names::parse_dir(&text);
 }

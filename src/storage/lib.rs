@@ -56,7 +56,6 @@ pub use directory::log_snapshot::{
     LogSnapshot, SnapshotDir, StageLogParams, StagedLog, flush_staged_logs,
 };
 pub use error::{DiskError, LogClientError, LogDirError, StorageError};
-pub use formats::checkpoint::CheckpointOffsets;
 pub use formats::meta_properties::MetaProperties;
 pub use formats::producer_snapshot::decode as decode_producer_snapshot;
 pub use formats::registration::StoredRegistration;

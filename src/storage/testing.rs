@@ -61,7 +61,13 @@ impl TestDisk {
         last_broker_epoch: Option<i64>,
     ) -> Result<LoadLogsResult, StorageError> {
         let config = |_: &TopicPartition| self.config.clone();
-        let params = LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
+        let params = LoadLogsParams {
+            last_broker_epoch,
+            now_ms: NOW,
+            threads: 1,
+            config: &config,
+            id_to_refetch: &|_| Some(topic_id()),
+        };
         dir.load(&params)
     }
 
@@ -80,6 +86,12 @@ impl TestDisk {
         let entry = loaded.logs.remove(0);
         assert_eq!((entry.partition, entry.topic_id), (partition(), Some(topic_id())));
         (dir, *entry.log)
+    }
+
+    /// Writes an offset checkpoint with one row for the usual log, as another program would.
+    pub fn write_checkpoint(&self, name: &str, offset: Offset) {
+        let content = format!("0\n1\norders 0 {offset}\n");
+        self.files.write_atomic(&self.path.join(name), content.as_bytes()).unwrap();
     }
 
     /// Outlasts the six tries of `Files::sync_dir`.

@@ -1,8 +1,8 @@
 //! Schedules log compaction (Kafka: `LogCleaner` and `LogCleanerManager`).
 //!
-//! This file runs the workers, selects the filthiest log, maintains `cleaner-offset-checkpoint` and
-//! tracks uncleanable partitions. `pass.rs` runs one pass over one log, and `ahead.rs` compacts all
-//! logs when a test lets time pass. Rewriting segments is the job of `storage::clean`.
+//! This file runs the workers, selects the filthiest log and tracks uncleanable partitions.
+//! `pass.rs` runs one pass over one log, and `ahead.rs` compacts all logs when a test lets time
+//! pass. Rewriting segments is the job of `storage::clean`.
 //!
 //! A pass takes the partition's lock only to list the segments and to swap in the cleaned ones. A
 //! batch with a bad checksum is never compacted: its log is marked uncleanable instead.
@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::log_dirs::{LogDirectories, ManagedLogDir};
+use crate::log_dirs::LogDirectories;
 use crate::partition::{FlushScope, Partition};
 use crate::replicas::Replicas;
 use crate::topics::TopicTable;
-use ottla_base::common::{Offset, TopicId, TopicPartition, lock, millis};
+use ottla_base::common::{TopicId, TopicPartition, lock, millis};
 use ottla_base::env::{Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_config::CleanerKeys;
@@ -51,8 +51,6 @@ pub struct LogCleaner {
 
 #[derive(Default)]
 struct CleanerState {
-    /// How far each log is compacted, indexed by log directory.
-    checkpoints: Vec<BTreeMap<TopicPartition, CleanerCheckpoint>>,
     in_progress: BTreeSet<TopicPartition>,
     uncleanable: BTreeMap<TopicPartition, TopicId>,
     /// By log directory, until when its logs come last because a pass has failed there.
@@ -60,12 +58,6 @@ struct CleanerState {
     workers: BTreeMap<usize, CleanerWorker>,
     last_run: Instant,
     max_dirty_ratio: f64,
-}
-
-struct CleanerCheckpoint {
-    /// `None` for an entry read from the checkpoint file, which stores no topic ids.
-    topic_id: Option<TopicId>,
-    first_dirty_offset: Offset,
 }
 
 #[derive(Default)]
@@ -101,28 +93,14 @@ impl LogCleaner {
         cleaner
     }
 
-    /// Loads the checkpoints and registers the gauges, but starts no workers.
+    /// Registers the gauges, but starts no workers.
     pub(super) fn without_workers(
         env: &Env,
         metrics: &Arc<Metrics>,
         replicas: &Replicas,
         settings: CleanerKeys,
     ) -> Arc<Self> {
-        let read_checkpoints = |dir: &ManagedLogDir| {
-            let offsets = dir.storage().read_cleaner_checkpoint().unwrap_or_else(|error| {
-                tracing::warn!(%error, "cleaner checkpoint unreadable, cleaning all logs again");
-                BTreeMap::new()
-            });
-            let row = |(name, first_dirty_offset)| {
-                (name, CleanerCheckpoint { topic_id: None, first_dirty_offset })
-            };
-            offsets.into_iter().map(row).collect()
-        };
-        let state = CleanerState {
-            checkpoints: replicas.log_dirs.opened().iter().map(read_checkpoints).collect(),
-            last_run: env.clock.now(),
-            ..CleanerState::default()
-        };
+        let state = CleanerState { last_run: env.clock.now(), ..CleanerState::default() };
         let cleaner = Arc::new(Self {
             settings: watch::Sender::new(settings),
             state: Mutex::new(state),
@@ -289,13 +267,6 @@ impl LogCleaner {
 
     /// Returns the cleanable range of the log, or `None` if the log cannot be measured.
     fn find_cleanable(&self, partition: &Arc<Partition>, now_ms: i64) -> Option<CleanableRange> {
-        // The leader may not have compacted what was fetched after a cut. If that counted as clean,
-        // its tombstones would expire without removing the values before them.
-        if let Some(cut) = partition.take_lowest_cut()
-            && self.clean_until(partition).is_some_and(|offset| offset > cut)
-        {
-            self.update_checkpoint(partition, cut);
-        }
         let (view, measured) = self.measure_log(partition, now_ms)?;
         match measured {
             Ok(cleanable) => {
@@ -319,33 +290,15 @@ impl LogCleaner {
         now_ms: i64,
     ) -> Option<(CleanView, Result<CleanableRange, DiskError>)> {
         let (view, last_stable_offset) = partition.clean_view()?;
-        let measured = view.cleanable_range(&self.bounds(partition, last_stable_offset, now_ms));
-        Some((view, measured))
-    }
-
-    fn bounds(
-        &self,
-        partition: &Partition,
-        last_stable_offset: Offset,
-        now_ms: i64,
-    ) -> CleanBounds {
         let config = partition.config();
-        CleanBounds {
-            clean_until: self.clean_until(partition),
+        let measured = view.cleanable_range(&CleanBounds {
+            clean_until: view.clean_until,
             last_stable_offset,
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,
             now_ms,
-        }
-    }
-
-    fn clean_until(&self, partition: &Partition) -> Option<Offset> {
-        let state = self.state();
-        let checkpoint = state.checkpoints[partition.dir_index()].get(&partition.name());
-        // Ignore the checkpoint of a deleted topic that had the same name.
-        let checkpoint =
-            checkpoint.filter(|entry| entry.topic_id.is_none_or(|id| id == partition.topic_id));
-        checkpoint.map(|entry| entry.first_dirty_offset)
+        });
+        Some((view, measured))
     }
 
     fn handle_measure_error(&self, partition: &Arc<Partition>, view: &CleanView, error: DiskError) {
@@ -369,44 +322,12 @@ impl LogCleaner {
         self.state().uncleanable.insert(partition.name(), partition.topic_id);
     }
 
-    /// Records how far the log is compacted, in memory and in the checkpoint file.
-    fn update_checkpoint(&self, partition: &Partition, first_dirty_offset: Offset) {
-        let dir = partition.dir_index();
-        let topic_id = Some(partition.topic_id);
-        let rows: BTreeMap<TopicPartition, Offset> = {
-            let mut state = self.state();
-            state.checkpoints[dir]
-                .insert(partition.name(), CleanerCheckpoint { topic_id, first_dirty_offset });
-            state.checkpoints[dir]
-                .iter()
-                .map(|(name, entry)| (name.clone(), entry.first_dirty_offset))
-                .collect()
-        };
-        if let Err(error) = self.log_dirs.opened()[dir].storage().write_cleaner_checkpoint(&rows) {
-            self.handle_disk_error(partition, error);
-        }
-    }
-
-    /// Drops the state of partitions that were deleted, repaired or moved to another directory.
+    /// Drops the state of partitions that were deleted or repaired.
     fn remove_deleted_partitions(&self) {
-        let mut state = self.state();
-        let locate = |name: &TopicPartition| {
-            let partition = self.topics.partition(&name.topic, name.partition);
-            partition.map(|partition| (partition.dir_index(), partition.topic_id))
-        };
-        state.uncleanable.retain(|name, id| {
+        self.state().uncleanable.retain(|name, id| {
             let partition = self.topics.partition(&name.topic, name.partition);
             partition.is_some_and(|it| it.topic_id == *id && !it.take_repaired())
         });
-        for (dir, logs) in state.checkpoints.iter_mut().enumerate() {
-            logs.retain(|name, checkpoint| match locate(name) {
-                Some((dir_index, id)) => {
-                    dir_index == dir && *checkpoint.topic_id.get_or_insert(id) == id
-                }
-                // Retain entries from the checkpoint file: the image may not have been applied yet.
-                None => checkpoint.topic_id.is_none(),
-            });
-        }
     }
 
     fn update_gauges(&self) {

@@ -23,12 +23,15 @@ impl LogCleaner {
         let _permit = partition.try_rewrite()?;
         // Write the recovery points first. Crash recovery scans the log above them and would treat
         // the offset gaps that compaction leaves as corruption.
-        if !self.log_dirs.write_checkpoints_in(|index| index == partition.dir_index()) {
+        if !self.log_dirs.write_checkpoints_in(partition.dir_index()) {
             return None;
         }
-        let (view, context, truncation_count) = partition
-            .with_log(|log| (log.clean_view(), log.clean_context(), log.truncation_count()))
-            .ok()?;
+        let (view, context) =
+            partition.with_log(|log| (log.clean_view(), log.clean_context())).ok()?;
+        // A cut since the selection may have made more of the log dirty.
+        if selected.cleanable.first_dirty_offset > view.dirty_from() {
+            return None;
+        }
         let mut pass = PartitionPass { cleaner: self, partition };
         let awaited = partition.replicas_out_of_sync();
         let may_purge = partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
@@ -38,7 +41,9 @@ impl LogCleaner {
                 let topic = &*partition.topic;
                 let index = partition.index;
                 tracing::debug!(topic, index, ?stats, "log compacted");
-                self.update_checkpoint(partition, stats.clean_until);
+                partition.complete_pass(&view, stats.clean_until);
+                self.log_dirs.store_state(partition);
+                self.log_dirs.write_checkpoints_in(partition.dir_index());
                 if stats.purges_withheld > 0 && !awaited.is_empty() {
                     self.warn_about_awaited(partition, &awaited);
                 }
@@ -51,7 +56,7 @@ impl LogCleaner {
             }
             Err(CleanError::Disk(error)) => {
                 // A follower may have cut a segment while the pass was reading it.
-                let is_uncut = partition.with_log(|log| log.truncation_count() == truncation_count);
+                let is_uncut = partition.with_log(|log| view.is_uncut(log));
                 if partition.is_cleanable() && is_uncut.unwrap_or(false) {
                     self.handle_disk_error(partition, error);
                 }
@@ -150,14 +155,6 @@ impl CleanerHooks for PartitionPass<'_> {
 
     fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
         let log_dirs = &self.cleaner.log_dirs;
-        if cleaned.purged_below > 0 {
-            // After a crash, a purge that is not on record would go unnoticed by old copies.
-            let is_recorded = self.partition.prepare_purge(cleaned.purged_below)
-                && log_dirs.write_checkpoints_in(|index| index == self.partition.dir_index());
-            if !is_recorded {
-                return Ok(false);
-            }
-        }
         let swapped = self.partition.swap_in_cleaned(cleaned);
         let swapped = swapped.inspect_err(|it| log_dirs.handle_swap_error(self.partition, it));
         let Some(old) = swapped? else { return Ok(false) };

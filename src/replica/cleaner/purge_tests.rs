@@ -4,6 +4,7 @@ use super::*;
 use crate::fetch::FetchParams;
 use crate::testing::*;
 use crate::{FollowerStep, LeaderRecords, PendingTruncation, Truncation};
+use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchBuilder, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
@@ -105,7 +106,7 @@ async fn a_pass_purges_nothing_after_a_replica_has_left_the_isr() {
         }
 
         fn swap_in(&mut self, cleaned: &ottla_storage::CleanedSegment) -> Result<bool, DiskError> {
-            assert!(self.0.partition(0).prepare_purge(cleaned.purged_below));
+            assert!(cleaned.purged_below > 0);
             self.0.apply([partition_change(1, 0, UNCHANGED, Some(&[1, 2]))]);
             Ok(self.0.partition(0).swap_in_cleaned(cleaned)?.is_some())
         }

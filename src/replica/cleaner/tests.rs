@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::*;
 use crate::{FollowerStep, PendingTruncation, Truncation};
+use ottla_base::common::Offset;
 use ottla_base::env::{FileOp, Files, SimFiles};
 use ottla_config::BrokerConfig;
 use ottla_protocol::batch::{BatchBuilder, records};

@@ -22,7 +22,7 @@ use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
-use ottla_storage::{CheckpointOffsets, DiskError, Log, LogDir, StorageError};
+use ottla_storage::{DiskError, Log, StorageError};
 
 /// The directory index of a replica whose log may be in a directory that is missing or offline.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -413,36 +413,22 @@ impl LogDirectories {
     /// Checkpoints the start offset, high watermark and recovery point of every log. Returns
     /// whether that succeeded in all directories that are online.
     pub(crate) fn write_checkpoints(&self) -> bool {
-        self.write_checkpoints_in(|_| true)
+        (0..self.dirs.len()).filter(|index| !self.write_checkpoints_in(*index)).count() == 0
     }
 
-    /// Like [`Self::write_checkpoints`], in the directories whose index `is_wanted`.
-    pub(crate) fn write_checkpoints_in(&self, is_wanted: impl Fn(usize) -> bool) -> bool {
+    /// Like [`Self::write_checkpoints`], in one directory.
+    pub(crate) fn write_checkpoints_in(&self, dir_index: usize) -> bool {
+        let Some(dir) = self.get(dir_index).filter(|dir| !dir.is_offline()) else { return true };
         let partitions = self.topics.local_partitions();
-        let failures = self.write_in_online_dirs(|dir_index, storage| {
-            let rows = partitions.iter().filter_map(|it| it.checkpoint_row(dir_index));
-            if is_wanted(dir_index) { storage.write_checkpoints(rows) } else { Ok(()) }
-        });
-        failures.is_empty()
+        let rows = partitions.iter().filter_map(|it| it.checkpoint_row(dir_index));
+        let result = dir.storage().write_checkpoints(rows);
+        result.inspect_err(|error| self.handle_dir_error(dir_index, error)).is_ok()
     }
 
-    /// Stores each directory's list of damaged logs. Returns the indexes of those where that failed.
-    pub(super) fn write_damaged_logs(&self, by_dir: &[CheckpointOffsets]) -> Vec<usize> {
-        self.write_in_online_dirs(|index, storage| storage.write_damaged_logs(&by_dir[index]))
-    }
-
-    fn write_in_online_dirs(
-        &self,
-        write: impl Fn(usize, &LogDir) -> Result<(), DiskError>,
-    ) -> Vec<usize> {
-        let mut failures = Vec::new();
-        for (dir_index, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.is_offline()) {
-            if let Err(error) = write(dir_index, dir.storage()) {
-                self.handle_dir_error(dir_index, &error);
-                failures.push(dir_index);
-            }
-        }
-        failures
+    /// Stores the state of the partition's log, if that has changed. Returns whether it is durable.
+    pub(crate) fn store_state(&self, partition: &Partition) -> bool {
+        let result = partition.store_state();
+        result.inspect_err(|error| self.handle_dir_error(partition.dir_index(), error)).is_ok()
     }
 
     pub(super) fn now_ms(&self) -> i64 {

@@ -1,6 +1,7 @@
 //! Loads the logs of all directories at startup, before the metadata image is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -44,6 +45,13 @@ pub fn load_directories(
     let log_config = |name: &TopicPartition| {
         Arc::new(ArcSwap::from_pointee(initial_log_config(&config.topic_defaults, image, name)))
     };
+    let paths = Vec::from_iter(dirs.iter().map(|dir| dir.path().to_owned()));
+    let id_to_refetch = |name: &TopicPartition| {
+        // The operator may have moved the log to another directory.
+        let lacks_it =
+            |dir: &PathBuf| matches!(env.files.try_exists(&dir.join(name.to_string())), Ok(false));
+        replicated_topic_id(image, config.broker_id, name).filter(|_| paths.iter().all(lacks_it))
+    };
     for storage in dirs {
         let absolute = env.files.absolute(storage.path());
         let path = absolute.as_deref().unwrap_or(storage.path()).display().to_string();
@@ -52,6 +60,7 @@ pub fn load_directories(
             now_ms: env.clock.wall_ms(),
             threads: config.recovery_threads,
             config: &log_config,
+            id_to_refetch: &id_to_refetch,
         };
         storage.set_producer_expiration(config.directories.producer_expiration_ms);
         let load = || Ok((storage.read_registration()?, storage.load(&params)?));
@@ -81,22 +90,42 @@ pub fn load_directories(
     }
     had_clean_shutdown &= unopened_paths.is_empty();
 
-    let opened_ids: Vec<Uuid> = opened.iter().map(ManagedLogDir::id).collect();
-    let registration = image.broker(config.broker_id);
-    let has_missing_dir = registration
-        .is_some_and(|broker| broker.log_dirs.iter().any(|id| !opened_ids.contains(id)));
-    report_missing_dirs(config.broker_id, image, &opened_ids, &logs);
-    let mut added = opened_ids;
-    added.retain(|id| registration.is_some_and(|broker| !broker.log_dirs.contains(id)));
+    let mut changes = compare_with_registration(config.broker_id, image, &opened, &logs);
     let last_epoch = last_broker_epoch.filter(|_| image.has_replication());
     let (flushed_topics, is_later) =
         last_epoch.map(|epoch| merge_registrations(registrations, epoch)).unwrap_or_default();
-    let has_newer_dir = is_later || (last_epoch.is_some() && has_newer_log(image, &logs));
+    changes.has_newer_dir = is_later || (last_epoch.is_some() && has_newer_log(image, &logs));
     let flushed_topics = verify_flushed_topics(flushed_topics, config.broker_id, image, &logs);
     let loaded =
         LoadedDirectories { dirs: opened, unopened_paths, had_clean_shutdown, flushed_topics };
-    let changes = DirectoryChanges { has_missing_dir, added, has_newer_dir };
     Ok((loaded, UnclaimedLogs::new(logs, vanished, changes)))
+}
+
+fn compare_with_registration(
+    broker_id: BrokerId,
+    image: &Image,
+    opened: &[ManagedLogDir],
+    logs: &LogsByPartition,
+) -> DirectoryChanges {
+    let opened_ids: Vec<Uuid> = opened.iter().map(ManagedLogDir::id).collect();
+    let registration = image.broker(broker_id);
+    let has_missing_dir = registration
+        .is_some_and(|broker| broker.log_dirs.iter().any(|id| !opened_ids.contains(id)));
+    report_missing_dirs(broker_id, image, &opened_ids, logs);
+    let mut added = opened_ids;
+    added.retain(|id| registration.is_some_and(|broker| !broker.log_dirs.contains(id)));
+    DirectoryChanges { has_missing_dir, added, has_newer_dir: false }
+}
+
+/// The topic's id, if the partition has a replica here and one elsewhere.
+fn replicated_topic_id(
+    image: &Image,
+    broker_id: BrokerId,
+    name: &TopicPartition,
+) -> Option<TopicId> {
+    let topic = image.topic(&name.topic)?;
+    let replicas = &topic.partition(name.partition)?.replicas;
+    (replicas.len() > 1 && replicas.contains(&broker_id)).then_some(topic.id)
 }
 
 fn add_unclaimed(logs: &mut LogsByPartition, loaded: LoadedLog, dir_index: usize) {

@@ -33,8 +33,8 @@ mod unclaimed;
 
 pub(super) use directories::{DirFailureCallback, LogDirectories};
 pub use directories::{DirectorySettings, LogDirDescription};
+pub(super) use directory::DeletedFiles;
 pub use directory::is_assigned_directory;
-pub(super) use directory::{DeletedFiles, ManagedLogDir};
 pub(super) use flushed_topics::FlushedTopics;
 #[cfg(test)]
 pub(super) use flusher::Flusher;

@@ -9,7 +9,7 @@
 //!
 //! After a restart, `unclaimed.rs` resumes or completes the move from what is on disk.
 
-use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,24 +22,12 @@ use crate::error::{ReplicaClientError, ReplicaError};
 use crate::partition::{MoveError, Partition};
 use crate::topics::TopicTable;
 use ottla_base::common::{TokenBucket, TopicId, TopicPartition, lock};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, try_map_parallel};
 use ottla_metadata::LOST_DIRECTORY_ID;
-use ottla_storage::{CheckpointOffsets, LogDir, StorageError};
+use ottla_storage::{LogDir, StorageError};
 
 /// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
-
-/// For each log directory, its damaged replicas and the offsets from which they lack records.
-type DamagedReplicas = Vec<CheckpointOffsets>;
-
-/// What has to be reported and stored about the local replicas.
-pub(super) struct Placements {
-    /// The assignments of all replicas whose directory differs from the one in the image, sorted.
-    pub pending: Vec<DirAssignment>,
-    /// Those of `pending` that report a repair, with the index of the replica's current directory.
-    pub repairs: BTreeMap<DirAssignment, usize>,
-    pub damaged: DamagedReplicas,
-}
 
 /// Resolves to whether the controller has accepted a report. If not, the report is sent again.
 type ReportFuture = Pin<Box<dyn Future<Output = bool> + Send>>;
@@ -158,12 +146,9 @@ impl ReplicaMover {
         report_failed: ReportFailedDirsCallback,
     ) {
         let mut reported_failures = 0;
-        let mut stored_damage = None;
         loop {
-            let Placements { mut pending, repairs, damaged } = self.placements();
-            // A repaired replica leaves the stored list before it can return to the ISR.
-            let outdated_dirs = self.store_damage(damaged, &mut stored_damage).await;
-            pending.retain(|it| repairs.get(it).is_none_or(|dir| !outdated_dirs.contains(dir)));
+            let is_stored = self.store_damage().await;
+            let pending = self.pending_assignments();
             let mut is_reported = true;
             for assignments in pending.chunks(ASSIGNMENTS_MAX) {
                 is_reported &= assign(assignments.to_vec()).await;
@@ -180,7 +165,7 @@ impl ReplicaMover {
             }
 
             let mut has_more_work = false;
-            is_reported &= outdated_dirs.is_empty();
+            is_reported &= is_stored;
             let mut backoff = (!is_reported).then_some(RETRY_BACKOFF);
             for partition in self.moving_partitions() {
                 let throttle_time = self.throttle(0);
@@ -214,35 +199,32 @@ impl ReplicaMover {
         }
     }
 
-    /// Writes down which replicas are damaged, unless that is `stored` already. Returns the indexes
-    /// of the directories in which it has to be tried again.
-    pub(super) async fn store_damage(
-        &self,
-        damaged: DamagedReplicas,
-        stored: &mut Option<DamagedReplicas>,
-    ) -> Vec<usize> {
-        if stored.as_ref() == Some(&damaged) {
-            return Vec::new();
+    /// Writes down which replicas are damaged. Returns `false` if that has to be tried again.
+    pub(super) async fn store_damage(&self) -> bool {
+        let mut changed = self.topics.local_partitions();
+        changed.retain(|partition| !partition.is_state_stored());
+        if changed.is_empty() {
+            return true;
         }
-        let (log_dirs, lists) = (self.log_dirs.clone(), damaged.clone());
-        let writing = self.env.tasks.spawn_blocking(move || log_dirs.write_damaged_logs(&lists));
-        let failures = writing.await.unwrap_or_else(|_| (0..damaged.len()).collect());
-        *stored = failures.is_empty().then_some(damaged);
-        failures
+        let (log_dirs, threads) = (self.log_dirs.clone(), self.env.files.sync_threads());
+        let writing = self.env.tasks.spawn_blocking(move || {
+            let store = |it: Arc<Partition>| Ok::<_, Infallible>(log_dirs.store_state(&it));
+            let Ok(results) = try_map_parallel(threads, changed, store);
+            !results.contains(&false)
+        });
+        writing.await.unwrap_or(false)
     }
 
     /// Tells the controller which replicas have lost records, however long that takes. Call it
     /// before the broker is unfenced, so that none of them is elected.
     pub async fn report_damaged_replicas(&self, assign: &AssignDirsCallback) {
-        let Placements { pending: mut damaged, damaged: marks, .. } = self.placements();
+        // Without its marks, a directory could later pass for the one that it stands in for.
+        self.store_damage().await;
+        let mut damaged = self.pending_assignments();
         damaged.retain(|(.., id)| *id == LOST_DIRECTORY_ID);
-        if marks.iter().any(|in_dir| !in_dir.is_empty()) {
-            // Without its marks, this directory could later pass for the one that it stands in for.
-            self.store_damage(marks, &mut None).await;
-        }
         for assignments in damaged.chunks(ASSIGNMENTS_MAX) {
             let is_pending = || {
-                let pending = self.placements().pending;
+                let pending = self.pending_assignments();
                 assignments.iter().any(|it| pending.binary_search(it).is_ok())
             };
             while !assign(assignments.to_vec()).await && is_pending() {
@@ -251,31 +233,21 @@ impl ReplicaMover {
         }
     }
 
-    pub(super) fn placements(&self) -> Placements {
-        let mut repairs = BTreeMap::new();
-        let mut assignment = |partition: &Partition| {
+    /// The assignments of all replicas whose directory differs from the one in the image, sorted.
+    pub(super) fn pending_assignments(&self) -> Vec<DirAssignment> {
+        let assignment = |partition: Arc<Partition>| {
             let placement = partition.placement()?;
             let id = self.log_dirs.get(placement.dir_index)?.id();
             let id = if placement.is_damaged { LOST_DIRECTORY_ID } else { id };
-            let assignment = (partition.topic_id, partition.index, id);
-            if placement.assigned_id == LOST_DIRECTORY_ID && !placement.is_damaged {
-                repairs.insert(assignment, partition.dir_index());
-            }
-            (id != placement.assigned_id).then_some(assignment)
+            // A repair is stored before the replica can return to the ISR.
+            let is_due = id != placement.assigned_id
+                && (placement.assigned_id != LOST_DIRECTORY_ID || partition.is_state_stored());
+            is_due.then_some((partition.topic_id, partition.index, id))
         };
-        let mut pending = Vec::new();
-        let mut damaged = vec![CheckpointOffsets::new(); self.log_dirs.opened().len()];
-        for partition in self.topics.local_partitions() {
-            // In this order, a replica that is reported as repaired is never stored as damaged.
-            pending.extend(assignment(&partition));
-            if let Some(offset) = partition.damage_mark()
-                && let Some(in_dir) = damaged.get_mut(partition.dir_index())
-            {
-                in_dir.insert(partition.name(), offset);
-            }
-        }
+        let mut pending =
+            Vec::from_iter(self.topics.local_partitions().into_iter().filter_map(assignment));
         pending.sort();
-        Placements { pending, repairs, damaged }
+        pending
     }
 
     pub(super) fn moving_partitions(&self) -> Vec<Arc<Partition>> {
@@ -321,7 +293,7 @@ impl ReplicaMover {
             return Ok(MoveProgress::AwaitingAssignment);
         }
         // The future log's checkpoint entry becomes the partition's entry with the swap.
-        if !self.log_dirs.write_checkpoints_in(|index| index == placement.dir_index) {
+        if !self.log_dirs.write_checkpoints_in(placement.dir_index) {
             return Ok(MoveProgress::Postponed);
         }
         self.swap_logs(partition)
@@ -353,7 +325,8 @@ impl ReplicaMover {
             }
             Err(error) => self.log_dirs.handle_dir_error(source_index, &error),
         }
-        self.log_dirs.write_checkpoints();
+        self.log_dirs.write_checkpoints_in(partition.dir_index());
+        self.log_dirs.write_checkpoints_in(source_index);
         let dir = target.absolute_path();
         tracing::info!(partition = %name, dir, "replica moved to another log directory");
         Ok(MoveProgress::Finished)

@@ -38,7 +38,7 @@ fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord
 
 /// Acts as the controller: commits all pending assignments and returns the last one's directory.
 pub(super) fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
-    let assignments = node.replicas.mover.placements().pending;
+    let assignments = node.replicas.mover.pending_assignments();
     node.apply(
         assignments
             .iter()
@@ -86,9 +86,9 @@ async fn new_partitions_go_to_the_directory_with_the_fewest_logs() {
     node.create_topic("t", 1, 5, &[]);
     let dirs: Vec<_> = (0..5).map(|index| dir_index(&node, index)).collect();
     assert_eq!(dirs, [0, 1, 0, 1, 0]);
-    assert_eq!(node.replicas.mover.placements().pending.len(), 5);
+    assert_eq!(node.replicas.mover.pending_assignments().len(), 5);
     commit_assignments(&mut node);
-    assert_eq!(node.replicas.mover.placements().pending, []);
+    assert_eq!(node.replicas.mover.pending_assignments(), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,7 @@ async fn a_replica_moves_while_it_is_written_to() {
     assert_eq!((offsets.log_start, offsets.high_watermark, offsets.log_end), (2, 8, 8));
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer state has moved");
     assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "duplicates are still detected");
-    assert_eq!(node.replicas.mover.placements().pending, []);
+    assert_eq!(node.replicas.mover.pending_assignments(), []);
     let replica = node.replicas.topics.by_name("t").unwrap().partition(0).unwrap();
     assert_eq!(replica.dir_index(), 1);
 }
@@ -216,7 +216,7 @@ async fn a_cancelled_move_deletes_the_future_log() {
     node.replicas.lifecycle.move_replica(&name(0), "/a").unwrap();
     assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0)]);
     assert_eq!(
-        node.replicas.mover.placements().pending.len(),
+        node.replicas.mover.pending_assignments().len(),
         1,
         "the original directory is reported again"
     );
@@ -289,7 +289,7 @@ async fn a_copy_that_has_outlived_its_replicated_log_counts_as_damaged() {
     let mut node = TestNode::with_dirs(node.stop().await, &["/b"]);
     node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
     assert_eq!(values(&node.partition(0)), ["a"]);
-    assert_eq!(node.replicas.mover.placements().pending[0].2, LOST_DIRECTORY_ID);
+    assert_eq!(node.replicas.mover.pending_assignments()[0].2, LOST_DIRECTORY_ID);
 }
 
 #[tokio::test(start_paused = true)]
@@ -336,23 +336,21 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
         directories: Some(vec![Uuid::nil()]),
         ..Default::default()
     })]);
-    let damaged = node.replicas.mover.placements().damaged;
-    assert!(node.replicas.mover.store_damage(damaged, &mut None).await.is_empty());
+    assert!(node.replicas.mover.store_damage().await);
     node.replicas.lifecycle.close(7).unwrap();
     assert_eq!(start(node.stop().await).partition(0).damage_mark(), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_is_not_reported_as_whole_while_its_directory_lists_it_as_damaged() {
+async fn a_replica_is_not_reported_as_whole_while_it_is_stored_as_damaged() {
     let disk = SimFiles::default();
     let mut node = TestNode::with_dirs(Files::Sim(disk.clone()), &DIRS);
     node.create_topic("t", 1, 3, &[]);
     node.apply([0, 1].map(|index| assignment_record(1, index, LOST_DIRECTORY_ID)));
     assert_eq!([0, 1, 2].map(|index| dir_index(&node, index)), [0, 1, 0]);
     node.wait_until_idle().await;
-    let storage = node.replicas.log_dirs.opened()[0].storage();
-    storage.write_damaged_logs(&[(name(0), 0)].into()).unwrap();
-    disk.inject_fault(FileOp::DirChange, 0, 28);
+    node.partition(0).with_log_mut(|log| log.set_damaged_from(Some(0)));
+    disk.inject_fault(FileOp::Write, 0, 28);
 
     let (sender, reports) = std::sync::mpsc::channel();
     let assign: AssignDirsCallback = Box::new(move |replicas| {

@@ -337,7 +337,7 @@ impl LogClaim<'_> {
                 "the topic id in partition.metadata is corrupt, rewriting it"
             );
         }
-        if let Err(error) = dir.storage().set_topic_id(&mut current.log, self.topic_id) {
+        if let Err(error) = current.log.set_topic_id(self.topic_id) {
             self.log_dirs.handle_dir_error(current.dir_index, &error);
         }
     }

@@ -210,6 +210,7 @@ impl Partition {
                 _ if offset < committed_offset || damaged_from.is_some() => CutReason::Committed,
                 _ => CutReason::Unconfirmed,
             };
+            log.set_damaged_from(damaged_from);
             let cut = match truncation {
                 Truncation::RestartAt(_) => log.restart_at(offset, now_ms),
                 _ => log.set_aside_from(offset, reason, now_ms),
@@ -226,7 +227,6 @@ impl Partition {
             }
             state.set_high_watermark(high_watermark);
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
-            state.record_cut(to);
             state.waiters_mut().wake_all(wakeups);
             let Some(future) = state.future_mut() else { return Ok(true) };
             let dir_index = future.dir_index();
@@ -246,6 +246,7 @@ impl Partition {
 
     /// If this replica is damaged, the offset from which a restart has to fetch it again. That is
     /// the largest offset if the log is merely too short, so that no progress is thrown away.
+    #[cfg(test)]
     pub(crate) fn damage_mark(&self) -> Option<Offset> {
         self.with_state(|state, _| {
             let offset = state.damaged_from()?;

@@ -83,9 +83,13 @@ impl Partition {
         })
     }
 
-    /// The offset from which records have been fetched anew since the last call, if there is one.
-    pub(crate) fn take_lowest_cut(&self) -> Option<Offset> {
-        self.with_state(|state, _| state.take_lowest_cut())
+    /// Notes how far a pass has compacted the log, unless that was cut or replaced since `view`.
+    pub(crate) fn complete_pass(&self, view: &CleanView, first_dirty_offset: Offset) {
+        self.with_state(|state, _| {
+            if let Some(log) = state.log_mut().filter(|log| view.is_uncut(log)) {
+                log.set_first_dirty_offset(first_dirty_offset);
+            }
+        });
     }
 
     /// A snapshot of the segments, and the last stable offset.
@@ -105,8 +109,7 @@ impl Partition {
         self.with_state(|state, _| {
             // A replica may have left the ISR or been added since the pass began.
             let is_allowed = cleaned.purged_below == 0 || may_purge(state);
-            let log = state.cleanable_log();
-            let log = log.filter(|log| is_allowed && cleaned.purged_below <= log.purged_below());
+            let log = state.cleanable_log().filter(|_| is_allowed);
             log.map_or(Ok(None), |log| log.swap_in(cleaned))
         })
     }
@@ -125,6 +128,14 @@ impl Partition {
             };
             Some(log.checkpoint_row(self.name(), state.high_watermark()))
         })
+    }
+
+    pub(crate) fn is_state_stored(&self) -> bool {
+        self.with_state(|state, _| state.marked_log().is_none_or(|log| log.is_state_stored()))
+    }
+
+    pub(crate) fn store_state(&self) -> Result<(), DiskError> {
+        self.with_state(|state, _| state.marked_log().map_or(Ok(()), Log::store_state))
     }
 
     pub(crate) fn expire_producers(&self, now_ms: i64) {

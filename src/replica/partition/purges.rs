@@ -36,16 +36,6 @@ impl Partition {
         })
     }
 
-    /// Notes that the log is about to be purged below `offset`, unless that is no longer allowed.
-    /// Returns whether it is.
-    pub(crate) fn prepare_purge(&self, offset: Offset) -> bool {
-        self.with_state(|state, _| {
-            let is_allowed = may_purge(state);
-            let log = state.cleanable_log().filter(|_| is_allowed);
-            log.map(|log| log.set_purged_below(offset.max(log.purged_below()))).is_some()
-        })
-    }
-
     /// For a follower whose leader has purged beyond `position`. Unless the log has only what this
     /// very leader has sent, it counts as damaged from its start, and `false` is returned.
     pub(crate) fn check_leader_purges(

@@ -34,8 +34,6 @@ pub(super) struct PartitionState {
     /// From this offset on, records that the replica once had are missing or corrupt. It does not
     /// lead until it has caught up with another leader.
     damaged_from: Option<Offset>,
-    /// The lowest offset at which the log has been cut since the cleaner last asked.
-    lowest_cut: Option<Offset>,
     waiters: Waiters,
     /// The number of records appended since the last full flush was requested.
     unflushed_records: i64,
@@ -78,8 +76,6 @@ impl PartitionState {
             followers: None,
             resignation_count: 0,
             damaged_from,
-            // An earlier topic may have had this id, and left the cleaner its offset.
-            lowest_cut: damaged_from.or((end_offset == 0).then_some(0)),
             waiters: Waiters::default(),
             unflushed_records: 0,
             last_flush: None,
@@ -177,7 +173,7 @@ impl PartitionState {
         self.resign(wakeups);
         self.high_watermark = self.log.as_deref().map_or(0, Log::end_offset);
         (self.committed_before_start, self.unflushed_records) = (0, 0);
-        (self.lowest_cut, self.copy_source) = (Some(0), None);
+        self.copy_source = None;
         self.apply_role(ReplicaRole::for_broker(&role.partition, local_id), local_id, now, wakeups);
     }
 
@@ -190,6 +186,7 @@ impl PartitionState {
         self.is_removed |= reason == PartitionCloseReason::Removed;
         self.needs_log = false;
         self.resign(wakeups);
+        self.marked_log();
         self.log.take()
     }
 
@@ -212,6 +209,13 @@ impl PartitionState {
 
     pub fn set_damaged_from(&mut self, offset: Option<Offset>) {
         self.damaged_from = offset;
+    }
+
+    /// The log, after its state has taken over this replica's damage.
+    pub fn marked_log(&mut self) -> Option<&mut Log> {
+        let log = self.log.as_deref_mut()?;
+        log.set_damaged_from(self.damaged_from);
+        Some(log)
     }
 
     /// Drops the log, and also the future log, which can no longer be completed.
@@ -292,14 +296,6 @@ impl PartitionState {
     /// The log, unless it is being moved. A move relies on the segments not being rewritten.
     pub fn cleanable_log(&mut self) -> Option<&mut Log> {
         self.log.as_deref_mut().filter(|_| self.future.is_none())
-    }
-
-    pub fn record_cut(&mut self, offset: Offset) {
-        self.lowest_cut = Some(self.lowest_cut.map_or(offset, |known| known.min(offset)));
-    }
-
-    pub fn take_lowest_cut(&mut self) -> Option<Offset> {
-        self.lowest_cut.take()
     }
 
     pub fn future(&self) -> Option<&FutureLog> {

@@ -13,23 +13,10 @@ use crate::optional_files::remove_if_exists;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::writing::log::Log;
 use crate::writing::truncation::DeletedSegments;
-use ottla_base::common::Offset;
 use ottla_base::env::Files;
 
 impl Log {
-    /// Tombstones or markers below this offset have expired and were removed, here or in the log
-    /// that this one was copied from. An older copy that ends earlier cannot be continued from it.
-    #[inline]
-    pub fn purged_below(&self) -> Offset {
-        self.purged_below
-    }
-
-    /// The value is durable with the next checkpoints.
-    pub fn set_purged_below(&mut self, offset: Offset) {
-        self.purged_below = offset;
-    }
-
-    /// Replaces the source segments of `cleaned` with it. Only a log's first swap needs an fsync.
+    /// Replaces the source segments of `cleaned` with it. Only a changed state needs an fsync.
     /// Returns `None` if retention or truncation has removed one of the sources in the meantime.
     ///
     /// # Errors
@@ -40,9 +27,11 @@ impl Log {
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
         // A gap that awaits its repair would pass for compaction's from now on.
-        if self.is_never_compacted && !self.corrupt_segments().is_empty() {
+        if self.is_never_compacted() && !self.corrupt_segments().is_empty() {
             return Ok(None);
         }
+        // After a crash, a purge that is not on record would go unnoticed by old copies.
+        self.set_purged_below(self.purged_below().max(cleaned.purged_below));
         self.allow_gaps()?;
         self.replace_segments(cleaned)
     }

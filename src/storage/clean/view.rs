@@ -23,6 +23,9 @@ pub struct CleanView {
     active_base_offset: Offset,
     /// Segments from this offset on must not be replaced: a flush may still open them by name.
     unsynced_from: Offset,
+    truncation_count: u32,
+    /// The end of the previous pass, or `None` if the log was never cleaned.
+    pub clean_until: Option<Offset>,
 }
 
 /// The inputs that limit the cleanable range.
@@ -112,6 +115,17 @@ impl CleanView {
     /// Returns whether the log's sealed segments are unchanged since the snapshot.
     pub fn is_current(&self, log: &Log) -> bool {
         Arc::ptr_eq(&self.sealed, &log.sealed)
+    }
+
+    /// The offset at which a pass must begin at the latest.
+    pub fn dirty_from(&self) -> Offset {
+        self.clean_until.unwrap_or(0).max(self.start_offset)
+    }
+
+    /// Whether `log` is the one of the snapshot, and has not been cut since.
+    pub fn is_uncut(&self, log: &Log) -> bool {
+        Arc::ptr_eq(&self.location, &log.location)
+            && self.truncation_count == log.truncation_count()
     }
 
     /// The base offset of the segment that contains `offset`, which may be the active one.
@@ -222,6 +236,8 @@ impl Log {
             end_offset: self.end_offset,
             active_base_offset: self.active.base_offset(),
             unsynced_from: self.unsynced_from,
+            truncation_count: self.truncation_count(),
+            clean_until: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
         }
     }
 

@@ -1,5 +1,5 @@
 //! Reading and writing the checkpoint files of a log directory: recovery points, high watermarks,
-//! log start offsets, cleaner offsets and purges. One lock serializes all writers.
+//! log start offsets and cleaner offsets. One lock serializes all writers.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::log_dir::LogDir;
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
     self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
-    PURGED_FILE, RECOVERY_POINT_FILE,
+    RECOVERY_POINT_FILE,
 };
 use crate::formats::file_names::{DirName, LogLocation, parse_dir};
 use crate::optional_files::read_if_exists;
@@ -25,8 +25,8 @@ pub struct CheckpointRow {
     /// `None` if the log starts at its first segment's base offset, which needs no row.
     pub start_offset: Option<Offset>,
     pub high_watermark: Offset,
-    /// `None` if no tombstone or marker has expired.
-    pub purged_below: Option<Offset>,
+    /// `None` if the log has not been compacted.
+    pub first_dirty_offset: Option<Offset>,
     /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
     pub segment_count: Option<usize>,
     pub(crate) location: Arc<LogLocation>,
@@ -65,7 +65,7 @@ impl Log {
             recovery_point: self.recovery_point(),
             start_offset: (start > self.first_base_offset()).then_some(start),
             high_watermark,
-            purged_below: (self.purged_below > 0).then_some(self.purged_below),
+            first_dirty_offset: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
             segment_count: (!self.sealed.is_empty()).then(|| self.filled_segment_count()),
             location: self.location.clone(),
         }
@@ -114,7 +114,7 @@ impl LogDir {
         Ok(entries.into_iter().filter_map(partition).collect())
     }
 
-    /// Writes the recovery point, high watermark and log start checkpoints. Unchanged files are
+    /// Writes all four checkpoints. Unchanged files are
     /// skipped, and nothing is written after a clean shutdown.
     ///
     /// `rows` is consumed under the checkpoint lock. It must not yield a log that has been deleted
@@ -132,34 +132,6 @@ impl LogDir {
         }
         let rows: Vec<CheckpointRow> = rows.into_iter().collect();
         self.replace_checkpoints(self.prepare_checkpoints(&rows)?)
-    }
-
-    /// Reads the offset up to which each log has been compacted.
-    ///
-    /// # Errors
-    /// [`DiskError`] if a file operation fails.
-    pub fn read_cleaner_checkpoint(
-        &self,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
-        self.read_checkpoint(CLEANER_FILE)
-    }
-
-    /// Stores the offset up to which each log has been compacted.
-    ///
-    /// # Errors
-    /// [`DiskError`]; the file then has its previous content or the new one.
-    pub fn write_cleaner_checkpoint(
-        &self,
-        offsets: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<(), DiskError> {
-        let content = checkpoint::encode_offsets(offsets);
-        let is_closed = self.lock_checkpoints();
-        if *is_closed
-            || self.checkpoint_cache().get(CLEANER_FILE).is_some_and(|it| it.holds(&content))
-        {
-            return Ok(());
-        }
-        self.replace_checkpoints(vec![(CLEANER_FILE, content)])
     }
 
     /// Returns the checkpoint files that `rows` change, once it is safe to replace them.
@@ -181,8 +153,10 @@ impl LogDir {
             (LOG_START_FILE, offsets(|row| row.start_offset)),
         ];
         let cache = self.checkpoint_cache();
-        if cache.contains_key(PURGED_FILE) || rows.values().any(|row| row.purged_below.is_some()) {
-            contents.push((PURGED_FILE, offsets(|row| row.purged_below)));
+        if cache.contains_key(CLEANER_FILE)
+            || rows.values().any(|row| row.first_dirty_offset.is_some())
+        {
+            contents.push((CLEANER_FILE, offsets(|row| row.first_dirty_offset)));
         }
         contents.retain(|(name, content)| !cache.get(name).is_some_and(|it| it.holds(content)));
         Ok(contents)

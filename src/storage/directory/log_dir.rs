@@ -21,12 +21,13 @@ use crate::formats::file_names::{
     LogLocation, PARTITION_METADATA, deleted_dir_name, stray_dir_name,
 };
 use crate::formats::meta_properties::MetaProperties;
-use crate::formats::partition_metadata::{NEVER_COMPACTED, encode_partition_metadata};
+use crate::formats::partition_metadata::LogState;
 use crate::optional_files::exists;
 use crate::segments::fd_cache::FdCache;
 use crate::startup::load::LogLoader;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::{Log, LogConfig, LogDirContext};
+use crate::writing::state::StateFile;
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
 use ottla_base::env::{FileLock, Files, Random};
 
@@ -167,21 +168,20 @@ impl LogDir {
         start_offset: Offset,
         now_ms: i64,
     ) -> Result<Log, DiskError> {
-        self.create_partition_dir(&dir, topic_id, true)?;
+        let state_file = StateFile::new(topic_id, LogState::of_new_log());
+        self.create_partition_dir(&dir, &state_file)?;
         let entries = self.context.files.list(&dir).context("list", &dir)?;
-        self.new_loader(dir, config, start_offset, now_ms).load(entries)
+        self.new_loader(dir, state_file, config, start_offset, now_ms).load(entries)
     }
 
     pub(crate) fn create_partition_dir(
         &self,
         dir: &Path,
-        topic_id: TopicId,
-        is_never_compacted: bool,
+        state_file: &StateFile,
     ) -> Result<(), DiskError> {
         self.context.files.create_dir_all(dir).context("create", dir)?;
         let metadata = dir.join(PARTITION_METADATA);
-        let record = if is_never_compacted { NEVER_COMPACTED } else { "" };
-        let content = encode_partition_metadata(topic_id) + record;
+        let content = state_file.encode();
         self.context.files.write(&metadata, content.as_bytes()).context("write", &metadata)?;
         self.unsynced.store(true, Ordering::Relaxed);
         Ok(())
@@ -191,6 +191,7 @@ impl LogDir {
     pub(crate) fn new_loader(
         &self,
         dir: PathBuf,
+        state_file: StateFile,
         config: Arc<ArcSwap<LogConfig>>,
         start_offset: Offset,
         now_ms: i64,
@@ -205,23 +206,9 @@ impl LogDir {
             start_offset,
             high_watermark: None,
             written_by_kafka: false,
-            is_never_compacted: true,
+            state_file,
             now_ms,
         }
-    }
-
-    /// Writes the topic id of a log whose `partition.metadata` is missing or unusable.
-    ///
-    /// # Errors
-    /// [`DiskError`] if a file operation fails.
-    pub fn set_topic_id(&self, log: &mut Log, topic_id: TopicId) -> Result<(), DiskError> {
-        let path = log.location.file_path(PARTITION_METADATA);
-        let record = if log.is_never_compacted { NEVER_COMPACTED } else { "" };
-        let content = encode_partition_metadata(topic_id) + record;
-        // The write must be atomic: recovery takes a torn file to mean the log was never flushed.
-        self.context.files.write_atomic(&path, content.as_bytes()).context("write", &path)?;
-        log.metadata_unsynced = true;
-        Ok(())
     }
 
     /// Makes all partition creations and deletions so far durable, with at most one fsync.

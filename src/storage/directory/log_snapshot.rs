@@ -17,11 +17,13 @@ use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::file_names::{
     FileKind, LogLocation, deleted_dir_name, parse_segment_file, segment_file_name,
 };
+use crate::formats::partition_metadata::LogState;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::SEGMENT_BYTES_MAX;
 use crate::writing::flush::run_flush_plans;
 use crate::writing::log::{Log, LogConfig};
 use crate::writing::producer_state::{ProducerEntry, ProducerTable};
+use crate::writing::state::StateFile;
 use ottla_base::common::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
 };
@@ -76,6 +78,15 @@ pub struct StageLogParams<'a> {
     /// else, so all replicas get the same.
     pub leader_epoch: LeaderEpoch,
     pub now_ms: i64,
+}
+
+impl StageLogParams<'_> {
+    fn state_file(&self) -> StateFile {
+        let LogSnapshot { may_have_gaps, purged_below, .. } = *self.snapshot;
+        let state =
+            LogState { is_never_compacted: !may_have_gaps, purged_below, ..LogState::default() };
+        StateFile::new(self.topic_id, state)
+    }
 }
 
 /// A restored log that is not in its place yet. Dropping it removes its directory.
@@ -179,8 +190,8 @@ impl Log {
             number,
             start_offset: self.start_offset,
             end_offset: self.end_offset,
-            purged_below: self.purged_below.min(self.end_offset),
-            may_have_gaps: !self.is_never_compacted,
+            purged_below: self.purged_below().min(self.end_offset),
+            may_have_gaps: !self.is_never_compacted(),
             leader_epochs: epochs.entries().iter().map(|(epoch, at)| (epoch.0, *at)).collect(),
             open_txns: self.producers.iter().filter_map(open_txn).collect(),
             files: BTreeMap::new(),
@@ -214,7 +225,7 @@ impl Log {
             Arc::new(SealedSegment::new(self.segment_files(base_offset), size_bytes as u32, end))
         });
         self.sealed = Arc::new(sealed.collect());
-        (self.start_offset, self.purged_below) = (snapshot.start_offset, snapshot.purged_below);
+        self.start_offset = snapshot.start_offset;
         for (epoch, offset) in &snapshot.leader_epochs {
             self.epochs.assign(LeaderEpoch(*epoch), *offset);
         }
@@ -265,7 +276,7 @@ impl LogDir {
         let dir = self.path.join(deleted_dir_name(&params.partition, self.context.random.uuid()));
         let files = &self.context.files;
         let create = |path: &Path| {
-            self.create_partition_dir(&dir, params.topic_id, !params.snapshot.may_have_gaps)?;
+            self.create_partition_dir(&dir, &params.state_file())?;
             Ok(files.open(path, OpenMode::CreateNew).map(drop).context("create", path)?)
         };
         Ok(StagedLog(Some(self.build_log(&dir, params, create)?)))
@@ -279,9 +290,8 @@ impl LogDir {
     pub fn fill_log(&self, log: &mut Log, params: &StageLogParams<'_>) -> Result<(), StorageError> {
         let (dir, empty_segment) = (log.location.dir(), log.active.file.path(FileKind::Log));
         let reuse = |path: &Path| {
-            // The metadata of a new log says that it was never compacted.
-            if params.snapshot.may_have_gaps {
-                self.create_partition_dir(&dir, params.topic_id, false)?;
+            if params.state_file().state() != LogState::of_new_log() {
+                self.create_partition_dir(&dir, &params.state_file())?;
             }
             Ok(self.context.files.rename(&empty_segment, path).context("create", path)?)
         };
@@ -300,8 +310,8 @@ impl LogDir {
     ) -> Result<Log, StorageError> {
         let StageLogParams { config, snapshot, now_ms, .. } = params;
         let build = || -> Result<Log, StorageError> {
-            let mut loader = self.new_loader(dir.to_owned(), config.clone(), 0, *now_ms);
-            loader.is_never_compacted = !snapshot.may_have_gaps;
+            let loader =
+                self.new_loader(dir.to_owned(), params.state_file(), config.clone(), 0, *now_ms);
             let mut log = loader.empty_log(snapshot.end_offset);
             create_active_segment(&log.active.file.path(FileKind::Log))?;
             log.fill_from(params)?;

@@ -12,8 +12,6 @@ pub(crate) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub(crate) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 pub(crate) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
-/// Ottla's own, in the same format. It exists only once compaction has removed a tombstone or marker.
-pub(crate) const PURGED_FILE: &str = ".ottla_purged";
 
 const VERSION: &str = "0";
 
@@ -58,7 +56,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileEr
 }
 
 /// An offset for each log of a directory.
-pub type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
+pub(crate) type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
 
 /// One row of an offset checkpoint.
 pub(crate) struct OffsetRow<'a>(pub &'a TopicPartition, pub Offset);

@@ -3,7 +3,6 @@
 
 pub(crate) mod checkpoint;
 pub(crate) mod clean_shutdown;
-pub(crate) mod damage;
 pub(crate) mod file_names;
 pub(crate) mod index;
 pub(crate) mod meta_properties;

@@ -1,13 +1,85 @@
-//! `partition.metadata`, which stores the topic id of a partition directory.
+//! `partition.metadata`, which has the topic id of a partition directory and the state of its log.
+//!
+//! Kafka reads only the first two lines. The third always has the same length, and the file fits in
+//! one sector. So an update in place needs no free space, and a crash leaves it done or undone.
 
 use super::checkpoint::{MalformedFileError, malformed};
-use ottla_base::common::TopicId;
+use ottla_base::common::{Offset, TopicId};
 
-/// Follows the topic id until the log gets its first offset gap. Kafka and earlier releases read only
-/// the first two lines.
-pub(crate) const NEVER_COMPACTED: &str = "\nottla_compacted: never";
+/// Formats 5 and 6 have only this as their third line, or none.
+const NEVER_COMPACTED: &str = "ottla_compacted: never";
+const MAYBE_COMPACTED: &str = "ottla_compacted: maybe";
+const CHECKSUM_KEY: &str = " crc32c=";
+const FILE_BYTES: usize = 180;
 
-pub(crate) fn encode_partition_metadata(topic_id: TopicId) -> String {
+/// What a log must remember, and its segments do not show.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct LogState {
+    /// While this holds, any offset gap is damage.
+    pub is_never_compacted: bool,
+    /// The records from here on may not have been compacted.
+    pub first_dirty_offset: Offset,
+    pub purged_below: Offset,
+    /// This is the largest offset if the log is merely too short, so that it stays true as that grows.
+    pub damaged_from: Option<Offset>,
+}
+
+/// What `partition.metadata` says of the state.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum StateLine {
+    Intact(LogState),
+    /// The file is Kafka's or of an earlier format, or a crash has torn its first state.
+    Absent {
+        is_never_compacted: bool,
+    },
+    Corrupt,
+}
+
+impl LogState {
+    pub fn of_new_log() -> Self {
+        Self { is_never_compacted: true, ..Self::default() }
+    }
+
+    /// Returns the whole file.
+    pub fn encode(&self, topic_id: TopicId) -> String {
+        let line = format!(
+            "{} dirty_from={:019} purged_below={:019} damaged_from={:019}",
+            if self.is_never_compacted { NEVER_COMPACTED } else { MAYBE_COMPACTED },
+            self.first_dirty_offset,
+            self.purged_below,
+            self.damaged_from.unwrap_or(-1),
+        );
+        let crc = crc32c::crc32c(line.as_bytes());
+        format!("{}\n{line}{CHECKSUM_KEY}{crc:08x}\n", encode_partition_metadata(topic_id))
+    }
+
+    pub fn decode(file: &str) -> StateLine {
+        // A corrupt topic id may have taken a line break with it, or added one.
+        let line = file.find("ottla_").and_then(|start| file[start..].lines().next());
+        let line = line.unwrap_or_default().trim_end();
+        match Self::parse(line) {
+            Some(state) => StateLine::Intact(state),
+            None if file.trim_end_matches('\0').len() >= FILE_BYTES => StateLine::Corrupt,
+            None => StateLine::Absent { is_never_compacted: line.starts_with(NEVER_COMPACTED) },
+        }
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (line, rest) = line.split_once(CHECKSUM_KEY)?;
+        if u32::from_str_radix(rest.get(..8)?, 16).ok()? != crc32c::crc32c(line.as_bytes()) {
+            return None;
+        }
+        let mut offsets = line.split(' ').filter_map(|it| it.split_once('=')?.1.parse().ok());
+        Some(Self {
+            is_never_compacted: line.starts_with(NEVER_COMPACTED),
+            first_dirty_offset: offsets.next()?,
+            purged_below: offsets.next()?,
+            damaged_from: Some(offsets.next()?).filter(|offset| *offset >= 0),
+        })
+    }
+}
+
+fn encode_partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
@@ -25,17 +97,42 @@ pub(crate) fn decode_partition_metadata(text: &str) -> Result<Option<TopicId>, M
     }
     let id = lines.next().and_then(|line| line.strip_prefix("topic_id: "));
     let id = id.ok_or_else(|| malformed(2, "`topic_id: ` is expected"))?;
+    // A crash while the third line was being added may have left zeros in its place.
+    let id = id.split('\0').next().unwrap_or(id);
     id.trim_end().parse().map(Some).map_err(|error| malformed(2, error))
 }
 
-/// Returns whether a crash left the file incomplete: too short, or partly zeros.
+/// Returns whether a crash left the topic id incomplete: too short, or partly zeros.
 pub(crate) fn is_torn_partition_metadata(bytes: &[u8]) -> bool {
-    bytes.contains(&0) || bytes.len() < encode_partition_metadata(TopicId::NONE).len()
+    bytes.get(..encode_partition_metadata(TopicId::NONE).len()).is_none_or(|head| head.contains(&0))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_flipped_bit_or_torn_write_gives_another_state() {
+        let damaged_from = Some(Offset::MAX);
+        let used = LogState {
+            first_dirty_offset: 9,
+            purged_below: 7,
+            damaged_from,
+            ..LogState::default()
+        };
+        for state in [LogState::of_new_log(), used] {
+            let (text, intact) = (state.encode(TopicId::NONE), StateLine::Intact(state));
+            assert_eq!(text.len(), FILE_BYTES);
+            assert_eq!(LogState::decode(&text.replace('\n', "\r\n")), intact);
+            for bit in 0..FILE_BYTES * 8 {
+                let mut bytes = text.clone().into_bytes();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                let line = LogState::decode(&String::from_utf8_lossy(&bytes));
+                assert!(line == intact || line == StateLine::Corrupt, "bit {bit}");
+                assert_ne!(LogState::decode(&text[..bit / 8]), StateLine::Corrupt);
+            }
+        }
+    }
 
     #[test]
     fn the_file_matches_kafka_and_round_trips() {

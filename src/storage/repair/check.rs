@@ -70,7 +70,11 @@ impl Log {
             file: segment.file.clone(),
             start_offset: self.start_offset,
             gap_meaning: self.gap_meaning(),
-            epochs: if self.is_never_compacted { self.epochs.clone() } else { Default::default() },
+            epochs: if self.is_never_compacted() {
+                self.epochs.clone()
+            } else {
+                Default::default()
+            },
             checked: Boundary { position: 0, offset: base_offset },
             end: Boundary { position: segment.size_bytes, offset: segment.next_base_offset },
             before_unconfirmed: None,

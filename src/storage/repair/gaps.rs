@@ -4,18 +4,14 @@
 //! `partition.metadata` says that it was never compacted, until just before its first gap is made.
 
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
-use crate::error::{DiskError, IoContext, unless_corrupt};
-use crate::formats::file_names::{FileKind, PARTITION_METADATA};
-use crate::formats::partition_metadata::NEVER_COMPACTED;
-use crate::optional_files::read_if_exists;
+use crate::error::{DiskError, unless_corrupt};
+use crate::formats::file_names::FileKind;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::Offset;
-use ottla_base::env::Files;
 
 /// What it means if a log has no batch for some of its offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,23 +46,11 @@ impl GapMeaning {
 
 impl Log {
     pub(crate) fn gap_meaning(&self) -> GapMeaning {
-        match self.is_never_compacted {
+        match self.is_never_compacted() {
             true => GapMeaning::Damage,
             false if self.config.load().compacted => GapMeaning::Compaction,
             false => GapMeaning::Unknown,
         }
-    }
-
-    /// Call this before a gap is made on purpose.
-    ///
-    /// # Errors
-    /// [`DiskError`]; no gap may be made then.
-    pub(crate) fn allow_gaps(&mut self) -> Result<(), DiskError> {
-        if self.is_never_compacted {
-            remove_never_compacted(&self.dir.files, &self.location.dir())?;
-            self.is_never_compacted = false;
-        }
-        Ok(())
     }
 
     /// Deals with first segments that the startup found removed. If other replicas may have them, an
@@ -82,7 +66,7 @@ impl Log {
         };
         Arc::make_mut(&mut self.sealed).insert(0, empty);
         self.start_offset = from;
-        (!self.is_never_compacted).then_some(from)
+        (!self.is_never_compacted()).then_some(from)
     }
 
     /// Creates a sealed segment that lacks all of `offsets`.
@@ -135,13 +119,4 @@ impl Log {
         let gap = end_offset.max(self.start_offset)..next;
         !gap.is_empty() && self.gap_meaning().judge(&segment.file, gap).is_err()
     }
-}
-
-/// Takes the line [`NEVER_COMPACTED`] out of the `partition.metadata` in `dir`, durably.
-pub(crate) fn remove_never_compacted(files: &Files, dir: &Path) -> Result<(), DiskError> {
-    let path = dir.join(PARTITION_METADATA);
-    let content = read_if_exists(files, &path)?.unwrap_or_default();
-    let text = String::from_utf8_lossy(&content);
-    let Some((rest, _)) = text.split_once(NEVER_COMPACTED) else { return Ok(()) };
-    files.write_atomic(&path, rest.as_bytes()).context("write", &path)
 }

@@ -325,8 +325,7 @@ fn a_gap_is_no_damage_once_the_log_may_have_been_compacted() {
             replica.log.append_copied(&builder.build(), NOW).unwrap();
         }),
         ("an earlier release has compacted it", |replica| {
-            let offsets = [(crate::testing::partition(), 7)].into();
-            replica.dir.write_cleaner_checkpoint(&offsets).unwrap();
+            replica.disk.write_checkpoint("cleaner-offset-checkpoint", 7);
         }),
     ];
     for (case, change) in changes {

@@ -22,6 +22,7 @@ use crate::segments::segment_files::SegmentFiles;
 use crate::writing::leader_epochs::LeaderEpochs;
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::producer_state::ProducerTable;
+use crate::writing::state::StateFile;
 use ottla_base::common::Offset;
 use ottla_base::env::{Dir, DirEntry, OpenMode};
 
@@ -41,8 +42,7 @@ pub(crate) struct LogLoader {
     pub high_watermark: Option<Offset>,
     /// Kafka may have compacted the log under settings that are unknown here.
     pub written_by_kafka: bool,
-    /// See [`Log::is_never_compacted`].
-    pub is_never_compacted: bool,
+    pub state_file: StateFile,
     pub now_ms: i64,
 }
 
@@ -96,7 +96,7 @@ impl LogLoader {
             log.active.file.unshare()?;
         }
         // The files that showed the deletion are gone, so the epochs must show it to the next startup.
-        if was_deleting && self.is_never_compacted && !self.had_clean_shutdown {
+        if was_deleting && self.is_never_compacted() && !self.had_clean_shutdown {
             log.flush().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
         // A node loads thousands of logs at once, and few of them are used right away.
@@ -113,7 +113,7 @@ impl LogLoader {
         let first = listing.segments.first()?.base_offset;
         let noted = match epochs.entries() {
             // Any other log may be from Kafka or an earlier release, whose epochs can lag.
-            _ if !self.is_never_compacted => None,
+            _ if !self.is_never_compacted() => None,
             // A log that was emptied notes the epoch of its last deleted record.
             [(_, offset)] if *offset == first - 1 => None,
             entries => entries.first().map(|entry| entry.1),
@@ -190,13 +190,12 @@ impl LogLoader {
             unsynced_from: base_offset,
             trusted_end: self.recovery_point.unwrap_or(0),
             verified_from: base_offset,
-            purged_below: 0,
             lost_start: None,
             dir_unsynced: !self.had_clean_shutdown,
             metadata_unsynced: !self.had_clean_shutdown,
             snapshots_unsynced: Vec::new(),
             set_aside: BTreeSet::new(),
-            is_never_compacted: self.is_never_compacted,
+            state_file: self.state_file,
         };
         log.active.jitter_ms = log.random_jitter_ms();
         log
@@ -212,6 +211,10 @@ impl LogLoader {
         let path = || self.location.file_path(&name);
         let size_bytes = self.partition_dir.file_size(&name).with_context("stat", path)?;
         u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path(), "larger than a segment"))
+    }
+
+    pub(crate) fn is_never_compacted(&self) -> bool {
+        self.state_file.state().is_never_compacted
     }
 
     pub(crate) fn index_interval_bytes(&self) -> u32 {
@@ -325,7 +328,7 @@ impl LogLoader {
     /// compaction.
     pub(crate) fn contiguous_from(&self) -> Option<Offset> {
         let may_be_compacted = self.written_by_kafka || self.config.load().compacted;
-        self.recovery_point.filter(|_| self.is_never_compacted || !may_be_compacted)
+        self.recovery_point.filter(|_| self.is_never_compacted() || !may_be_compacted)
     }
 
     /// Sets the log start offset from the checkpoint or the first segment. A log that lost all

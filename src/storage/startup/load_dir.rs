@@ -12,8 +12,7 @@ use super::load::LogLoader;
 use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir};
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
-    CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, PURGED_FILE,
-    RECOVERY_POINT_FILE,
+    CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
 };
 use crate::formats::clean_shutdown::{
     CleanShutdownMarker, read_clean_shutdown_marker, remove_clean_shutdown_marker,
@@ -22,12 +21,12 @@ use crate::formats::file_names::{
     DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
 };
 use crate::formats::partition_metadata::{
-    NEVER_COMPACTED, decode_partition_metadata, is_torn_partition_metadata,
+    LogState, StateLine, decode_partition_metadata, is_torn_partition_metadata,
 };
 use crate::optional_files::{exists, read_entry};
-use crate::repair::gaps::remove_never_compacted;
 use crate::writing::flush::run_flush_plans;
 use crate::writing::log::{Log, LogConfig};
+use crate::writing::state::StateFile;
 use ottla_base::common::{Offset, TopicId, TopicPartition};
 use ottla_base::env::{Dir, DirEntry, Files, try_map_parallel};
 
@@ -41,6 +40,8 @@ pub struct LoadLogsParams<'a> {
     pub threads: usize,
     /// The config of a partition's topic. Logs of one topic may share the result of one call.
     pub config: &'a dyn Fn(&TopicPartition) -> Arc<ArcSwap<LogConfig>>,
+    /// For a partition whose log is gone, its topic id if other brokers are to supply the records.
+    pub id_to_refetch: &'a dyn Fn(&TopicPartition) -> Option<TopicId>,
 }
 
 /// A log loaded from disk.
@@ -60,6 +61,22 @@ pub struct LoadedLog {
     pub damaged_from: Option<Offset>,
     /// The recovery point according to the checkpoints, or `None` if they do not know the log.
     checkpointed_offset: Option<Offset>,
+}
+
+impl LoadedLog {
+    /// A new log in the place of one that has vanished.
+    pub(super) fn emptied(partition: TopicPartition, topic_id: TopicId, log: Log) -> Self {
+        Self {
+            partition,
+            topic_id: Some(topic_id),
+            log: Box::new(log),
+            high_watermark: 0,
+            committed_offset: 0,
+            is_future: false,
+            damaged_from: Some(0),
+            checkpointed_offset: None,
+        }
+    }
 }
 
 /// The result of [`LogDir::load`].
@@ -97,7 +114,6 @@ struct StartupCheckpoints {
     start_offsets: CheckpointOffsets,
     high_watermarks: CheckpointOffsets,
     cleaner_offsets: CheckpointOffsets,
-    purge_offsets: CheckpointOffsets,
 }
 
 impl StartupCheckpoints {
@@ -155,7 +171,7 @@ impl LogDir {
         tracing::warn!(dir = %self.path.display(), "rewriting unflushed data after a disk failure");
         for loaded in logs {
             if let Some(id) = loaded.topic_id {
-                self.set_topic_id(&mut loaded.log, id)?;
+                loaded.log.set_topic_id(id)?;
             }
             loaded.log.rewrite_unflushed()?;
             loaded.log.flush()?;
@@ -209,7 +225,7 @@ impl LogDir {
         if let Some(marker) = marker {
             loaded.note_removed_segments(marker);
         }
-        self.merge_damage(&mut loaded)?;
+        self.settle_states(&mut loaded, params)?;
         self.correct_recovery_points(&mut loaded)?;
         remove_clean_shutdown_marker(&self.context.files, &self.path)?;
         Ok(loaded)
@@ -232,7 +248,6 @@ impl LogDir {
             start_offsets: self.read_checkpoint(LOG_START_FILE)?,
             high_watermarks: self.read_checkpoint(HIGH_WATERMARK_FILE)?,
             cleaner_offsets: self.read_checkpoint(CLEANER_FILE)?,
-            purge_offsets: self.read_checkpoint(PURGED_FILE)?,
         })
     }
 
@@ -275,7 +290,7 @@ impl LogDir {
             start_offset: checkpoints.start_offsets.get(&partition).copied().unwrap_or(0),
             high_watermark: checkpoints.high_watermarks.get(&partition).copied(),
             written_by_kafka: self.written_by_kafka,
-            is_never_compacted: false,
+            state_file: StateFile::new(TopicId::NONE, LogState::default()),
             now_ms,
         };
         self.load_log(partition, is_future, loader, entries, checkpoints).map(DirContent::Log)
@@ -289,25 +304,23 @@ impl LogDir {
         entries: Vec<DirEntry>,
         checkpoints: &StartupCheckpoints,
     ) -> Result<LoadedLog, StorageError> {
-        let (files, dir) = (&self.context.files, &loader.partition_dir);
-        let metadata = read_entry(dir, PARTITION_METADATA)?.unwrap_or_default();
-        let topic_id = decode_topic_id(dir, &metadata);
-        if metadata.trim_ascii_end().ends_with(NEVER_COMPACTED.as_bytes()) && topic_id.is_some() {
-            // Kafka and earlier releases compact a log without taking that line out.
-            match self.written_by_kafka || checkpoints.cleaner_offsets.contains_key(&partition) {
-                true => remove_never_compacted(files, dir.path())?,
-                false => loader.is_never_compacted = true,
-            }
-        }
+        let metadata = read_entry(&loader.partition_dir, PARTITION_METADATA)?.unwrap_or_default();
+        let metadata = String::from_utf8_lossy(&metadata);
+        let topic_id = decode_topic_id(&loader.partition_dir, &metadata);
+        let line = LogState::decode(&metadata);
+        let cleaner_offset = checkpoints.cleaner_offsets.get(&partition).copied();
+        loader.state_file = self.initial_state(topic_id, &line, cleaner_offset);
         let high_watermark = loader.high_watermark.unwrap_or(0);
         let flushed_high_watermark = if loader.had_clean_shutdown { high_watermark } else { 0 };
         let durable_offset = loader.recovery_point.unwrap_or(0).max(flushed_high_watermark);
         let was_marked_clean = loader.had_clean_shutdown;
         let mut log = Box::new(loader.load(entries)?);
-        log.purged_below = checkpoints.purge_offsets.get(&partition).copied().unwrap_or(0);
+        if line == StateLine::Corrupt {
+            assume_worst_state(&mut log);
+        }
         let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
             // Where gaps are allowed, recovery may have kept a batch with a wrong offset.
-            Some(if log.is_never_compacted { log.end_offset() } else { log.active_base_offset() })
+            Some(if log.is_never_compacted() { log.end_offset() } else { log.active_base_offset() })
         } else {
             Some(log.end_offset()).filter(|end_offset| *end_offset < durable_offset)
         };
@@ -329,6 +342,30 @@ impl LogDir {
             damaged_from,
             checkpointed_offset: loader.recovery_point,
         })
+    }
+
+    /// Kafka and earlier releases note compaction only as a `cleaner_offset` in its checkpoint, and
+    /// operators remove that to have a log compacted again.
+    fn initial_state(
+        &self,
+        topic_id: Option<TopicId>,
+        line: &StateLine,
+        cleaner_offset: Option<Offset>,
+    ) -> StateFile {
+        let first_dirty_offset = cleaner_offset.unwrap_or(0).max(0);
+        let stored = match *line {
+            StateLine::Intact(state) => state,
+            StateLine::Absent { is_never_compacted } => {
+                LogState { is_never_compacted, first_dirty_offset, ..LogState::default() }
+            }
+            StateLine::Corrupt => LogState::default(),
+        };
+        let mut file = StateFile::new(topic_id.unwrap_or(TopicId::NONE), stored);
+        file.change(|state| {
+            state.is_never_compacted &= !self.written_by_kafka && cleaner_offset.is_none();
+            state.first_dirty_offset = state.first_dirty_offset.min(first_dirty_offset);
+        });
+        file
     }
 
     /// Rewrites the checkpoints if they would mislead the next recovery. Recovery assumes that data
@@ -398,13 +435,23 @@ fn was_never_flushed(dir: &Dir) -> Result<bool, DiskError> {
     Ok(read_entry(dir, PARTITION_METADATA)?.is_none_or(|bytes| is_torn_partition_metadata(&bytes)))
 }
 
-fn decode_topic_id(dir: &Dir, content: &[u8]) -> Option<TopicId> {
-    decode_partition_metadata(&String::from_utf8_lossy(content)).unwrap_or_else(|error| {
+fn assume_worst_state(log: &mut Log) {
+    let file = log.location.file_path(PARTITION_METADATA);
+    tracing::error!(file = %file.display(), "the state of a log is corrupt; with other replicas, it is fetched again");
+    log.set_damaged_from(Some(0));
+    if log.config.load().compacted {
+        log.set_purged_below(log.active_base_offset());
+    }
+}
+
+fn decode_topic_id(dir: &Dir, content: &str) -> Option<TopicId> {
+    let id = decode_partition_metadata(content).unwrap_or_else(|error| {
         let path = dir.path().join(PARTITION_METADATA);
         // The id is rewritten from the metadata of the topic with this name.
         tracing::error!(file = %path.display(), %error, "ignoring a corrupt topic id");
         None
-    })
+    });
+    id.filter(|id| *id != TopicId::NONE)
 }
 
 /// Returns `None` unless `entry` is a current, future, deleted or stray partition directory.

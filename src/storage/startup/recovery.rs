@@ -106,7 +106,7 @@ impl LogLoader {
         let interval_bytes = self.index_interval_bytes();
         // No CRC covers a batch's offset, but without compaction any gap gives a wrong one away.
         let contiguous_from =
-            self.is_never_compacted.then_some(self.start_offset).or(self.contiguous_from());
+            self.is_never_compacted().then_some(self.start_offset).or(self.contiguous_from());
         let mut batches = RecoveryReader::new(&file, log.end_offset, contiguous_from)?;
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
             log.active.index_batch(
@@ -114,7 +114,7 @@ impl LogLoader {
                 header.size_bytes() as u32,
                 interval_bytes,
             );
-            if self.is_never_compacted && log.epochs.latest() > Some(header.leader_epoch) {
+            if self.is_never_compacted() && log.epochs.latest() > Some(header.leader_epoch) {
                 report_falling_epoch(log, header.base_offset);
                 log.epochs.assign(header.leader_epoch, log.epochs.latest_start_offset());
             }

@@ -163,6 +163,7 @@ impl DirFixture {
         };
         let config = |_: &TopicPartition| disk.config.clone();
         let params = LoadLogsParams {
+            id_to_refetch: &|_| None,
             last_broker_epoch: last_epoch,
             now_ms: NOW,
             threads: 1,

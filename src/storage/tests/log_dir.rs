@@ -225,7 +225,7 @@ fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
         assert_eq!(strays.count(), usize::from(!is_loaded), "{flushed} {metadata:?}");
         if is_loaded {
             assert_eq!(loaded.logs[0].topic_id, None);
-            dir.set_topic_id(&mut loaded.logs[0].log, topic_id()).unwrap();
+            loaded.logs[0].log.set_topic_id(topic_id()).unwrap();
             assert_eq!(disk.load(&dir, None).logs[0].topic_id, Some(topic_id()));
         }
     }

@@ -8,4 +8,5 @@ mod model;
 mod producer_state;
 mod recovery;
 mod shortage;
+mod state;
 mod sweep;

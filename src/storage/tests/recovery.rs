@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use crate::testing::{
-    EPOCH, NOW, TestDisk, append, batch, contents, fill, partition, producer_batch, row,
-    small_config,
+    EPOCH, NOW, TestDisk, append, batch, contents, fill, producer_batch, row, small_config,
 };
 use crate::writing::log::Log;
 use crate::{LogConfig, LogDir};
@@ -273,7 +272,7 @@ fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run(
         log.roll(NOW).unwrap();
         fill(&mut log, 4);
         if cleaned {
-            dir.write_cleaner_checkpoint(&[(partition(), 2)].into()).unwrap();
+            disk.write_checkpoint("cleaner-offset-checkpoint", 2);
         }
         drop((dir, log));
         disk.sim.kill();

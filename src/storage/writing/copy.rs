@@ -77,6 +77,7 @@ impl Log {
         epoch_max: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), DiskError> {
+        self.store_state()?;
         let config = self.config.load();
         while let Some(Ok((header, batch))) = batch::batches(&batches).next() {
             if header.leader_epoch > epoch_max {

@@ -14,6 +14,7 @@ use super::leader_epochs::LeaderEpochs;
 use super::preallocation::Preallocation;
 use super::producer_state::{AppendOrigin, ProducerTable};
 use super::set_aside::SetAsideSegment;
+use super::state::StateFile;
 use crate::directory::disk_reserve::DiskReserve;
 use crate::error::{DiskError, IoContext, LogClientError, StorageError};
 use crate::formats::file_names::{FileKind, LogLocation};
@@ -110,7 +111,6 @@ pub struct Log {
     pub(crate) checkpointed_epochs: Option<LeaderEpochs>,
     pub(crate) start_offset: Offset,
     pub(crate) end_offset: Offset,
-    pub(crate) purged_below: Offset,
     /// Where the log began before its first segments were removed, until [`Log::settle_lost_start`].
     pub(crate) lost_start: Option<Offset>,
     /// All records below this offset are durable.
@@ -130,8 +130,7 @@ pub struct Log {
     /// The offsets of the producer snapshots that are not yet durable, in ascending order.
     pub(crate) snapshots_unsynced: Vec<Offset>,
     pub(crate) set_aside: BTreeSet<SetAsideSegment>,
-    /// `partition.metadata` says so, which makes any offset gap damage.
-    pub(crate) is_never_compacted: bool,
+    pub(crate) state_file: StateFile,
 }
 
 impl Log {
@@ -515,6 +514,7 @@ impl Log {
     /// [`DiskError`]; the directory must then not be marked clean.
     pub fn close(&mut self) -> Result<FlushPlan, DiskError> {
         self.release_preallocation();
+        self.store_state()?;
         self.write_snapshot()?;
         let dir = self.dir.clone();
         let completed = self.active.complete_indexes(&dir.files)?;

@@ -118,8 +118,8 @@ impl Log {
             CutReason::Committed => Some(CutLabel::Committed { time_ms }),
             CutReason::Unconfirmed => Some(CutLabel::Unconfirmed { time_ms }),
         };
-        let unshared = self.unshare_segment_at(offset);
-        match unshared.and_then(|()| self.set_partial_segment_aside(offset, label)) {
+        let prepared = self.store_cut(offset).and_then(|()| self.unshare_segment_at(offset));
+        match prepared.and_then(|()| self.set_partial_segment_aside(offset, label)) {
             Err(error) if error.is_transient() => return Ok(()),
             result => result?,
         }

@@ -208,6 +208,7 @@ impl Log {
             self.truncate_fully(offset, now_ms)?;
             return Ok(true);
         }
+        self.store_cut(offset)?;
         self.unshare_segment_at(offset)?;
         self.preallocation = None;
         self.location.count_truncation();
@@ -253,6 +254,7 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.store_cut(0)?;
         self.location.count_truncation();
         self.active.file.delete_now()?;
         let sealed = std::mem::take(&mut self.sealed);

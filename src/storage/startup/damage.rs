@@ -1,0 +1,124 @@
+//! Stores which logs a startup has found damaged. Recovery and the next checkpoint erase what
+//! showed the loss, so a second restart would otherwise take such a log for whole.
+
+use super::load_dir::{LoadLogsParams, LoadLogsResult, LoadedLog};
+use crate::directory::log_dir::LogDir;
+use crate::error::{DiskError, IoContext};
+use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
+use crate::formats::clean_shutdown::CleanShutdownMarker;
+use crate::optional_files::{read_if_exists, remove_if_exists};
+use crate::writing::log::Log;
+use ottla_base::env::try_map_parallel;
+
+/// Formats 5 and 6 have two parts of the logs' states in these offset checkpoints.
+const OLD_FILES: [&str; 2] = [".ottla_damaged", ".ottla_purged"];
+
+impl LoadLogsResult {
+    /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
+    /// which is missing, so they are damaged from their start, unless gaps or a short end show where.
+    pub(crate) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
+        if marker.segment_counts.is_empty() {
+            return;
+        }
+        for entry in self.logs.iter_mut().filter(|entry| !entry.is_future) {
+            let partition = entry.partition.to_string();
+            let expected = marker.segment_counts.get(&partition).copied().unwrap_or(0);
+            let found = entry.log.filled_segment_count();
+            if found < expected {
+                tracing::warn!(%partition, expected, found, "segments are gone since the shutdown");
+                let log = &entry.log;
+                if !log.is_never_compacted() {
+                    entry.damaged_from = Some(0);
+                    continue;
+                }
+                let gap_count = log.mark_removed_segments();
+                if found + gap_count < expected {
+                    entry.damaged_from.get_or_insert(if gap_count > 0 {
+                        log.end_offset()
+                    } else {
+                        0
+                    });
+                }
+            }
+        }
+    }
+}
+
+impl LogDir {
+    /// Joins what this startup has found with what earlier processes knew, and stores the result.
+    pub(super) fn settle_states(
+        &self,
+        loaded: &mut LoadLogsResult,
+        params: &LoadLogsParams<'_>,
+    ) -> Result<(), DiskError> {
+        let [damaged, purged] = OLD_FILES.map(|name| self.read_old_file(name));
+        let (damaged, purged) = (damaged?, purged?);
+        let has_old_files = damaged.is_some() || purged.is_some();
+        let (mut damaged, purged) = (damaged.unwrap_or_default(), purged.unwrap_or_default());
+        for LoadedLog { partition, log, damaged_from, is_future, .. } in &mut loaded.logs {
+            log.set_purged_below(
+                log.purged_below().max(purged.get(partition).copied().unwrap_or(0)),
+            );
+            if !*is_future {
+                let marks = [*damaged_from, log.damaged_from(), damaged.remove(partition)];
+                log.set_damaged_from(marks.into_iter().flatten().min());
+                *damaged_from = log.damaged_from();
+            }
+            let whole_until = damaged_from.unwrap_or(log.end_offset());
+            log.set_first_dirty_offset(log.first_dirty_offset().min(whole_until));
+        }
+        loaded.vanished.extend(damaged.into_keys());
+        loaded.vanished.sort();
+        loaded.vanished.dedup();
+        let creation = self.recreate_vanished_logs(loaded, params);
+        // After a failed fsync, the page cache may show a migration that the disk lacks.
+        let marked = loaded.logs.iter_mut().filter(|_| has_old_files).map(|it| &mut it.log);
+        marked
+            .filter(|it| it.purged_below() > 0 || it.damaged_from().is_some())
+            .for_each(|it| it.distrust_stored_state());
+        let changed =
+            loaded.logs.iter_mut().map(|it| &mut *it.log).filter(|it| !it.is_state_stored());
+        match try_map_parallel(params.threads, changed.collect(), Log::store_state).and(creation) {
+            // A full disk must not prevent the startup. The running broker tries again.
+            Err(error) if error.is_transient() => {
+                tracing::warn!(%error, "a restart may forget which logs have lost records until this file can be written");
+                Ok(())
+            }
+            Ok(()) if has_old_files => self.remove_old_files(),
+            result => result,
+        }
+    }
+
+    /// Only a log can remember that its records are gone.
+    fn recreate_vanished_logs(
+        &self,
+        loaded: &mut LoadLogsResult,
+        params: &LoadLogsParams<'_>,
+    ) -> Result<(), DiskError> {
+        for partition in &loaded.vanished {
+            let Some(topic_id) = (params.id_to_refetch)(partition) else { continue };
+            let (dir, config) = (self.vacate_partition_dir(partition)?, (params.config)(partition));
+            let mut log = self.create_log_in(dir.clone(), topic_id, config, 0, params.now_ms)?;
+            log.set_damaged_from(Some(0));
+            self.context.files.sync_dir(&dir).context("sync", &dir)?;
+            self.sync_entries()?;
+            loaded.logs.push(LoadedLog::emptied(partition.clone(), topic_id, log));
+        }
+        Ok(())
+    }
+
+    fn read_old_file(&self, name: &str) -> Result<Option<CheckpointOffsets>, DiskError> {
+        let path = self.path.join(name);
+        let Some(bytes) = read_if_exists(&self.context.files, &path)? else { return Ok(None) };
+        Ok(Some(decode_offsets(&bytes).unwrap_or_else(|error| {
+            tracing::error!(file = %path.display(), %error, "ignoring a corrupt checkpoint");
+            CheckpointOffsets::new()
+        })))
+    }
+
+    fn remove_old_files(&self) -> Result<(), DiskError> {
+        let files = &self.context.files;
+        OLD_FILES.iter().try_for_each(|name| remove_if_exists(files, &self.path.join(name)))?;
+        files.sync_dir(&self.path).context("sync", &self.path)
+    }
+}

@@ -1,0 +1,87 @@
+//! What a log remembers across restarts, full disks and upgrades.
+
+use crate::testing::*;
+use crate::{CutReason, Log, LogDir};
+use ottla_base::env::fault_sweep::sweep_faults;
+
+/// A flushed log of 20 records, which the cleaner has passed up to its last segment, at 14.
+fn cleaned_log() -> (TestDisk, LogDir, Log) {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 20);
+    log.flush().unwrap();
+    log.set_first_dirty_offset(14);
+    log.allow_gaps().unwrap();
+    dir.write_checkpoints([row(&log)]).unwrap();
+    (disk, dir, log)
+}
+
+#[test]
+fn what_was_fetched_after_a_cut_is_dirty_after_a_power_loss() {
+    let (disk, _dir, mut log) = cleaned_log();
+    log.set_aside_from(7, CutReason::Refetch, NOW).unwrap();
+    fill(&mut log, 20);
+    log.flush().unwrap();
+    disk.sim.crash(1);
+    assert_eq!(disk.reopen(None).1.first_dirty_offset(), 7);
+}
+
+#[test]
+fn damage_that_a_startup_finds_with_no_byte_free_is_known_to_the_next() {
+    let (disk, dir, log) = cleaned_log();
+    disk.shut_down(dir, log);
+    disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.log", 7))).unwrap();
+    disk.sim.set_full(true);
+    for broker_epoch in [7, 8] {
+        assert_eq!(disk.reopen(Some(broker_epoch)).1.damaged_from(), Some(0));
+        disk.sim.crash(1);
+    }
+}
+
+#[test]
+fn a_log_that_has_vanished_stays_damaged() {
+    let (disk, dir, log) = cleaned_log();
+    disk.shut_down(dir, log);
+    disk.files.remove_dir_all(&disk.path.join("orders-0")).unwrap();
+    for broker_epoch in [7, 8, 9] {
+        assert_eq!(disk.reopen(Some(broker_epoch)).1.damaged_from(), Some(0));
+        disk.sim.crash(1);
+    }
+}
+
+#[test]
+fn a_corrupt_state_counts_as_damage_and_costs_no_record() {
+    let (disk, dir, log) = cleaned_log();
+    disk.shut_down(dir, log);
+    let path = disk.path.join("orders-0/partition.metadata");
+    let text = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
+    disk.files.write(&path, text.replace("014", "015").as_bytes()).unwrap();
+    let (_dir, log) = disk.reopen(Some(7));
+    assert_eq!((log.damaged_from(), log.first_dirty_offset()), (Some(0), 0));
+    assert_eq!(contents(&log, 0).len(), 20);
+}
+
+#[test]
+fn the_sweep_of_a_migration_keeps_the_marks_of_format_6() {
+    sweep_faults(|case| {
+        let (disk, dir, log) = cleaned_log();
+        disk.shut_down(dir, log);
+        let content = format!("version: 0\ntopic_id: {}", topic_id());
+        let path = disk.path.join("orders-0/partition.metadata");
+        disk.files.write_atomic(&path, content.as_bytes()).unwrap();
+        disk.write_checkpoint(".ottla_purged", 5);
+        disk.write_checkpoint(".ottla_damaged", 17);
+        case.begin(&disk.sim);
+        drop(disk.open().and_then(|dir| disk.try_load(&dir, Some(7))));
+        case.end(&disk.sim);
+        case.restart(&disk.sim);
+        for _ in 0..2 {
+            let (_dir, log) = disk.reopen(Some(7));
+            let state = (log.purged_below(), log.first_dirty_offset(), log.damaged_from());
+            assert_eq!(state, (5, 14, Some(17)));
+            assert!(!disk.files.try_exists(&disk.path.join(".ottla_damaged")).unwrap());
+            disk.sim.crash(1);
+        }
+    });
+}
