@@ -11,6 +11,7 @@ use ottla_base::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
+const ENOSPC: i32 = 28;
 /// More consecutive faults than any internal retry loop absorbs.
 const CONSECUTIVE_FAULTS: u64 = 4;
 
@@ -212,5 +213,19 @@ async fn a_full_directory_does_not_prevent_the_clean_shutdown_of_others() {
         let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
         let [a, b] = marks.map(|mark| node.env.files.try_exists(mark.as_ref()).unwrap());
         assert_ne!(a, b, "call {skipped_calls}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_deletes_although_a_roll_finds_no_space() {
+    for (record_count, log_start) in [(6, 4), (2, 2)] {
+        let node =
+            TestNode::with_topic(&[("internal.segment.bytes", "1200"), ("retention.ms", "1")]);
+        for _ in 0..record_count {
+            node.append(batch(&[&"v".repeat(500)])).await;
+        }
+        sim_disk(&node).inject_fault(FileOp::Write, 0, ENOSPC);
+        node.replicas.housekeeper.delete_old_segments(NOW_MS + 2);
+        assert_eq!(node.partition(0).offsets().unwrap().log_start, log_start);
     }
 }

@@ -175,16 +175,24 @@ impl Partition {
         })
     }
 
-    /// The first half of [`Partition::truncate`], after which the checkpoints must be written.
-    pub(crate) fn prepare_truncation(&self, position: FetchPosition, truncation: Truncation) {
+    /// The first half of [`Partition::truncate`]. Returns the indexes of the directories whose
+    /// checkpoints must be written before the second.
+    pub(crate) fn prepare_truncation(
+        &self,
+        position: FetchPosition,
+        truncation: Truncation,
+    ) -> Vec<usize> {
         self.with_state(|state, _| {
-            let Some(log) = log_at(state, position) else { return };
+            let mut dirs = vec![self.dir_index()];
+            let Some(log) = log_at(state, position) else { return dirs };
             let offset = cut_offset(log, truncation);
             log.prepare_truncation(offset);
             if let Some(future) = state.future_mut() {
                 future.prepare_truncation(offset);
+                dirs.push(future.dir_index());
             }
-        });
+            dirs
+        })
     }
 
     /// Cuts the log, unless the replica has left `position`. Returns `false` if the cut is still to

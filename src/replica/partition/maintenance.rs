@@ -160,7 +160,7 @@ impl Partition {
             let (until, includes_active) =
                 deletable_until(log, high_watermark, &config, now_ms + ahead_ms)?;
             if includes_active {
-                log.roll(now_ms)?;
+                return Ok(log.delete_all_segments(now_ms)?);
             }
             Ok(log.delete_segments_below(until)?)
         })

@@ -244,7 +244,7 @@ impl LogRepairer {
         let (partition, log_dirs) = (partition.clone(), self.log_dirs.clone());
         let now_ms = self.env.clock.wall_ms();
         let swap = move |rewrite: &mut Rewrite| {
-            if !log_dirs.write_checkpoints() {
+            if !log_dirs.write_checkpoints_in(partition.dir_index()) {
                 return Ok(false);
             }
             let swapped = partition.swap_in_repaired(&rewrite.repair, now_ms);

@@ -1,6 +1,7 @@
 //! Applies a leader's responses to this broker's followers, and does what must not run under their
 //! locks: flushes, checkpoints and the handling of disk errors.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::throttle::ReplicationThrottle;
@@ -110,13 +111,22 @@ impl ReplicaFollower {
 
     fn truncate_now(&self, mut truncations: Vec<PendingTruncation>) -> bool {
         for _ in 0..TRUNCATION_ATTEMPTS_MAX {
-            for PendingTruncation { partition, position, truncation } in &truncations {
-                partition.prepare_truncation(*position, *truncation);
-            }
-            if !self.log_dirs.write_checkpoints() {
+            let prepare = |it: PendingTruncation| {
+                (it.partition.prepare_truncation(it.position, it.truncation), it)
+            };
+            let prepared = Vec::from_iter(truncations.drain(..).map(prepare));
+            let mut ready =
+                BTreeSet::from_iter(prepared.iter().flat_map(|(dirs, _)| dirs).copied());
+            ready.retain(|dir| self.log_dirs.write_checkpoints_in(*dir));
+            if ready.is_empty() {
                 return false;
             }
-            truncations.retain(|pending| !self.cut(pending));
+            for (dirs, pending) in prepared {
+                let is_ready = dirs.iter().all(|dir| ready.contains(dir));
+                if !is_ready || !self.cut(&pending) {
+                    truncations.push(pending);
+                }
+            }
             // A damaged replica may have been cut, which changes what is stored about it.
             self.log_dirs.notify_placement_changed();
             if truncations.is_empty() {

@@ -400,6 +400,20 @@ async fn a_follower_keeps_what_it_cuts_whatever_its_high_watermark_says() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_cut_needs_no_checkpoint_of_another_directory() {
+    let node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
+    let mut node = add_replica(node, 2, &[1, 2], &[]);
+    node.apply([partition_record(1, 1, 1, &[1])]);
+    let checkpoint = || node.env.files.read("/b/replication-offset-checkpoint".as_ref()).ok();
+    let before = checkpoint();
+    replicate(&node, position(&node), &[stored(0, 0)], 0);
+    truncate(&node, position(&node), Truncation::To(0)).await;
+    assert_eq!(checkpoint(), before);
+    assert!(node.replicas.log_dirs.write_checkpoints());
+    assert_ne!(checkpoint(), before);
+}
+
 /// What is free on `disk` is below the reserve, but enough for a follower.
 fn node_on_full_disk(disk: &SimFiles, leader: i32, isr: &[i32]) -> TestNode {
     let options = LogDirOptions { reserve_bytes: Some(32 << 20), ..LogDirOptions::default() };

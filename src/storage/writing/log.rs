@@ -451,6 +451,10 @@ impl Log {
         if with_snapshot {
             self.write_snapshot()?;
         }
+        self.begin_next_segment(now_ms)
+    }
+
+    pub(super) fn begin_next_segment(&mut self, now_ms: i64) -> Result<(), DiskError> {
         let next = self.create_segment(self.end_offset, now_ms)?;
         let old = std::mem::replace(&mut self.active, next);
         let sealed = SealedSegment::new(old.file, old.size_bytes, self.end_offset)

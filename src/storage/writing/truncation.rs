@@ -153,6 +153,37 @@ impl Log {
         }
     }
 
+    /// Like [`Log::delete_segments_below`], with the active segment. A full disk leaves that one for
+    /// the next call if others can go, whose space then takes the snapshot of the producers.
+    ///
+    /// # Errors
+    /// Those of [`Log::delete_segments_below`] and [`Log::roll`].
+    pub fn delete_all_segments(&mut self, now_ms: i64) -> Result<DeletedSegments, DiskError> {
+        match self.roll(now_ms) {
+            Err(error) if error.is_full() && self.sealed.is_empty() => {
+                self.abandon_active(now_ms)?
+            }
+            Err(error) if error.is_full() => {}
+            result => result?,
+        }
+        self.delete_segments_below(self.end_offset)
+    }
+
+    /// Rolls without writing a byte. The segment lacks its indexes, so the log starts after it.
+    fn abandon_active(&mut self, now_ms: i64) -> Result<(), DiskError> {
+        // A crash may forget the producers of expired records, but must not bring back an older
+        // state of theirs, with sequences that are behind and transactions that never end.
+        if self.producers.snapshot_offset < self.end_offset {
+            self.snapshots_unsynced.clear();
+            self.remove_snapshots_above(-1)?;
+            self.sync_dir()?;
+        }
+        self.active.cut_partial_write(&self.dir.files)?;
+        self.begin_next_segment(now_ms)?;
+        self.raise_start_offset(self.end_offset);
+        Ok(())
+    }
+
     /// Lowers the recovery point to where a truncation to `offset` can cut at the earliest. It also
     /// lowers a start offset above that, which would hide the new records after a crash.
     pub fn prepare_truncation(&mut self, offset: Offset) {

@@ -85,6 +85,22 @@ fn retention() {
 }
 
 #[test]
+fn retention_of_the_only_segment() {
+    let keep_one = |it: &mut Subject| {
+        it.model.promise(.., Promise::Nothing);
+        it.log.delete_all_segments(NOW)?.remove()?;
+        it.append()
+    };
+    sweep_after(keep_one, |it| {
+        it.model.promise(.., Promise::Nothing);
+        let segments = it.log.delete_all_segments(NOW)?;
+        it.checkpoint()?;
+        it.model.promise(.., Promise::Absent);
+        Ok(segments.remove()?)
+    });
+}
+
+#[test]
 fn compaction() {
     sweep(compact);
 }
