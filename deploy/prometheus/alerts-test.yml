@@ -350,3 +350,17 @@ tests:
           - exp_labels: { job: ottla, severity: critical }
             exp_annotations:
               summary: No controller is active, so no leader can be elected.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_log_directory_cut_records_bytes{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_log_directory_cut_records_bytes{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaCommittedRecordsCut
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Committed records were cut from a log. The folder __ottla_cut_records may have their last copy.

@@ -108,6 +108,13 @@ groups:
         annotations:
           summary: Records are corrupt or missing, and no other replica supplies them. The log names them.
 
+      - alert: OttlaCommittedRecordsCut
+        expr: ottla_log_directory_cut_records_bytes{job="ottla"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Committed records were cut from a log. The folder __ottla_cut_records may have their last copy.
+
       - alert: OttlaCompactionFails
         expr: sum without (logDirectory) (kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla"}) > 0
         for: 5m

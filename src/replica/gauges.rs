@@ -88,6 +88,15 @@ fn report_directories(log_dirs: &LogDirectories, page: &mut MetricsPage) {
         }
     }
     page.put(ScrapedMetric::CordonedLogDirectories, cordoned);
+    for dir in log_dirs.opened().iter().filter(|dir| !dir.is_offline()) {
+        if let Ok(bytes) = dir.storage().cut_records_bytes() {
+            page.put_labelled(
+                ScrapedMetric::CutRecords,
+                &[&dir.storage().path().to_string_lossy()],
+                bytes,
+            );
+        }
+    }
 }
 
 fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {

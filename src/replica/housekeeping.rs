@@ -142,20 +142,26 @@ impl Housekeeper {
             self.log_dirs.write_checkpoints();
             self.lifecycle.create_missing_logs();
             self.lifecycle.store_flushed_topics();
-            self.delete_obsolete_cuts(now_ms);
+            for partition in self.topics.local_partitions() {
+                self.log_dirs.store_state(&partition);
+                self.clear_cuts(&partition, now_ms);
+            }
         }
         self.log_dirs.remove_due_files();
     }
 
-    /// Deletes what was cut from the logs, once it is back or has expired.
-    fn delete_obsolete_cuts(&self, now_ms: i64) {
-        for partition in self.topics.local_partitions() {
-            self.log_dirs.store_state(&partition);
-            let segments = partition.take_obsolete_cuts(now_ms);
-            if !segments.is_empty() {
-                let files = DeletedFiles::Segments(segments);
-                self.log_dirs.schedule_removal(partition.dir_index(), 0, files);
-            }
+    /// Moves the committed records that were cut from a log to their folder, and deletes other cuts
+    /// once they are back or have expired.
+    fn clear_cuts(&self, partition: &Partition, now_ms: i64) {
+        let dir_index = partition.dir_index();
+        let segments = partition.take_obsolete_cuts(now_ms);
+        if !segments.is_empty() {
+            self.log_dirs.schedule_removal(dir_index, 0, DeletedFiles::Segments(segments));
+        }
+        if let Some(dir) = self.log_dirs.opened().get(dir_index)
+            && let Err(error) = partition.collect_committed_cuts(dir.storage())
+        {
+            self.log_dirs.handle_dir_error(dir_index, &error);
         }
     }
 

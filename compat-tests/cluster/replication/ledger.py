@@ -202,7 +202,7 @@ class Ledger:
         first = min(records)
         copies, named, strays = set(), set(), set()
         for node in self.cluster.nodes:
-            for path in node.data.glob(f"{first.log_name}*/*.log*"):
+            for path in node.data.glob(f"**/{first.log_name}*/*.log*"):
                 if any(mark in str(path) for mark in MARKS) or not is_topic_known:
                     found = {Record(first.topic, first.partition, *it) for it in intact_records(path.read_bytes())}
                     copies |= found

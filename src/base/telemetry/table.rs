@@ -340,6 +340,8 @@ scraped! {
     gauge LogDirectoryFree["logDirectory"]: "ottla_log_directory_free_bytes";
     /// The size of the disk of a log directory that is online.
     gauge LogDirectoryCapacity["logDirectory"]: "ottla_log_directory_capacity_bytes";
+    /// Bytes of committed records that were cut from logs, and stay until an operator removes them.
+    gauge CutRecords["logDirectory"]: "ottla_log_directory_cut_records_bytes";
     /// 1 if a log directory is offline.
     gauge LogDirectoryOffline["logDirectory"]: "kafka_log_logmanager_logdirectoryoffline";
     /// 1 if a log directory is cordoned and accepts no new partitions.

@@ -7,7 +7,7 @@ use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
 use ottla_storage::{
-    CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log,
+    CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log, LogDir,
     SegmentInfo, StorageError,
 };
 
@@ -136,6 +136,12 @@ impl Partition {
 
     pub(crate) fn store_state(&self) -> Result<(), DiskError> {
         self.with_state(|state, _| state.marked_log().map_or(Ok(()), Log::store_state))
+    }
+
+    pub(crate) fn collect_committed_cuts(&self, dir: &LogDir) -> Result<(), DiskError> {
+        self.with_state(|state, _| {
+            state.log_mut().map_or(Ok(()), |log| dir.collect_committed_cuts(log))
+        })
     }
 
     pub(crate) fn expire_producers(&self, now_ms: i64) {

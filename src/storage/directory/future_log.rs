@@ -9,7 +9,6 @@ use arc_swap::ArcSwap;
 use super::log_dir::LogDir;
 use crate::error::{DiskError, IoContext, LogDirError, StorageError};
 use crate::formats::file_names::future_dir_name;
-use crate::optional_files::exists;
 use crate::writing::log::{Log, LogConfig};
 use ottla_base::common::{Offset, TopicId, TopicPartition};
 
@@ -46,9 +45,7 @@ impl LogDir {
     /// [`DiskError`]; the log then keeps its old name.
     pub fn promote_future(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
         let to = self.vacate_partition_dir(partition)?;
-        if exists(&self.context.files, &to)? {
-            self.context.files.remove_dir_all(&to).context("remove", &to)?;
-        }
+        self.remove_partition_dir(&to)?;
         let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
         log.location.relocate(&to, false, rename)?;
         self.unsynced.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -251,7 +251,7 @@ impl LogDir {
         log.location.relocate(&dir, true, |_| Ok::<(), DiskError>(()))?;
         log.active.file.remove()?;
         log.sealed.iter().rev().try_for_each(|segment| segment.file.remove())?;
-        self.context.files.remove_dir_all(&dir).context("remove", &dir)
+        self.remove_partition_dir(&dir)
     }
 
     pub(crate) fn rename_to_deleted(
@@ -293,10 +293,7 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn remove_deleted(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
-        match self.context.files.remove_dir_all(&deleted.dir) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            result => result.context("remove", &deleted.dir),
-        }
+        self.remove_partition_dir(&deleted.dir)
     }
 
     /// Finishes a clean shutdown: runs the plans from [`Log::close`] of every log, then writes the

@@ -84,6 +84,10 @@ pub(crate) struct SetAsideSegment {
 }
 
 impl SetAsideSegment {
+    pub(crate) fn is_committed(&self) -> bool {
+        matches!(self.label, CutLabel::Committed { .. })
+    }
+
     /// Returns `None` if the file does not belong to such a segment.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let name = name.strip_suffix(CUT_SUFFIX)?;

@@ -111,6 +111,14 @@ fn a_cut_of_committed_records_inside_a_segment() {
 }
 
 #[test]
+fn the_collection_of_committed_cuts() {
+    sweep_after(
+        |it| prepare_cut(it, 1).and_then(|()| set_aside(it, 1, CutReason::Committed)),
+        |it| Ok(it.dir.collect_committed_cuts(&mut it.log)?),
+    );
+}
+
+#[test]
 fn a_cut_of_the_whole_log_to_fetch_it_again() {
     sweep_after(|it| prepare_cut(it, 0), |it| set_aside(it, 0, CutReason::Refetch));
 }

@@ -12,7 +12,7 @@ use crate::ToolResult;
 use ottla_base::common::BrokerId;
 use ottla_base::env::Files;
 use ottla_config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-use ottla_storage::{META_PROPERTIES, MetaProperties};
+use ottla_storage::{CUT_RECORDS_DIR_NAME, META_PROPERTIES, MetaProperties};
 
 const STAGING_DIR_NAME: &str = "__cluster_metadata-0.unfinished-stray";
 const BACKUP_SUFFIX: &str = "-stray";
@@ -23,6 +23,8 @@ pub enum BackupKind {
     Ottla,
     /// A metadata log of Kafka that Ottla's has superseded.
     Kafka,
+    /// The folder of committed records that were cut from logs.
+    CutRecords,
 }
 
 impl BackupKind {
@@ -30,6 +32,7 @@ impl BackupKind {
         match self {
             Self::Ottla => "__cluster_metadata-0.ottla-",
             Self::Kafka => "__cluster_metadata-0.kafka-",
+            Self::CutRecords => "__cluster_metadata-0.cut-records-",
         }
     }
 
@@ -71,6 +74,7 @@ pub fn replace_metadata(
             None => set_kafka_log_aside(files, &dir.path),
         };
         result.map_err(|error| dir.error(error))?;
+        set_cut_records_aside(files, &dir.path).map_err(|error| dir.error(error))?;
     }
     let retire = |dir: &NodeDir| {
         let backup = set_aside(files, &dir.path, METADATA_DIR_NAME, BackupKind::Ottla);
@@ -110,6 +114,13 @@ fn install_snapshot(files: &Files, dir: &Path, snapshot: &KafkaSnapshot) -> io::
 fn set_kafka_log_aside(files: &Files, dir: &Path) -> io::Result<()> {
     if files.try_exists(&dir.join(KAFKA_METADATA_DIR_NAME))? {
         set_aside(files, dir, KAFKA_METADATA_DIR_NAME, BackupKind::Kafka)?;
+    }
+    Ok(())
+}
+
+fn set_cut_records_aside(files: &Files, dir: &Path) -> io::Result<()> {
+    if files.try_exists(&dir.join(CUT_RECORDS_DIR_NAME))? {
+        set_aside(files, dir, CUT_RECORDS_DIR_NAME, BackupKind::CutRecords)?;
     }
     Ok(())
 }

@@ -206,6 +206,14 @@ fn the_snapshot_replaces_both_logs_and_they_are_kept() {
 }
 
 #[test]
+fn the_folder_of_cut_records_gets_a_name_that_kafka_passes_over() {
+    let disk = Disk::with_single_node(33);
+    disk.write("/1/__ottla_cut_records/t-0/records", "");
+    disk.export("/1").unwrap();
+    assert!(disk.exists("/1/__cluster_metadata-0.cut-records-1-stray/t-0/records"));
+}
+
+#[test]
 fn a_repeated_export_leaves_alone_what_kafka_has_written_since() {
     let disk = Disk::with_single_node(33);
     disk.export("/1").unwrap();
