@@ -364,3 +364,17 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Committed records were cut from a log. The folder __ottla_cut_records may have their last copy.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_memory_ceiling_reached{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_memory_ceiling_reached{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaMemoryCeilingReached
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: The memory ceiling leaves no room for new producers, groups or partitions.

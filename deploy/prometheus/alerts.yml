@@ -115,6 +115,13 @@ groups:
         annotations:
           summary: Committed records were cut from a log. The folder __ottla_cut_records may have their last copy.
 
+      - alert: OttlaMemoryCeilingReached
+        expr: ottla_memory_ceiling_reached{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The memory ceiling leaves no room for new producers, groups or partitions.
+
       - alert: OttlaCompactionFails
         expr: sum without (logDirectory) (kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla"}) > 0
         for: 5m

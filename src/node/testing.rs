@@ -13,8 +13,8 @@ use ottla_metadata::Publisher;
 use ottla_quorum::Quorum;
 use ottla_replica::Replicas;
 
-pub use crate::http::QuorumHealth;
-pub use crate::ports::http_port::probe_quorum;
+pub use crate::http::{Health, QuorumHealth};
+pub use crate::ports::http_port::{ClusterView, probe_quorum};
 pub use crate::security::NodeSecurity;
 pub use crate::security::authorizer::start as start_authorizer;
 pub use crate::settings::housekeeping_intervals;

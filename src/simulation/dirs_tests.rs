@@ -10,6 +10,7 @@ use ottla_base::env::FileOp;
 use ottla_base::machine::Record;
 use ottla_controller::UnregisterBrokerParams;
 use ottla_node::Node;
+use ottla_node::testing::{ClusterView, Health};
 use ottla_protocol::batch::BatchBuilder;
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -279,11 +280,14 @@ fn an_import_from_kafka_killed_at_any_call_can_be_resumed() {
 }
 
 #[test]
-fn an_unregistered_broker_keeps_its_data_and_registers_again() {
+fn an_unregistered_broker_is_unhealthy_keeps_its_data_and_registers_again() {
     let mut host = TestHost::written_by_kafka();
     let unregister = async |node: &Node| {
+        let view = ClusterView::new(node.servers());
+        assert_eq!(view.health(), Health::Running);
         let request = UnregisterBrokerParams { id: node.broker().id };
         node.controller_apis().handle.submit(request).await.expect("answered").expect("taken out");
+        assert_eq!(view.health(), Health::Unregistered);
     };
     host.start(&[("log.dirs", "/a,/b")], unregister, Ending::Shutdown).expect("it starts");
     assert_eq!(host.produce_and_read_ends("/a,/b", 0), [Some(3); 4]);

@@ -250,6 +250,8 @@ scraped! {
 
     /// Bytes of requests in memory.
     gauge RequestMemory: "kafka_network_socketserver_memorypoolused";
+    /// 1 while the memory ceiling makes the broker refuse new producers.
+    gauge MemoryCeilingReached: "ottla_memory_ceiling_reached";
     /// Recent idle ratio of one thread that serves clients, from 0 to 1.
     gauge ThreadIdle["networkProcessor"]: "kafka_network_processor_idlepercent";
     /// Recent average idle ratio of the threads that serve clients, from 0 to 1.

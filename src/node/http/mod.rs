@@ -68,6 +68,8 @@ pub enum Health {
     LockedOut(String),
     /// The broker is fenced because it does not follow the metadata. The text has the cause.
     Stalled(&'static str),
+    /// An operator has unregistered the broker, which serves nothing until it restarts.
+    Unregistered,
     Draining,
     Stopped,
 }
@@ -234,6 +236,7 @@ async fn handle_health(State(context): State<HttpContext>) -> Response {
         Health::Running => ("running", None),
         Health::LockedOut(reason) => ("locked_out", Some(serde_json::Value::from(reason))),
         Health::Stalled(reason) => ("stalled", Some(serde_json::Value::from(reason))),
+        Health::Unregistered => ("unregistered", None),
         Health::Draining => ("draining", None),
         Health::Stopped => ("stopped", None),
     };

@@ -19,7 +19,7 @@ use crate::security::certificates::Certificates;
 use crate::security::switches;
 use crate::startup::Servers;
 use crate::{NodeContext, http};
-use ottla_base::common::Secret;
+use ottla_base::common::{BrokerId, Secret};
 use ottla_base::env::{BoundSocket, Env, Listener};
 use ottla_cluster::ControllerClient;
 use ottla_config::{BrokerConfig, HTTP_LISTENER};
@@ -49,6 +49,7 @@ pub type ImageSource = Arc<dyn Fn() -> Option<Arc<Image>> + Send + Sync>;
 
 /// What the routes read of a node that has started.
 pub struct ClusterView {
+    broker_id: Option<BrokerId>,
     metadata: Arc<Publisher>,
     committed_metadata: Arc<Publisher>,
     controller: Option<ControllerClient>,
@@ -58,6 +59,7 @@ pub struct ClusterView {
 impl ClusterView {
     pub fn new(servers: &Servers) -> Self {
         Self {
+            broker_id: servers.broker.as_ref().map(|server| server.broker.id),
             metadata: servers.metadata(),
             committed_metadata: servers.committed_metadata(),
             controller: servers.controller_client(),
@@ -65,7 +67,10 @@ impl ClusterView {
         }
     }
 
-    fn health(&self) -> http::Health {
+    pub fn health(&self) -> http::Health {
+        if self.broker_id.is_some_and(|id| self.committed_metadata.image().broker(id).is_none()) {
+            return http::Health::Unregistered;
+        }
         let stall = self.controller.as_ref().and_then(|client| client.stall().explanation());
         stall.map_or(http::Health::Running, http::Health::Stalled)
     }
