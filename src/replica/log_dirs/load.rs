@@ -1,5 +1,6 @@
 //! Loads the logs of all directories at startup, before the metadata image is applied.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -46,15 +47,13 @@ pub fn load_directories(
         Arc::new(ArcSwap::from_pointee(initial_log_config(&config.topic_defaults, image, name)))
     };
     let paths = Vec::from_iter(dirs.iter().map(|dir| dir.path().to_owned()));
+    let is_settled = LazyCell::new(|| config.unopened_dirs.is_empty() && has_no_moves(env, &paths));
     let id_to_refetch = |name: &TopicPartition| {
-        // The operator may have moved the log to another directory.
-        let lacks_it =
-            |dir: &PathBuf| matches!(env.files.try_exists(&dir.join(name.to_string())), Ok(false));
-        replicated_topic_id(image, config.broker_id, name).filter(|_| paths.iter().all(lacks_it))
+        let is_gone = *is_settled && has_no_log(env, &paths, name);
+        replicated_topic_id(image, config.broker_id, name).filter(|_| is_gone)
     };
     for storage in dirs {
-        let absolute = env.files.absolute(storage.path());
-        let path = absolute.as_deref().unwrap_or(storage.path()).display().to_string();
+        let path = absolute_path(env, &storage);
         let params = LoadLogsParams {
             last_broker_epoch,
             now_ms: env.clock.wall_ms(),
@@ -115,6 +114,22 @@ fn compare_with_registration(
     let mut added = opened_ids;
     added.retain(|id| registration.is_some_and(|broker| !broker.log_dirs.contains(id)));
     DirectoryChanges { has_missing_dir, added, has_newer_dir: false }
+}
+
+/// The operator may have moved the log to another directory.
+fn has_no_log(env: &Env, dirs: &[PathBuf], name: &TopicPartition) -> bool {
+    dirs.iter().all(|dir| matches!(env.files.try_exists(&dir.join(name.to_string())), Ok(false)))
+}
+
+fn absolute_path(env: &Env, dir: &LogDir) -> String {
+    env.files.absolute(dir.path()).as_deref().unwrap_or(dir.path()).display().to_string()
+}
+
+/// The copy of a move can stand in for a log that has vanished.
+fn has_no_moves(env: &Env, dirs: &[PathBuf]) -> bool {
+    let has_copy =
+        |dir: &PathBuf| env.files.has_entry(dir, |entry| entry.name.ends_with("-future"));
+    dirs.iter().all(|dir| matches!(has_copy(dir), Ok(false)))
 }
 
 /// The topic's id, if the partition has a replica here and one elsewhere.

@@ -323,7 +323,9 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
         let files = node.stop().await;
         files.write("/data/t-0/00000000000000000000.log".as_ref(), b"").unwrap();
         node = start(files);
-        assert_eq!(node.partition(0).damage_mark(), Some(Offset::MAX));
+        assert!(
+            node.partition(0).with_log(|log| log.damaged_from() == Some(log.end_offset())).unwrap()
+        );
     }
 
     // A sole replica has all the records that are left.
@@ -338,7 +340,10 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
     })]);
     assert!(node.replicas.mover.store_damage().await);
     node.replicas.lifecycle.close(7).unwrap();
-    assert_eq!(start(node.stop().await).partition(0).damage_mark(), None);
+    assert_eq!(
+        start(node.stop().await).partition(0).with_log(|log| log.damaged_from()).unwrap(),
+        None
+    );
 }
 
 #[tokio::test(start_paused = true)]

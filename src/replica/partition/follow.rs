@@ -235,6 +235,7 @@ impl Partition {
             }
             state.set_high_watermark(high_watermark);
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
+            state.marked_log();
             state.waiters_mut().wake_all(wakeups);
             let Some(future) = state.future_mut() else { return Ok(true) };
             let dir_index = future.dir_index();
@@ -249,17 +250,6 @@ impl Partition {
     pub(crate) fn take_obsolete_cuts(&self, now_ms: i64) -> DeletedSegments {
         self.with_state(|state, _| {
             state.log_mut().map(|log| log.take_obsolete_cuts(now_ms)).unwrap_or_default()
-        })
-    }
-
-    /// If this replica is damaged, the offset from which a restart has to fetch it again. That is
-    /// the largest offset if the log is merely too short, so that no progress is thrown away.
-    #[cfg(test)]
-    pub(crate) fn damage_mark(&self) -> Option<Offset> {
-        self.with_state(|state, _| {
-            let offset = state.damaged_from()?;
-            let needs_cut = state.log().is_some_and(|log| offset < log.end_offset());
-            Some(if needs_cut { offset } else { Offset::MAX })
         })
     }
 }

@@ -229,6 +229,7 @@ impl Partition {
         rename_dirs: impl FnOnce(&Log, &FutureLog) -> Result<T, MoveError>,
     ) -> Result<Option<T>, MoveError> {
         self.with_state(|state, wakeups| {
+            let damaged_from = state.damaged_from();
             let Some((log, future)) = state.log_and_future() else { return Ok(None) };
             if !future.has_caught_up {
                 return Ok(None);
@@ -239,6 +240,8 @@ impl Partition {
                 return Ok(None);
             }
             future.log.flush().map_err(MoveError::in_future)?;
+            future.log.set_damaged_from(damaged_from);
+            future.log.store_state().map_err(MoveError::in_future)?;
             let renamed = rename_dirs(log, future)?;
             future.log.take_state_from(log);
             self.dir_index.store(future.dir_index, Ordering::Release);

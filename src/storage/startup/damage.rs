@@ -8,6 +8,7 @@ use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
 use crate::formats::clean_shutdown::CleanShutdownMarker;
 use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
+use ottla_base::common::TopicPartition;
 use ottla_base::env::try_map_parallel;
 
 /// Formats 5 and 6 have two parts of the logs' states in these offset checkpoints.
@@ -78,7 +79,12 @@ impl LogDir {
             .for_each(|it| it.distrust_stored_state());
         let changed =
             loaded.logs.iter_mut().map(|it| &mut *it.log).filter(|it| !it.is_state_stored());
-        match try_map_parallel(params.threads, changed.collect(), Log::store_state).and(creation) {
+        let stored = try_map_parallel(params.threads, changed.collect(), Log::store_state);
+        // The old rows show the loss until the state does. After that they would mislead a recovery.
+        let remove_rows = |recreated: Vec<TopicPartition>| {
+            recreated.iter().try_for_each(|it| self.remove_stale_checkpoint_rows(it))
+        };
+        match stored.and(creation).and_then(remove_rows) {
             // A full disk must not prevent the startup. The running broker tries again.
             Err(error) if error.is_transient() => {
                 tracing::warn!(%error, "a restart may forget which logs have lost records until this file can be written");
@@ -94,7 +100,8 @@ impl LogDir {
         &self,
         loaded: &mut LoadLogsResult,
         params: &LoadLogsParams<'_>,
-    ) -> Result<(), DiskError> {
+    ) -> Result<Vec<TopicPartition>, DiskError> {
+        let mut recreated = Vec::new();
         for partition in &loaded.vanished {
             let Some(topic_id) = (params.id_to_refetch)(partition) else { continue };
             let (dir, config) = (self.vacate_partition_dir(partition)?, (params.config)(partition));
@@ -103,8 +110,9 @@ impl LogDir {
             self.context.files.sync_dir(&dir).context("sync", &dir)?;
             self.sync_entries()?;
             loaded.logs.push(LoadedLog::emptied(partition.clone(), topic_id, log));
+            recreated.push(partition.clone());
         }
-        Ok(())
+        Ok(recreated)
     }
 
     fn read_old_file(&self, name: &str) -> Result<Option<CheckpointOffsets>, DiskError> {

@@ -317,6 +317,11 @@ impl LogDir {
         let mut log = Box::new(loader.load(entries)?);
         if line == StateLine::Corrupt {
             assume_worst_state(&mut log);
+        } else if topic_id.is_none()
+            && matches!(line, StateLine::Absent { .. })
+            && !self.written_by_kafka
+        {
+            assume_worst_compaction(&mut log);
         }
         let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
             // Where gaps are allowed, recovery may have kept a batch with a wrong offset.
@@ -439,6 +444,12 @@ fn assume_worst_state(log: &mut Log) {
     let file = log.location.file_path(PARTITION_METADATA);
     tracing::error!(file = %file.display(), "the state of a log is corrupt; with other replicas, it is fetched again");
     log.set_damaged_from(Some(0));
+    assume_worst_compaction(log);
+}
+
+/// For a log that has lost its state: all of it may be dirty, and any tombstone may be gone.
+fn assume_worst_compaction(log: &mut Log) {
+    log.set_first_dirty_offset(0);
     if log.config.load().compacted {
         log.set_purged_below(log.active_base_offset());
     }

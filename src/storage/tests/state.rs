@@ -48,6 +48,27 @@ fn a_log_that_has_vanished_stays_damaged() {
         assert_eq!(disk.reopen(Some(broker_epoch)).1.damaged_from(), Some(0));
         disk.sim.crash(1);
     }
+    let recovery_points = disk.files.read(&disk.path.join("recovery-point-offset-checkpoint"));
+    assert_eq!(recovery_points.unwrap(), b"0\n0\n");
+}
+
+#[test]
+fn a_copy_by_hard_links_keeps_its_state() {
+    let (disk, _dir, mut log) = cleaned_log();
+    let [path, copy] = ["orders-0/partition.metadata", "copy"].map(|name| disk.path.join(name));
+    disk.files.link_or_copy(&path, &disk.files, &copy).unwrap();
+    log.set_purged_below(5);
+    log.store_state().unwrap();
+    assert_ne!(disk.files.read(&copy).unwrap(), disk.files.read(&path).unwrap());
+}
+
+#[test]
+fn a_log_whose_state_was_removed_is_all_dirty() {
+    let (disk, dir, log) = cleaned_log();
+    disk.shut_down(dir, log);
+    disk.files.remove_file(&disk.path.join("orders-0/partition.metadata")).unwrap();
+    let loaded = disk.try_load(&disk.open().unwrap(), Some(7)).unwrap();
+    assert_eq!(loaded.logs[0].log.first_dirty_offset(), 0);
 }
 
 #[test]

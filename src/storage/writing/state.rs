@@ -107,6 +107,12 @@ impl Log {
             return Ok(());
         }
         let path = self.location.file_path(PARTITION_METADATA);
+        // A copy by `cp -al` keeps its own state, unless there is no room for that.
+        match self.dir.files.unshare(&path).context("copy", &path) {
+            Err(error)
+                if error.is_full() && self.dir.files.is_shared(&path).context("stat", &path)? => {}
+            result => result?,
+        }
         let open = || self.dir.files.open(&path, OpenMode::Create);
         let file = self.dir.fd_cache.open_with_eviction(open).context("open", &path)?;
         file.write_all_at(&[self.state_file.encode().as_bytes()], 0).context("write", &path)?;
