@@ -76,7 +76,7 @@ impl LogDir {
         }
         [&target, &folder, &self.path].into_iter().try_for_each(|dir| sync(dir))?;
         tracing::warn!(
-            files = %target.join("*.committed.cut").display(),
+            files = %target.join("*.cut").display(),
             "committed records that were cut from a log stay here until you remove them"
         );
         cuts.iter().try_for_each(|cut| remove_if_exists(files, &dir.join(&cut.name)))
