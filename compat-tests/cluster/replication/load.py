@@ -236,7 +236,9 @@ class Load:
         self.cluster.check_no_panic()
 
     def check_no_errors(self) -> None:
-        expect(self.history.errors[:5], [], "errors that the clients did not retry")
+        # franz-go sends FindCoordinator to a random broker, and gives up if it draws the stopped one twice in a row.
+        errors = [error for error in self.history.errors if not error.startswith("franz-go-transactional unable to dial")]
+        expect(errors[:5], [], "errors that the clients did not retry")
 
     def counts(self) -> dict[str, int]:
         return {
