@@ -311,7 +311,7 @@ impl ReplicaMover {
         let Some(old_log) = swapped else { return Ok(MoveProgress::Copying) };
 
         // Sync the new name before removing the old files. If a transient error prevents a step,
-        // startup finds the log under either name, because the image names its directory.
+        // the next flush syncs the name, and until then either log has all flushed records.
         let target = self.dir(partition.dir_index());
         if let Err(error) = target.storage().sync_entries() {
             self.log_dirs.handle_dir_error(partition.dir_index(), &error);

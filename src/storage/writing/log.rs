@@ -125,7 +125,7 @@ pub struct Log {
     /// Batches from this offset on were written or recovered by this process. Older ones have their
     /// CRCs verified when first read.
     pub(crate) verified_from: Offset,
-    /// `partition.metadata` was never synced.
+    /// `partition.metadata` or the name of the log's directory may not be synced.
     pub(crate) metadata_unsynced: bool,
     /// The offsets of the producer snapshots that are not yet durable, in ascending order.
     pub(crate) snapshots_unsynced: Vec<Offset>,
