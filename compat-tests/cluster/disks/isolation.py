@@ -1,0 +1,133 @@
+"""The trouble of a slow, hung or full directory stays there."""
+
+import select
+import shutil
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+import ask
+import signs
+from injection import hanging, wait_until_hit
+from nodes import INTERNAL_PORT
+from operators import RECORD_BYTES, fill
+from replicas import Broker
+from rig import EAGER_RETENTION, Rig, add_disk, begin_write, check_isr, check_writable, configure, place, served, write
+from runner import eventually, expect
+from wire import call
+
+GROUP, STUCK_CONNECTIONS, ROUNDS = "group", 20, 100
+ONE_COORDINATOR = {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}
+
+
+@contextmanager
+def stuck_broker(settings: dict) -> Iterator[tuple[Rig, Path, list[socket.socket]]]:
+    """A broker whose second disk holds the writes of many connections. That disk has fewer logs, so it is next in turn for a new one."""
+    with Rig(1, ONE_COORDINATOR | settings) as cluster:
+        (node,) = cluster.nodes
+        second = add_disk(node)
+        cluster.start().coordinator(ask.GROUP, GROUP)
+        place(node, "__consumer_offsets", node.data)
+        for topic, directory in {"sound": node.data, "sound-spare": node.data, "hung": second, "hung-spare": second}.items():
+            place(node, cluster.create(topic, [[1]]), directory)
+            write(node, topic, "first")
+        eventually(lambda: expect(ask.commit_offset(node, GROUP, "sound", 0), 0, "OffsetCommit"))
+        with hanging({node: second}, future_names=("early-0", "late-0")), ExitStack() as stack:
+            connections = [stack.enter_context(begin_write(node, "hung")) for _ in range(STUCK_CONNECTIONS)]
+            wait_until_hit(node, second)
+            yield cluster, second, connections
+        eventually(lambda: check_writable(node, "hung"))
+        eventually(lambda: signs.check_healthy(node))
+        cluster.wait_until_whole()
+
+
+def use_sound_disk(node: Broker) -> None:
+    """Each request has a new connection, so that they meet every thread that serves any."""
+    for offset in range(ROUNDS):
+        try:
+            check_writable(node, "sound")
+            expect(ask.fetch(node, "sound", 0), 0, "Fetch")
+            expect(ask.partitions(node, "sound")[0].leader_id, node.id, "the leader")
+            expect(ask.commit_offset(node, GROUP, "sound", offset), 0, "OffsetCommit")
+            expect(ask.committed_offsets(node, GROUP), {0: offset}, "the committed offsets")
+        except TimeoutError as error:
+            raise AssertionError(f"a request for the sound disk waits for the other, in round {offset}") from error
+
+
+def slow_down_disk() -> None:
+    """The directory never counts as stalled, so nothing frees the connections."""
+    with stuck_broker({"ottla.disk.stall.timeout.ms": 3_600_000}) as (cluster, _, connections):
+        use_sound_disk(cluster.node(1))
+        expect(len(select.select(connections, [], [], 0)[0]), 0, "the number of writes to the slow disk that are no longer held")
+
+
+def delete_topic(node: Broker, name: str) -> None:
+    call(node.external, "DeleteTopics", 5, topic_names=[name], timeout_ms=5000)
+    assert name not in {topic.name for topic in ask.metadata(node.external).topics}, f"{name} is not deleted"
+
+
+def administer_beside_hung_disk() -> None:
+    """A topic from before the stall is noticed may land on the hung disk. A later one must not."""
+    with stuck_broker({}) as (cluster, second, _):
+        (node,) = cluster.nodes
+        use_sound_disk(node)
+        cluster.create_topic([node], "early")
+        eventually(lambda: signs.check_stalled(node, second))
+        expect(ask.produce(node, "hung", 0), ask.NOT_LEADER_OR_FOLLOWER, "Produce to the stalled directory")
+        expect(ask.fetch(node, "hung", 0), ask.NOT_LEADER_OR_FOLLOWER, "Fetch from the stalled directory")
+        for topic in ("hung-spare", "sound-spare"):
+            eventually(partial(delete_topic, node, topic))
+        eventually(lambda: expect(list(node.data.glob("sound-spare-0*")), [], "the deleted logs on the sound disk"))
+        cluster.create_topic([node], "late")
+        eventually(lambda: check_writable(node, "late"))
+        use_sound_disk(node)
+
+
+def wait_for_checkpoint(directory: Path, topic: str, offset: int) -> None:
+    path = directory / "replication-offset-checkpoint"
+    eventually(lambda: expect(f"{topic} 0 {offset}" in path.read_text().splitlines(), True, f"{path} has {topic} at {offset}"))
+
+
+def truncate_beside_full_disk() -> None:
+    with Rig(2, is_split=True) as cluster:
+        victim, other = cluster.nodes
+        second = add_disk(victim)
+        cluster.start()
+        for topic, replicas, directory in (("roomy", [1, 2], second), ("full", [1], victim.data)):
+            place(victim, cluster.create(topic, [replicas]), directory)
+            write(victim, topic, "first")
+        wait_for_checkpoint(victim.data, "full", 1)
+        # This leaves the full disk with a checkpoint to write.
+        write(victim, "full", "second")
+        victim.fill_disk()
+        ask.produce(victim, "full", 0)
+        victim.host.ignore_calls_from(other.host, [INTERNAL_PORT])
+        for value in ("for a fetch that is waiting", "unreplicated"):
+            write(victim, "roomy", value, acks=1)
+        victim.pause()
+        cluster.heal()
+        eventually(lambda: check_isr(other, "roomy", [other]))
+        write(other, "roomy", "later")
+        victim.resume()
+        eventually(lambda: check_isr(other, "roomy", [victim, other]))
+        assert b"unreplicated" not in served(other, "roomy", replica=victim), "the follower has cut nothing"
+
+
+def expire_on_full_disk() -> None:
+    with Rig(3, EAGER_RETENTION) as cluster:
+        topic, victim, count = cluster.start().create("expiring", [[1]], {"segment.bytes": 1 << 20}), cluster.node(1), 800
+        fill(cluster, topic, count)
+        wait_for_checkpoint(victim.data, topic, count)
+        victim.fill_disk()
+        configure(cluster.node(2), topic, "retention.ms", 1000)
+        eventually(lambda: expect(shutil.disk_usage(victim.disk).free > count * RECORD_BYTES / 2, True, "retention has freed space"))
+
+
+TESTS = {
+    "a slow disk delays no request for the other": slow_down_disk,
+    "groups and topics are managed beside a disk with 20 stuck connections": administer_beside_hung_disk,
+    "a full directory blocks no truncation in the other": truncate_beside_full_disk,
+    "retention frees space with no byte free": expire_on_full_disk,
+}
