@@ -24,9 +24,9 @@ use ottla_protocol::messages::{EnvelopeRequest, IncrementalAlterConfigsRequest};
 use ottla_protocol::text::wire_str;
 use ottla_quorum::{Quorum, QuorumLeader};
 
-/// Heartbeats, producer ids, ISRs, logs and the three directory reports each have one request in
-/// flight.
-const OWN_CONNECTIONS_MAX: usize = 7;
+/// Heartbeats, producer ids, ISRs, logs, health and the three directory reports each have one
+/// request in flight.
+const OWN_CONNECTIONS_MAX: usize = 8;
 /// Forwarded requests that arrive together share the controller's fsync.
 const FORWARDING_CONNECTIONS_MAX: usize = 8;
 /// A voter counts as caught up for this long. The leader asks it several times meanwhile.

@@ -12,6 +12,7 @@
 //! - `replica_fetcher/`: a broker's fetches from the leaders that it follows. `isr_reports.rs`: its
 //!   changes of the ISRs that it leads. `broker_peers.rs`: its connections to other brokers.
 //! - `log_reporter.rs`: how far a broker's logs go, for the elections that depend on it.
+//! - `health_reporter.rs`: its stalled disks and unreachable leaders, so that a leader gives way.
 //! - `broker_watch.rs`: how a controller notices that a broker's process is gone.
 //! - `raft_transport.rs`: carries the quorum's messages in Kafka frames.
 //!
@@ -26,6 +27,7 @@ mod broker_peers;
 mod broker_watch;
 mod client;
 mod controller_registration;
+mod health_reporter;
 mod isr_reports;
 mod lifecycle;
 mod local_feed;
@@ -43,6 +45,7 @@ pub use broker_peers::BrokerPeers;
 pub use broker_watch::watch_brokers;
 pub use client::{ControllerClient, ControllerClientError, LocalController};
 pub use controller_registration::register_controller;
+pub use health_reporter::HealthReporter;
 pub use isr_reports::isr_reporter;
 pub use lifecycle::{BrokerLifecycle, StartMode, register_broker};
 pub use local_feed::apply_committed;

@@ -94,8 +94,8 @@ enum BrokerPhase {
 
 /// Keeps a registered broker's session alive, and ends it.
 pub struct BrokerLifecycle {
-    controller: ControllerClient,
-    id: BrokerId,
+    pub(super) controller: ControllerClient,
+    pub(super) id: BrokerId,
     epoch: i64,
     /// `broker.heartbeat.interval.ms`
     interval: Duration,
@@ -173,6 +173,14 @@ impl BrokerLifecycle {
                 () = clock.sleep_until(started + pause) => {}
             }
         }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        *self.phase.borrow() == BrokerPhase::Running
+    }
+
+    pub(super) fn send_heartbeat_now(&self) {
+        self.phase.send_modify(|_| {});
     }
 
     fn is_alone(&self) -> bool {

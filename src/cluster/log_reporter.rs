@@ -85,11 +85,17 @@ impl LogReporter {
         }
     }
 
-    fn collect(&self, delta: &MetadataDelta) -> Vec<LogReport> {
+    fn collect(&mut self, delta: &MetadataDelta) -> Vec<LogReport> {
         let local =
             delta.changed_partitions().filter(|it| it.after.replicas.contains(&self.broker));
-        let replicas = local
-            .filter_map(|it| self.replicas.topics.by_id(it.topic.id)?.partition(it.index).ok());
+        let replicas =
+            local.filter_map(|it| self.replicas.topics.by_id(it.topic.id)?.replica(it.index).ok());
+        let replicas = replicas.filter(|partition| {
+            let is_responsive = partition.is_responsive();
+            // The repetition makes up for a replica that waits for its disk.
+            self.has_reported |= !is_responsive;
+            is_responsive
+        });
         replicas.filter_map(|partition| partition.log_report()).collect()
     }
 

@@ -9,12 +9,15 @@ use ottla_controller::{
     AllocateProducerIdsParams, AlterPartitionParams, AlteredPartition, AssignDirectoriesParams,
     BrokerHeartbeatParams, BrokerHeartbeatResult, ControllerError, ControllerRequest,
     CordonDirectoriesParams, FailDirectoriesParams, ProducerIdBlock, RegisterBrokerParams,
-    RegisterBrokerResult, RegisterControllerParams, ReportLogsParams,
+    RegisterBrokerResult, RegisterControllerParams, ReportHealthParams, ReportHealthResult,
+    ReportLogsParams,
 };
 use ottla_metadata::{Endpoint, FeatureRange, METADATA_TOPIC};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::assign_replicas_to_dirs::{DirectoryData, PartitionData, TopicData};
-use ottla_protocol::messages::registration::{EpochEnd, Feature, Listener, ReplicaLog};
+use ottla_protocol::messages::registration::{
+    BrokerHealth, EpochEnd, Feature, Listener, ReplicaLog,
+};
 use ottla_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
     BrokerHeartbeatRequest, BrokerRegistrationRequest, ControllerRegistrationRequest,
@@ -204,6 +207,37 @@ impl NodeRequest for ReportLogsParams {
 
     fn read_response(response: WireResponseOf<Self>) -> (i16, ()) {
         (response.error_code, ())
+    }
+}
+
+impl NodeRequest for ReportHealthParams {
+    type Output = ReportHealthResult;
+    type Wire = BrokerHeartbeatRequest;
+    const VERSION: i16 = HEARTBEAT_VERSION;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        let health = BrokerHealth {
+            wall_ms: self.wall_ms,
+            committed_offset: self.committed_offset,
+            stalled_dirs: self.stalled_dirs.clone(),
+            unreadable_dirs: self.unreadable_dirs.clone(),
+            proven_dirs: self.proven_dirs.clone(),
+            unreachable_brokers: self.unreachable_brokers.iter().map(|id| id.0).collect(),
+        };
+        BrokerHeartbeatRequest {
+            health: vec![health],
+            ..bare_heartbeat(self.broker, self.broker_epoch)
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, Self::Output) {
+        let result = ReportHealthResult {
+            is_handover_open: response.is_handover_open,
+            is_fenced: response.is_fenced,
+            unreachable_from: response.unreachable_from.into_iter().map(BrokerId).collect(),
+            clocks: response.clocks.iter().map(|it| (BrokerId(it.broker_id), it.wall_ms)).collect(),
+        };
+        (response.error_code, result)
     }
 }
 

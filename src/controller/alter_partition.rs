@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::brokers::{ControllerSoftState, check_broker_epoch};
 use super::election::LeaderElection;
 use super::error::{ControllerError, SizeLimitError};
+use super::health::others_in_sync;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{AlterPartitionParams, AlteredPartition, IsrChange};
@@ -55,7 +56,7 @@ impl ControllerRequest for AlterPartitionParams {
 impl AlterPartitionParams {
     /// Unlike in Kafka, an unchanged ISR bumps the partition epoch too. That is how a leader rules
     /// out that an earlier request of unknown fate takes effect later. Also unlike in Kafka, a leader
-    /// may leave the ISR, which elects another member.
+    /// may leave the ISR, which elects another member, and does so if no follower can reach it.
     fn alter(
         &self,
         image: &Image,
@@ -85,7 +86,15 @@ impl AlterPartitionParams {
 
         let mut change = PartitionChangeBuilder::new(topic.id, requested.index, partition);
         change.target.is_recovering = requested.is_recovering;
-        election.set_isr(&mut change, topic, isr);
+        let followers = others_in_sync(partition, self.broker);
+        let drops_follower = followers.iter().any(|id| !isr.contains(id));
+        match election.successor_after_cut(partition, self.broker).filter(|_| drops_follower) {
+            Some(successor) => {
+                change.set_leader(successor);
+                election.set_isr(&mut change, topic, followers);
+            }
+            None => election.set_isr(&mut change, topic, isr),
+        }
         election.finish_reassignment(&mut change, topic);
         let record = change.build_even_if_empty();
         let epoch_step = i32::from(record.leader >= 0);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::election::LeaderElection;
 use super::error::{BrokerRequestError, ControllerError};
+use super::health::HealthReports;
 use super::log_reports::LogReports;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::placement::is_active;
@@ -40,6 +41,7 @@ pub struct ControllerSoftState {
     /// When to look for partitions that their preferred replica could lead, if there may be any.
     pub(super) next_rebalance: Option<Instant>,
     pub(super) logs: LogReports,
+    pub(super) health: HealthReports,
     pub(super) next_wait_warning: Option<Instant>,
     /// By broker epoch, when the brokers that are still active first asked to shut down.
     shutdown_requests: BTreeMap<i64, Instant>,
@@ -91,6 +93,10 @@ impl ControllerSoftState {
         let changes =
             ChangeBatch::take_from(LeaderElection::new(image, self, cx).preferred_elections());
         self.next_rebalance = changes.has_more.then_some(cx.now);
+        // The end of a trouble changes no metadata.
+        if self.health.has_trouble() {
+            self.schedule_rebalance(cx);
+        }
         changes.records
     }
 
@@ -199,7 +205,7 @@ impl ControllerSoftState {
         Some(leaving)
     }
 
-    fn fence_stalled_broker(
+    pub(super) fn fence_stalled_broker(
         &mut self,
         image: &Image,
         broker: &BrokerRegistration,

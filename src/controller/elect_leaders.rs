@@ -1,15 +1,17 @@
 //! ElectLeaders: an operator's preferred and unclean elections (KIP-183, KIP-460).
 
+use uuid::Uuid;
+
 use super::brokers::ControllerSoftState;
 use super::election::LeaderElection;
 use super::error::{ControllerError, InvalidRequestError, PartitionRequestError, SizeLimitError};
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{ElectLeadersParams, ElectLeadersResult, PartitionResults};
-use ottla_base::common::TopicName;
+use ottla_base::common::{BrokerId, LeaderEpoch, TopicName};
 use ottla_base::machine::Decision;
 use ottla_metadata::{Image, PartitionRegistration, TopicImage};
-use ottla_protocol::records::metadata::PartitionChangeRecord;
+use ottla_protocol::records::metadata::MetadataRecord;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -48,7 +50,7 @@ impl ControllerRequest for ElectLeadersParams {
                             return is_finished = false;
                         };
                         elected.insert((topic_id, index));
-                        records.push(record.into());
+                        records.push(record);
                     }),
                 };
                 if self.topics.is_some() || result != Err(PartitionRequestError::ElectionNotNeeded)
@@ -79,7 +81,7 @@ impl ElectLeadersParams {
         election: &LeaderElection<'_>,
         name: &TopicName,
         index: i32,
-    ) -> Result<Option<PartitionChangeRecord>, PartitionRequestError> {
+    ) -> Result<Option<MetadataRecord>, PartitionRequestError> {
         use PartitionRequestError::{ElectionNotNeeded, PreferredLeaderNotAvailable, Unknown};
         let topic = image.topic(name).ok_or_else(|| Unknown(format!("No such topic as {name}")))?;
         let unknown_partition = || Unknown(format!("No such partition as {name}-{index}"));
@@ -87,7 +89,7 @@ impl ElectLeadersParams {
         match (self.election_type, partition.leader) {
             (PREFERRED, leader) if leader.as_ref() != partition.replicas.first() => {
                 let record = election.elect_preferred(topic, index, partition);
-                record.map(Some).ok_or(PreferredLeaderNotAvailable)
+                record.map(|it| Some(it.into())).ok_or(PreferredLeaderNotAvailable)
             }
             (UNCLEAN, None) => self.elect_unclean(election, topic, index, partition),
             _ => Err(ElectionNotNeeded),
@@ -101,10 +103,15 @@ impl ElectLeadersParams {
         topic: &TopicImage,
         index: i32,
         partition: &PartitionRegistration,
-    ) -> Result<Option<PartitionChangeRecord>, PartitionRequestError> {
+    ) -> Result<Option<MetadataRecord>, PartitionRequestError> {
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
         election.ensure_leader(&mut change, topic);
         if change.target.leader.is_none() {
+            if let [sole] = partition.replicas[..]
+                && election.is_up(sole)
+            {
+                return restart_empty(change, sole).map(Some);
+            }
             let survey = election.survey(&change);
             if self.waits_for_logs && survey.has_pending() {
                 return Ok(None);
@@ -112,6 +119,22 @@ impl ElectLeadersParams {
             let leader = survey.best().ok_or(PartitionRequestError::EligibleLeadersNotAvailable)?;
             change.set_unclean_leader(leader);
         }
-        Ok(Some(change.build_even_if_empty()))
+        Ok(Some(change.build_even_if_empty().into()))
     }
+}
+
+/// Gives up a sole replica whose directory is gone. By the jump of the epoch, its broker knows to
+/// create an empty log, and to set the old one aside if that returns.
+fn restart_empty(
+    mut change: PartitionChangeBuilder<'_>,
+    broker: BrokerId,
+) -> Result<MetadataRecord, PartitionRequestError> {
+    let step = PartitionRegistration::RESTART_EPOCH_STEP;
+    let epoch = (change.current.leader_epoch.0 / step + 1).checked_mul(step);
+    change.target.leader_epoch =
+        LeaderEpoch(epoch.ok_or(PartitionRequestError::EligibleLeadersNotAvailable)?);
+    change.target.partition_epoch += 1;
+    change.set_directory(broker, Uuid::nil());
+    change.set_unclean_leader(broker);
+    Ok(change.target.to_record(change.topic_id.0, change.index).into())
 }

@@ -11,14 +11,16 @@ use super::machine::ControllerContext;
 use super::partition_change::PartitionChangeBuilder;
 use super::placement::is_active;
 use ottla_base::common::{BrokerId, TopicId, TopicPartition};
+use ottla_base::env::Instant;
 use ottla_metadata::{Configs, Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::PartitionChangeRecord;
 
 /// Computes the partition changes that an event causes in `image`.
 #[derive(Clone, Copy)]
 pub(super) struct LeaderElection<'a> {
-    image: &'a Image,
-    soft: &'a ControllerSoftState,
+    pub image: &'a Image,
+    pub soft: &'a ControllerSoftState,
+    pub now: Instant,
     rules: &'a dyn ConfigRules,
     /// A broker whose process has ended, though `image` may still show it as active.
     ended: Option<BrokerId>,
@@ -30,7 +32,7 @@ impl<'a> LeaderElection<'a> {
         soft: &'a ControllerSoftState,
         cx: &'a ControllerContext<'_>,
     ) -> Self {
-        Self { image, soft, rules: &*cx.inputs.rules, ended: None }
+        Self { image, soft, now: cx.now, rules: &*cx.inputs.rules, ended: None }
     }
 
     /// The changes that bring the partitions in line with the registrations: replicas that are
@@ -168,7 +170,9 @@ impl<'a> LeaderElection<'a> {
         partition: &PartitionRegistration,
     ) -> Option<PartitionChangeRecord> {
         let is_ready = |id: &&BrokerId| {
-            partition.isr.contains(id) && self.is_acceptable_leader(partition, **id)
+            partition.isr.contains(id)
+                && self.is_acceptable_leader(partition, **id)
+                && !self.is_in_trouble(partition, **id)
         };
         let preferred = partition.replicas.first().filter(is_ready)?;
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
@@ -189,12 +193,16 @@ impl<'a> LeaderElection<'a> {
         self.is_up(broker) && self.image.has_online_replica(partition, broker)
     }
 
-    fn is_up(&self, broker: BrokerId) -> bool {
+    pub fn is_up(&self, broker: BrokerId) -> bool {
         is_active(self.image, broker) && self.ended != Some(broker)
     }
 
     pub fn allows_unclean_election(&self, topic: &TopicImage) -> bool {
         self.rules.is_unclean_election_enabled(self.image, self.overrides(topic))
+    }
+
+    pub fn min_isr(&self, topic: &TopicImage) -> usize {
+        self.rules.min_insync_replicas(self.image, self.overrides(topic))
     }
 
     fn overrides(&self, topic: &TopicImage) -> Option<&Configs> {
@@ -237,8 +245,8 @@ impl<'a> LeaderElection<'a> {
         if self.image.feature_level(ELR_FEATURE) == 0 {
             return elr.clear();
         }
-        let min_isr = self.rules.min_insync_replicas(self.image, self.overrides(topic));
-        if isr.len() >= min_isr.min(replicas.len()) {
+
+        if isr.len() >= self.min_isr(topic).min(replicas.len()) {
             elr.clear();
             last_known_elr.clear();
         } else {

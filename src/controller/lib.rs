@@ -18,6 +18,7 @@
 //!   `elect_leaders.rs`, `reassign_partitions.rs`.
 //! - Partitions without an eligible replica: `log_reports.rs`, `best_log.rs`, `wait_warnings.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
+//! - Leaders that give way: `health.rs`.
 //! - ACLs, SCRAM credentials, delegation tokens and client quotas: `security/`.
 //! - Features, and new or recovered clusters: `update_features.rs`, `bootstrap.rs`, `recovery.rs`.
 //!
@@ -52,6 +53,7 @@ mod election;
 mod error;
 mod fail_directories;
 mod handle;
+mod health;
 mod log_reports;
 mod machine;
 mod partition_change;

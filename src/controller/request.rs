@@ -204,6 +204,32 @@ impl ReportLogsParams {
     pub const LOGS_MAX: usize = 2_000;
 }
 
+/// Says what keeps a broker from serving or following. Source: `health` of BrokerHeartbeat (key 63).
+#[derive(Debug, Clone)]
+pub struct ReportHealthParams {
+    pub broker: BrokerId,
+    pub broker_epoch: i64,
+    pub wall_ms: i64,
+    /// The end of the metadata that the node has, whether or not the broker has applied it.
+    pub committed_offset: i64,
+    pub stalled_dirs: Vec<Uuid>,
+    pub unreadable_dirs: Vec<Uuid>,
+    /// The directories that have just answered a probe.
+    pub proven_dirs: Vec<Uuid>,
+    pub unreachable_brokers: Vec<BrokerId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ReportHealthResult {
+    /// Some broker is giving way. All are to probe their directories, and to report more often.
+    pub is_handover_open: bool,
+    pub is_fenced: bool,
+    /// The brokers that cannot reach this one.
+    pub unreachable_from: Vec<BrokerId>,
+    /// The wall time of each broker, in milliseconds.
+    pub clocks: Vec<(BrokerId, i64)>,
+}
+
 /// The broker's state after a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BrokerHeartbeatResult {

@@ -121,6 +121,9 @@ impl LogsQuery {
         let wanted =
             partitions.iter().filter(|it| self.wants_all || self.topics.contains_key(&*it.topic));
         Vec::from_iter(wanted.filter_map(|partition| {
+            if partition.disk().is_slow() || !partition.is_responsive() {
+                return None;
+            }
             let range = (partition.index, 0)..=(partition.index, Offset::MAX);
             let offsets =
                 self.topics.get(&*partition.topic).map(|it| it.range(range)).unwrap_or_default();

@@ -135,6 +135,16 @@ impl PartitionRegistration {
         let directory = self.replica_directory(broker);
         directory.is_nil() || online_dirs.is_empty() || online_dirs.contains(&directory)
     }
+
+    /// A partition that begins anew, empty, jumps to the next multiple of this leader epoch.
+    pub const RESTART_EPOCH_STEP: i32 = 1_000_000;
+
+    /// The epoch in which an operator gave the only replica up as lost. A log of earlier epochs has
+    /// other records at the same offsets.
+    pub fn restart_epoch(&self) -> Option<LeaderEpoch> {
+        let epoch = self.leader_epoch.0 - self.leader_epoch.0 % Self::RESTART_EPOCH_STEP;
+        (self.is_recovering && self.replicas.len() == 1 && epoch > 0).then_some(LeaderEpoch(epoch))
+    }
 }
 
 /// The type of a config resource. The numbers are those of Kafka's `ConfigResource.Type`.

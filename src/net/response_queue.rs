@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
@@ -137,8 +138,7 @@ impl ResponseQueue {
                         (false, true) => slice.size_bytes.min(self.cached_bytes),
                         (false, false) => slice.size_bytes,
                     };
-                    let mut bytes = Vec::new();
-                    slice.file.read_append(&mut bytes, slice.position, cached_bytes.min(room))?;
+                    let bytes = slice.read_prefix(cached_bytes.min(room))?;
                     self.cached_bytes = self.cached_bytes.saturating_sub(bytes.len());
                     bytes.into()
                 }
@@ -235,14 +235,16 @@ impl ResponseQueue {
         self.poll_prefetch(stream, cx)
     }
 
-    /// The next file slices in the queue, up to `bytes_max` in total.
+    /// The next file slices in the queue that share a disk, up to `bytes_max` in total.
     fn next_slices(&self, bytes_max: usize) -> Vec<FileSlice> {
         let mut remaining_bytes = bytes_max;
         let slices = self.chunks.iter().filter_map(|chunk| match chunk {
             ResponseChunk::File(slice) => Some(slice),
             ResponseChunk::Bytes(_) => None,
         });
-        let next = slices.map_while(|slice| {
+        let disk_of = |slice: &FileSlice| slice.disk().map(Arc::as_ptr);
+        let disk = slices.clone().next().and_then(disk_of);
+        let next = slices.take_while(|slice| disk_of(slice) == disk).map_while(|slice| {
             let size_bytes = slice.size_bytes.min(remaining_bytes);
             remaining_bytes -= size_bytes;
             (size_bytes > 0).then(|| FileSlice { size_bytes, ..slice.clone() })
@@ -270,7 +272,6 @@ impl ResponseQueue {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::Arc;
 
     use tokio::io::AsyncReadExt;
 

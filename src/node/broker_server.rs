@@ -23,7 +23,7 @@ use ottla_base::env::{Instant, Tasks};
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::Broker;
 use ottla_broker::activity::Activity;
-use ottla_cluster::{BrokerLifecycle, LogReporter, ReplicaFetchers, StartMode};
+use ottla_cluster::{BrokerLifecycle, HealthReporter, LogReporter, ReplicaFetchers, StartMode};
 use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
 use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
@@ -36,6 +36,7 @@ use ottla_storage::LogDir;
 pub struct BrokerServer {
     pub broker: Arc<Broker>,
     pub lifecycle: Arc<BrokerLifecycle>,
+    pub(crate) health: Arc<HealthReporter>,
     context: Arc<NodeContext>,
     pub link: ControllerLink,
     /// Set by [`Self::serve`] if the schema registry is on.
@@ -89,11 +90,7 @@ impl BrokerServer {
         let rates = context.connection_rates.clone();
         link.committed_metadata.subscribe(client_quotas::track_addresses(rates, env.clone()));
         apply_stored_settings(context, &link.applied_metadata.image());
-        let mut endpoints = registration.endpoints.iter();
-        if let Some(own) = endpoints.find(|it| *it.name == *config.listeners.inter_broker) {
-            link.applied_metadata
-                .subscribe(membership::watch_reachability(config.clone(), own.clone()));
-        }
+        watch_reachability(context, &link, &registration.endpoints);
         let (replicas, epoch) =
             load_and_register(context, &link, log_dirs, registration, start_mode).await?;
         #[cfg(any(test, feature = "testing"))]
@@ -127,8 +124,11 @@ impl BrokerServer {
         let broker = assemble_broker(context, &link, replicas, cleaner, coordinators, quotas);
         let (interval, authorizer) =
             (config.node.broker_heartbeat_interval, authorizer.map(|it| it as _));
+        let lifecycle = Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval));
+        let committed = &link.committed_metadata;
         Ok(Self {
-            lifecycle: Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval)),
+            health: HealthReporter::new(&lifecycle, &broker.replicas, &fetchers, committed),
+            lifecycle,
             socket_server: SocketServer::new(context, &broker, authorizer.clone()),
             registry: None,
             monitoring: Monitoring::start(context, &broker, authorizer.clone()),
@@ -168,6 +168,10 @@ impl BrokerServer {
         let rate = keys.log_scan_bytes_per_second.unsigned_abs();
         let scan = replicas.repairer.clone().run_scan(rate, millis(keys.log_scan_interval_ms));
         keep(env.tasks.spawn_data(scan));
+        for watchdog in replicas.log_dirs.watchdogs(millis(keys.disk_stall_timeout_ms)) {
+            keep(env.tasks.spawn_control(watchdog));
+        }
+        keep(env.tasks.spawn_control(self.health.clone().run(lag_max(broker))));
         let name = self.context.config.registry_listener();
         self.registry =
             listeners.iter().find(|it| Some(&*it.endpoint.name) == name).map(|listener| {
@@ -191,7 +195,12 @@ impl BrokerServer {
     /// Returns the task of a leader in a cluster. It has no timer before there is replication.
     fn manage_replication(&self) -> impl Future<Output = ()> + use<> {
         let fetchers = Arc::downgrade(&self.fetchers);
+        let health = Arc::downgrade(&self.health);
         self.broker.metrics.on_scrape(move |page| {
+            page.put(
+                ScrapedMetric::UnreachableFrom,
+                health.upgrade().map_or(0, |it| it.unreachable_from_count()),
+            );
             let lag = fetchers.upgrade().map_or(0, |fetchers| fetchers.max_lag());
             page.put_labelled(ScrapedMetric::FetcherMaxLag, &["Replica"], lag);
         });
@@ -199,8 +208,7 @@ impl BrokerServer {
         async move {
             let mut applied = broker.applied_metadata.applied_offset();
             while !broker.image().has_replication() && applied.changed().await.is_ok() {}
-            let lag_max_ms = broker.config.load().replication.replica_lag_time_max_ms;
-            let lag_max = millis(lag_max_ms.min(i32::MAX.into()));
+            let lag_max = lag_max(&broker);
             let failures = broker.metrics.failed_isr_updates.clone();
             let reporter =
                 ottla_cluster::isr_reporter(broker.controller.clone(), broker.id, epoch, failures);
@@ -245,6 +253,19 @@ impl BrokerServer {
         });
         closed.await.map_err(NodeError::Close)?.map_err(|error| NodeError::Storage(error.into()))
     }
+}
+
+fn watch_reachability(context: &NodeContext, link: &ControllerLink, endpoints: &[Endpoint]) {
+    let config = &context.config;
+    if let Some(own) = endpoints.iter().find(|it| *it.name == *config.listeners.inter_broker) {
+        link.applied_metadata
+            .subscribe(membership::watch_reachability(config.clone(), own.clone()));
+    }
+}
+
+/// `replica.lag.time.max.ms`
+fn lag_max(broker: &Broker) -> std::time::Duration {
+    millis(broker.config.load().replication.replica_lag_time_max_ms.min(i32::MAX.into()))
 }
 
 fn apply_stored_settings(context: &NodeContext, image: &Image) {

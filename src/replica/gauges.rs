@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::log_dirs::LogDirectories;
+use super::log_dirs::{DirectoryState, LogDirectories};
 use super::partition::PartitionStats;
 use super::replicas::Replicas;
 use super::topics::TopicTable;
@@ -50,7 +50,7 @@ pub fn count_partitions_with_late_transactions(
     now_ms: i64,
 ) -> usize {
     let late = 1..now_ms - i64::from(timeout_ms) - LATE_TRANSACTION_PADDING_MS;
-    let partitions = topics.local_partitions().into_iter();
+    let partitions = topics.responsive_partitions();
     let last_writes = partitions.filter_map(|partition| partition.oldest_transaction_ms());
     last_writes.filter(|last_write_ms| late.contains(last_write_ms)).count()
 }
@@ -71,7 +71,7 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>) {
     });
 }
 
-fn report_directories(log_dirs: &LogDirectories, page: &mut MetricsPage) {
+fn report_directories(log_dirs: &Arc<LogDirectories>, page: &mut MetricsPage) {
     let settings = log_dirs.settings();
     let mut cordoned = 0;
     let opened = log_dirs.opened().iter().map(|dir| (dir.storage().path(), dir.is_offline()));
@@ -82,20 +82,34 @@ fn report_directories(log_dirs: &LogDirectories, page: &mut MetricsPage) {
         page.put_labelled(ScrapedMetric::LogDirectoryOffline, &[&label], u8::from(is_offline));
         page.put_labelled(ScrapedMetric::LogDirectoryCordoned, &[&label], u8::from(is_cordoned));
         cordoned += usize::from(is_cordoned);
-        if !is_offline && let Some(space) = log_dirs.disk_space(path) {
-            page.put_labelled(ScrapedMetric::LogDirectoryFree, &[&label], space.usable_bytes);
-            page.put_labelled(ScrapedMetric::LogDirectoryCapacity, &[&label], space.total_bytes);
-        }
     }
     page.put(ScrapedMetric::CordonedLogDirectories, cordoned);
-    for dir in log_dirs.opened().iter().filter(|dir| !dir.is_offline()) {
-        if let Ok(bytes) = dir.storage().cut_records_bytes() {
-            page.put_labelled(
-                ScrapedMetric::CutRecords,
-                &[&dir.storage().path().to_string_lossy()],
-                bytes,
-            );
-        }
+    (0..log_dirs.opened().len()).for_each(|dir_index| report_disk(log_dirs, dir_index, page));
+}
+
+fn report_disk(log_dirs: &Arc<LogDirectories>, dir_index: usize, page: &mut MetricsPage) {
+    let (dir, state) = (log_dirs.opened()[dir_index].storage(), log_dirs.state(dir_index));
+    let labels = &[&*dir.path().to_string_lossy()];
+    let is_unreadable = matches!(state, DirectoryState::Unreadable(_));
+    page.put_labelled(ScrapedMetric::LogDirectoryUnreadable, labels, u8::from(is_unreadable));
+    page.put_labelled(
+        ScrapedMetric::LogDirectoryStalled,
+        labels,
+        u8::from(state == DirectoryState::Stalled),
+    );
+    if matches!(state, DirectoryState::Offline | DirectoryState::Stalled) {
+        return;
+    }
+    let measure = move |it: &LogDirectories| {
+        (it.disk_space(dir_index), it.opened()[dir_index].storage().cut_records_bytes())
+    };
+    let Some((space, cut_bytes)) = log_dirs.run_job(dir_index, measure) else { return };
+    if let Ok(space) = space {
+        page.put_labelled(ScrapedMetric::LogDirectoryFree, labels, space.usable_bytes);
+        page.put_labelled(ScrapedMetric::LogDirectoryCapacity, labels, space.total_bytes);
+    }
+    if let Ok(bytes) = cut_bytes {
+        page.put_labelled(ScrapedMetric::CutRecords, labels, bytes);
     }
 }
 
@@ -108,7 +122,7 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
     let mut under_min_isr = 0;
     let mut at_min_isr = 0;
     let mut follower_lags: BTreeMap<BrokerId, Offset> = BTreeMap::new();
-    for partition in &partitions {
+    for partition in partitions.iter().filter(|it| it.is_responsive()) {
         let stats = partition.stats();
         let index = partition.index.to_string();
         let PartitionStats { is_leader, replica_count, isr_size, min_isr, .. } = stats;

@@ -1,12 +1,15 @@
 //! Periodic log maintenance: retention, producer expiration, `flush.ms`, checkpoints, and the
-//! removal of deleted files. One task per broker runs all of it, and locks each partition only
-//! briefly.
+//! removal of deleted files. Each log directory has a task of its own, so that a disk that hangs
+//! holds up no other.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::log_dirs::{DeletedFiles, LogDirectories};
 use super::partition::{FlushRound, FlushScope, Partition};
+use super::replication::BrokerClocks;
 use super::topics::{ReplicaLifecycle, TopicTable};
 use ottla_base::env::{Env, Instant};
 
@@ -90,6 +93,7 @@ pub struct Housekeeper {
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
     lifecycle: Arc<ReplicaLifecycle>,
+    clocks: Arc<BrokerClocks>,
 }
 
 impl Housekeeper {
@@ -98,77 +102,85 @@ impl Housekeeper {
         topics: &Arc<TopicTable>,
         log_dirs: &Arc<LogDirectories>,
         lifecycle: &Arc<ReplicaLifecycle>,
+        clocks: &Arc<BrokerClocks>,
     ) -> Self {
         Self {
             env: env.clone(),
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
             lifecycle: lifecycle.clone(),
+            clocks: clocks.clone(),
         }
     }
 
     /// Runs each task when it is due, until the future is dropped.
     pub async fn run_housekeeping(self: Arc<Self>, intervals: HousekeepingIntervals) {
+        let dirs = 0..self.log_dirs.opened().len();
+        join_all(dirs.map(|dir_index| self.keep_directory(dir_index, intervals))).await;
+    }
+
+    async fn keep_directory(self: &Arc<Self>, dir_index: usize, intervals: HousekeepingIntervals) {
         let mut schedule = HousekeepingSchedule::new(intervals, self.env.clock.now());
         loop {
-            self.log_dirs.wait_for_removals(schedule.next_deadline()).await;
+            self.log_dirs.wait_for_removals(dir_index, schedule.next_deadline()).await;
             let due = schedule.take_due(self.env.clock.now());
             let housekeeper = self.clone();
-            let result = self.env.tasks.spawn_blocking(move || housekeeper.run_tasks(due)).await;
+            let result =
+                self.env.tasks.spawn_blocking(move || housekeeper.run_tasks(dir_index, due)).await;
             if let Err(error) = result {
                 tracing::error!(%error, "log housekeeping failed");
             }
         }
     }
 
-    fn run_tasks(&self, due: DueTasks) {
+    fn run_tasks(&self, dir_index: usize, due: DueTasks) {
         let now_ms = self.env.clock.wall_ms();
         if due.retention {
-            self.delete_old_segments(now_ms);
+            self.delete_old_segments(dir_index, now_ms);
         }
         if due.producer_expiration {
-            for partition in self.topics.local_partitions() {
-                partition.expire_producers(now_ms);
+            for partition in self.topics.partitions_in(dir_index) {
+                partition.expire_producers(self.expiry_time_ms(&partition, now_ms));
             }
         }
         if let Some(round) = due.flush {
-            for partition in self.topics.local_partitions() {
+            for partition in self.topics.partitions_in(dir_index) {
                 if partition.take_flush_by_age(round) {
                     self.log_dirs.schedule_flush(&partition, FlushScope::WholeLog);
                 }
             }
         }
         if due.checkpoints {
-            self.log_dirs.write_checkpoints();
-            self.lifecycle.create_missing_logs();
+            self.log_dirs.write_checkpoints_in(dir_index);
+            self.lifecycle.create_missing_logs(dir_index);
             self.lifecycle.store_flushed_topics();
-            for partition in self.topics.local_partitions() {
-                self.log_dirs.store_state(&partition);
-                self.clear_cuts(&partition, now_ms);
+            self.tidy_up(dir_index, now_ms);
+        }
+        self.log_dirs.remove_due_files(dir_index);
+    }
+
+    /// Nothing expires on a follower that does not know its leader's time.
+    fn expiry_time_ms(&self, partition: &Partition, now_ms: i64) -> i64 {
+        partition.expiry_time_ms(now_ms, &self.clocks).map_or(0, |time_ms| time_ms.min(now_ms))
+    }
+
+    fn tidy_up(&self, dir_index: usize, now_ms: i64) {
+        let dir = self.log_dirs.opened()[dir_index].storage();
+        for partition in self.topics.partitions_in(dir_index) {
+            let (cuts, result) = partition.tidy_up(dir, now_ms);
+            if !cuts.is_empty() {
+                self.log_dirs.schedule_removal(dir_index, 0, DeletedFiles::Segments(cuts));
+            }
+            if let Err(error) = result {
+                self.log_dirs.handle_dir_error(dir_index, &error);
             }
         }
-        self.log_dirs.remove_due_files();
     }
 
-    /// Moves the committed records that were cut from a log to their folder, and deletes other cuts
-    /// once they are back or have expired.
-    fn clear_cuts(&self, partition: &Partition, now_ms: i64) {
-        let dir_index = partition.dir_index();
-        let segments = partition.take_obsolete_cuts(now_ms);
-        if !segments.is_empty() {
-            self.log_dirs.schedule_removal(dir_index, 0, DeletedFiles::Segments(segments));
-        }
-        if let Some(dir) = self.log_dirs.opened().get(dir_index)
-            && let Err(error) = partition.collect_committed_cuts(dir.storage())
-        {
-            self.log_dirs.handle_dir_error(dir_index, &error);
-        }
-    }
-
-    /// Applies retention to all replicas.
-    pub(super) fn delete_old_segments(&self, now_ms: i64) {
-        for partition in self.topics.local_partitions() {
-            self.apply_retention(&partition, now_ms, 0);
+    /// Applies retention to the replicas of one directory.
+    pub(super) fn delete_old_segments(&self, dir_index: usize, now_ms: i64) {
+        for partition in self.topics.partitions_in(dir_index) {
+            self.apply_retention(&partition, now_ms, self.expiry_time_ms(&partition, now_ms));
         }
     }
 
@@ -178,15 +190,15 @@ impl Housekeeper {
         let now_ms = self.env.clock.wall_ms();
         let sweep = |partition: &Arc<Partition>| {
             partition.expire_producers(now_ms + ahead_ms);
-            let count = self.apply_retention(partition, now_ms, ahead_ms);
+            let count = self.apply_retention(partition, now_ms, now_ms + ahead_ms);
             if partition.stats().is_leader { count } else { 0 }
         };
         self.topics.local_partitions().iter().map(sweep).sum()
     }
 
     /// Returns the number of deleted segments. Their files go after `file.delete.delay.ms`.
-    fn apply_retention(&self, partition: &Arc<Partition>, now_ms: i64, ahead_ms: i64) -> usize {
-        let segments = partition.delete_old_segments(now_ms, ahead_ms).unwrap_or_else(|error| {
+    fn apply_retention(&self, partition: &Arc<Partition>, now_ms: i64, expiry_ms: i64) -> usize {
+        let segments = partition.delete_old_segments(now_ms, expiry_ms).unwrap_or_else(|error| {
             self.log_dirs.take_offline_if_failed(partition.dir_index(), &error);
             Default::default()
         });

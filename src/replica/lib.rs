@@ -64,8 +64,8 @@ pub use fetch::{
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;
 pub use log_dirs::{
-    AssignDirsCallback, DirectorySettings, LogDirDescription, ReportFailedDirsCallback,
-    is_assigned_directory,
+    AssignDirsCallback, DirectorySettings, DirectoryState, LogDirDescription,
+    ReportFailedDirsCallback, is_assigned_directory,
 };
 pub use memory::ReplicaMemoryLimits;
 pub use partition::{

@@ -11,7 +11,7 @@ use super::log_dirs::{
 use super::memory::ReplicaMemoryLimits;
 use super::produce::ReplicaWriter;
 use super::repair::LogRepairer;
-use super::replication::{IsrManager, ReplicaFollower};
+use super::replication::{BrokerClocks, IsrManager, ReplicaFollower};
 use super::share::ShareManager;
 use super::topics::{ReplicaLifecycle, TopicTable};
 use ottla_base::common::BrokerId;
@@ -52,6 +52,7 @@ pub struct Replicas {
     pub reader: ReplicaReader,
     pub follower: Arc<ReplicaFollower>,
     pub isr_manager: Arc<IsrManager>,
+    pub clocks: Arc<BrokerClocks>,
     pub fetch_sessions: FetchSessionCache,
     pub shares: ShareManager,
 }
@@ -96,8 +97,9 @@ impl Replicas {
             unclaimed,
         ));
         let isr_manager = Arc::new(IsrManager::new(&env.clock, &topics));
+        let clocks = Arc::new(BrokerClocks::new(&env.clock));
         let replicas = Arc::new(Self {
-            housekeeper: Arc::new(Housekeeper::new(&env, &topics, &log_dirs, &lifecycle)),
+            housekeeper: Arc::new(Housekeeper::new(&env, &topics, &log_dirs, &lifecycle, &clocks)),
             repairer: Arc::new(LogRepairer::new(&env, &metrics, &topics, &log_dirs)),
             writer: Arc::new(ReplicaWriter::new(&env, &metrics, &topics, &log_dirs, config.memory)),
             reader: ReplicaReader::new(
@@ -116,6 +118,7 @@ impl Replicas {
             )),
             shares: ShareManager::new(&env, &metrics, &topics),
             isr_manager,
+            clocks,
             topics,
             log_dirs,
             mover: lifecycle.mover.clone(),

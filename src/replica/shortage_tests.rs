@@ -130,9 +130,9 @@ async fn housekeeping_recovers_from_a_shortage_at_any_call() {
             inject_consecutive_faults(&sim_disk(&node), on, skipped_calls, errno);
             for _ in 0..6 {
                 node.replicas.log_dirs.write_checkpoints();
-                node.replicas.housekeeper.delete_old_segments(NOW_MS);
+                node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
                 node.env.clock.sleep(Duration::from_secs(61)).await;
-                node.replicas.log_dirs.remove_due_files();
+                node.replicas.log_dirs.remove_due_files(0);
             }
             let case = format!("{on:?}, call {skipped_calls}");
             assert!(node.failed_dirs.lock().unwrap().is_empty(), "{case}");
@@ -173,7 +173,7 @@ async fn a_long_shortage_during_topic_creation_takes_nothing_offline() {
         (0..20).for_each(|_| sim_disk(&node).inject_fault(FileOp::Open, skipped_calls, EMFILE));
         node.create_topic("t", 1, 1, &[]);
         node.wait_until_idle().await;
-        (0..20).for_each(|_| node.replicas.lifecycle.create_missing_logs());
+        (0..20).for_each(|_| node.replicas.lifecycle.create_missing_logs(0));
         assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {skipped_calls}");
         assert!(node.partition(0).offsets().is_ok(), "call {skipped_calls}");
     }
@@ -225,7 +225,7 @@ async fn retention_deletes_although_a_roll_finds_no_space() {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
         sim_disk(&node).inject_fault(FileOp::Write, 0, ENOSPC);
-        node.replicas.housekeeper.delete_old_segments(NOW_MS + 2);
+        node.replicas.housekeeper.delete_old_segments(0, NOW_MS + 2);
         assert_eq!(node.partition(0).offsets().unwrap().log_start, log_start);
     }
 }

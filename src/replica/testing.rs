@@ -113,6 +113,7 @@ impl TestNode {
         let image = Image::default();
         let opened = Replicas::open(config, env.clone(), metrics.clone(), dirs, Some(7), &image);
         let replicas = opened.unwrap();
+        (2..5).for_each(|id| replicas.clocks.record(BrokerId(id), NOW_MS));
         let idle_references = Arc::strong_count(&replicas.log_dirs);
         Self { replicas, env, metrics, failed_dirs, idle_references, image: Arc::default() }
     }

@@ -3,15 +3,15 @@
 //! [`File::is_cached`] probes whether a read would wait for the disk, and [`DiskReaders`] runs the
 //! reads that would. Nothing here interprets the bytes.
 
-use std::any::Any;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use tokio::sync::Semaphore;
+use rustix::io::Errno;
 
-use super::{File, Tasks, platform};
+use super::{Disk, File, Tasks, platform};
 use crate::common::{SHARDS, Sharded};
 
 /// The distance between two probes of [`File::is_cached`]. Each is a system call, and the kernel
@@ -20,8 +20,8 @@ const PROBE_INTERVAL_BYTES: usize = 512 << 10;
 /// The size of the stack buffer for prefetching. Plain reads trigger readahead in large pages;
 /// prefetching with `fadvise` uses smaller pages and costs three times the CPU.
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
-/// The number of threads that may read from disk for clients at once. This bounds their memory use.
-const CONCURRENT_READS_MAX: usize = 16;
+/// The errors of `sendfile` that are the file's and not the socket's.
+const READ_ERRORS: [Errno; 5] = [Errno::IO, Errno::BADMSG, Errno::NXIO, Errno::NODEV, Errno::STALE];
 
 /// An eighth of the memory for copies is divided among the threads, which mostly need no more.
 const LOCAL_COPIES_DIVISOR: usize = 8;
@@ -43,6 +43,12 @@ impl File {
     }
 }
 
+/// The segment that a [`FileSlice`] is part of.
+pub trait SliceSource: Send + Sync {
+    fn disk(&self) -> &Arc<Disk>;
+    fn data_path(&self) -> PathBuf;
+}
+
 /// A byte range of a file that can be sent without copying it into memory.
 #[derive(Clone)]
 pub struct FileSlice {
@@ -53,14 +59,36 @@ pub struct FileSlice {
     pub is_cold: bool,
     /// The pool that prefetches a cold range. With `None`, the sender itself blocks on the disk.
     pub readers: Option<Arc<DiskReaders>>,
-    /// Keeps alive the object that accounts for the file's open descriptor.
-    pub _owner: Option<Arc<dyn Any + Send + Sync>>,
+    /// It also accounts for the file's open descriptor.
+    pub source: Option<Arc<dyn SliceSource>>,
 }
 
 impl FileSlice {
     /// Creates a slice that is assumed to be in the page cache.
     pub fn new(file: Arc<File>, position: u64, size_bytes: usize) -> Self {
-        Self { file, position, size_bytes, is_cold: false, readers: None, _owner: None }
+        Self { file, position, size_bytes, is_cold: false, readers: None, source: None }
+    }
+
+    pub fn disk(&self) -> Option<&Arc<Disk>> {
+        self.source.as_ref().map(|source| source.disk())
+    }
+
+    /// Runs `read` as a call of the slice's disk. The response has begun and cannot name an error
+    /// any more, so the disk is told.
+    pub fn access<T>(&self, read: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
+        let Some(source) = &self.source else { return read(&self.file) };
+        source.disk().call(|| read(&self.file)).inspect_err(|error| {
+            if Errno::from_io_error(error).is_some_and(|errno| READ_ERRORS.contains(&errno)) {
+                source.disk().report_read_error(&source.data_path(), error);
+            }
+        })
+    }
+
+    /// Copies the first `count` bytes.
+    pub fn read_prefix(&self, count: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.access(|file| file.read_append(&mut bytes, self.position, count))?;
+        Ok(bytes)
     }
 
     /// Skips the first `count` bytes.
@@ -72,7 +100,7 @@ impl FileSlice {
 
     /// See [`File::is_cached`].
     pub fn is_cached(&self) -> Option<bool> {
-        self.file.is_cached(self.position, self.size_bytes)
+        self.access(|file| Ok(file.is_cached(self.position, self.size_bytes))).ok()?
     }
 }
 
@@ -89,11 +117,10 @@ impl std::fmt::Debug for FileSlice {
     }
 }
 
-/// Runs disk reads for clients on a few blocking threads, in FIFO order, and limits the memory that
+/// Runs disk reads for clients on a few threads per disk, in FIFO order, and limits the memory that
 /// copied records occupy in unsent responses. Each node has one.
 pub struct DiskReaders {
     tasks: Tasks,
-    permits: Arc<Semaphore>,
     common_copies: Arc<CopyAccount>,
     local_copies: Sharded<Arc<CopyAccount>>,
     copied_bytes_max: usize,
@@ -102,29 +129,31 @@ pub struct DiskReaders {
 impl DiskReaders {
     /// `copied_bytes_max` limits the total size of the records copied into unsent responses.
     pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
-        let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
         let (common_copies, local_copies) = Default::default();
-        Arc::new(Self { tasks, permits, common_copies, local_copies, copied_bytes_max })
+        Arc::new(Self { tasks, common_copies, local_copies, copied_bytes_max })
     }
 
-    /// Runs `work` on the blocking pool once a permit is free. Returns `None` if it panicked or the
-    /// node is shutting down.
+    /// Runs `work` on the blocking pool once `disk` has a permit free. Returns `None` if it
+    /// panicked, the disk is stalled or the node is shutting down.
     pub async fn run<R: Send + 'static>(
         &self,
+        disk: &Disk,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Option<R> {
-        let permit = self.permits.clone().acquire_owned().await.ok()?;
+        let permit = disk.unless_stalled(disk.read_permits.clone().acquire_owned()).await?;
         let job = move || {
             let result = work();
             drop(permit);
             result
         };
-        self.tasks.spawn_blocking(job).await.ok()
+        disk.unless_stalled(self.tasks.spawn_blocking(job)).await?.ok()
     }
 
-    /// Reads `slices` into the page cache, stopping at the first I/O error.
+    /// Reads `slices` of one disk into the page cache, stopping at the first I/O error.
     pub async fn prefetch(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
-        self.run(move || read_into_page_cache(&slices)).await.unwrap_or(Ok(()))
+        let disk = slices.first().and_then(FileSlice::disk).cloned().unwrap_or_default();
+        let result = self.run(&disk, move || read_into_page_cache(&slices)).await;
+        result.unwrap_or_else(|| Err(io::Error::other("the disk does not answer")))
     }
 
     /// Reserves memory for records that are copied into a response. Returns `None` if that would
@@ -200,7 +229,7 @@ fn read_into_page_cache(slices: &[FileSlice]) -> io::Result<()> {
         for file_position in (slice.position..end).step_by(PREFETCH_CHUNK_BYTES) {
             let count = (end - file_position).min(PREFETCH_CHUNK_BYTES as u64) as usize;
             // A short read is ignored here: the sender detects a truncated file.
-            slice.file.read_at(&mut buffer[..count], file_position)?;
+            slice.access(|file| file.read_at(&mut buffer[..count], file_position))?;
         }
     }
     Ok(())
@@ -213,6 +242,7 @@ mod tests {
     use std::sync::atomic::AtomicUsize;
 
     use super::*;
+    use crate::env::disk::CONCURRENT_READS_MAX;
     use crate::env::{Files, OpenMode};
 
     const COPIED_BYTES_MAX: usize = 16 << 20;
@@ -224,14 +254,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn all_reads_complete_within_the_concurrency_limit() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
+        let disk = Arc::<Disk>::default();
         let running = Arc::new(AtomicUsize::new(0));
         let peak = Arc::new(Mutex::new(0));
         let reads = (0..500).map(|number| {
-            let readers = readers.clone();
+            let (readers, disk) = (readers.clone(), disk.clone());
             let running = running.clone();
             let peak = peak.clone();
             tokio::task::spawn(async move {
-                let read = readers.run(move || {
+                let read = readers.run(&disk, move || {
                     let now = running.fetch_add(1, Ordering::SeqCst) + 1;
                     let mut peak = peak.lock().unwrap();
                     *peak = now.max(*peak);
@@ -245,8 +276,8 @@ mod tests {
             assert_eq!(read.await.unwrap(), Some(number));
         }
         assert!((1..=CONCURRENT_READS_MAX).contains(&*peak.lock().unwrap()));
-        assert_eq!(readers.run(|| panic!("simulated read panic")).await, None::<()>);
-        assert_eq!(readers.permits.available_permits(), CONCURRENT_READS_MAX);
+        assert_eq!(readers.run(&disk, || panic!("simulated read panic")).await, None::<()>);
+        assert_eq!(disk.read_permits.available_permits(), CONCURRENT_READS_MAX);
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@
 //! - Time and randomness: `clock`, `random`.
 //! - Files: `files`, `files_dir`, `files_links`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
 //!   errors).
+//! - Disks that are slow or hang: `disk`, `workers`, `call_timer`.
 //! - Network: `net`, `net_tls`, `net_wakeups`.
 //! - Tasks and threads: `tasks`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
@@ -22,9 +23,11 @@
 #![expect(clippy::disallowed_methods, reason = "this module wraps the forbidden calls")]
 
 mod background_writer;
+mod call_timer;
 mod clock;
 pub mod container;
 pub mod descriptors;
+mod disk;
 #[cfg(any(test, feature = "testing"))]
 pub mod fault_sweep;
 mod faults;
@@ -57,12 +60,15 @@ mod standby_thread;
 mod tasks;
 mod trace_hash;
 mod uncached;
+mod workers;
 
 pub use background_writer::BackgroundWriter;
+pub use call_timer::{CallTimer, DelayWatch, TimedCall};
 pub use clock::{Clock, Instant};
+pub use disk::Disk;
 #[cfg(any(test, feature = "testing"))]
 pub use faults::FileOp;
-pub use file_cache::{DiskReaders, FileSlice};
+pub use file_cache::{DiskReaders, FileSlice, SliceSource};
 pub use files::{DirEntry, DiskSpace, File, Files, OpenMode, if_found};
 pub use files_dir::Dir;
 pub use files_sim::SimFiles;
@@ -82,6 +88,7 @@ pub use signals::{Signals, TerminationSignal};
 pub use tasks::{Tasks, spawn_from_library, try_map_parallel};
 #[cfg(any(test, feature = "testing"))]
 pub use trace_hash::TraceHash;
+pub use workers::{SocketId, Workers, lock_isolated, try_lock};
 
 /// The interfaces of one node. Clones share the same state.
 #[derive(Clone)]

@@ -226,9 +226,9 @@ impl Stream {
         count: usize,
     ) -> Poll<io::Result<usize>> {
         let sent = match (self, slice.file.as_fd()) {
-            (Self::Tcp(stream), Some(file)) if !IS_PORTABLE => {
-                poll_io(stream, cx, |fd| platform::send_file(fd, file, slice.position, count))
-            }
+            (Self::Tcp(stream), Some(file)) if !IS_PORTABLE => poll_io(stream, cx, |fd| {
+                slice.access(|_| platform::send_file(fd, file, slice.position, count))
+            }),
             (stream, _) => stream.poll_copy_file(cx, slice, count),
         };
         match ready!(sent)? {
@@ -245,8 +245,7 @@ impl Stream {
         count: usize,
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_writable(cx))?;
-        let mut bytes = Vec::new();
-        slice.file.read_append(&mut bytes, slice.position, count.min(COPY_CHUNK_BYTES))?;
+        let bytes = slice.read_prefix(count.min(COPY_CHUNK_BYTES))?;
         Pin::new(self).poll_write(cx, &bytes)
     }
 

@@ -6,12 +6,14 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
 use rustix::io::Errno;
+use socket2::{SockRef, Socket};
 
 use super::{DirEntry, Files};
 
@@ -162,6 +164,16 @@ pub(super) fn descriptors_max() -> Option<u64> {
         }
     }
     IS_PORTABLE.then_some(OPEN_MAX)
+}
+
+/// Another handle of the socket with this descriptor, if that is still connected to `peer`.
+#[expect(unsafe_code, reason = "the socket's owner is stuck, and cannot lend it")]
+pub(super) fn duplicate_socket(descriptor: RawFd, peer: SocketAddr) -> Option<Socket> {
+    let is_same = |socket: &Socket| socket.peer_addr().is_ok_and(|it| it.as_socket() == Some(peer));
+    // SAFETY: The descriptor is not -1. If it has been closed or reused, a check of the peer fails.
+    let borrowed = unsafe { BorrowedFd::borrow_raw(descriptor) };
+    let socket = Some(SockRef::from(&borrowed)).filter(|socket| is_same(socket))?;
+    socket.try_clone().ok().filter(is_same)
 }
 
 /// Whether the process ignores `signal`. Only Linux shows that in a file.

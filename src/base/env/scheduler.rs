@@ -279,6 +279,16 @@ pub(super) fn block_thread(duration: Duration) {
     BLOCKED_FOR.set(BLOCKED_FOR.get() + duration);
 }
 
+/// Accounts for a call that would block a real thread until `end`.
+pub(super) fn block_thread_until(end: Instant) {
+    BLOCKED_FOR.set(BLOCKED_FOR.get().max(end - Instant::now()));
+}
+
+/// When the calls of the current poll would have ended, if they have blocked its thread.
+pub(super) fn blocked_until() -> Option<Instant> {
+    Some(BLOCKED_FOR.get()).filter(|it| !it.is_zero()).map(|duration| Instant::now() + duration)
+}
+
 struct ReadyMarker {
     id: TaskId,
     scheduler: Weak<Mutex<SchedulerState>>,

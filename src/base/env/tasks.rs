@@ -21,6 +21,7 @@ use super::random::Random;
 #[cfg(any(test, feature = "testing"))]
 use super::scheduler::{SimProcess, SimThread};
 use super::standby_thread::StandbyThread;
+use super::workers::{SocketId, WorkerLeave, Workers};
 use crate::common::lock;
 
 #[cfg(any(test, feature = "testing"))]
@@ -29,7 +30,7 @@ const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 /// Spawns and counts a node's tasks.
 ///
 /// The `data` runtime serves clients. The `control` runtime runs the quorum, the controller and the
-/// broker's heartbeats, so that a slow disk can delay clients but never affects leadership.
+/// broker's heartbeats, so that busy clients never cost a node its session.
 #[derive(Clone)]
 pub struct Tasks {
     data: Handle,
@@ -38,6 +39,7 @@ pub struct Tasks {
     process: ProcessMode,
     /// Keeps blocking work running when the system cannot spawn threads. `None` in tests and tools.
     standby: Option<Arc<StandbyThread>>,
+    workers: Option<Arc<Workers>>,
     /// The owner of the tasks, if several simulated nodes share the runtime.
     #[cfg(any(test, feature = "testing"))]
     owner: Option<SimProcess>,
@@ -78,6 +80,16 @@ impl Tasks {
         Self { standby, ..Self::on_runtimes(data, control) }
     }
 
+    #[must_use]
+    pub fn with_workers(self, workers: Option<Arc<Workers>>) -> Self {
+        Self { workers, ..self }
+    }
+
+    /// Present if the node goes on serving while a disk hangs.
+    pub fn workers(&self) -> Option<&Workers> {
+        self.workers.as_deref()
+    }
+
     /// Runs data and control tasks on the current runtime. Meant for tests and tools.
     pub fn current() -> Self {
         Self::on_runtimes(Handle::current(), Handle::current())
@@ -90,6 +102,7 @@ impl Tasks {
             counts: Arc::default(),
             process: ProcessMode::Real,
             standby: None,
+            workers: None,
             #[cfg(any(test, feature = "testing"))]
             owner: None,
         }
@@ -150,11 +163,23 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
+        self.spawn_connection(None, work)
+    }
+
+    /// Spawns a data task whose `socket` is closed if it is stuck at a stalled disk.
+    pub fn spawn_connection<F>(&self, socket: Option<SocketId>, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
         #[cfg(any(test, feature = "testing"))]
         if let Some(owner) = &self.owner {
             return owner.spawn(SimThread::Pool, Box::pin(work));
         }
-        self.spawn_on(&self.data, Box::pin(work))
+        let mut work: BoxedWork<F::Output> = Box::pin(work);
+        if let Some(workers) = &self.workers {
+            work = Box::pin(workers.clone().track(socket, work));
+        }
+        self.spawn_on(&self.data, work)
     }
 
     pub fn spawn_control<F>(&self, work: F) -> JoinHandle<F::Output>
@@ -211,6 +236,7 @@ impl Tasks {
                 let queued = self.standby.as_ref().map(|standby| standby.register_job());
                 self.data.spawn_blocking(move || {
                     drop(queued);
+                    let _leave = WorkerLeave::take();
                     work()
                 })
             }

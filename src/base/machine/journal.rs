@@ -5,6 +5,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::common::{Offset, ProducerEpoch, ProducerId, TxnEnd, VerificationGuard};
+use crate::env::Disk;
 
 /// The offset of a record in its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -173,6 +174,11 @@ pub enum JournalError {
 /// `Runtime::catch_up`.
 pub trait Journal: Send + Sync + 'static {
     fn leadership(&self) -> watch::Receiver<Leadership>;
+
+    /// The disk that an append waits for, unless another thread does the writing.
+    fn disk(&self) -> Option<&Disk> {
+        None
+    }
 
     /// Checks that the journal can accept an append now.
     ///

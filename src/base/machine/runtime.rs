@@ -13,7 +13,7 @@ use super::inner::{MachinePhase, RuntimeInner, SubmitResult};
 use super::request::RequestId;
 use super::{Journal, JournalProducerError, Machine, NotReadyError, RequestHandler, Ticket};
 use crate::common::Offset;
-use crate::env::{Env, Random};
+use crate::env::{Disk, Env, Random, lock_isolated};
 
 /// Why a request got no response. All but [`SubmitError::ProducerRejected`] are retriable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -134,6 +134,20 @@ impl<M: Machine> Runtime<M> {
     where
         M: RequestHandler<R>,
     {
+        if let Err(error) = self.core.check_disk() {
+            let ticket = RequestId::default().next_ticket();
+            return ResponseFuture { ticket, state: ResponseState::Ready(Some(Err(error))) };
+        }
+        match self.core.journal.disk() {
+            Some(disk) => disk.isolate(|| self.decide(request)),
+            None => self.decide(request),
+        }
+    }
+
+    fn decide<R>(&self, request: R) -> ResponseFuture<M, M::Response>
+    where
+        M: RequestHandler<R>,
+    {
         let inputs = self.core.inputs.load();
         let mut inner = self.core.lock();
         let ticket = inner.next_ticket();
@@ -184,6 +198,7 @@ impl<M: Machine> Runtime<M> {
     /// # Errors
     /// [`SubmitError`] if this node does not lead.
     pub async fn catch_up(&self) -> Result<(), SubmitError> {
+        self.core.check_disk()?;
         let (target, mut state) = (self.core.journal.end_offset(), self.state());
         loop {
             match self.core.replay_toward(target) {
@@ -214,9 +229,9 @@ impl<M: Machine> Runtime<M> {
     /// heuristics, but never for the contents of a response.
     ///
     /// # Errors
-    /// [`SubmitError`] if the machine is not loaded.
+    /// [`SubmitError`] if the machine is not loaded, or waits for a slow disk.
     pub fn peek<R>(&self, query: impl FnOnce(&M, &M::SoftState) -> R) -> Result<R, SubmitError> {
-        let inner = self.core.lock();
+        let inner = self.core.lock_unless_slow().ok_or(SubmitError::Loading)?;
         self.core.check_loaded(&inner)?;
         let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
         Ok(query(&leading.machine, &leading.soft))
@@ -229,6 +244,7 @@ impl<M: Machine> Runtime<M> {
         query: impl FnOnce(&M) -> R,
     ) -> Result<(R, Option<oneshot::Receiver<()>>), SubmitError> {
         let core = &self.core;
+        core.check_disk()?;
         let mut inner = core.lock();
         core.check_loaded(&inner)?;
         if !core.journal.has_lease() {
@@ -269,8 +285,17 @@ impl<M: Machine> Runtime<M> {
 
     /// Stops the runtime for good. Pending requests fail with [`SubmitError::Interrupted`].
     pub fn stop(&self) {
-        self.core.unload(MachinePhase::Stopped, RuntimeState::Stopped);
-        self.core.wake_driver.notify_one();
+        let core = self.core.clone();
+        let stop = move || {
+            core.unload(MachinePhase::Stopped, RuntimeState::Stopped);
+            core.wake_driver.notify_one();
+        };
+        // The caller applies the metadata for all disks.
+        if self.core.lock_unless_slow().is_some() {
+            stop()
+        } else {
+            drop(self.core.env.tasks.spawn_blocking(stop))
+        }
     }
 }
 
@@ -284,15 +309,31 @@ impl<M: Machine> RuntimeCore<M> {
     /// Takes the lock. A panic under the lock may have left a change half applied, so a poisoned
     /// lock causes the machine to be rebuilt.
     pub fn lock(&self) -> MutexGuard<'_, RuntimeInner<M>> {
-        match self.inner.lock() {
-            Ok(inner) => inner,
-            Err(poisoned) => {
-                self.inner.clear_poison();
-                let mut inner = poisoned.into_inner();
-                self.fail(&mut inner);
-                self.wake_driver.notify_one();
-                inner
-            }
+        self.fail_if_poisoned(lock_isolated(&self.inner))
+    }
+
+    fn lock_unless_slow(&self) -> Option<MutexGuard<'_, RuntimeInner<M>>> {
+        let Some(disk) = self.journal.disk() else { return Some(self.lock()) };
+        disk.lock_unless_slow(&self.inner).map(|inner| self.fail_if_poisoned(inner))
+    }
+
+    fn fail_if_poisoned<'a>(
+        &self,
+        mut inner: MutexGuard<'a, RuntimeInner<M>>,
+    ) -> MutexGuard<'a, RuntimeInner<M>> {
+        if self.inner.is_poisoned() {
+            self.inner.clear_poison();
+            self.fail(&mut inner);
+            self.wake_driver.notify_one();
+        }
+        inner
+    }
+
+    /// Another broker is about to take over from a stalled disk.
+    fn check_disk(&self) -> Result<(), SubmitError> {
+        match self.journal.disk().is_some_and(Disk::refuses_requests) {
+            true => Err(NotReadyError::NotLeader.into()),
+            false => Ok(()),
         }
     }
 

@@ -344,6 +344,12 @@ scraped! {
     gauge LogDirectoryCapacity["logDirectory"]: "ottla_log_directory_capacity_bytes";
     /// Bytes of committed records that were cut from logs, and stay until an operator removes them.
     gauge CutRecords["logDirectory"]: "ottla_log_directory_cut_records_bytes";
+    /// 1 if a log directory's disk has left a call unanswered for `ottla.disk.stall.timeout.ms`.
+    gauge LogDirectoryStalled["logDirectory"]: "ottla_log_directory_stalled";
+    /// 1 if records in a log directory have recently failed to be read while they were sent.
+    gauge LogDirectoryUnreadable["logDirectory"]: "ottla_log_directory_unreadable";
+    /// Other brokers that report that they cannot reach this one.
+    gauge UnreachableFrom: "ottla_unreachable_from_brokers";
     /// 1 if a log directory is offline.
     gauge LogDirectoryOffline["logDirectory"]: "kafka_log_logmanager_logdirectoryoffline";
     /// 1 if a log directory is cordoned and accepts no new partitions.

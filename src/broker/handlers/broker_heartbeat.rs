@@ -1,6 +1,8 @@
 //! BrokerHeartbeat (key 63): renews a broker's session, and asks to be unfenced or to shut down
 //! (KIP-631). v1 adds failed log directories (KIP-858), v2 cordoned ones (KIP-1066). Tagged
-//! fields of Ottla's own describe the broker's logs.
+//! fields of Ottla's own describe the broker's logs and its health.
+
+use uuid::Uuid;
 
 use super::{Call, Handler};
 use crate::ControllerApis;
@@ -8,15 +10,21 @@ use crate::error_mapping::node_result;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, FailDirectoriesParams,
-    ReportLogsParams,
+    ReportHealthParams, ReportLogsParams,
 };
 use ottla_metadata::LogReport;
 use ottla_protocol::error::ErrorCode;
-use ottla_protocol::messages::registration::ReplicaLog;
+use ottla_protocol::messages::registration::{BrokerClock, BrokerHealth, ReplicaLog};
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
+/// The controller keeps the lists of a report, and searches them for each partition.
+const HEALTH_ITEMS_MAX: usize = 1_000;
 
 impl Handler<ControllerApis> for BrokerHeartbeatRequest {
     async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
+        if let Some(health) = call.request.health.first() {
+            return report_health(controller, &call.request, health).await;
+        }
         match heartbeat(controller, &call.request).await {
             Ok(BrokerHeartbeatResult { is_caught_up, is_fenced, should_shut_down }) => {
                 BrokerHeartbeatResponse::default()
@@ -58,6 +66,39 @@ async fn heartbeat(
         reports_logs: request.reports_logs,
     };
     node_result(controller.submit(params).await)
+}
+
+async fn report_health(
+    controller: &ControllerApis,
+    request: &BrokerHeartbeatRequest,
+    health: &BrokerHealth,
+) -> BrokerHeartbeatResponse {
+    let dirs = |ids: &[Uuid]| ids.iter().copied().take(HEALTH_ITEMS_MAX).collect();
+    let brokers = health.unreachable_brokers.iter().copied().take(HEALTH_ITEMS_MAX);
+    let params = ReportHealthParams {
+        broker: BrokerId(request.broker_id),
+        broker_epoch: request.broker_epoch,
+        wall_ms: health.wall_ms,
+        committed_offset: health.committed_offset,
+        stalled_dirs: dirs(&health.stalled_dirs),
+        unreadable_dirs: dirs(&health.unreadable_dirs),
+        proven_dirs: dirs(&health.proven_dirs),
+        unreachable_brokers: brokers.map(BrokerId).collect(),
+    };
+    match node_result(controller.submit(params).await) {
+        Ok(result) => BrokerHeartbeatResponse {
+            is_handover_open: result.is_handover_open,
+            is_fenced: result.is_fenced,
+            unreachable_from: result.unreachable_from.iter().map(|id| id.0).collect(),
+            clocks: result
+                .clocks
+                .iter()
+                .map(|&(id, wall_ms)| BrokerClock { broker_id: id.0, wall_ms })
+                .collect(),
+            ..Default::default()
+        },
+        Err(code) => BrokerHeartbeatResponse::default().with_error_code(code as i16),
+    }
 }
 
 fn to_log_report(log: &ReplicaLog) -> LogReport {

@@ -6,14 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::pacing::CatchUpPacer;
 use super::session::FetchSession;
-use super::{FetcherCommand, FetcherContext, FetcherId, FetcherLane, PartitionKey};
+use super::{
+    FetcherCommand, FetcherContext, FetcherId, FetcherLane, FetcherProgress, PartitionKey,
+};
 use crate::{BrokerPeers, describe_code};
 use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId, millis};
@@ -40,7 +42,7 @@ pub(super) struct Fetcher {
     context: Arc<FetcherContext>,
     id: FetcherId,
     peers: Arc<BrokerPeers>,
-    lag: Arc<AtomicI64>,
+    progress: Arc<FetcherProgress>,
     partitions: BTreeMap<PartitionKey, FollowedPartition>,
     session: FetchSession,
     /// The partitions whose next step has to be looked up.
@@ -74,13 +76,13 @@ impl Fetcher {
         context: Arc<FetcherContext>,
         id: FetcherId,
         peers: BrokerPeers,
-        lag: Arc<AtomicI64>,
+        progress: Arc<FetcherProgress>,
     ) -> Self {
         Self {
             context,
             id,
             peers: Arc::new(peers),
-            lag,
+            progress,
             partitions: BTreeMap::new(),
             session: FetchSession::default(),
             stale: BTreeSet::new(),
@@ -96,7 +98,7 @@ impl Fetcher {
         // A request that may not wait is never interrupted, so that no series of changes starves it.
         let mut may_wait = false;
         let is_catching_up = matches!(self.id.lane, FetcherLane::CatchingUp(_));
-        let mut pacer = is_catching_up.then(|| self.context.pacer.clone());
+        let mut pacer = is_catching_up.then(|| self.context.pacer(self.id.own_dir));
         while !commands.is_closed() {
             while let Ok(command) = commands.try_recv() {
                 self.apply(command);
@@ -120,6 +122,7 @@ impl Fetcher {
             match exchange {
                 Exchange::Response(response) => {
                     backoff = RetryBackoff::default();
+                    self.progress.has_response.store(true, Ordering::Relaxed);
                     self.session.on_response(&request, response.session_id);
                     self.apply_response(response).await;
                 }
@@ -301,9 +304,12 @@ impl Fetcher {
         let Some(total_bytes) = context.replicas.follower.response_bytes_max else {
             return bytes_max;
         };
-        let leader_count = context.publisher.image().alive_brokers().count().max(2) - 1;
+        let image = context.publisher.image();
+        let dir_count = |id| image.broker(id).map_or(1, |broker| broker.log_dirs.len().max(1));
+        let disk_pairs = dir_count(self.id.leader) * dir_count(context.id);
+        let leader_count = image.alive_brokers().count().max(2) - 1;
         let per_leader = context.config.load().replication.num_replica_fetchers as usize;
-        let share = (total_bytes / leader_count / per_leader).max(1);
+        let share = (total_bytes / leader_count / per_leader / disk_pairs).max(1);
         bytes_max.min(i32::try_from(share).unwrap_or(i32::MAX))
     }
 
@@ -352,7 +358,7 @@ impl Fetcher {
                 }
             }
         }
-        self.lag.store(lag, Ordering::Relaxed);
+        self.progress.lag.store(lag, Ordering::Relaxed);
         if self.id.lane == FetcherLane::Throttled {
             let throttle = &self.context.replicas.follower.throttle;
             let mut delay = throttle.record(total_bytes);

@@ -3,20 +3,22 @@
 //! This file assigns each such partition to a fetcher. `fetcher.rs` is the task that fetches a set
 //! of partitions from one leader, with one request in flight, and `session.rs` builds its requests.
 //! `pacing.rs` holds back the fetchers of replicas outside the ISR. `repair.rs` fetches for the
-//! repair of corrupt segments.
+//! repair of corrupt segments. `reachability.rs` finds the leaders that do not answer.
 
 mod fetcher;
 mod pacing;
+mod reachability;
 mod repair;
 mod session;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 use self::fetcher::Fetcher;
 use self::pacing::CatchUpPacer;
@@ -25,7 +27,7 @@ use ottla_base::common::{BrokerId, TopicId, lock};
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, is_throttled_replica};
 use ottla_metadata::{
-    ConfigResourceType, MetadataDelta, PartitionRegistration, Publisher, TopicImage,
+    ConfigResourceType, Image, MetadataDelta, PartitionRegistration, Publisher, TopicImage,
 };
 use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
 use ottla_replica::{Partition, Replicas};
@@ -48,6 +50,10 @@ enum FetcherLane {
 struct FetcherId {
     leader: BrokerId,
     lane: FetcherLane,
+    /// A fetch waits for all disks that it uses, so each pair of them has its own. A broker with a
+    /// single directory has nil here.
+    leader_dir: Uuid,
+    own_dir: Uuid,
 }
 
 enum FetcherCommand {
@@ -65,15 +71,34 @@ struct FetcherContext {
     config: Arc<ArcSwap<BrokerConfig>>,
     publisher: Arc<Publisher>,
     replicas: Arc<Replicas>,
-    pacer: CatchUpPacer,
+    /// By this broker's directory.
+    pacers: Mutex<BTreeMap<Uuid, CatchUpPacer>>,
     is_test: bool,
+}
+
+impl FetcherContext {
+    fn new_peers(&self) -> BrokerPeers {
+        let pool = PeerPool::new(&self.connector, PeerPurpose::ReplicaFetcher, 1);
+        BrokerPeers::new(&self.env, self.config.clone(), self.publisher.clone(), pool)
+    }
+
+    fn pacer(&self, dir: Uuid) -> CatchUpPacer {
+        let new = || CatchUpPacer::new(self.env.clock.clone(), self.env.tasks.data_thread_count());
+        lock(&self.pacers).entry(dir).or_insert_with(new).clone()
+    }
+}
+
+#[derive(Default)]
+struct FetcherProgress {
+    /// The greatest number of offsets that the latest response left to be fetched.
+    lag: AtomicI64,
+    has_response: AtomicBool,
 }
 
 struct FetcherHandle {
     commands: mpsc::UnboundedSender<FetcherCommand>,
     partition_count: usize,
-    /// The greatest number of offsets that the latest response left to be fetched.
-    lag: Arc<AtomicI64>,
+    progress: Arc<FetcherProgress>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -108,7 +133,7 @@ impl ReplicaFetchers {
             config: config.clone(),
             publisher: publisher.clone(),
             replicas: replicas.clone(),
-            pacer: CatchUpPacer::new(env.clock.clone(), env.tasks.data_thread_count()),
+            pacers: Mutex::default(),
             is_test,
         };
         Self { context: Arc::new(context), assignments: Mutex::default() }
@@ -126,7 +151,7 @@ impl ReplicaFetchers {
             topic.partitions.keys().for_each(|index| assignments.remove((topic.id, *index)));
         }
         for change in delta.changed_partitions() {
-            self.assign(&mut assignments, change.topic, change.index, change.after);
+            self.assign(&mut assignments, &delta.after, change.topic, change.index, change.after);
         }
         let topics = delta.after.topics();
         for resource in delta.changed_configs() {
@@ -137,7 +162,7 @@ impl ReplicaFetchers {
             };
             for topic in affected {
                 for (index, partition) in &topic.partitions {
-                    self.assign(&mut assignments, topic, *index, partition);
+                    self.assign(&mut assignments, &delta.after, topic, *index, partition);
                 }
             }
         }
@@ -147,7 +172,12 @@ impl ReplicaFetchers {
     /// The greatest number of offsets by which a follower here is known to be behind.
     pub fn max_lag(&self) -> i64 {
         let assignments = lock(&self.assignments);
-        assignments.fetchers.values().map(|it| it.lag.load(Ordering::Relaxed)).max().unwrap_or(0)
+        assignments
+            .fetchers
+            .values()
+            .map(|it| it.progress.lag.load(Ordering::Relaxed))
+            .max()
+            .unwrap_or(0)
     }
 
     pub fn stop(&self) {
@@ -157,17 +187,27 @@ impl ReplicaFetchers {
     fn assign(
         &self,
         assignments: &mut Assignments,
+        image: &Image,
         topic: &TopicImage,
         index: i32,
         registration: &PartitionRegistration,
     ) {
         let key = (topic.id, index);
         let leader = registration.leader.filter(|leader| *leader != self.context.id);
-        let replica = || self.context.replicas.topics.by_id(topic.id)?.partition(index).ok();
+        let replica = || self.context.replicas.topics.by_id(topic.id)?.replica(index).ok();
         let Some((leader, partition)) = leader.and_then(|leader| Some((leader, replica()?))) else {
             return assignments.remove(key);
         };
-        let id = FetcherId { leader, lane: self.lane_for(&partition, registration) };
+        let dir_of = |id| match image.broker(id) {
+            Some(broker) if broker.log_dirs.len() > 1 => registration.replica_directory(id),
+            _ => Uuid::nil(),
+        };
+        let id = FetcherId {
+            leader,
+            leader_dir: dir_of(leader),
+            own_dir: dir_of(self.context.id),
+            lane: self.lane_for(&partition, registration),
+        };
         let is_new = assignments.by_partition.get(&key) != Some(&id);
         if is_new {
             assignments.remove(key);
@@ -193,14 +233,17 @@ impl ReplicaFetchers {
     }
 
     fn start_fetcher(&self, id: FetcherId) -> FetcherHandle {
-        let FetcherContext { env, connector, config, publisher, .. } = &*self.context;
-        let pool = PeerPool::new(connector, PeerPurpose::ReplicaFetcher, 1);
-        let peers = BrokerPeers::new(env, config.clone(), publisher.clone(), pool);
         let (commands, receiver) = mpsc::unbounded_channel();
-        let lag = Arc::<AtomicI64>::default();
-        let fetcher = Fetcher::new(self.context.clone(), id, peers, lag.clone());
-        let task = env.tasks.spawn_data(fetcher.run(receiver));
-        FetcherHandle { commands, partition_count: 0, lag, _task: AbortOnDropHandle::new(task) }
+        let progress = Arc::<FetcherProgress>::default();
+        let fetcher =
+            Fetcher::new(self.context.clone(), id, self.context.new_peers(), progress.clone());
+        let task = self.context.env.tasks.spawn_data(fetcher.run(receiver));
+        FetcherHandle {
+            commands,
+            partition_count: 0,
+            progress,
+            _task: AbortOnDropHandle::new(task),
+        }
     }
 }
 

@@ -48,7 +48,7 @@ impl Query for HoldsQuery {
 
     fn answer(&self, visit: &Visit) -> PageResult<Vec<Hold>> {
         let (mut holds, now_ms) = (Vec::new(), visit.now_ms());
-        for partition in visit.broker().replicas.topics.local_partitions() {
+        for partition in visit.broker().replicas.topics.responsive_partitions() {
             let open = partition.with_log(|log| {
                 Vec::from_iter(log.producers().iter().filter_map(|(id, producer)| {
                     Some(Hold {

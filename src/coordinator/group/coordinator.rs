@@ -372,8 +372,13 @@ impl MetadataSubscriber for GroupCoordinator {
             .filter(is_not_offsets_topic)
             .collect();
         if !deleted.is_empty() {
-            let shards = self.inner.shards.all();
-            self.inner.env.tasks.spawn_data(delete_offsets_of_topics(shards, deleted));
+            // Each shard has its own task, because its disk may hang.
+            for shard in self.inner.shards.all().values() {
+                self.inner
+                    .env
+                    .tasks
+                    .spawn_data(delete_offsets_of_topics(shard.clone(), deleted.clone()));
+            }
         }
     }
 }
@@ -458,12 +463,10 @@ fn spawn_regex_resolution(
 
 /// Writes tombstones for the offsets of deleted topics. If a shard fails or is not led by this
 /// broker, its offsets remain until they expire, as in Kafka.
-async fn delete_offsets_of_topics(shards: Arc<ShardMap<GroupMachine>>, topics: Vec<TopicName>) {
-    for shard in shards.values() {
-        drop(shard.submit(ResumeShareSyncs));
-        let request = || DeleteTopicOffsets { topics: topics.clone() };
-        while let Ok((DeletionProgress::Partial, _)) = shard.submit(request()).await {}
-    }
+async fn delete_offsets_of_topics(shard: Arc<Runtime<GroupMachine>>, topics: Vec<TopicName>) {
+    drop(shard.submit(ResumeShareSyncs));
+    let request = || DeleteTopicOffsets { topics: topics.clone() };
+    while let Ok((DeletionProgress::Partial, _)) = shard.submit(request()).await {}
 }
 
 pub(super) fn validate_group_id(group_id: &str) -> Result<(), GroupClientError> {

@@ -23,7 +23,7 @@ impl<S: Service> Connection<S> {
     pub fn spawn(mut self, guard: impl Send + 'static) {
         let tasks = self.context.env.tasks.clone();
         if !self.listener.is_controller {
-            tasks.spawn_data(async move {
+            tasks.spawn_connection(self.stream.socket_id(), async move {
                 self.run().await;
                 drop(guard);
             });

@@ -59,11 +59,15 @@ const HEALTH_PATH: &str = "/health";
 const RESTART_PATH: &str = "/health/restart";
 const METRICS_PATH: &str = "/metrics";
 
-/// The node's health, as reported by `/health`. Only `Running` is ready.
+/// The node's health, as reported by `/health`. Only `Running` and `Degraded` are ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
     Starting,
     Running,
+    /// The node runs, with these troubles.
+    Degraded(Vec<String>),
+    /// All log directories are stalled or offline. The text names them.
+    NoWorkingDirectory(String),
     /// The controllers deny the node's requests. The text has the principal and the remedy.
     LockedOut(String),
     /// The broker is fenced because it does not follow the metadata. The text has the cause.
@@ -72,6 +76,12 @@ pub enum Health {
     Unregistered,
     Draining,
     Stopped,
+}
+
+impl Health {
+    fn is_ready(&self) -> bool {
+        matches!(self, Self::Running | Self::Degraded(_))
+    }
 }
 
 /// Returns the node's health. It is called for every request and must not block.
@@ -229,19 +239,25 @@ fn router(context: HttpContext) -> Router {
 
 async fn handle_health(State(context): State<HttpContext>) -> Response {
     let health = (context.probe)();
-    let is_ready = health == Health::Running;
+    let is_ready = health.is_ready();
     let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let (phase, error) = match health {
+    let (phase, detail) = match health {
         Health::Starting => ("starting", None),
         Health::Running => ("running", None),
-        Health::LockedOut(reason) => ("locked_out", Some(serde_json::Value::from(reason))),
-        Health::Stalled(reason) => ("stalled", Some(serde_json::Value::from(reason))),
+        Health::LockedOut(reason) => {
+            ("locked_out", Some(("error", serde_json::Value::from(reason))))
+        }
+        Health::Stalled(reason) => ("stalled", Some(("error", serde_json::Value::from(reason)))),
+        Health::Degraded(warnings) => ("running", Some(("warnings", warnings.into()))),
+        Health::NoWorkingDirectory(reason) => {
+            ("no_working_directory", Some(("error", reason.into())))
+        }
         Health::Unregistered => ("unregistered", None),
         Health::Draining => ("draining", None),
         Health::Stopped => ("stopped", None),
     };
-    let error = error.map(|text| format!(",\"error\":{text}")).unwrap_or_default();
-    let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"{error}}}\n");
+    let detail = detail.map(|(key, value)| format!(",\"{key}\":{value}")).unwrap_or_default();
+    let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"{detail}}}\n");
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
@@ -250,9 +266,8 @@ async fn handle_restart(State(context): State<HttpContext>) -> Response {
     // This comes first, so that the partitions are counted in current metadata.
     let quorum = (context.quorum)().await;
     let under_replicated = (context.under_replicated)();
-    let is_safe = (context.probe)() == Health::Running
-        && under_replicated == 0
-        && quorum == QuorumHealth::Ready;
+    let is_safe =
+        (context.probe)().is_ready() && under_replicated == 0 && quorum == QuorumHealth::Ready;
     let quorum = match quorum {
         QuorumHealth::Ready => "ready",
         QuorumHealth::Degraded => "degraded",
@@ -353,6 +368,8 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             (Health::Running,  200, "{\"ready\":true,\"phase\":\"running\"}\n"),
+            (Health::Degraded(vec!["a".into()]), 200, "{\"ready\":true,\"phase\":\"running\",\"warnings\":[\"a\"]}\n"),
+            (Health::NoWorkingDirectory("a".into()), 503, "{\"ready\":false,\"phase\":\"no_working_directory\",\"error\":\"a\"}\n"),
             (Health::Draining, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
             (Health::Stalled("why"), 503, "{\"ready\":false,\"phase\":\"stalled\",\"error\":\"why\"}\n"),
             (Health::LockedOut("\"".into()), 503, "{\"ready\":false,\"phase\":\"locked_out\",\"error\":\"\\\"\"}\n"),

@@ -21,7 +21,7 @@ use crate::startup::Servers;
 use crate::{NodeContext, http};
 use ottla_base::common::{BrokerId, Secret};
 use ottla_base::env::{BoundSocket, Env, Listener};
-use ottla_cluster::ControllerClient;
+use ottla_cluster::{ControllerClient, HealthReporter};
 use ottla_config::{BrokerConfig, HTTP_LISTENER};
 use ottla_console::ConsoleNode;
 use ottla_metadata::{Image, Publisher};
@@ -54,12 +54,14 @@ pub struct ClusterView {
     committed_metadata: Arc<Publisher>,
     controller: Option<ControllerClient>,
     console: Option<Weak<ConsoleNode>>,
+    reporter: Option<Weak<HealthReporter>>,
 }
 
 impl ClusterView {
     pub fn new(servers: &Servers) -> Self {
         Self {
             broker_id: servers.broker.as_ref().map(|server| server.broker.id),
+            reporter: servers.broker.as_ref().map(|server| Arc::downgrade(&server.health)),
             metadata: servers.metadata(),
             committed_metadata: servers.committed_metadata(),
             controller: servers.controller_client(),
@@ -72,7 +74,16 @@ impl ClusterView {
             return http::Health::Unregistered;
         }
         let stall = self.controller.as_ref().and_then(|client| client.stall().explanation());
-        stall.map_or(http::Health::Running, http::Health::Stalled)
+        let reporter = self.reporter.as_ref().and_then(Weak::upgrade);
+        let warnings = reporter.as_ref().map(|it| it.warnings()).unwrap_or_default();
+        match stall {
+            _ if reporter.is_some_and(|it| !it.has_working_dir()) => {
+                http::Health::NoWorkingDirectory(warnings.join("; "))
+            }
+            Some(reason) => http::Health::Stalled(reason),
+            None if warnings.is_empty() => http::Health::Running,
+            None => http::Health::Degraded(warnings),
+        }
     }
 }
 

@@ -53,6 +53,17 @@ messages! {
         cordoned_log_dirs: [uuid], "2+", null "2+", tag 1 = None;
         reports_logs: bool, "2+", tag 20000;
         replica_logs: [ReplicaLog], "2+", tag 20001;
+        health: [BrokerHealth], "2+", tag 20002;
+    }
+
+    /// Ottla's own. A heartbeat with one of these is only a report, and renews no session.
+    struct BrokerHealth {
+        wall_ms: int64, "2+";
+        committed_offset: int64, "2+";
+        stalled_dirs: [uuid], "2+";
+        unreadable_dirs: [uuid], "2+";
+        proven_dirs: [uuid], "2+";
+        unreachable_brokers: [int32], "2+";
     }
 
     /// What a replica's log holds while its partition is in `leader_epoch`.
@@ -72,12 +83,21 @@ messages! {
         end_offset: int64, "2+";
     }
 
+    /// The tagged fields are Ottla's own, and answer a `BrokerHealth`.
     struct BrokerHeartbeatResponse "0-2" flexible "0+" {
         throttle_time_ms: int32, "0+";
         error_code: int16, "0+";
         is_caught_up: bool, "0+";
         is_fenced: bool, "0+" = true;
         should_shut_down: bool, "0+";
+        is_handover_open: bool, "2+", tag 20000;
+        unreachable_from: [int32], "2+", tag 20001;
+        clocks: [BrokerClock], "2+", tag 20002;
+    }
+
+    struct BrokerClock {
+        broker_id: int32, "2+";
+        wall_ms: int64, "2+";
     }
 
     struct UnregisterBrokerRequest "0" flexible "0+" {

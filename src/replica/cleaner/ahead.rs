@@ -65,8 +65,12 @@ impl LogCleaner {
             // A pass must stay below the end of the range, where all transactions are decided.
             cleanable.first_dirty_offset = cleanable.first_dirty_offset.min(cleanable.end_offset);
             if cleanable.clean_bytes + cleanable.cleanable_bytes > 0 {
-                let selected =
-                    LogToClean { partition: partition.clone(), cleanable, overdue_ms: 0 };
+                let selected = LogToClean {
+                    partition: partition.clone(),
+                    cleanable,
+                    now_ms: self.env.clock.wall_ms(),
+                    overdue_ms: 0,
+                };
                 self.clean_log(&selected, ahead_ms)?;
             }
             if cleanable.cleanable_bytes == 0 {

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use crate::log_dirs::LogDirectories;
 use crate::partition::{FlushScope, Partition};
 use crate::replicas::Replicas;
+use crate::replication::BrokerClocks;
 use crate::topics::TopicTable;
 use ottla_base::common::{TopicId, TopicPartition, lock, millis};
 use ottla_base::env::{Env, Instant};
@@ -41,6 +42,7 @@ pub struct LogCleaner {
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
+    clocks: Arc<BrokerClocks>,
     settings: watch::Sender<CleanerKeys>,
     state: Mutex<CleanerState>,
     /// The time at which the I/O of all workers so far is back within the configured rate.
@@ -74,6 +76,8 @@ struct CleanerWorker {
 struct LogToClean {
     partition: Arc<Partition>,
     cleanable: CleanableRange,
+    /// See [`Partition::expiry_time_ms`].
+    now_ms: i64,
     /// The longest time by which any candidate log exceeds its `max.compaction.lag.ms`.
     overdue_ms: i64,
 }
@@ -110,6 +114,7 @@ impl LogCleaner {
             env: env.clone(),
             metrics: metrics.clone(),
             topics: replicas.topics.clone(),
+            clocks: replicas.clocks.clone(),
             log_dirs: replicas.log_dirs.clone(),
         });
         let weak: Weak<Self> = Arc::downgrade(&cleaner);
@@ -235,13 +240,17 @@ impl LogCleaner {
             if !config.is_compacted() || is_offline || !self.is_eligible(&partition) {
                 continue;
             }
+            if partition.disk().is_stalled() || !partition.is_responsive() {
+                continue;
+            }
+            let Some(now_ms) = partition.expiry_time_ms(now_ms, &self.clocks) else { continue };
             let Some(cleanable) = self.find_cleanable(&partition, now_ms) else { continue };
             overdue_ms = overdue_ms.max(cleanable.overdue_ms);
             let ratio = cleanable.dirty_ratio();
             max_dirty = max_dirty.max(ratio);
             let is_overdue = cleanable.overdue_ms > 0 && cleanable.cleanable_bytes > 0;
             let is_due = is_overdue || ratio > config.min_cleanable_dirty_ratio;
-            let log = LogToClean { partition, cleanable, overdue_ms: 0 };
+            let log = LogToClean { partition, cleanable, now_ms, overdue_ms: 0 };
             if is_due && best.as_ref().is_none_or(|best| rank(&log) > rank(best)) {
                 best = Some(log);
             }
@@ -362,7 +371,9 @@ impl LogCleaner {
                     continue;
                 };
                 count += 1;
-                bytes += self.cleanable_bytes(&partition, now_ms);
+                if !partition.disk().is_slow() && partition.is_responsive() {
+                    bytes += self.cleanable_bytes(&partition, now_ms);
+                }
             }
             let label = dir.storage().path().display().to_string();
             metrics.uncleanable_partitions.with_label_values(&[&label]).set(count);

@@ -35,7 +35,8 @@ impl LogCleaner {
         let mut pass = PartitionPass { cleaner: self, partition };
         let awaited = partition.replicas_out_of_sync();
         let may_purge = partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
-        let limits = CleanLimits { ahead_ms, ..self.limits(partition, may_purge) };
+        let limits =
+            CleanLimits { now_ms: selected.now_ms, ahead_ms, ..self.limits(partition, may_purge) };
         match clean(&view, &context, &selected.cleanable, &limits, &mut pass) {
             Ok(stats) => {
                 let topic = &*partition.topic;

@@ -236,10 +236,10 @@ async fn old_files_are_removed_after_their_delay() {
     };
     assert!(deleted_files() > 0);
     tokio::time::advance(Duration::from_millis(4_999)).await;
-    node.replicas.log_dirs.remove_due_files();
+    node.replicas.log_dirs.remove_due_files(0);
     assert!(deleted_files() > 0);
     tokio::time::advance(Duration::from_millis(1)).await;
-    node.replicas.log_dirs.remove_due_files();
+    node.replicas.log_dirs.remove_due_files(0);
     assert_eq!(deleted_files(), 0);
 }
 

@@ -133,7 +133,8 @@ impl ReplicaReader {
         if located.slices.is_unverified() && located.slices.prefix(size_bytes).is_unverified() {
             // Verifying ahead spares the next small fetches the change of threads.
             let ahead = located.slices.prefix(size_bytes.max(VERIFY_CHUNK_BYTES));
-            let verified = Box::pin(self.disk_readers.run(move || ahead.verify())).await;
+            let verified =
+                Box::pin(self.disk_readers.run(&ahead.disk(), move || ahead.verify())).await;
             located.slices = verified.ok_or(ReplicaError::Offline)?.map_err(on_error)?;
             located.ends.retain(|end| *end <= located.slices.size_bytes());
             located.batches.truncate(located.ends.len());
@@ -168,7 +169,8 @@ impl ReplicaReader {
         let located = self.locate_batches(partition, params).await?;
         let end = located.batches.last().or(located.gap.as_ref()).map_or(0, |it| it.end);
         let read = move || located.slices.prefix(located.size_bytes()).read();
-        let bytes = self.disk_readers.run(read).await.ok_or(ReplicaError::Offline)?;
+        let bytes =
+            self.disk_readers.run(partition.disk(), read).await.ok_or(ReplicaError::Offline)?;
         Ok((bytes.map_err(|error| self.handle_read_error(partition, error))?, end))
     }
 }

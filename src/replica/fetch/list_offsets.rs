@@ -27,7 +27,6 @@ impl ReplicaReader {
         let is_by_time = |request: &ListOffsetParams| {
             matches!(request.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_))
         };
-        let count = requests.len();
         let reads_files = requests.iter().any(is_by_time);
         let list_one = |request: ListOffsetParams| {
             request.partition.list_offset(
@@ -36,12 +35,19 @@ impl ReplicaReader {
                 request.current_leader_epoch,
             )
         };
-        let list_all = move || requests.into_iter().map(list_one).collect();
         if !reads_files {
-            return list_all();
+            return requests.into_iter().map(list_one).collect();
         }
-        let fail_all = || (0..count).map(|_| Err(ReplicaError::Offline)).collect();
-        let listed: Vec<_> = self.disk_readers.run(list_all).await.unwrap_or_else(fail_all);
+        let mut listed = Vec::with_capacity(requests.len());
+        let mut requests = requests.into_iter().peekable();
+        while let Some(disk) = requests.peek().map(|request| request.partition.disk().clone()) {
+            let next = || requests.next_if(|request| Arc::ptr_eq(request.partition.disk(), &disk));
+            let chunk = Vec::from_iter(std::iter::from_fn(next));
+            let failures = vec![Err(ReplicaError::Offline); chunk.len()];
+            let list_all = move || chunk.into_iter().map(list_one).collect();
+            listed
+                .extend(Box::pin(self.disk_readers.run(&disk, list_all)).await.unwrap_or(failures));
+        }
         if listed.iter().any(|result| matches!(result, Err(ReplicaError::Corrupt))) {
             self.log_dirs.report_corruption();
         }

@@ -81,17 +81,20 @@ impl ReplicaReader {
         let unverified: Vec<(usize, LogSlices)> =
             result.partitions.iter().enumerate().filter_map(unverified).collect();
         let mut unverified = unverified.into_iter().peekable();
-        while unverified.peek().is_some() {
+        while let Some(disk) = unverified.peek().map(|(_, slices)| slices.disk()) {
             let mut remaining_bytes = VERIFY_CHUNK_BYTES;
             let mut indexes = Vec::new();
             let mut chunk = Vec::new();
-            while let Some((index, slices)) = unverified.next_if(|_| remaining_bytes > 0) {
+            while let Some((index, slices)) = unverified
+                .next_if(|(_, slices)| remaining_bytes > 0 && Arc::ptr_eq(&slices.disk(), &disk))
+            {
                 remaining_bytes = remaining_bytes.saturating_sub(slices.size_bytes());
                 indexes.push(index);
                 chunk.push(slices);
             }
             let verify = move || chunk.into_iter().map(LogSlices::verify).collect::<Vec<_>>();
-            let mut verified = self.disk_readers.run(verify).await.unwrap_or_default().into_iter();
+            let mut verified =
+                self.disk_readers.run(&disk, verify).await.unwrap_or_default().into_iter();
             for index in indexes {
                 let fetched = &mut result.partitions[index];
                 let valid = match verified.next() {
@@ -152,7 +155,7 @@ async fn copy_on_disk_reader(
         return Ok(None);
     };
     *copy_budget = copy_budget.saturating_sub(size_bytes);
-    match readers.run(move || slices.read()).await {
+    match readers.run(&slices.disk(), move || slices.read()).await {
         Some(Err(error)) if !error.is_shortage() && !error.is_deleted() => Err(error),
         Some(Ok(read)) => Ok(Some(ResponseRecords::InMemory(reservation.attach(read)))),
         Some(Err(_)) | None => Ok(None),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher};
 use super::load::LoadedDirectories;
-use crate::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
+use crate::partition::{Disks, FlushScope, LogDescription, Partition, SharedLogConfig};
 use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
@@ -49,7 +49,7 @@ pub struct DirectorySettings {
 pub struct LogDirDescription {
     /// The absolute path.
     pub path: String,
-    /// `None` if the directory is offline.
+    /// `None` if the directory is offline or stalled.
     pub online: Option<OnlineDirDescription>,
 }
 
@@ -65,18 +65,16 @@ pub struct OnlineDirDescription {
 
 /// All log directories of a broker (Kafka: `LogManager`).
 pub struct LogDirectories {
-    env: Env,
+    pub(super) env: Env,
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     dirs: Vec<ManagedLogDir>,
+    pub(super) disks: Arc<Disks>,
     unopened_paths: Vec<String>,
     had_clean_shutdown: bool,
     flushed_topics: BTreeSet<TopicId>,
     settings: ArcSwap<DirectorySettings>,
     on_dir_failed: DirFailureCallback,
-    /// Partition directories were created or renamed since the last sync was scheduled.
-    has_unsynced_entries: AtomicBool,
-    removal_scheduled: Notify,
     placement_changed: Notify,
     corruption_reported: Notify,
     transient_warnings: RateLimit,
@@ -97,14 +95,16 @@ impl LogDirectories {
             env: env.clone(),
             metrics: metrics.clone(),
             topics: topics.clone(),
+            disks: Disks::new(
+                &env.tasks,
+                loaded.dirs.iter().map(|it| it.storage().disk().clone()).collect(),
+            ),
             dirs: loaded.dirs,
             unopened_paths: loaded.unopened_paths,
             had_clean_shutdown: loaded.had_clean_shutdown,
             flushed_topics: loaded.flushed_topics,
             settings: ArcSwap::from_pointee(settings),
             on_dir_failed,
-            has_unsynced_entries: AtomicBool::new(false),
-            removal_scheduled: Notify::new(),
             placement_changed: Notify::new(),
             corruption_reported: Notify::new(),
             transient_warnings: RateLimit::once_per(TRANSIENT_WARNING_INTERVAL),
@@ -147,8 +147,23 @@ impl LogDirectories {
         self.dirs.iter().filter(|dir| predicate(dir)).map(ManagedLogDir::id).collect()
     }
 
-    pub(crate) fn disk_space(&self, path: &std::path::Path) -> Option<DiskSpace> {
-        self.env.files.disk_space(path).ok()
+    /// Runs `job`, which works on one directory. See `DirectoryJobs::run`.
+    pub(crate) fn run_job<R: Send + 'static>(
+        self: &Arc<Self>,
+        dir_index: usize,
+        job: impl FnOnce(&Self) -> R + Send + 'static,
+    ) -> Option<R> {
+        let Some(dir) = self.get(dir_index) else { return Some(job(self)) };
+        let log_dirs = self.clone();
+        dir.jobs.run(&self.env.tasks, dir.storage().disk(), move || job(&log_dirs))
+    }
+
+    pub(crate) fn is_stalled(&self, dir_index: usize) -> bool {
+        self.disks.get(dir_index).is_stalled()
+    }
+
+    pub(crate) fn disk_space(&self, dir_index: usize) -> std::io::Result<DiskSpace> {
+        self.env.files.disk_space(self.dirs[dir_index].storage().path())
     }
 
     pub(crate) fn settings(&self) -> Arc<DirectorySettings> {
@@ -176,8 +191,15 @@ impl LogDirectories {
     /// Chooses the directory for a new log: `preferred` if it is online, or else the online
     /// directory with the fewest logs. A cordoned directory is the last resort, because the
     /// controller may have assigned the replica before it learned of the cordon.
-    pub(super) fn select_for_new_log(&self, preferred: Option<usize>) -> usize {
-        let rank = |dir: &ManagedLogDir| (dir.is_offline(), self.is_cordoned(dir), dir.log_count());
+    pub(crate) fn select_for_new_log(&self, preferred: Option<usize>) -> usize {
+        let rank = |dir: &ManagedLogDir| {
+            (
+                dir.is_offline(),
+                self.is_cordoned(dir),
+                dir.storage().disk().is_stalled(),
+                dir.log_count(),
+            )
+        };
         preferred
             .filter(|index| !self.is_offline(*index))
             .or_else(|| (0..self.dirs.len()).min_by_key(|index| rank(&self.dirs[*index])))
@@ -198,7 +220,8 @@ impl LogDirectories {
         let mut logs_by_dir = vec![Vec::new(); self.dirs.len()];
         let wants_logs = filter.is_none_or(|filter| !filter.is_empty());
         for partition in wants_logs.then(|| self.topics.local_partitions()).into_iter().flatten() {
-            if filter.is_none_or(|filter| filter.contains(&partition.name())) {
+            let is_wanted = filter.is_none_or(|filter| filter.contains(&partition.name()));
+            if is_wanted && !partition.disk().is_stalled() {
                 for (dir_index, log) in partition.describe_logs() {
                     logs_by_dir[dir_index].push(log);
                 }
@@ -218,9 +241,10 @@ impl LogDirectories {
         dir_index: usize,
         mut logs: Vec<LogDescription>,
     ) -> Option<OnlineDirDescription> {
-        let dir = self.get(dir_index).filter(|dir| !dir.is_offline())?;
+        let dir =
+            self.get(dir_index).filter(|dir| !dir.is_offline() && !self.is_stalled(dir_index))?;
         logs.sort_by(|a, b| a.partition.cmp(&b.partition));
-        match self.env.files.disk_space(dir.storage().path()) {
+        match self.disk_space(dir_index) {
             Ok(space) => Some(OnlineDirDescription {
                 reserve_bytes: dir.storage().reserve_bytes(),
                 space,
@@ -324,20 +348,25 @@ pub(super) fn disk_failure(error: &StorageError) -> Option<String> {
 
 /// Creating and deleting logs.
 impl LogDirectories {
-    /// Creates a partition directory with an empty log. Returns `None` if the disk is full or has
-    /// failed.
+    /// Creates a partition directory with an empty log. Returns `None` if the disk is full, is
+    /// stalled or has failed.
     pub(crate) fn create_log(
-        &self,
+        self: &Arc<Self>,
         dir_index: usize,
         name: &TopicPartition,
         topic_id: TopicId,
         config: SharedLogConfig,
     ) -> Option<Log> {
-        let dir = &self.dirs[dir_index];
-        let created = dir.storage().create_log(name, topic_id, config, self.env.clock.wall_ms());
+        if self.is_stalled(dir_index) {
+            return None;
+        }
+        let name = name.clone();
+        let created = self.run_job(dir_index, move |it| {
+            it.dirs[dir_index].storage().create_log(&name, topic_id, config, it.now_ms())
+        })?;
         let log = created.inspect_err(|error| self.handle_dir_error(dir_index, error)).ok()?;
-        dir.increment_log_count();
-        self.mark_entries_unsynced();
+        self.dirs[dir_index].increment_log_count();
+        self.mark_entries_unsynced(dir_index);
         Some(log)
     }
 
@@ -362,51 +391,54 @@ impl LogDirectories {
     /// Accounts for a log whose directory was removed, or renamed to `-delete` or `-stray`.
     pub(super) fn record_log_removed(&self, dir_index: usize) {
         self.dirs[dir_index].decrement_log_count();
-        self.mark_entries_unsynced();
+        self.mark_entries_unsynced(dir_index);
     }
 
     pub(crate) fn schedule_removal(&self, dir_index: usize, delay_ms: i64, files: DeletedFiles) {
         let delay = millis(delay_ms);
         self.dirs[dir_index].schedule_removal(self.env.clock.deadline_in(delay), files);
-        self.removal_scheduled.notify_one();
+        self.dirs[dir_index].removal_scheduled.notify_one();
     }
 
     /// Sleeps until `deadline` at the latest. Returns early when a removal is due or a new one is
     /// scheduled.
-    pub(crate) async fn wait_for_removals(&self, deadline: Instant) {
-        let deadline =
-            self.dirs.iter().filter_map(ManagedLogDir::next_removal).fold(deadline, Ord::min);
-        self.env.clock.timeout_at(deadline, self.removal_scheduled.notified()).await;
+    pub(crate) async fn wait_for_removals(&self, dir_index: usize, deadline: Instant) {
+        let dir = &self.dirs[dir_index];
+        let deadline = dir.next_removal().map_or(deadline, |next| next.min(deadline));
+        self.env.clock.timeout_at(deadline, dir.removal_scheduled.notified()).await;
     }
 
-    pub(crate) fn remove_due_files(&self) {
-        let now = self.env.clock.now();
-        for (dir_index, dir) in self.dirs.iter().enumerate() {
-            dir.remove_due_files(now, |error| self.handle_dir_error(dir_index, error));
-        }
+    pub(crate) fn remove_due_files(&self, dir_index: usize) {
+        self.dirs[dir_index].remove_due_files(self.env.clock.now(), |error| {
+            self.handle_dir_error(dir_index, error)
+        });
     }
 }
 
 /// Durability.
 impl LogDirectories {
-    pub(super) fn mark_entries_unsynced(&self) {
-        self.has_unsynced_entries.store(true, Ordering::Release);
+    pub(super) fn mark_entries_unsynced(&self, dir_index: usize) {
+        self.dirs[dir_index].has_unsynced_entries.store(true, Ordering::Release);
     }
 
     /// Runs [`Self::sync_entries`] in the background, if there is anything to sync.
     pub(crate) fn schedule_entry_sync(self: &Arc<Self>) {
-        if self.has_unsynced_entries.swap(false, Ordering::AcqRel) {
-            let log_dirs = self.clone();
-            drop(self.env.tasks.spawn_blocking(move || log_dirs.sync_entries()));
+        for (dir_index, dir) in self.dirs.iter().enumerate() {
+            if dir.has_unsynced_entries.swap(false, Ordering::AcqRel) {
+                let log_dirs = self.clone();
+                drop(self.env.tasks.spawn_blocking(move || log_dirs.sync_entries_in(dir_index)));
+            }
         }
     }
 
     /// Makes the creation and renaming of partition directories durable.
     pub(crate) fn sync_entries(&self) {
-        for (dir_index, dir) in self.dirs.iter().enumerate() {
-            if let Err(error) = dir.storage().sync_entries() {
-                self.handle_dir_error(dir_index, &error);
-            }
+        (0..self.dirs.len()).for_each(|dir_index| self.sync_entries_in(dir_index));
+    }
+
+    pub(crate) fn sync_entries_in(&self, dir_index: usize) {
+        if let Err(error) = self.dirs[dir_index].storage().sync_entries() {
+            self.handle_dir_error(dir_index, &error);
         }
     }
 
@@ -420,7 +452,10 @@ impl LogDirectories {
     pub(crate) fn write_checkpoints_in(&self, dir_index: usize) -> bool {
         let Some(dir) = self.get(dir_index).filter(|dir| !dir.is_offline()) else { return true };
         let partitions = self.topics.local_partitions();
-        let rows = partitions.iter().filter_map(|it| it.checkpoint_row(dir_index));
+        // A partition of another directory may be on its way here.
+        let candidates =
+            partitions.iter().filter(|it| it.dir_index() == dir_index || it.may_move_to(dir_index));
+        let rows = candidates.filter_map(|it| it.checkpoint_row(dir_index));
         let result = dir.storage().write_checkpoints(rows);
         result.inspect_err(|error| self.handle_dir_error(dir_index, error)).is_ok()
     }

@@ -1,12 +1,15 @@
 //! One log directory, and the directory ids that have a special meaning.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::flusher::Flusher;
+use super::jobs::DirectoryJobs;
+use super::watchdog::DiskFindings;
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_metadata::LOST_DIRECTORY_ID;
@@ -38,6 +41,11 @@ pub struct ManagedLogDir {
     flusher: OnceLock<Flusher>,
     /// Deleted files, each with the time at which to remove them.
     pending_removals: Mutex<Vec<(Instant, DeletedFiles)>>,
+    pub(super) removal_scheduled: Notify,
+    /// Partition directories were created or renamed since the last sync was scheduled.
+    pub(super) has_unsynced_entries: AtomicBool,
+    pub(super) jobs: Arc<DirectoryJobs>,
+    pub(super) findings: Mutex<DiskFindings>,
 }
 
 impl ManagedLogDir {
@@ -49,6 +57,10 @@ impl ManagedLogDir {
             is_offline: AtomicBool::new(false),
             flusher: OnceLock::new(),
             pending_removals: Mutex::default(),
+            removal_scheduled: Notify::new(),
+            has_unsynced_entries: AtomicBool::new(false),
+            jobs: Arc::default(),
+            findings: Mutex::default(),
         }
     }
 

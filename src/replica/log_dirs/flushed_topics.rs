@@ -41,7 +41,10 @@ impl FlushedTopics {
         }
         let mut unflushed = Vec::new();
         for partition in replicas {
-            let end_offset = partition.with_log(Log::end_offset).unwrap_or(0);
+            let end_offset = match partition.is_responsive() {
+                true => partition.with_log(Log::end_offset).unwrap_or(0),
+                false => Offset::MAX,
+            };
             if !is_flushed_to(partition, end_offset) {
                 log_dirs.schedule_flush(partition, FlushScope::WholeLog);
                 unflushed.push((partition.clone(), end_offset));
@@ -56,7 +59,7 @@ impl FlushedTopics {
     }
 
     /// Lists the topics that are ready, and writes the list if it has changed. Blocks on the disk.
-    pub fn store(&mut self, log_dirs: &LogDirectories) {
+    pub fn store(&mut self, log_dirs: &Arc<LogDirectories>) {
         self.pending.retain(|id, replicas| {
             let is_ready = replicas.iter().all(|it| is_flushed_to(&it.0, it.1));
             self.needs_store |= is_ready && self.listed.insert(*id);
@@ -64,23 +67,37 @@ impl FlushedTopics {
         });
         let Some(broker_epoch) = self.broker_epoch.filter(|_| self.needs_store) else { return };
         self.needs_store = false;
-        for (dir_index, dir) in log_dirs.opened().iter().enumerate() {
-            if dir.is_offline() {
-                continue;
-            }
-            let Err(error) = dir.storage().write_registration(broker_epoch, &self.listed) else {
-                continue;
+        for dir_index in (0..log_dirs.opened().len()).filter(|it| !log_dirs.is_offline(*it)) {
+            let listed = self.listed.clone();
+            // A stalled directory takes no records until the job is done.
+            let job = move |log_dirs: &LogDirectories| {
+                write_list(log_dirs, dir_index, broker_epoch, &listed)
             };
-            self.needs_store = true;
-            log_dirs.handle_dir_error(dir_index, &error);
-            if let Err(error) = dir.storage().remove_registration() {
-                log_dirs.take_offline(dir_index, &error.to_string());
-            }
+            self.needs_store |= log_dirs.run_job(dir_index, job) == Some(false);
         }
     }
 }
 
+/// Returns `false` if the directory is left without a list.
+fn write_list(
+    log_dirs: &LogDirectories,
+    dir_index: usize,
+    broker_epoch: i64,
+    listed: &BTreeSet<TopicId>,
+) -> bool {
+    let dir = log_dirs.opened()[dir_index].storage();
+    let Err(error) = dir.write_registration(broker_epoch, listed) else { return true };
+    log_dirs.handle_dir_error(dir_index, &error);
+    if let Err(error) = dir.remove_registration() {
+        log_dirs.take_offline(dir_index, &error.to_string());
+    }
+    false
+}
+
 /// A log that is gone or was cut has nothing left to flush there.
-fn is_flushed_to(partition: &Partition, offset: Offset) -> bool {
-    partition.with_log(|log| log.durable_until() >= offset.min(log.end_offset())).unwrap_or(true)
+fn is_flushed_to(partition: &Arc<Partition>, offset: Offset) -> bool {
+    partition.is_responsive()
+        && partition
+            .with_log(|log| log.durable_until() >= offset.min(log.end_offset()))
+            .unwrap_or(true)
 }

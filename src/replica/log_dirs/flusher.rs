@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::partition::{FlushScope, Partition};
+use crate::partition::{FlushScope, Partition, flushes_every_append};
 use ottla_base::common::{TopicId, lock};
-use ottla_base::env::{Clock, Env, Files, Instant};
+use ottla_base::env::{CallTimer, Clock, Env, Files, Instant, TimedCall};
 use ottla_base::telemetry::Metrics;
 use ottla_storage::{DiskError, FlushPlan, run_flush_plans};
 
@@ -60,6 +60,9 @@ impl FlushTimer {
 struct FlushQueue {
     /// At most one entry per partition.
     pending: BTreeMap<(TopicId, i32), PendingFlush>,
+    /// Times the disk from the first of these flushes that an acknowledgement waits for. Others may
+    /// take long on a sound disk.
+    call: Option<TimedCall<Arc<CallTimer>>>,
     is_closed: bool,
 }
 
@@ -73,6 +76,9 @@ impl FlushQueue {
         // If the entry holds another replica of this partition, that replica has been removed.
         pending.partition.clone_from(partition);
         pending.scope = pending.scope.max(scope);
+        if self.call.is_none() && flushes_every_append(&partition.config()) {
+            self.call = Some(TimedCall::begin(partition.disk().timer().clone()));
+        }
     }
 
     fn requeue(&mut self, deferred: Vec<PendingFlush>) {
@@ -143,7 +149,10 @@ impl FlusherInner {
     /// Returns `false` if some flushes are back in the queue, to be tried again.
     fn flush_queued(&self, files: &Files, on_failure: &FlushFailureCallback) -> bool {
         let _turn = lock(&self.turn);
-        let batch = Vec::from_iter(std::mem::take(&mut lock(&self.queue).pending).into_values());
+        let mut queue = lock(&self.queue);
+        let _call = queue.call.take();
+        let batch = Vec::from_iter(std::mem::take(&mut queue.pending).into_values());
+        drop(queue);
         let deferred = flush_together(files, &batch, on_failure, self.timer.as_ref());
         let is_done = deferred.is_empty();
         lock(&self.queue).requeue(deferred);

@@ -243,7 +243,7 @@ fn report_missing_dirs(
             tracing::error!(
                 directory.id = format_uuid(directory_id), partitions = partitions.len(), %first,
                 "a log directory is missing; its partitions are offline until it is back in \
-                 `log.dirs`"
+                 `log.dirs`, or until an unclean election brings them back empty"
             );
         }
     }

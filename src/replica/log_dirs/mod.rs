@@ -8,6 +8,7 @@
 //! - `moves.rs`: [`ReplicaMover`], which moves replicas and reports directories to the controller.
 //! - `flusher.rs`: the background flusher of each directory.
 //! - `flushed_topics.rs`: the stored list of the topics that a crash cannot shorten.
+//! - `watchdog.rs`: notices a disk that hangs or cannot be read. `jobs.rs`: work that can be left there.
 //! - `shutdown.rs`: the clean shutdown.
 //!
 //! A directory is identified by its index (`dir_index`) within the process, and by its id in the
@@ -22,6 +23,7 @@ mod directories;
 mod directory;
 mod flushed_topics;
 mod flusher;
+mod jobs;
 mod load;
 mod moves;
 mod shutdown;
@@ -30,6 +32,7 @@ mod sweep_tests;
 #[cfg(test)]
 mod tests;
 mod unclaimed;
+mod watchdog;
 
 pub(super) use directories::{DirFailureCallback, LogDirectories};
 pub use directories::{DirectorySettings, LogDirDescription};
@@ -43,3 +46,4 @@ pub(super) use moves::ReplicaMover;
 pub use moves::{AssignDirsCallback, ReportFailedDirsCallback};
 pub(super) use shutdown::CleanShutdown;
 pub(super) use unclaimed::{LogClaim, UnclaimedLogs};
+pub use watchdog::DirectoryState;

@@ -11,6 +11,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -64,6 +65,7 @@ pub struct ReplicaMover {
     log_dirs: Arc<LogDirectories>,
     /// The throttle that all moves share.
     copied_bytes: Mutex<TokenBucket>,
+    has_skipped: AtomicBool,
 }
 
 impl ReplicaMover {
@@ -73,6 +75,7 @@ impl ReplicaMover {
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
             copied_bytes: Mutex::default(),
+            has_skipped: AtomicBool::new(false),
         }
     }
 
@@ -88,7 +91,12 @@ impl ReplicaMover {
         let is_unopened = self.log_dirs.unopened_paths().iter().any(|unopened| unopened == path);
         let dir_index =
             match self.log_dirs.opened().iter().position(|dir| dir.absolute_path() == path) {
-                Some(dir_index) if !self.log_dirs.is_offline(dir_index) => dir_index,
+                Some(dir_index)
+                    if !self.log_dirs.is_offline(dir_index)
+                        && !self.log_dirs.is_stalled(dir_index) =>
+                {
+                    dir_index
+                }
                 None if !is_unopened => {
                     return Err(ReplicaClientError::UnknownDirectory(path.to_owned()).into());
                 }
@@ -189,7 +197,8 @@ impl ReplicaMover {
             }
 
             let changed = self.log_dirs.placement_changed();
-            match backoff {
+            let has_skipped = self.has_skipped.swap(false, Ordering::Relaxed);
+            match backoff.or(has_skipped.then_some(RETRY_BACKOFF)) {
                 None => changed.await,
                 Some(backoff) => {
                     let clock = &self.env.clock;
@@ -201,8 +210,9 @@ impl ReplicaMover {
 
     /// Writes down which replicas are damaged. Returns `false` if that has to be tried again.
     pub(super) async fn store_damage(&self) -> bool {
-        let mut changed = self.topics.local_partitions();
-        changed.retain(|partition| !partition.is_state_stored());
+        let changed = Vec::from_iter(
+            self.partitions().filter(|it| !it.disk().is_stalled() && !it.is_state_stored()),
+        );
         if changed.is_empty() {
             return true;
         }
@@ -244,16 +254,22 @@ impl ReplicaMover {
                 && (placement.assigned_id != LOST_DIRECTORY_ID || partition.is_state_stored());
             is_due.then_some((partition.topic_id, partition.index, id))
         };
-        let mut pending =
-            Vec::from_iter(self.topics.local_partitions().into_iter().filter_map(assignment));
+        let mut pending = Vec::from_iter(self.partitions().filter_map(assignment));
         pending.sort();
         pending
     }
 
     pub(super) fn moving_partitions(&self) -> Vec<Arc<Partition>> {
-        let mut partitions = self.topics.local_partitions();
-        partitions.retain(|partition| partition.is_moving());
-        partitions
+        self.partitions().filter(|it| it.is_moving() && !it.is_move_stalled()).collect()
+    }
+
+    /// Leaves out the replicas that wait for a disk, and has another round look at them.
+    fn partitions(&self) -> impl Iterator<Item = Arc<Partition>> {
+        self.topics.local_partitions().into_iter().filter(|partition| {
+            let is_responsive = partition.is_responsive();
+            self.has_skipped.fetch_or(!is_responsive, Ordering::Relaxed);
+            is_responsive
+        })
     }
 
     /// Runs one short step of a move. Blocks on the disk.

@@ -19,8 +19,20 @@ struct ClosedLogs {
 
 impl<'a> CleanShutdown<'a> {
     pub fn new(log_dirs: &'a LogDirectories) -> Self {
-        let closed = log_dirs.opened().iter().map(|_| Ok(ClosedLogs::default())).collect();
-        Self { log_dirs, closed }
+        let closed = log_dirs.opened().iter().map(|dir| match dir.storage().disk().is_stalled() {
+            true => Err(DiskError {
+                operation: "close",
+                path: dir.absolute_path().into(),
+                source: std::io::Error::other("its disk does not answer"),
+            }),
+            false => Ok(ClosedLogs::default()),
+        });
+        Self { log_dirs, closed: closed.collect() }
+    }
+
+    /// Whether the directory is stalled, and is left to the next startup's recovery.
+    pub fn leaves_out(&self, dir_index: usize) -> bool {
+        self.log_dirs.is_stalled(dir_index) && self.closed[dir_index].is_err()
     }
 
     pub fn close_log(

@@ -11,6 +11,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use uuid::Uuid;
 
@@ -18,10 +19,10 @@ use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, PartitionLogs, SharedLogConfig};
-use ottla_base::common::{Offset, TopicId, TopicPartition};
+use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
-use ottla_storage::Log;
+use ottla_storage::{CutReason, Log};
 
 /// A log that was loaded at startup and does not belong to a replica yet.
 pub(super) struct UnclaimedLog {
@@ -150,7 +151,15 @@ impl UnclaimedLogs {
         if is_damaged && log.is_some() {
             tracing::warn!(partition = %claim.name, "a replica has lost records, and will not lead before it has fetched them");
         }
-        PartitionLogs { dir_index, log, log_config, high_watermark, future, damaged_from }
+        PartitionLogs {
+            disks: log_dirs.disks.clone(),
+            dir_index,
+            log,
+            log_config,
+            high_watermark,
+            future,
+            damaged_from,
+        }
     }
 
     /// Sets aside the logs of known topics that no replica has claimed at startup. They are not
@@ -189,7 +198,7 @@ impl UnclaimedLogs {
 
 /// Identifies a replica that needs its log.
 pub struct LogClaim<'a> {
-    pub log_dirs: &'a LogDirectories,
+    pub log_dirs: &'a Arc<LogDirectories>,
     pub name: &'a TopicPartition,
     pub topic_id: TopicId,
     /// The id of the directory that the image assigns to the replica.
@@ -199,6 +208,8 @@ pub struct LogClaim<'a> {
     /// Other brokers have replicas too.
     pub is_replicated: bool,
     pub has_other_leader: bool,
+    /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
+    pub restart_epoch: Option<LeaderEpoch>,
 }
 
 impl LogClaim<'_> {
@@ -239,6 +250,7 @@ impl LogClaim<'_> {
         match self.assigned_index() {
             Some(dir_index) => self.log_dirs.is_offline(dir_index),
             None if is_assigned_directory(self.assigned_id) => true,
+            None if self.restart_epoch.is_some() => false,
             // An existing replica whose directory was never reported could be anywhere.
             None => self.is_startup && (has_missing_dir || self.log_dirs.has_offline_dirs()),
         }
@@ -258,6 +270,10 @@ impl LogClaim<'_> {
         };
         // The stale logs belong to a topic of the same name that was deleted during downtime.
         logs.extract_if(.., |log| !is_this_topic(log)).for_each(|stale| self.discard(&stale, None));
+        let is_given_up = |it: &mut UnclaimedLog| {
+            it.log.last_epoch().zip(self.restart_epoch).is_some_and(|(last, first)| last < first)
+        };
+        logs.extract_if(.., is_given_up).for_each(|log| self.set_aside(log));
         let mut futures = Vec::from_iter(logs.extract_if(.., |log| log.is_future));
         let is_assigned = |log: &UnclaimedLog| self.assigned_index() == Some(log.dir_index);
 
@@ -294,6 +310,23 @@ impl LogClaim<'_> {
         (current, future)
     }
 
+    /// Keeps the records of a log that an operator had given up as lost.
+    fn set_aside(&self, mut returned: UnclaimedLog) {
+        let (dir, log) = (self.dir_of(&returned).storage(), &mut returned.log);
+        let offset = log.segment_base_for(0);
+        log.prepare_truncation(offset);
+        match log.set_aside_from(offset, CutReason::Committed, self.log_dirs.now_ms()) {
+            Ok(()) => {
+                if let Err(error) = dir.collect_committed_cuts(log) {
+                    self.log_dirs.handle_dir_error(returned.dir_index, &error);
+                }
+                self.discard(&returned, None);
+            }
+            // Only a startup can tell how far the cut got.
+            Err(error) => self.log_dirs.take_offline(returned.dir_index, &error.to_string()),
+        }
+    }
+
     /// Deletes a log if it is empty or `retained` has its records, and marks it as stray otherwise.
     fn discard(&self, surplus: &UnclaimedLog, retained: Option<&UnclaimedLog>) {
         let UnclaimedLog { dir_index, log, .. } = surplus;
@@ -314,7 +347,7 @@ impl LogClaim<'_> {
         future.damaged_from = future.damaged_from.or(Some(future.log.end_offset()));
         match self.dir_of(&future).storage().promote_future(self.name, &future.log) {
             Ok(()) => {
-                self.log_dirs.mark_entries_unsynced();
+                self.log_dirs.mark_entries_unsynced(future.dir_index);
                 Some(future)
             }
             Err(error) => {

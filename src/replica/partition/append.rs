@@ -109,7 +109,7 @@ impl Partition {
         params: &AppendParams<'_>,
         notify: &mut Option<Arc<Notify>>,
     ) -> Result<AppendedBatch, AppendError> {
-        self.with_state(|state, wakeups| {
+        self.with_disk(|state, wakeups| {
             let AppendParams { batch, acks, config, .. } = *params;
             let epoch = state.role().leader_epoch;
             let log = writable_log(state, acks, params.leader_epoch, config)?;
@@ -164,6 +164,7 @@ impl Partition {
         clock: &Clock,
         next_guard: impl FnOnce() -> u64,
     ) -> Result<VerificationGuard, ReplicaError> {
+        self.check_disk()?;
         self.with_state(|state, _| {
             let producers = state.leader_log()?.producers_mut();
             if producers.has_transaction(batch.producer_id, batch.producer_epoch) {
@@ -258,6 +259,10 @@ pub struct PendingAck {
 }
 
 impl PendingAck {
+    pub fn is_stalled(&self) -> bool {
+        self.registration.partition().disk().is_stalled()
+    }
+
     pub fn is_waiting_for_flush(&self) -> bool {
         let partition = self.registration.partition();
         let config = partition.config();
@@ -269,6 +274,11 @@ impl PendingAck {
     pub fn try_complete(&self) -> Option<Result<(), ReplicaError>> {
         let partition = self.registration.partition();
         let config = partition.config();
+        if self.is_stalled()
+            && let Err(error) = partition.check_disk()
+        {
+            return Some(Err(error));
+        }
         partition.with_state(|state, _| {
             if let Err(error) = state.leader_log() {
                 return Some(Err(error));

@@ -15,7 +15,7 @@ use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_metadata::is_internal_topic;
-use ottla_storage::{CutReason, DeletedSegments, DiskError, Log};
+use ottla_storage::{CutReason, DiskError, Log};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub enum FollowerStep {
         position: FetchPosition,
         offset: Offset,
     },
-    /// The replica leads, has no log, waits for disk space, or is damaged but still in the ISR or
+    /// The replica leads, has no log, waits for its disk, or is damaged but still in the ISR or
     /// the ELR.
     Idle,
 }
@@ -84,6 +84,9 @@ pub struct ReplicatedAppend {
 
 impl Partition {
     pub(crate) fn next_follower_step(&self) -> FollowerStep {
+        if self.disk().is_stalled() {
+            return FollowerStep::Idle;
+        }
         let config = self.config();
         self.with_state(|state, _| {
             if state.resigned_for_space_at.is_some() && !state.log().is_some_and(Log::is_disk_full)
@@ -144,7 +147,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<ReplicatedAppend, DiskError> {
         let config = self.config();
-        self.with_state(|state, wakeups| {
+        self.with_disk(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
             // A full disk must not keep the log start from moving, which is what frees space.
@@ -243,13 +246,6 @@ impl Partition {
             // The move must not go on with a copy that is partly cut.
             state.take_future();
             Err(TruncationError { dir_index, source })
-        })
-    }
-
-    /// See [`Log::take_obsolete_cuts`].
-    pub(crate) fn take_obsolete_cuts(&self, now_ms: i64) -> DeletedSegments {
-        self.with_state(|state, _| {
-            state.log_mut().map(|log| log.take_obsolete_cuts(now_ms)).unwrap_or_default()
         })
     }
 }

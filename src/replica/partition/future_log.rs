@@ -1,6 +1,7 @@
 //! The future log: the copy that a move to another log directory builds, and that replaces the
 //! current log at the end (KIP-113). `log_dirs/moves.rs` calls these steps in order.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -113,6 +114,17 @@ impl Partition {
         self.with_state(|state, _| state.future().is_some())
     }
 
+    pub(crate) fn is_move_stalled(&self) -> bool {
+        let target = self.disks.get(self.last_move_target.load(Ordering::Acquire));
+        self.disk().is_stalled() || target.is_stalled()
+    }
+
+    /// This waits for no other directory's disk, unless a move from there has begun.
+    pub(crate) fn may_move_to(self: &Arc<Self>, dir_index: usize) -> bool {
+        self.last_move_target.load(Ordering::Acquire) == dir_index
+            && (!self.disk().is_stalled() || self.is_responsive())
+    }
+
     /// Returns `None` if the controller does not need to know the replica's directory.
     pub(crate) fn placement(&self) -> Option<ReplicaDirPlacement> {
         self.with_state(|state, _| {
@@ -152,6 +164,7 @@ impl Partition {
         self.with_state(|state, _| {
             let start_offset = state.online_log()?.start_offset();
             if self.dir_index() != dir_index && state.future().is_none() {
+                self.last_move_target.store(dir_index, Ordering::Release);
                 state.set_future(FutureLog::new(dir_index, create_log(start_offset)?.into()));
             }
             Ok(())
@@ -185,6 +198,7 @@ impl Partition {
     ) -> Result<(), MoveError> {
         self.with_state(|state, _| match state.future_mut() {
             Some(future) if future.is_continued_by(chunk) => {
+                let _call = self.disks.get(future.dir_index).begin_call();
                 future.log.append_copied(&chunk.batches, now_ms).map_err(MoveError::in_future)
             }
             _ => Ok(()),

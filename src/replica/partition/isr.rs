@@ -1,5 +1,6 @@
 //! The leader's steps of changing its ISR, which `replication/isr_manager.rs` calls.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Partition;
@@ -57,8 +58,12 @@ impl Partition {
         })
     }
 
-    pub(crate) fn complete_proposal(&self, partition_epoch: i32, outcome: ProposalOutcome) {
-        self.with_state(|state, _| {
+    pub(crate) fn complete_proposal(
+        self: &Arc<Self>,
+        partition_epoch: i32,
+        outcome: ProposalOutcome,
+    ) {
+        self.change_state(move |_, state, _| {
             let followers = state.followers_mut();
             match (followers.filter(|it| it.partition_epoch() == partition_epoch), outcome) {
                 (Some(followers), ProposalOutcome::Accepted) => followers.on_proposal_accepted(),

@@ -3,6 +3,7 @@
 use super::Partition;
 use super::purges::may_purge;
 use super::state::{flushes_every_append, last_stable_offset};
+use crate::replication::BrokerClocks;
 use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
@@ -48,7 +49,7 @@ impl Partition {
 
     /// Returns `None` if there is nothing to flush.
     pub(crate) fn plan_flush(&self, scope: FlushScope) -> Result<Option<FlushPlan>, DiskError> {
-        self.with_state(|state, _| state.plan_flush(scope))
+        self.with_disk(|state, _| state.plan_flush(scope))
     }
 
     pub(crate) fn complete_flush(&self, plan: &FlushPlan) {
@@ -106,7 +107,7 @@ impl Partition {
         &self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
-        self.with_state(|state, _| {
+        self.with_disk(|state, _| {
             // A replica may have left the ISR or been added since the pass began.
             let is_allowed = cleaned.purged_below == 0 || may_purge(state);
             let log = state.cleanable_log().filter(|_| is_allowed);
@@ -135,12 +136,29 @@ impl Partition {
     }
 
     pub(crate) fn store_state(&self) -> Result<(), DiskError> {
-        self.with_state(|state, _| state.marked_log().map_or(Ok(()), Log::store_state))
+        self.with_disk(|state, _| state.marked_log().map_or(Ok(()), Log::store_state))
     }
 
-    pub(crate) fn collect_committed_cuts(&self, dir: &LogDir) -> Result<(), DiskError> {
+    /// Stores the log's state, and moves its committed cuts to their folder. Returns the other cuts
+    /// that are back or have expired, whose files the caller removes.
+    pub(crate) fn tidy_up(
+        &self,
+        dir: &LogDir,
+        now_ms: i64,
+    ) -> (DeletedSegments, Result<(), DiskError>) {
         self.with_state(|state, _| {
-            state.log_mut().map_or(Ok(()), |log| dir.collect_committed_cuts(log))
+            let Some(log) = state.marked_log() else { return (DeletedSegments::default(), Ok(())) };
+            let _call = (!log.is_state_stored()).then(|| dir.disk().begin_call());
+            let result = log.store_state().and_then(|()| dir.collect_committed_cuts(log));
+            (log.take_obsolete_cuts(now_ms), result)
+        })
+    }
+
+    /// The time by which records expire here: `now_ms` on a leader, and its leader's on a follower.
+    pub(crate) fn expiry_time_ms(&self, now_ms: i64, clocks: &BrokerClocks) -> Option<i64> {
+        self.with_state(|state, _| match state.role() {
+            role if role.is_leader || !role.is_replicated() => Some(now_ms),
+            role => clocks.wall_ms(role.partition.leader?),
         })
     }
 
@@ -152,19 +170,18 @@ impl Partition {
         });
     }
 
-    /// Deletes the segments that are past retention `ahead_ms` from now. The caller removes their
-    /// files.
+    /// Deletes the segments that are past retention at `expiry_ms`. The caller removes their files.
     pub(crate) fn delete_old_segments(
         &self,
         now_ms: i64,
-        ahead_ms: i64,
+        expiry_ms: i64,
     ) -> Result<DeletedSegments, StorageError> {
         let config = self.config();
-        self.with_state(|state, _| {
+        self.with_disk(|state, _| {
             let high_watermark = state.high_watermark();
             let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
             let (until, includes_active) =
-                deletable_until(log, high_watermark, &config, now_ms + ahead_ms)?;
+                deletable_until(log, high_watermark, &config, expiry_ms)?;
             if includes_active {
                 return Ok(log.delete_all_segments(now_ms)?);
             }

@@ -1,6 +1,6 @@
 //! [`Partition`]: one replica on this broker, with its log, leadership and high watermark.
 //!
-//! The mutable state is in `state.rs` and `role.rs`, behind a lock that only this module takes.
+//! The mutable state is in `state.rs` and `role.rs`, behind the lock of `locking.rs`.
 //! This file handles leadership changes and shutdown. Each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
 //! - `read.rs`: planning a fetch.
@@ -26,6 +26,7 @@ mod follow;
 mod followers;
 mod future_log;
 mod isr;
+mod locking;
 mod log_report;
 mod maintenance;
 mod offsets;
@@ -47,6 +48,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
 
+use self::locking::Backlog;
 use self::repair::RepairFlags;
 use self::state::PartitionState;
 use self::waiters::PendingWakeups;
@@ -67,6 +69,7 @@ pub use follow::{FetchPosition, FollowerStep, LeaderRecords, Truncation};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, MoveError};
 pub use isr::{IsrProposal, ProposalOutcome};
+pub(super) use locking::Disks;
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 pub(super) use parking::{ParkingPosition, ReturnedTickets};
@@ -93,9 +96,13 @@ pub struct Partition {
     broker_id: BrokerId,
     /// The index of the log directory. It is only changed under the lock.
     dir_index: AtomicUsize,
+    /// The directory of the latest future log, or else of the log.
+    last_move_target: AtomicUsize,
     config: Arc<ArcSwap<TopicConfig>>,
     log_config: SharedLogConfig,
+    disks: Arc<Disks>,
     state: Mutex<PartitionState>,
+    backlog: Backlog,
     journal_watches: OnceLock<JournalWatches>,
     repair_flags: RepairFlags,
 }
@@ -108,6 +115,7 @@ struct JournalWatches {
 
 /// The storage that a new [`Partition`] starts with.
 pub struct PartitionLogs {
+    pub disks: Arc<Disks>,
     pub dir_index: usize,
     /// `None` if the directory is offline or the log could not be created.
     pub log: Option<Box<Log>>,
@@ -150,8 +158,15 @@ impl Partition {
             index: name.partition,
             broker_id,
             dir_index: AtomicUsize::new(logs.dir_index),
+            last_move_target: logs
+                .future
+                .as_ref()
+                .map_or(logs.dir_index, FutureLog::dir_index)
+                .into(),
             config,
             log_config: logs.log_config,
+            disks: logs.disks,
+            backlog: Backlog::default(),
             state: Mutex::new(PartitionState::new(
                 logs.log,
                 logs.future,
@@ -198,25 +213,38 @@ impl Partition {
     }
 
     /// Applies the leadership and ISR from the metadata image.
-    pub(crate) fn apply_role(&self, role: ReplicaRole, now: Instant) {
-        self.with_state(|state, wakeups| {
-            state.apply_role(role, self.broker_id, now, wakeups);
-            self.notify_leadership(state);
-            self.advance_high_watermark(state, wakeups);
+    pub(crate) fn apply_role(self: &Arc<Self>, role: ReplicaRole, now: Instant) {
+        self.change_state(move |partition, state, wakeups| {
+            state.apply_role(role, partition.broker_id, now, wakeups);
+            partition.notify_leadership(state);
+            partition.advance_high_watermark(state, wakeups);
             // Below the minimum ISR, markers and coordinators fail instead of waiting for a commit.
             if state.role().is_leader
-                && state.role().isr().len() < state.role().min_isr(&self.config())
+                && state.role().isr().len() < state.role().min_isr(&partition.config())
             {
                 state.waiters_mut().wake_all(wakeups);
-                self.journal_watches.get().inspect(|watches| watches.committed.send_modify(|_| {}));
+                partition
+                    .journal_watches
+                    .get()
+                    .inspect(|watches| watches.committed.send_modify(|_| {}));
             }
         });
     }
 
     /// Reacts to a changed topic config. New values of `min.insync.replicas` or `flush.messages`
     /// may allow the high watermark to advance.
-    pub(crate) fn reconfigure(&self) {
-        self.with_state(|state, wakeups| self.advance_high_watermark(state, wakeups));
+    pub(crate) fn reconfigure(self: &Arc<Self>) {
+        self.change_state(Self::advance_high_watermark);
+    }
+
+    /// Gives up a log whose directory is gone, so that an empty one is created in `dir_index`.
+    pub(crate) fn give_up_lost_log(self: &Arc<Self>, dir_index: usize) {
+        self.change_state(move |partition, state, _| {
+if state.log().is_none() {
+tracing::warn!(partition = %partition.name(), "a partition whose only replica is lost begins anew, empty");
+partition.dir_index.store(dir_index, Ordering::Release);
+state.give_up_lost_log();
+}});
     }
 
     /// Whether the log could not be created yet and is still wanted.
@@ -247,11 +275,11 @@ impl Partition {
     }
 
     /// Drops any log that this partition has in a failed directory.
-    pub(crate) fn handle_dir_failure(&self, dir_index: usize) {
-        self.with_state(|state, wakeups| {
-            if self.dir_index() == dir_index {
+    pub(crate) fn handle_dir_failure(self: &Arc<Self>, dir_index: usize) {
+        self.change_state(move |partition, state, wakeups| {
+            if partition.dir_index() == dir_index {
                 state.mark_dir_failed(wakeups);
-                self.notify_leadership(state);
+                partition.notify_leadership(state);
             } else if state.future().is_some_and(|future| future.dir_index() == dir_index) {
                 state.take_future();
             }
@@ -302,37 +330,14 @@ impl Partition {
     /// change to an end offset, the ISR or the config.
     fn advance_high_watermark(&self, state: &mut PartitionState, wakeups: &mut PendingWakeups) {
         let config = self.config.load();
-        if state.advance_high_watermark(&config)
+        // The config may be newer than the role, whose successor is then in the backlog.
+        if !self.backlog.has_changes()
+            && state.advance_high_watermark(&config)
             && let Some(watches) = self.journal_watches.get()
         {
             watches.committed.send_replace(state.high_watermark());
         }
         state.wake_satisfied_waiters(&config, wakeups);
-    }
-
-    /// Runs `operation` under the lock, then sends the wakeups that it collected.
-    fn with_state<R>(
-        &self,
-        operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
-    ) -> R {
-        let mut wakeups = PendingWakeups::default();
-        let result = {
-            let Ok(mut state) = self.state.lock() else {
-                ottla_base::common::broken_invariant(
-                    concat!(file!(), ":", line!()),
-                    "the partition's lock is not poisoned",
-                    &format!("{}-{}", self.topic, self.index),
-                )
-            };
-            #[cfg(any(test, feature = "testing"))]
-            let before = ReplicaSnapshot::take(&state);
-            let result = operation(&mut state, &mut wakeups);
-            #[cfg(any(test, feature = "testing"))]
-            self.expose_change(before, &state);
-            result
-        };
-        wakeups.send();
-        result
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, lock};
+use ottla_base::env::try_lock;
 
 /// The numbers of one fetch session's dropped tickets, whose partitions it has to read again.
 #[derive(Default)]
@@ -51,7 +52,9 @@ impl Partition {
         number: u64,
         returned: &Arc<ReturnedTickets>,
     ) -> bool {
-        self.with_state(|state, _| {
+        // The caller holds its session's lock, and a partition that is in use is hardly idle.
+        let Some(state) = try_lock(&self.state) else { return false };
+        self.run_locked(state, |state, _| {
             let Ok(log) = state.leader_log_in_epoch(position.leader_epoch) else { return false };
             let offsets = log.start_offset()..log.end_offset();
             let ticket = || ParkingTicket { number, returned: returned.clone() };

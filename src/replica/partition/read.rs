@@ -140,6 +140,7 @@ pub struct LeaderOffsets {
 
 impl Partition {
     pub(crate) fn leader_offsets(&self) -> Result<LeaderOffsets, ReplicaError> {
+        self.check_disk()?;
         self.with_state(|state, _| {
             let (epoch, high_watermark) = (state.role().leader_epoch, state.high_watermark());
             let log = state.leader_log()?;

@@ -101,7 +101,7 @@ impl Partition {
         check: &SegmentCheck,
         now_ms: i64,
     ) -> Result<Option<SegmentRepair>, DiskError> {
-        self.with_state(|state, _| {
+        self.with_disk(|state, _| {
             state.cleanable_log().map_or(Ok(None), |log| log.begin_repair(check, now_ms))
         })
     }
@@ -112,7 +112,7 @@ impl Partition {
         repair: &SegmentRepair,
         now_ms: i64,
     ) -> Result<Option<DeletedSegments>, DiskError> {
-        let old = self.with_state(|state, _| {
+        let old = self.with_disk(|state, _| {
             state.cleanable_log().map_or(Ok(None), |log| log.swap_in_repaired(repair, now_ms))
         })?;
         self.repair_flags.was_repaired.fetch_or(old.is_some(), Ordering::Relaxed);

@@ -12,6 +12,7 @@ use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::env::Instant;
+use ottla_base::invariant;
 use ottla_config::TopicConfig;
 use ottla_metadata::{LOST_DIRECTORY_ID, LogReport};
 use ottla_storage::{DiskError, FlushPlan, Log};
@@ -155,9 +156,24 @@ impl PartitionState {
             followers.apply_registration(&self.role.partition, local_id, now);
             self.followers = Some(followers);
         }
+        self.check_invariants();
+    }
+
+    pub fn give_up_lost_log(&mut self) {
+        self.has_dir_failed = false;
+        self.needs_log = true;
+        self.high_watermark = 0;
+    }
+
+    fn check_invariants(&self) {
+        let is_leader = self.role.is_leader;
+        invariant!(is_leader || self.followers.is_none(), "only a leader has followers");
+        invariant!(!is_leader || self.damaged_from.is_none(), "a damaged replica leads");
+        invariant!(!self.needs_log || self.log.is_none(), "a second log is to be created");
     }
 
     pub fn install_log(&mut self, mut log: Log) {
+        invariant!(self.log.is_none(), "an empty log replaces one that is open");
         if self.role.is_leader {
             log.assign_epoch(self.role.leader_epoch);
         }
@@ -209,6 +225,7 @@ impl PartitionState {
 
     pub fn set_damaged_from(&mut self, offset: Option<Offset>) {
         self.damaged_from = offset;
+        self.check_invariants();
     }
 
     /// The log, after its state has taken over this replica's damage.

@@ -102,7 +102,7 @@ impl PendingWakeups {
         }
     }
 
-    /// Sends the wakeups. The caller must not hold the partition's lock.
+    /// Sends the wakeups. Under the partition's lock, that makes the woken tasks wait for it.
     pub fn send(self) {
         self.first.into_iter().chain(self.rest).for_each(|notify| notify.notify_one());
     }
@@ -133,6 +133,12 @@ impl WaiterRegistration {
 
 impl Drop for WaiterRegistration {
     fn drop(&mut self) {
-        self.partition.with_state(|state, _| state.waiters_mut().remove(self.key));
+        let key = self.key;
+        match self.partition.disk().is_slow() {
+            true => {
+                _ = self.partition.change_state(move |_, state, _| state.waiters_mut().remove(key))
+            }
+            false => self.partition.with_state(|state, _| state.waiters_mut().remove(key)),
+        }
     }
 }

@@ -17,6 +17,9 @@ use ottla_storage::{LogClientError, StorageError};
 /// replication: Kafka flushes before it starts the timer, and a timeout would cause a resend.
 const FLUSH_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
+/// A partition that is stuck at its disk wakes nobody, so a waiting request looks this often.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The result of an append to one partition.
 #[derive(Debug)]
 pub struct PartitionAppendResult {
@@ -155,6 +158,20 @@ impl DelayedProduce {
         self.pending.iter().any(|(_, ack)| ack.is_waiting_for_flush())
     }
 
+    /// Returns `false` at the `deadline`.
+    async fn wait_for_change(&self, deadline: Instant) -> bool {
+        loop {
+            let next_check = deadline.min(self.clock.deadline_in(STALL_CHECK_INTERVAL));
+            let wakeup = self.clock.timeout_at(next_check, self.notify.notified()).await;
+            if wakeup.is_some() || self.pending.iter().any(|(_, ack)| ack.is_stalled()) {
+                return true;
+            }
+            if next_check == deadline {
+                return false;
+            }
+        }
+    }
+
     /// Waits until every append is acknowledged, has failed or has timed out. Returns one result
     /// per partition, in request order.
     pub async fn wait(mut self) -> Vec<PartitionAppendResult> {
@@ -170,7 +187,7 @@ impl DelayedProduce {
             let needs_flush = self.is_waiting_for_flush();
             let deadline =
                 if needs_flush { self.flush_deadline } else { self.replication_deadline };
-            if self.clock.timeout_at(deadline, self.notify.notified()).await.is_none() {
+            if !self.wait_for_change(deadline).await {
                 break;
             }
         }

@@ -9,6 +9,7 @@ use super::ReplicaWriter;
 use crate::error::{ReplicaError, RetriableReplicaError};
 use crate::partition::{AppendError, AppendParams, AppendSource, Partition, RequiredAcks};
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use ottla_base::env::Disk;
 use ottla_base::machine::{
     AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalProducerError,
     JournalRecord, Leadership, NotReadyError, Position,
@@ -41,6 +42,10 @@ impl PartitionJournal {
 impl Journal for PartitionJournal {
     fn leadership(&self) -> watch::Receiver<Leadership> {
         self.partition.watch_leadership()
+    }
+
+    fn disk(&self) -> Option<&Disk> {
+        Some(self.partition.disk())
     }
 
     fn check_ready(&self) -> Result<(), NotReadyError> {

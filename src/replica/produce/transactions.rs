@@ -39,7 +39,7 @@ impl ReplicaWriter {
         let mut acks = AckTracker::default();
         let mut results = Vec::with_capacity(markers.len());
         for (index, (partition, marker)) in markers.into_iter().enumerate() {
-            results.push(match partition {
+            results.push(match partition.and_then(|it| it.check_disk().map(|()| it)) {
                 Ok(partition) => self.write_marker(index, &partition, &marker, &mut acks),
                 Err(error) => PartitionAppendResult::rejected(error),
             });

@@ -120,9 +120,12 @@ impl LogRepairer {
     pub async fn run(self: Arc<Self>, fetch: RepairFetchCallback) {
         let mut jobs = Vec::new();
         loop {
-            jobs = self.collect_jobs(jobs);
+            let partitions = self.topics.local_partitions().into_iter();
+            let (partitions, skipped): (Vec<_>, Vec<_>) =
+                partitions.partition(|it| !it.disk().is_stalled() && it.is_responsive());
+            jobs = Self::collect_jobs(partitions, jobs);
             self.metrics.corrupt_segments.set(jobs.len() as i64);
-            if jobs.is_empty() {
+            if jobs.is_empty() && skipped.is_empty() {
                 self.log_dirs.corruption_reported().await;
                 continue;
             }
@@ -140,11 +143,11 @@ impl LogRepairer {
     }
 
     /// Lists the marked segments, and keeps what is `known` about them.
-    fn collect_jobs(&self, known: Vec<RepairJob>) -> Vec<RepairJob> {
+    fn collect_jobs(partitions: Vec<Arc<Partition>>, known: Vec<RepairJob>) -> Vec<RepairJob> {
         let key = |job: &RepairJob| (job.partition.topic_id, job.partition.index, job.base_offset);
         let mut known: BTreeMap<_, _> = known.into_iter().map(|job| (key(&job), job)).collect();
         let mut jobs = Vec::new();
-        for partition in self.topics.local_partitions() {
+        for partition in partitions {
             let first = jobs.len();
             for base_offset in partition.corrupt_segments() {
                 let new = RepairJob {

@@ -38,7 +38,7 @@ impl LogRepairer {
 
     async fn scan_all(&self, bytes_per_second: u64) {
         let mut targets = Vec::new();
-        for partition in self.topics.local_partitions() {
+        for partition in self.topics.responsive_partitions() {
             let segments = partition.with_log(|log| log.segments()).unwrap_or_default();
             targets.extend(segments.into_iter().map(|segment| ScanTarget {
                 partition: partition.clone(),
@@ -73,6 +73,9 @@ impl LogRepairer {
         bytes_per_second: u64,
         report: impl Fn(u64),
     ) -> Result<(), RepairFailure> {
+        if target.partition.disk().is_stalled() {
+            return Ok(());
+        }
         let check = target.partition.with_log(|log| log.check_segment(target.base_offset));
         let Ok(Some(mut check)) = check else { return Ok(()) };
         let step_bytes = bytes_per_second.clamp(STEP_BYTES_MIN.into(), STEP_BYTES.into()) as u32;

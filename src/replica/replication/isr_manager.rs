@@ -1,7 +1,7 @@
 //! Takes the leaders' ISR proposals to the controller, and looks for followers that lag (Kafka:
 //! `AlterPartitionManager` and the task `isr-expiration`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -64,7 +64,8 @@ impl IsrManager {
             let mut proposals = Vec::new();
             let mut unsettled = Vec::new();
             for (key, partition) in watched {
-                match partition.next_isr_step(now) {
+                let step = partition.is_responsive().then(|| partition.next_isr_step(now));
+                match step.unwrap_or(IsrStep::Wait) {
                     IsrStep::Propose(proposal) => proposals.push((partition.clone(), proposal)),
                     IsrStep::Wait => {}
                     IsrStep::Settled => continue,
@@ -93,7 +94,9 @@ impl IsrManager {
 
     async fn check_lags(&self, lag_max: Duration) {
         let interval = (lag_max / LAG_CHECKS_PER_LIMIT).max(Duration::from_millis(10));
+        let mut held_up = BTreeSet::new();
         loop {
+            let were_held_up = std::mem::take(&mut held_up);
             let due = self.clock.deadline_in(interval);
             self.clock.sleep_until(due).await;
             let now = self.clock.now();
@@ -101,7 +104,16 @@ impl IsrManager {
             let was_paused = now > due + interval;
             let cutoff = Instant(now.0.saturating_sub(lag_max));
             for partition in self.topics.local_partitions() {
-                if was_paused {
+                // Nor is it the followers' fault if their fetches wait for this broker's disk.
+                let disk = partition.disk();
+                if disk.is_stalled() || disk.timer().recent_delay() >= interval {
+                    held_up.insert(partition.name());
+                    continue;
+                }
+                if !partition.is_responsive() {
+                    continue;
+                }
+                if was_paused || were_held_up.contains(&partition.name()) {
                     partition.reset_lag_timers(now);
                     continue;
                 }

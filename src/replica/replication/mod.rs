@@ -5,6 +5,7 @@
 //!   `cluster/replica_fetcher/`.
 //! - `throttle.rs`: the quota of replicas that are catching up.
 
+mod clocks;
 #[cfg(test)]
 mod election_tests;
 mod follower;
@@ -13,6 +14,7 @@ mod isr_manager;
 mod tests;
 mod throttle;
 
+pub(super) use clocks::BrokerClocks;
 pub use follower::{PendingTruncation, ReplicaFollower};
 pub use isr_manager::{AlterPartitionCallback, IsrManager};
 pub use throttle::ReplicationThrottle;

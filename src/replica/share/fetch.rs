@@ -14,8 +14,9 @@ use super::states::{AcquireLimit, AcquiredRange};
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::fetch::{BatchReadParams, COPIED_BYTES_MAX, LocatedBatches};
 use crate::topics::Topic;
-use ottla_base::common::{LocalArc, Offset, lock};
+use ottla_base::common::{LocalArc, Offset};
 use ottla_base::env::Instant;
+use ottla_base::env::lock_isolated;
 use ottla_protocol::wire::ResponseRecords;
 
 /// How often a fetch whose time is up reads on after finding only offsets without records.
@@ -108,7 +109,7 @@ impl ShareManager {
                 results.push((source.id, result));
             }
         }
-        let mut session = lock(&call.session.state);
+        let mut session = lock_isolated(&call.session.state);
         results.retain(|(id, result)| {
             let partition = session.partitions.get_mut(id);
             let was_confirmed =
@@ -154,7 +155,7 @@ impl ShareManager {
             Ok::<(), ShareError>(())
         };
         let turn = {
-            let mut session = lock(&call.session.state);
+            let mut session = lock_isolated(&call.session.state);
             for (id, partition) in &mut session.partitions {
                 errors.extend(open(*id, partition).err().map(|error| (*id, Err(error))));
             }

@@ -18,8 +18,9 @@ use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::gauges::DelayedRequests;
 use crate::partition::IsolationLevel;
 use crate::topics::{Topic, TopicTable};
-use ottla_base::common::{LocalArc, TopicId, lock};
+use ottla_base::common::{LocalArc, TopicId};
 use ottla_base::env::Env;
+use ottla_base::env::{lock_isolated, try_lock};
 use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric, TopicCounter};
 use ottla_config::ShareSettings;
 use ottla_protocol::records::share_state::SharePartitionKey;
@@ -80,13 +81,13 @@ pub(super) struct SessionPartition {
 
 impl ShareSession {
     pub fn partition_count(&self) -> usize {
-        lock(&self.state).partitions.len()
+        lock_isolated(&self.state).partitions.len()
     }
 
     /// Notes partitions that a request adds. If the session has them already, its member may have
     /// left the group and come back after a reset.
     pub fn check_again(&self, added: impl Iterator<Item = TopicIdPartition>) {
-        let mut state = lock(&self.state);
+        let mut state = lock_isolated(&self.state);
         for id in added {
             state.partitions.entry(id).and_modify(|it| it.needs_check = it.lease.is_some());
         }
@@ -165,7 +166,7 @@ impl ShareManager {
         connection: ShareConnection,
         sessions_max: usize,
     ) -> Result<Arc<ShareSession>, ShareSessionError> {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = lock_isolated(&self.sessions);
         match sessions.get(&key) {
             Some(previous) => previous.interrupt(),
             None if sessions.len() >= sessions_max => {
@@ -197,9 +198,10 @@ impl ShareManager {
         if epoch == 0 {
             return Err(ShareSessionError::InvalidEpoch);
         }
-        let session = lock(&self.sessions).get(key).cloned().ok_or(ShareSessionError::NotFound)?;
+        let session =
+            lock_isolated(&self.sessions).get(key).cloned().ok_or(ShareSessionError::NotFound)?;
         if epoch != FINAL_EPOCH {
-            let mut state = lock(&session.state);
+            let mut state = lock_isolated(&session.state);
             if epoch != state.epoch.checked_add(1).unwrap_or(1) {
                 return Err(ShareSessionError::InvalidEpoch);
             }
@@ -224,7 +226,7 @@ impl ShareManager {
             use RetriableReplicaError::UnknownPartition;
             matches!(error, None | Some(Some(ReplicaError::Retriable(UnknownPartition))))
         };
-        let mut state = lock(&call.session.state);
+        let mut state = lock_isolated(&call.session.state);
         let mut has_grown = false;
         for id in added {
             state.partitions.entry(id).or_insert_with(|| {
@@ -247,7 +249,7 @@ impl ShareManager {
 
     /// Ends a session and releases its member's records, also in partitions that it has forgotten.
     pub fn close_session(&self, session: &Arc<ShareSession>, settings: &ShareSettings) {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = lock_isolated(&self.sessions);
         if !sessions.get(&session.key).is_some_and(|current| Arc::ptr_eq(current, session)) {
             return;
         }
@@ -262,7 +264,7 @@ impl ShareManager {
     /// Ends the sessions that `connection` has opened.
     pub fn handle_disconnection(&self, connection: &ShareConnection, host: &dyn ShareHost) {
         let is_own = |session: &&Arc<ShareSession>| session.connection == *connection;
-        let own: Vec<_> = lock(&self.sessions).values().filter(is_own).cloned().collect();
+        let own: Vec<_> = lock_isolated(&self.sessions).values().filter(is_own).cloned().collect();
         for session in own {
             self.context.metrics.share_sessions_evicted.inc();
             self.close_session(&session, &host.share_settings(&session.key.group_id));
@@ -278,8 +280,10 @@ impl ShareManager {
 
     /// The partitions of a session, or none if there is no such session.
     pub fn partitions_of(&self, key: &ShareSessionKey) -> Vec<TopicIdPartition> {
-        let session = lock(&self.sessions).get(key).cloned();
-        session.map_or_else(Vec::new, |it| lock(&it.state).partitions.keys().copied().collect())
+        let session = lock_isolated(&self.sessions).get(key).cloned();
+        session.map_or_else(Vec::new, |it| {
+            lock_isolated(&it.state).partitions.keys().copied().collect()
+        })
     }
 
     /// Ends the locks that would expire within `ahead`, and waits until that is stored.
@@ -294,7 +298,7 @@ impl ShareManager {
 
     /// Has all waiting fetches respond now.
     pub fn interrupt_fetches(&self) {
-        lock(&self.sessions).values().for_each(|session| session.interrupt());
+        lock_isolated(&self.sessions).values().for_each(|session| session.interrupt());
     }
 
     /// Drops all share partitions with their locks, and writes nothing. Sessions load them again.
@@ -305,7 +309,7 @@ impl ShareManager {
     /// Like [`Self::clear`], and drops the sessions too.
     pub fn clear_with_sessions(&self) {
         self.clear();
-        lock(&self.sessions).clear();
+        lock_isolated(&self.sessions).clear();
     }
 
     /// Ends the background work for good. The records in flight come again, as after a crash.
@@ -315,8 +319,10 @@ impl ShareManager {
     }
 
     pub(crate) fn report(&self, page: &mut MetricsPage) {
-        let sessions: Vec<_> = lock(&self.sessions).values().cloned().collect();
-        let partition_count: usize = sessions.iter().map(|it| it.partition_count()).sum();
+        let sessions: Vec<_> = lock_isolated(&self.sessions).values().cloned().collect();
+        // A session that is locked may be waiting for a disk.
+        let states = sessions.iter().filter_map(|it| try_lock(&it.state));
+        let partition_count: usize = states.map(|state| state.partitions.len()).sum();
         page.put(ScrapedMetric::ShareSessions, sessions.len());
         page.put(ScrapedMetric::ShareSessionPartitions, partition_count);
         self.delayed_requests.report(page);

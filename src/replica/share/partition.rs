@@ -21,8 +21,9 @@ use super::states::RecordStates;
 use crate::error::ReplicaError;
 use crate::fetch::ListOffsetParams;
 use crate::partition::{FetchWaiter, IsolationLevel, LeaderOffsets, OffsetSpec, Partition};
-use ottla_base::common::{LeaderEpoch, Offset, lock};
+use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Instant;
+use ottla_base::env::lock_isolated;
 use ottla_config::{ShareOffsetReset, ShareSettings};
 use ottla_protocol::records::share_state::{SharePartitionKey, ShareState};
 
@@ -118,7 +119,7 @@ pub(super) struct PartitionLease(pub Arc<SharePartition>);
 
 impl PartitionLease {
     pub fn new(share: Arc<SharePartition>) -> Self {
-        let mut inner = lock(&share.inner);
+        let mut inner = lock_isolated(&share.inner);
         inner.session_count += 1;
         inner.log_watch.get_or_insert_with(|| share.replica.watch_reads(share.wakeup.clone()));
         drop(inner);
@@ -128,7 +129,7 @@ impl PartitionLease {
 
 impl Drop for PartitionLease {
     fn drop(&mut self) {
-        let mut inner = lock(&self.0.inner);
+        let mut inner = lock_isolated(&self.0.inner);
         inner.session_count -= 1;
         if inner.session_count == 0 {
             inner.log_watch = None;
@@ -165,7 +166,7 @@ impl SharePartition {
     }
 
     pub fn is_closed(&self) -> bool {
-        lock(&self.inner).is_closed
+        lock_isolated(&self.inner).is_closed
     }
 
     pub fn is_current(&self) -> bool {
@@ -174,7 +175,7 @@ impl SharePartition {
 
     /// Forgets the state. All who wait for anything get `error`.
     pub fn close(&self, error: ShareError) {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         for waiter in
             take(&mut inner.check_waiters).into_iter().chain(take(&mut inner.write_waiters))
         {
@@ -186,17 +187,17 @@ impl SharePartition {
 
     /// Looks at the states, if they are loaded.
     pub fn inspect<T>(&self, look: impl FnOnce(&RecordStates) -> T) -> Option<T> {
-        lock(&self.inner).records.as_ref().map(|(states, _)| look(states))
+        lock_isolated(&self.inner).records.as_ref().map(|(states, _)| look(states))
     }
 
     pub fn expired_count(&self) -> i64 {
-        lock(&self.inner).expired_count
+        lock_isolated(&self.inner).expired_count
     }
 
     /// Wakes all waiting fetches, once for each `end` of the backlog: it is too small for the one
     /// that was woken, but others may ask for fewer bytes.
     pub fn decline(&self, end: Offset) {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         if end > inner.declined_end {
             inner.declined_end = end;
             self.wakeup.notify_waiters();
@@ -208,7 +209,7 @@ impl SharePartition {
         self: &Arc<Self>,
         change: impl FnOnce(&mut RecordStates) -> T,
     ) -> Result<T, ShareError> {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         if let Some(failure) = &inner.failure {
             return Err(failure.clone());
         }
@@ -226,7 +227,7 @@ impl SharePartition {
         settings: &ShareSettings,
         change: impl FnOnce(&mut RecordStates) -> Result<(), ShareError>,
     ) -> Result<PendingRound, ShareError> {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         let (states, _) = inner.records.as_mut().ok_or(ShareError::NotLoaded)?;
         let before = states.next_offset(settings);
         change(states)?;
@@ -245,7 +246,7 @@ impl SharePartition {
         time: Instant,
         settings: &ShareSettings,
     ) -> Result<Option<PendingRound>, ShareError> {
-        if time < lock(&self.inner).confirmed_until {
+        if time < lock_isolated(&self.inner).confirmed_until {
             return Ok(None);
         }
         let write = self.change(settings, |states| {
@@ -258,7 +259,7 @@ impl SharePartition {
     /// Lets `release` free or finish records. Their member may have left the group long ago, so the
     /// state may have been reset meanwhile.
     pub fn release(self: &Arc<Self>, release: impl FnOnce(&mut RecordStates)) {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         let Some((states, _)) = &mut inner.records else { return };
         release(states);
         if states.is_dirty() {
@@ -270,7 +271,7 @@ impl SharePartition {
 
     /// Has the stored state read, and all changes written.
     pub fn check(self: &Arc<Self>, purpose: RoundPurpose) -> PendingRound {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         inner.needs_check = true;
         self.join_round(inner, purpose)
     }
@@ -301,14 +302,14 @@ impl SharePartition {
     async fn run_rounds(self: Arc<Self>) {
         while let Some(host) = self.host.upgrade().filter(|_| self.is_current()) {
             let (needs_check, mut waiters) = {
-                let mut inner = lock(&self.inner);
+                let mut inner = lock_isolated(&self.inner);
                 (take(&mut inner.needs_check), take(&mut inner.check_waiters))
             };
             let mut result = Ok(());
             if needs_check {
                 result = Box::pin(self.read(&*host, !waiters.is_empty())).await;
             }
-            waiters.append(&mut lock(&self.inner).write_waiters);
+            waiters.append(&mut lock_isolated(&self.inner).write_waiters);
             if result.is_ok() {
                 result = self.write(&*host).await;
             }
@@ -331,7 +332,7 @@ impl SharePartition {
         {
             self.close((*error).into());
         }
-        let inner = &mut *lock(&self.inner);
+        let inner = &mut *lock_isolated(&self.inner);
         if inner.is_closed {
             return false;
         }
@@ -356,7 +357,7 @@ impl SharePartition {
 
     /// Whether the task that writes dead letters has more to do. If not, it must end.
     pub fn continues_dead_letters(&self) -> bool {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         inner.has_dead_letter_task =
             inner.records.as_ref().is_some_and(|(states, _)| states.dead_letter_count() > 0);
         inner.has_dead_letter_task
@@ -365,12 +366,12 @@ impl SharePartition {
     /// Loads the stored state, unless it is the one that this leader has been writing.
     async fn read(&self, host: &dyn ShareHost, is_for_fetch: bool) -> Result<(), ShareError> {
         let log = self.log_offsets()?;
-        let latest = *lock(&self.inner).latest_offset.get_or_insert(log.high_watermark);
+        let latest = *lock_isolated(&self.inner).latest_offset.get_or_insert(log.high_watermark);
         let log = LeaderOffsets { high_watermark: latest, ..log };
         let stored = host.persister().read(&self.key, self.leader_epoch).await?;
         let was_loaded;
         {
-            let mut inner = lock(&self.inner);
+            let mut inner = lock_isolated(&self.inner);
             inner.last_check = self.context.env.clock.now();
             if inner.records.as_ref().is_some_and(|(_, marks)| marks.matches(&stored)) {
                 return Ok(());
@@ -408,7 +409,7 @@ impl SharePartition {
             start: stored.start_offset..=stored.start_offset,
             last_offset: stored.batches.last().map(|batch| batch.last_offset),
         };
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         if !inner.is_closed {
             // Nothing is delivered before this round has stored the start.
             inner.failure = Some(PersisterError::Unavailable.into());
@@ -441,7 +442,7 @@ impl SharePartition {
 
     async fn write(&self, host: &dyn ShareHost) -> Result<(), ShareError> {
         let change = {
-            let mut inner = lock(&self.inner);
+            let mut inner = lock_isolated(&self.inner);
             let (states, marks) = inner.records.as_mut().ok_or(ShareError::NotLoaded)?;
             let Some(change) = states.take_change(marks.state_epoch) else { return Ok(()) };
             marks.start = *marks.start.start()..=change.start_offset;
@@ -451,7 +452,7 @@ impl SharePartition {
         let last_offset = change.batches.last().map(|batch| batch.last_offset);
         let confirmed_until = self.context.env.clock.deadline_in(WRITE_VALIDITY);
         host.persister().write(&self.key, self.leader_epoch, change).await?;
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         inner.confirmed_until = confirmed_until;
         if let Some((_, marks)) = &mut inner.records {
             (marks.start, marks.last_offset) = (start..=start, marks.last_offset.max(last_offset));
@@ -471,7 +472,7 @@ impl SharePartition {
                 count = states.expire_locks(time, &settings);
                 states.follow_log_start(log.log_start, &settings);
             });
-            lock(&self.inner).expired_count += count;
+            lock_isolated(&self.inner).expired_count += count;
         }
     }
 
@@ -481,7 +482,7 @@ impl SharePartition {
         self.expire(now);
         let host = self.host.upgrade().filter(|_| !self.is_closed())?;
         let deadline = self.inspect(RecordStates::next_deadline).flatten();
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         if deadline.is_some() || inner.has_dead_letter_task {
             return deadline;
         }

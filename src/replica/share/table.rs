@@ -10,7 +10,8 @@ use super::partition::{PartitionLease, SharePartition};
 use super::persister::PersisterError;
 use crate::error::{ReplicaError, RetriableReplicaError};
 use crate::partition::Partition;
-use ottla_base::common::{TopicId, lock};
+use ottla_base::common::TopicId;
+use ottla_base::env::lock_isolated;
 use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 use ottla_protocol::records::share_state::SharePartitionKey;
 
@@ -50,19 +51,19 @@ impl SharePartitionTable {
     }
 
     pub fn get(&self, key: &SharePartitionKey) -> Option<Arc<SharePartition>> {
-        lock(&self.inner).partitions.get(key).cloned()
+        lock_isolated(&self.inner).partitions.get(key).cloned()
     }
 
     pub fn of_group(&self, group_id: &Arc<str>) -> Vec<Arc<SharePartition>> {
         let first =
             SharePartitionKey { group_id: group_id.clone(), topic_id: TopicId::NONE, partition: 0 };
-        let inner = lock(&self.inner);
+        let inner = lock_isolated(&self.inner);
         let own = inner.partitions.range(first..).take_while(|(key, _)| key.group_id == *group_id);
         own.map(|(_, share)| share.clone()).collect()
     }
 
     pub fn all(&self) -> Vec<Arc<SharePartition>> {
-        lock(&self.inner).partitions.values().cloned().collect()
+        lock_isolated(&self.inner).partitions.values().cloned().collect()
     }
 
     /// Finds or creates the share partition of the current leader epoch.
@@ -74,7 +75,7 @@ impl SharePartitionTable {
     ) -> Result<PartitionLease, ShareError> {
         let epoch = replica.leader_offsets()?.epoch;
         let is_full = host.headroom().is_critical();
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         match inner.partitions.get(&key) {
             Some(share) if share.is_current() => return Ok(PartitionLease::new(share.clone())),
             None if is_full => {
@@ -96,14 +97,14 @@ impl SharePartitionTable {
     /// Also called after a failed load, so that requests for groups that
     /// do not exist leave nothing behind.
     pub fn remove_if_closed(&self, key: &SharePartitionKey) {
-        let partitions = &mut lock(&self.inner).partitions;
+        let partitions = &mut lock_isolated(&self.inner).partitions;
         if partitions.get(key).is_some_and(|share| share.is_closed()) {
             partitions.remove(key);
         }
     }
 
     pub fn clear(&self) {
-        let mut inner = lock(&self.inner);
+        let mut inner = lock_isolated(&self.inner);
         for share in std::mem::take(&mut inner.partitions).into_values() {
             share.close(PersisterError::FencedStateEpoch.into());
         }
@@ -114,7 +115,7 @@ impl SharePartitionTable {
         loop {
             let now = clock.now();
             let mut next = now + SWEEP_INTERVAL_MAX;
-            for share in self.all() {
+            for share in self.all().into_iter().filter(|it| it.replica.is_responsive()) {
                 tokio::task::coop::consume_budget().await;
                 next = share.sweep(now).map_or(next, |deadline| deadline.min(next));
                 if share.is_closed() {
@@ -122,7 +123,7 @@ impl SharePartitionTable {
                 }
             }
             clock.sleep_until(next.max(now + SWEEP_INTERVAL_MIN)).await;
-            let mut inner = lock(&self.inner);
+            let mut inner = lock_isolated(&self.inner);
             inner.has_sweeper = !inner.partitions.is_empty();
             if !inner.has_sweeper {
                 return;
@@ -171,6 +172,9 @@ fn sum_metrics<'a>(readings: &[MetricReading<'a>], label_count: usize) -> Option
 }
 
 fn metric_values(share: &SharePartition) -> Option<[i64; METRICS.len()]> {
+    if !share.replica.is_responsive() {
+        return None;
+    }
     let (log, expired_count) = (share.log_offsets().ok()?, share.expired_count());
     share.inspect(|states| {
         let unfinished = log.high_watermark - states.start() - states.finished_count();

@@ -154,10 +154,21 @@ impl ReplicaLifecycle {
     /// `path` will be used if the replica is created later.
     pub fn move_replica(&self, name: &TopicPartition, path: &str) -> Result<(), ReplicaError> {
         let dir_index = self.mover.resolve_target(name, path)?;
+        // If the replica's disk hangs, this request waits for it before it takes the lock of all.
+        if let Some(partition) = self.topics.partition(&name.topic, name.partition) {
+            partition.check_disk()?;
+            partition.with_log(|_| ())?;
+        }
         let mut unclaimed = lock(&self.unclaimed);
         let topic = self.topics.by_name(&name.topic).ok_or_else(ReplicaError::unknown_partition);
         match topic.and_then(|topic| topic.partition(name.partition)) {
-            Ok(partition) => self.mover.start_move(&partition, dir_index),
+            Ok(partition) => {
+                let mover = self.mover.clone();
+                let started = self
+                    .log_dirs
+                    .run_job(dir_index, move |_| mover.start_move(&partition, dir_index));
+                started.unwrap_or(Err(ReplicaError::Offline))
+            }
             Err(error) => {
                 unclaimed.set_preferred_dir(name.clone(), dir_index);
                 Err(error)
@@ -165,24 +176,30 @@ impl ReplicaLifecycle {
         }
     }
 
-    /// Retries the creation of logs that failed because of a full disk or another shortage.
-    pub(crate) fn create_missing_logs(&self) {
-        let _guard = lock(&self.unclaimed);
-        for partition in self.topics.local_partitions() {
-            let dir_index = partition.dir_index();
-            if !partition.needs_log() || self.log_dirs.is_offline(dir_index) {
-                continue;
+    /// Retries the creation of logs that failed because of a full or stalled disk, or a shortage.
+    pub(crate) fn create_missing_logs(&self, dir_index: usize) {
+        for partition in self.topics.partitions_in(dir_index).filter(|it| it.needs_log()) {
+            let _guard = lock(&self.unclaimed);
+            if !self.create_missing_log(&partition) {
+                break;
             }
-            let created = self.log_dirs.create_log(
-                dir_index,
-                &partition.name(),
-                partition.topic_id,
-                partition.log_config(),
-            );
-            let Some(log) = created else { return };
-            partition.install_log(log);
         }
-        self.log_dirs.sync_entries();
+        self.log_dirs.sync_entries_in(dir_index);
+    }
+
+    /// Returns `false` if the log is still missing.
+    fn create_missing_log(&self, partition: &Partition) -> bool {
+        let dir_index = partition.dir_index();
+        if !partition.needs_log() || self.log_dirs.is_offline(dir_index) {
+            return true;
+        }
+        let created = self.log_dirs.create_log(
+            dir_index,
+            &partition.name(),
+            partition.topic_id,
+            partition.log_config(),
+        );
+        created.map(|log| partition.install_log(log)).is_some()
     }
 
     /// Closes all replicas, flushes their logs and writes the clean-shutdown markers.
@@ -193,6 +210,9 @@ impl ReplicaLifecycle {
     pub fn close(&self, broker_epoch: i64) -> Result<(), DiskError> {
         let mut shutdown = CleanShutdown::new(&self.log_dirs);
         for partition in self.topics.local_partitions() {
+            if shutdown.leaves_out(partition.dir_index()) {
+                continue;
+            }
             let closed = partition.close(PartitionCloseReason::Shutdown);
             for (dir_index, mut log) in closed.logs {
                 shutdown.close_log(dir_index, &mut log, partition.name(), closed.high_watermark);
@@ -309,7 +329,13 @@ impl ReplicaLifecycle {
         }
         let is_assigned_here = change.after.replicas.contains(&self.broker_id);
         match (&slots[index], is_assigned_here) {
-            (PartitionSlot::Local(partition), true) => self.apply_role(partition, change),
+            (PartitionSlot::Local(partition), true) => {
+                if change.after.restart_epoch() > change.before.and_then(|it| it.restart_epoch()) {
+                    partition.give_up_lost_log(self.log_dirs.select_for_new_log(None));
+                    self.create_missing_log(partition);
+                }
+                self.apply_role(partition, change);
+            }
             (PartitionSlot::Local(partition), false) => {
                 self.delete_replica(partition);
                 slots[index] = remote;
@@ -337,6 +363,7 @@ impl ReplicaLifecycle {
             topic_id: topic.id,
             assigned_id: change.after.replica_directory(self.broker_id),
             is_startup,
+            restart_epoch: change.after.restart_epoch(),
             is_replicated: change.after.replicas.len() > 1,
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         };
@@ -347,10 +374,13 @@ impl ReplicaLifecycle {
         Arc::new(Partition::new(name, topic.id, self.broker_id, topic.shared_config(), logs))
     }
 
-    fn delete_replica(&self, partition: &Partition) {
-        for (dir_index, log) in partition.close(PartitionCloseReason::Removed).logs {
-            self.log_dirs.delete_log(dir_index, &partition.name(), &log);
-        }
+    fn delete_replica(&self, partition: &Arc<Partition>) {
+        let partition = partition.clone();
+        self.log_dirs.run_job(partition.dir_index(), move |log_dirs| {
+            for (dir_index, log) in partition.close(PartitionCloseReason::Removed).logs {
+                log_dirs.delete_log(dir_index, &partition.name(), &log);
+            }
+        });
     }
 
     fn apply_role(&self, partition: &Arc<Partition>, change: &PartitionChange<'_>) {
@@ -367,7 +397,8 @@ impl ReplicaLifecycle {
     /// With `flush.messages=1`, records left unflushed by a crash or by an earlier config hold back
     /// the high watermark. The next append would flush them, but it may never come.
     fn flush_if_waiting(&self, partition: &Arc<Partition>) {
-        if partition.is_waiting_for_flush() {
+        let may_wait = || !partition.is_responsive() || partition.is_waiting_for_flush();
+        if flushes_every_append(&partition.config()) && may_wait() {
             self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
         }
     }

@@ -122,7 +122,7 @@ async fn retention_by_time_and_size_follows_the_config() {
         for _ in 0..6 {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
-        node.replicas.housekeeper.delete_old_segments(NOW_MS + later_ms);
+        node.replicas.housekeeper.delete_old_segments(0, NOW_MS + later_ms);
         let offsets = node.partition(0).offsets().unwrap();
         assert_eq!((offsets.log_start, offsets.log_end), (start, 6), "{name}");
     }
@@ -137,13 +137,13 @@ async fn a_segment_without_timestamps_is_as_old_as_its_file() {
     }
     let ottla_base::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
     let start = || node.partition(0).offsets().unwrap().log_start;
-    node.replicas.housekeeper.delete_old_segments(NOW_MS);
+    node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
     assert_eq!(start(), 0, "the segments' age is unknown");
     for (base, written_ms) in [(0, NOW_MS - 2000), (2, NOW_MS - 500), (4, NOW_MS - 9000)] {
         let path = format!("/data/t-0/{base:020}.log");
         sim.set_modified(std::path::Path::new(&path), written_ms).unwrap();
     }
-    node.replicas.housekeeper.delete_old_segments(NOW_MS);
+    node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
     assert_eq!(start(), 2, "deletion stops at the first young segment");
 }
 
@@ -197,7 +197,7 @@ async fn segments_below_the_log_start_are_deleted_under_every_policy() {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
         node.partition(0).delete_records(5).unwrap();
-        node.replicas.housekeeper.delete_old_segments(NOW_MS);
+        node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
         let segments = node.partition(0).with_log(|log| log.segment_count()).unwrap();
         assert_eq!(segments, 1, "`{policy}`");
         assert_eq!(node.partition(0).offsets().unwrap().log_start, 5);
@@ -266,6 +266,6 @@ async fn log_creation_is_retried_after_a_full_disk() {
     let first = || async { summarize(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
     assert_eq!(first().await.0, "offline");
     assert!(node.failed_dirs.lock().unwrap().is_empty());
-    node.replicas.lifecycle.create_missing_logs();
+    node.replicas.lifecycle.create_missing_logs(0);
     assert_eq!(first().await, ("ok", 0));
 }

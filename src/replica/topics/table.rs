@@ -97,12 +97,24 @@ impl TopicTable {
 
     /// This broker's replica of a partition, if it has one.
     pub fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
-        self.by_name(topic)?.partition(index).ok()
+        self.by_name(topic)?.replica(index).ok()
     }
 
     /// All replicas on this broker, in no particular order.
     pub fn local_partitions(&self) -> Vec<Arc<Partition>> {
         self.current.load().iter().flat_map(|topic| topic.local_partitions()).collect()
+    }
+
+    /// The replicas for work that must not wait for a slow disk. Use each before taking the next.
+    pub fn responsive_partitions(&self) -> impl Iterator<Item = Arc<Partition>> + use<> {
+        self.local_partitions().into_iter().filter(Partition::is_responsive)
+    }
+
+    pub(crate) fn partitions_in(
+        &self,
+        dir_index: usize,
+    ) -> impl Iterator<Item = Arc<Partition>> + use<> {
+        self.local_partitions().into_iter().filter(move |it| it.dir_index() == dir_index)
     }
 
     /// The config of a topic without overrides.

@@ -86,13 +86,24 @@ impl Topic {
         }
     }
 
+    /// [`Self::replica`] for a request, which is also refused while the replica's disk is stalled.
+    ///
+    /// # Errors
+    /// The same as [`Self::replica`].
+    #[inline]
+    pub fn partition(&self, index: i32) -> Result<Arc<Partition>, ReplicaError> {
+        let partition = self.replica(index)?;
+        partition.check_disk()?;
+        Ok(partition)
+    }
+
     /// The local replica of a partition, whether or not it is the leader.
     ///
     /// # Errors
     /// [`RetriableReplicaError::UnknownPartition`] if the partition does not exist, and
     /// [`RetriableReplicaError::NotLeader`] if this broker has no replica of it.
     #[inline]
-    pub fn partition(&self, index: i32) -> Result<Arc<Partition>, ReplicaError> {
+    pub fn replica(&self, index: i32) -> Result<Arc<Partition>, ReplicaError> {
         let slots = self.slots.load();
         match usize::try_from(index).ok().and_then(|index| slots.get(index)) {
             Some(PartitionSlot::Local(partition)) => Ok(partition.clone()),

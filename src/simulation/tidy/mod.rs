@@ -19,7 +19,7 @@ const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("src/base/env/mod.rs",         "disallowed_methods", "it wraps the real clock, files and network"),
     ("src/base/env/heap.rs",        "unsafe_code",        "it tunes the allocator"),
     ("src/base/env/net_wakeups.rs", "unsafe_code",        "it sets a socket option"),
-    ("src/base/env/platform.rs",    "unsafe_code",        "two system calls have no safe wrapper"),
+    ("src/base/env/platform.rs",    "unsafe_code",        "some system calls have no safe wrapper"),
     ("src/base/env/platform.rs",    "unused",             "other systems need fewer arguments"),
     ("src/storage/segments/mmap.rs",         "unsafe_code",        "it maps files"),
     ("src/program.rs",              "disallowed_methods", "a panic hook cannot return an exit code to main"),

@@ -149,10 +149,14 @@ impl DiskReserve {
         self.files.free_bytes(&self.dir).map_or(0, |free| free.saturating_sub(self.reserve_bytes))
     }
 
+    pub(crate) fn was_found_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
     /// Whether an append has been rejected for lack of space, and no clear margin has been freed
     /// since. This queries the disk only after such a rejection.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed) && self.spare_bytes() <= self.reserve_bytes / 4
+        self.was_found_full() && self.spare_bytes() <= self.reserve_bytes / 4
     }
 
     /// Logs the first disk-full error since the last recovery, and has the next charge query the disk.

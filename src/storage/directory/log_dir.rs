@@ -29,10 +29,12 @@ use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::state::StateFile;
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
-use ottla_base::env::{FileLock, Files, Random};
+use ottla_base::env::{Disk, FileLock, Files, OpenMode, Random};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
+/// It exists only during [`LogDir::probe`].
+const PROBE_FILE: &str = ".ottla_probe.tmp";
 pub const META_PROPERTIES: &str = "meta.properties";
 
 /// The cluster and node that a log directory must belong to.
@@ -121,8 +123,30 @@ impl LogDir {
         self.context.reserve.reserve_bytes
     }
 
+    /// Whether an append was rejected for lack of space, and none has found room since.
+    pub fn was_found_full(&self) -> bool {
+        self.context.reserve.was_found_full()
+    }
+
     pub fn directory_id(&self) -> Uuid {
         self.directory_id
+    }
+
+    pub fn disk(&self) -> &Arc<Disk> {
+        &self.context.fd_cache.disk
+    }
+
+    /// Writes and syncs a small file, to see whether the disk answers.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn probe(&self) -> Result<(), DiskError> {
+        let (files, disk, path) = (&self.context.files, self.disk(), self.path.join(PROBE_FILE));
+        let file = disk.call(|| files.open(&path, OpenMode::Create)).context("create", &path)?;
+        let written = disk.call(|| file.write_all_at(&[b"\n"], 0));
+        let synced = written.and_then(|()| disk.call(|| file.sync_data()));
+        disk.call(|| files.remove_file(&path)).and(synced).context("write", &path)?;
+        disk.call(|| files.sync_dir(&self.path)).context("sync", &self.path)
     }
 
     /// Creates a partition's directory and first segment. One call of [`LogDir::sync_entries`]

@@ -62,7 +62,7 @@ impl ReadPlan {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
-        self.find_aborted_txns(slices).map_err(|error| self.view.classify_read_error(error))
+        self.view.read(|| self.find_aborted_txns(slices))
     }
 
     fn find_aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {

@@ -20,7 +20,7 @@ use crate::segments::segment::PositionHint;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::{LeaderEpoch, Offset};
-use ottla_base::env::{File, FileSlice};
+use ottla_base::env::{Disk, File, FileSlice, SliceSource};
 use ottla_protocol::batch::BatchHeader;
 
 /// The size limit of a read that must be copied into memory, unless its first batch is larger.
@@ -56,8 +56,7 @@ impl ReadPlan {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn locate(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
-        self.find_slices(max_bytes, min_one_batch)
-            .map_err(|error| self.view.classify_read_error(error))
+        self.view.read(|| self.find_slices(max_bytes, min_one_batch))
     }
 
     fn find_slices(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
@@ -232,6 +231,10 @@ impl LogSlices {
         self.available_bytes
     }
 
+    pub fn disk(&self) -> Arc<Disk> {
+        self.slice.as_ref().map(|slice| slice.file.disk().clone()).unwrap_or_default()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.size_bytes() == 0
     }
@@ -251,9 +254,9 @@ impl LogSlices {
     /// # Errors
     /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
     pub fn verify(mut self) -> Result<Self, DiskError> {
+        let disk = self.disk();
         if let Some(slice) = &mut self.slice {
-            let handle = slice.open_file()?;
-            slice.verify(&handle)?;
+            disk.call(|| slice.verify(&*slice.open_file()?))?;
         }
         Ok(self)
     }
@@ -281,19 +284,21 @@ impl LogSlices {
         mut visit: impl FnMut(&BatchHeader, usize) -> bool,
     ) -> Result<(), DiskError> {
         let Some(slice) = &self.slice else { return Ok(()) };
-        let start = slice.position as u32;
-        let mut headers =
-            HeaderReader::new(&slice.file, start, start + self.available_bytes as u32)?;
-        let mut next = headers.next().map_err(|error| slice.classify_error(error))?;
-        while let Some((position, header)) = next {
-            let end = (position - start) as usize + header.size_bytes();
-            if end > slice.size_bytes || !visit(&header, end) {
-                break;
+        slice.file.disk().call(|| {
+            let start = slice.position as u32;
+            let mut headers =
+                HeaderReader::new(&slice.file, start, start + self.available_bytes as u32)?;
+            let mut next = headers.next().map_err(|error| slice.classify_error(error))?;
+            while let Some((position, header)) = next {
+                let end = (position - start) as usize + header.size_bytes();
+                if end > slice.size_bytes || !visit(&header, end) {
+                    break;
+                }
+                // The read that starts at a bad header reports it.
+                next = headers.next().unwrap_or(None);
             }
-            // The read that starts at a bad header reports it.
-            next = headers.next().unwrap_or(None);
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Whether the first byte is so far from the log end that it may not be in the page cache.
@@ -306,8 +311,8 @@ impl LogSlices {
     pub fn file_slice(&self) -> Option<FileSlice> {
         let LogSlice { file, pinned, position, size_bytes, .. } = self.slice.as_ref()?;
         let slice = FileSlice::new(pinned.clone()?, *position, *size_bytes);
-        // The owner keeps the segment counted as open until it is sent, even if it is deleted.
-        Some(FileSlice { _owner: Some(file.clone()), ..slice })
+        // The source keeps the segment counted as open until it is sent, even if it is deleted.
+        Some(FileSlice { source: Some(file.clone()), ..slice })
     }
 
     /// Copies the bytes into memory, after verifying them as [`LogSlices::verify`] does.
@@ -316,19 +321,21 @@ impl LogSlices {
     /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
     pub fn read(&self) -> Result<Bytes, DiskError> {
         let Some(slice) = &self.slice else { return Ok(Bytes::new()) };
-        let handle = slice.open_file()?;
-        let read = |slice: &LogSlice| {
-            let mut bytes = Vec::new();
-            let read = handle.read_append(&mut bytes, slice.position, slice.size_bytes);
-            let read = read.with_context("read", || slice.file.path(FileKind::Log));
-            read.map(|()| Bytes::from(bytes)).map_err(|error| slice.classify_error(error))
-        };
-        if slice.unverified.is_none() {
-            return read(slice);
-        }
-        let mut slice = slice.clone();
-        slice.verify(&handle)?;
-        read(&slice)
+        slice.file.disk().call(|| {
+            let handle = slice.open_file()?;
+            let read = |slice: &LogSlice| {
+                let mut bytes = Vec::new();
+                let read = handle.read_append(&mut bytes, slice.position, slice.size_bytes);
+                let read = read.with_context("read", || slice.file.path(FileKind::Log));
+                read.map(|()| Bytes::from(bytes)).map_err(|error| slice.classify_error(error))
+            };
+            if slice.unverified.is_none() {
+                return read(slice);
+            }
+            let mut slice = slice.clone();
+            slice.verify(&handle)?;
+            read(&slice)
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::env::SliceSource;
 
 /// The segments of a log at one point in time.
 #[derive(Clone)]
@@ -52,6 +53,12 @@ impl LogView {
     /// See [`SegmentFiles::classify_read_error`].
     pub fn classify_read_error(&self, error: DiskError) -> DiskError {
         self.active.classify_read_error(self.truncation_count, error)
+    }
+
+    /// Runs `read` as a call of the log's disk.
+    #[inline]
+    pub fn read<T>(&self, read: impl FnOnce() -> Result<T, DiskError>) -> Result<T, DiskError> {
+        self.active.disk().call(read).map_err(|error| self.classify_read_error(error))
     }
 
     pub fn segment_count(&self) -> usize {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use super::segment_files::SegmentFiles;
 use ottla_base::common::lock;
-use ottla_base::env::is_resource_shortage;
+use ottla_base::env::{Disk, is_resource_shortage};
 
 /// Caching more open segments than this brings no speedup.
 const CACHED_SEGMENTS_MAX: usize = 4096;
@@ -20,6 +20,8 @@ const SHORT_SWEEP_FILES: usize = 16;
 ///
 /// Lock order: a segment's own lock, then `queue`, then other segments' locks with `try_lock`.
 pub(crate) struct FdCache {
+    /// The disk that has the segments.
+    pub(crate) disk: Arc<Disk>,
     /// The limit on open segments, including pinned ones. Beyond it, files are opened only briefly,
     /// using descriptors that the process keeps in reserve.
     open_max: usize,
@@ -34,6 +36,7 @@ pub(crate) struct FdCache {
 impl FdCache {
     pub(crate) fn new(open_max: usize) -> Arc<Self> {
         Arc::new(Self {
+            disk: Arc::default(),
             open_max: open_max.max(1),
             queue: Mutex::default(),
             open_count: AtomicUsize::new(0),

@@ -19,7 +19,7 @@ use crate::optional_files::{exists, remove_if_exists};
 use crate::reading::crc_check::VerifiedRanges;
 use crate::writing::flush::FlushPlan;
 use ottla_base::common::{Offset, lock};
-use ottla_base::env::{File, Files, OpenMode, too_many_open_files};
+use ottla_base::env::{Disk, File, Files, OpenMode, SliceSource, too_many_open_files};
 
 /// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
 /// deletes the segment or is renamed.
@@ -432,6 +432,17 @@ impl SegmentFiles {
     #[cfg(test)]
     pub(crate) fn is_log_open(&self) -> bool {
         lock(&self.handles).log.is_some()
+    }
+}
+
+impl SliceSource for SegmentFiles {
+    #[inline]
+    fn disk(&self) -> &Arc<Disk> {
+        &self.cache.disk
+    }
+
+    fn data_path(&self) -> PathBuf {
+        self.path(FileKind::Log)
     }
 }
 

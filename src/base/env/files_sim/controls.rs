@@ -61,6 +61,17 @@ impl SimFiles {
         self.state().call_duration = duration;
     }
 
+    /// Makes those calls block their threads until `duration` from now.
+    pub fn hang_for(&self, duration: Duration) {
+        self.state().hang_end = Some(tokio::time::Instant::now() + duration);
+    }
+
+    /// Makes reads of more than `bytes_max` fail with EIO, as at bad sectors between the headers.
+    /// Returns the previous limit.
+    pub fn fail_reads_above(&self, bytes_max: usize) -> usize {
+        std::mem::replace(&mut self.state().read_bytes_max, bytes_max)
+    }
+
     pub fn has_power(&self) -> bool {
         !*self.state().powered_off.borrow()
     }

@@ -66,6 +66,11 @@ struct SimDisk {
     /// How long each mutating call blocks its thread.
     #[cfg(any(test, feature = "testing"))]
     call_duration: std::time::Duration,
+    /// Until then, a mutating call does not return.
+    #[cfg(any(test, feature = "testing"))]
+    hang_end: Option<tokio::time::Instant>,
+    /// Larger reads fail.
+    read_bytes_max: usize,
 }
 
 enum Inode {
@@ -138,6 +143,9 @@ impl Default for SimFiles {
             trace: TraceHash::default(),
             #[cfg(any(test, feature = "testing"))]
             call_duration: std::time::Duration::ZERO,
+            #[cfg(any(test, feature = "testing"))]
+            hang_end: None,
+            read_bytes_max: usize::MAX,
         })))
     }
 }
@@ -160,6 +168,8 @@ impl SimDisk {
         self.check_power()?;
         #[cfg(any(test, feature = "testing"))]
         super::scheduler::block_thread(self.call_duration);
+        #[cfg(any(test, feature = "testing"))]
+        self.hang_end.into_iter().for_each(super::scheduler::block_thread_until);
         match self.calls_until_power_loss {
             None => {}
             Some(0) => {
@@ -476,6 +486,9 @@ impl SimFile {
         let content = state.content(self.inode)?;
         let rest = content.get(position as usize..).unwrap_or(&[]);
         let count = rest.len().min(buffer.len());
+        if count > state.read_bytes_max {
+            return Err(rustix::io::Errno::IO.into());
+        }
         buffer[..count].copy_from_slice(&rest[..count]);
         Ok(count)
     }

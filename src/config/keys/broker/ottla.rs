@@ -90,6 +90,10 @@ config_keys! {
     /// the disk.
     disk_reserve_bytes: Option<i64> = null, AtLeast(0);
         key "ottla.disk.reserve.bytes", dynamic ReadOnly;
+    /// How long a write, a read or an awaited flush may take before its log directory counts as
+    /// stalled. Its partitions then refuse requests, and other replicas take over.
+    disk_stall_timeout_ms: i32 = "8000", AtLeast(1000);
+        key "ottla.disk.stall.timeout.ms", dynamic ReadOnly;
     /// Rate at which the background scan checks the logs for corruption. 0 disables the scan.
     log_scan_bytes_per_second: i64 = "4194304", AtLeast(0);
         key "ottla.log.scan.bytes.per.second", dynamic ReadOnly;

@@ -17,6 +17,7 @@ use crate::hash::partition_for;
 use crate::shards::knows_leadership;
 use crate::share::{ShareStateParams, ShareStateResult, StateOperation};
 use ottla_base::common::{NO_OFFSET, TopicId, lock};
+use ottla_base::machine::RuntimeState;
 use ottla_metadata::{GROUP_TOPIC, Image};
 use ottla_protocol::records::share_state::SharePartitionKey;
 
@@ -144,8 +145,9 @@ impl GroupCoordinator {
                 let result = self.sync_share_state(&id, &turn).await;
                 // A shard that is elected starts its own tasks. One that has lost replicas also
                 // interrupts its requests, but stays loaded.
-                let is_loaded =
-                    self.shard_for_group(&id).is_ok_and(|it| it.peek(|_, _| ()).is_ok());
+                let is_loaded = self
+                    .shard_for_group(&id)
+                    .is_ok_and(|it| matches!(*it.state().borrow(), RuntimeState::Leading { .. }));
                 is_retry = is_loaded && matches!(result, Err(GroupError::Retriable(_)));
                 if !is_retry {
                     break;

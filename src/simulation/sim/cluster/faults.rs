@@ -29,6 +29,11 @@ enum Fault {
     SlowDisk {
         call_duration: Duration,
     },
+    HungDisk {
+        duration: Duration,
+    },
+    /// Reads of more than a few headers fail for a while.
+    ReadErrors,
     /// A voter without the broker role comes back with an empty disk.
     Wipe,
     /// A broker comes back with an empty disk.
@@ -43,6 +48,8 @@ enum LinkDirection {
     Outgoing,
     Incoming,
     Both,
+    /// Incoming, but for the link from the active controller.
+    FromFollowers,
     /// Both directions between the victim and this node only.
     With(NodeId),
 }
@@ -120,6 +127,11 @@ fn pick_fault(cluster: &SimCluster) -> Fault {
         && !topology.brokers.contains(&topology.controllers[0])
         && cluster.observer().do_all_controllers_vote(topology);
     let replication = topology.replication;
+    if cluster.has_disk_faults && random.below(2) == 0 {
+        let hang = Fault::HungDisk { duration: Duration::from_millis(random.below(6_000)) };
+        let cut = Fault::Links { link: LinkState::Held, direction: LinkDirection::FromFollowers };
+        return pick(random, &[hang, hang, cut, Fault::ReadErrors]);
+    }
     match random.below(19) {
         0..3 => Fault::Kill,
         3..6 if !replication.flushes_every_append => match replication.min_isr {
@@ -201,6 +213,18 @@ async fn begin(cluster: &mut SimCluster, fault: Fault, victims: &[NodeId]) {
         Fault::SlowDisk { call_duration } => {
             victims.iter().for_each(|node| cluster.disk(*node).set_call_duration(call_duration));
         }
+        Fault::HungDisk { duration } => {
+            victims.iter().for_each(|node| cluster.disk(*node).hang_for(duration));
+            // The next fault may begin while the disk still hangs.
+            cluster.clock.sleep(duration.saturating_sub(Duration::from_secs(1))).await;
+        }
+        Fault::ReadErrors => {
+            victims.iter().for_each(|node| cluster.excuse_exit(*node));
+            victims.iter().for_each(|node| _ = cluster.disk(*node).fail_reads_above(80));
+            cluster.clock.sleep(Duration::from_secs(1)).await;
+            victims.iter().for_each(|node| _ = cluster.disk(*node).fail_reads_above(usize::MAX));
+            cluster.clock.sleep(Duration::from_secs(1)).await;
+        }
         Fault::Wipe | Fault::BrokerWipe => cluster.wipe(victims[0]).await,
     }
 }
@@ -212,6 +236,12 @@ fn set_links(cluster: &SimCluster, node: NodeId, link: LinkState, direction: Lin
         LinkDirection::Both => {
             cluster.set_links_from(node, link);
             cluster.set_links_to(node, link);
+        }
+        LinkDirection::FromFollowers => {
+            let active = cluster.observer().active_controller();
+            for other in cluster.topology.brokers.iter().filter(|it| Some(**it) != active) {
+                cluster.network.set_link(ip(*other), ip(node), link);
+            }
         }
         LinkDirection::With(other) => {
             cluster.network.set_link(ip(node), ip(other), link);

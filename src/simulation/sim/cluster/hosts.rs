@@ -60,6 +60,8 @@ pub struct SimCluster {
     pub warnings: Warnings,
     /// See [`ClusterClient::expects_full_disks`].
     pub expects_storage_errors: bool,
+    /// The random faults include disks that hang or fail to read.
+    pub has_disk_faults: bool,
     /// The nodes that start from now on are under it.
     pub test_control: Option<Arc<TestControl>>,
     scheduler: Scheduler,
@@ -105,6 +107,7 @@ impl SimCluster {
             client_env,
             warnings: Warnings::default(),
             expects_storage_errors: false,
+            has_disk_faults: false,
             test_control: None,
             scheduler,
             observer: SharedObserver::default(),
@@ -177,7 +180,10 @@ impl SimCluster {
                 assert!(is_excused, "node {node} aborted its process");
                 exit_status.send_replace(NodeStatus::Down);
             } else {
+                // The checks read the node's logs too.
+                let bytes_max = disk.fail_reads_above(usize::MAX);
                 observer.lock().check_step(node, process);
+                disk.fail_reads_above(bytes_max);
             }
             if *exit_status.borrow() == NodeStatus::Down {
                 observer.lock().forget_process(node);

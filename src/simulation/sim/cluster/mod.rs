@@ -13,7 +13,7 @@
 //!   each with its model. Add new actions here. `operator.rs`: elections and reassignments.
 //! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`,
 //!   `capacity_scenarios.rs`, `coordinator_scenarios.rs`, `disk_scenarios.rs`,
-//!   `election_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
+//!   `election_scenarios.rs`, `health_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
 //! - `growth.rs`: how the work of a cluster grows with its size.
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
@@ -38,6 +38,7 @@ mod election_scenarios;
 mod events;
 mod faults;
 mod growth;
+mod health_scenarios;
 mod history_scenarios;
 mod hosts;
 mod invariants;
@@ -134,8 +135,14 @@ struct ClusterSimResult {
 /// Runs the simulation for one seed. Panics if the cluster violates an invariant or the model.
 fn run_seed(seed: u64) -> ClusterSimResult {
     let random = Random::seeded(seed);
-    let topology = Topology::pick(&random);
+    let mut topology = Topology::pick(&random);
+    let has_disk_faults = seed % 3 == 1;
+    if has_disk_faults {
+        topology.settings.push(("ottla.disk.stall.timeout.ms", "1000"));
+    }
     SimCluster::run(random.next_u64(), topology, async |cluster| {
+        cluster.expects_storage_errors = has_disk_faults;
+        cluster.has_disk_faults = has_disk_faults;
         cluster.start_all().await;
         // In the other runs, the faults hit the founding of the cluster.
         if random.below(4) > 0 {

@@ -24,11 +24,11 @@ const CONTROLLER: NodeId = 1;
 const BROKERS: [NodeId; 3] = [2, 3, 4];
 
 /// Three brokers that flush nothing, and a controller that their faults do not touch.
-fn three_brokers(factor: i16, min_isr: i16) -> Topology {
+pub fn three_brokers(factor: i16, min_isr: i16) -> Topology {
     Topology::new(&[CONTROLLER], &BROKERS).replicated(factor, min_isr)
 }
 
-fn watched_partition(image: &Image) -> Arc<PartitionRegistration> {
+pub fn watched_partition(image: &Image) -> Arc<PartitionRegistration> {
     image.topic("t").and_then(|topic| topic.partition(0)).expect("created").clone()
 }
 
@@ -36,21 +36,21 @@ fn segment_path() -> PathBuf {
     Path::new(DATA_DIR).join("t-0/00000000000000000000.log")
 }
 
-fn brokers_except(node: NodeId) -> Vec<NodeId> {
+pub fn brokers_except(node: NodeId) -> Vec<NodeId> {
     BROKERS.into_iter().filter(|broker| *broker != node).collect()
 }
 
 impl SimCluster {
-    fn leader(&self) -> NodeId {
+    pub fn leader(&self) -> NodeId {
         watched_partition(&self.image()).leader.expect("a leader").0
     }
 
-    fn follower(&self) -> NodeId {
+    pub fn follower(&self) -> NodeId {
         let partition = watched_partition(&self.image());
         partition.replicas.iter().find(|id| Some(**id) != partition.leader).expect("a follower").0
     }
 
-    fn is_in_isr(&self, node: NodeId) -> bool {
+    pub fn is_in_isr(&self, node: NodeId) -> bool {
         watched_partition(&self.image()).isr.contains(&BrokerId(node))
     }
 
@@ -58,17 +58,17 @@ impl SimCluster {
         self.observer().partitions.replica(node, TopicId(topic_id), 0).expect("a running replica")
     }
 
-    fn offsets(&self, node: NodeId, topic_id: Uuid) -> ReplicaSnapshot {
+    pub fn offsets(&self, node: NodeId, topic_id: Uuid) -> ReplicaSnapshot {
         self.replica(node, topic_id).snapshot().expect("a log")
     }
 
-    fn insisting_client(&self) -> ClusterClient {
+    pub fn insisting_client(&self) -> ClusterClient {
         let mut client = self.client();
         client.insist();
         client
     }
 
-    async fn produce(&self, topic_id: Uuid) {
+    pub async fn produce(&self, topic_id: Uuid) {
         topics::produce(&mut self.insisting_client(), topic_id, 0).await;
     }
 
@@ -96,7 +96,7 @@ impl SimCluster {
         assert!(!self.is_in_isr(follower));
     }
 
-    async fn start_and_wait(&mut self, node: NodeId) {
+    pub async fn start_and_wait(&mut self, node: NodeId) {
         self.start(node).await;
         let is_running = |it: &Self| it.status(node) == NodeStatus::Running;
         self.wait_until(RECOVERY_TIME, "the broker runs", is_running).await;

@@ -1,0 +1,234 @@
+//! Keeps the data runtime serving while some of its tasks wait for a disk.
+//!
+//! A task appends and reads on its worker thread, since a change of threads costs more than a write
+//! to the page cache. But one worker always stays out of such calls. Once a call has been slow, each
+//! further one first hands its worker's other tasks to another thread, and so holds up only itself.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::{AsRawFd, RawFd};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::{CallTimer, Clock, DelayWatch, Stream, TimedCall, platform};
+use crate::common::lock;
+
+/// The last free worker waits this often for another to return, before it takes them for stuck.
+const PAUSES_MAX: u32 = 40;
+const PAUSE: Duration = Duration::from_micros(50);
+/// When this many threads wait, a slow disk gets no further ones.
+const WAITING_THREADS_MAX: usize = 200;
+/// The delay at which tasks are rescued that have yielded on a worker which is now stuck.
+const RESCUE_DELAY: Duration = Duration::from_millis(250);
+
+thread_local! {
+    /// Present while a wait of this thread would hold up other tasks.
+    static WORKERS: Cell<Option<Arc<Workers>>> = const { Cell::new(None) };
+    /// The address of the disk that the current poll has used last.
+    static LAST_DISK: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// The worker threads of a data runtime, and its tasks.
+pub struct Workers {
+    count: usize,
+    waits: CallTimer,
+    /// By their addresses.
+    tasks: Mutex<BTreeMap<usize, Arc<TaskEntry>>>,
+}
+
+struct TaskEntry {
+    waker: Waker,
+    /// The task was woken to see whether it runs, and has not finished a poll since.
+    is_summoned: AtomicBool,
+    socket: Option<SocketId>,
+}
+
+/// Identifies a connection without keeping it open.
+#[derive(Clone, Copy)]
+pub struct SocketId {
+    descriptor: RawFd,
+    peer: SocketAddr,
+}
+
+impl Stream {
+    /// A simulated stream has none.
+    pub fn socket_id(&self) -> Option<SocketId> {
+        let socket = self.socket()?;
+        Some(SocketId { descriptor: socket.as_raw_fd(), peer: socket.peer_addr().ok()? })
+    }
+}
+
+struct TaskRegistration<'a>(&'a Workers, usize);
+
+impl Drop for TaskRegistration<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.tasks).remove(&self.1);
+    }
+}
+
+/// Until this is dropped, the thread does not count as a worker.
+pub(super) struct WorkerLeave(Option<Arc<Workers>>);
+
+impl WorkerLeave {
+    #[inline]
+    pub fn take() -> Self {
+        Self(WORKERS.try_with(Cell::take).ok().flatten())
+    }
+}
+
+impl Drop for WorkerLeave {
+    #[inline]
+    fn drop(&mut self) {
+        if self.0.is_some() {
+            WORKERS.set(self.0.take());
+        }
+    }
+}
+
+/// Runs `operation`, which may wait for a disk, without holding up the runtime's other tasks.
+#[inline]
+pub(super) fn run_isolated<R>(operation: impl FnOnce() -> R) -> R {
+    let leave = WorkerLeave::take();
+    let _call = match leave.0.as_deref().map(|workers| (workers, workers.begin_inline())) {
+        Some((workers, None)) => return workers.run_displaced(operation),
+        Some((_, call)) => call,
+        None => None,
+    };
+    operation()
+}
+
+/// Like [`lock`], for a mutex whose holder may wait for a disk.
+#[inline]
+pub fn lock_isolated<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    try_lock(mutex).unwrap_or_else(|| run_isolated(|| lock(mutex)))
+}
+
+/// Like [`lock`], but returns `None` instead of waiting.
+#[inline]
+pub fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
+    match mutex.try_lock() {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
+    }
+}
+
+/// tokio keeps the task that was woken last for this worker alone. That task must not wait for
+/// another disk than the one whose records have woken it, so an empty task takes its place.
+#[inline]
+pub(super) fn note_disk(address: usize) {
+    let is_other = LAST_DISK.replace(Some(address)).is_some_and(|last| last != address);
+    if is_other && WorkerLeave::take().0.is_some() {
+        tokio::spawn(std::future::ready(()));
+    }
+}
+
+pub(super) fn are_too_many_waiting() -> bool {
+    let leave = WorkerLeave::take();
+    leave.0.as_ref().is_some_and(|it| it.waits.call_count() >= it.count + WAITING_THREADS_MAX)
+}
+
+impl Workers {
+    pub fn new(count: usize) -> Arc<Self> {
+        Arc::new(Self { count, waits: CallTimer::default(), tasks: Mutex::default() })
+    }
+
+    /// Each thread of the runtime calls this when it starts.
+    pub fn adopt_thread(self: &Arc<Self>) {
+        WORKERS.set(Some(self.clone()));
+    }
+
+    /// Returns `None` if the caller may not wait as a worker.
+    fn begin_inline(&self) -> Option<TimedCall<&CallTimer>> {
+        for _ in 0..PAUSES_MAX {
+            if !self.waits.recent_delay().is_zero() {
+                break;
+            }
+            let call = TimedCall::begin(&self.waits);
+            if self.waits.call_count() < self.count {
+                return Some(call);
+            }
+            drop(call);
+            std::thread::sleep(PAUSE);
+        }
+        None
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn run_displaced<R>(&self, operation: impl FnOnce() -> R) -> R {
+        let _call = TimedCall::begin(&self.waits);
+        tokio::task::block_in_place(operation)
+    }
+
+    /// Runs a task's work, and lists the task meanwhile.
+    pub(super) async fn track<F: Future>(
+        self: Arc<Self>,
+        socket: Option<SocketId>,
+        work: F,
+    ) -> F::Output {
+        let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+        let entry = Arc::new(TaskEntry { waker, is_summoned: AtomicBool::new(false), socket });
+        let registration = TaskRegistration(&self, Arc::as_ptr(&entry).addr());
+        lock(&self.tasks).insert(registration.1, entry.clone());
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            LAST_DISK.set(None);
+            let poll = work.as_mut().poll(cx);
+            entry.is_summoned.store(false, Relaxed);
+            poll
+        })
+        .await
+    }
+
+    /// Notices waits that take longer than `patience`. It must not run on the `data` runtime.
+    pub async fn watch(self: Arc<Self>, data: Handle, clock: Clock, patience: Duration) {
+        let mut watch = DelayWatch::new(&self.waits, &clock, patience);
+        let mut has_rescued = false;
+        loop {
+            if !watch.tick_while_busy().await.is_zero() {
+                // The free workers may be asleep, and leave the sockets to the one that waits.
+                data.spawn(std::future::ready(()));
+            }
+            let needs_rescue = self.waits.recent_delay() >= RESCUE_DELAY;
+            if needs_rescue && !has_rescued {
+                self.summon_tasks();
+            }
+            has_rescued = needs_rescue;
+        }
+    }
+
+    fn summon_tasks(&self) -> Vec<Arc<TaskEntry>> {
+        let tasks = Vec::from_iter(lock(&self.tasks).values().cloned());
+        for task in &tasks {
+            task.is_summoned.store(true, Relaxed);
+            task.waker.wake_by_ref();
+        }
+        tasks
+    }
+
+    /// Closes the connections whose tasks do not run within `timeout`. They cannot respond, and
+    /// their clients would wait for a request's whole timeout before they turn to another broker.
+    pub async fn close_stuck_connections(&self, clock: &Clock, timeout: Duration) {
+        let tasks = self.summon_tasks();
+        clock.sleep(timeout).await;
+        let stuck = tasks.iter().filter(|task| task.is_summoned.load(Relaxed));
+        for SocketId { descriptor, peer } in stuck.filter_map(|task| task.socket) {
+            if let Some(socket) = platform::duplicate_socket(descriptor, peer) {
+                // The peer may have left already.
+                let _ = socket.shutdown(Shutdown::Both);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "workers_tests.rs"]
+mod tests;

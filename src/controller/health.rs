@@ -1,0 +1,272 @@
+//! A leader that cannot write, read or be reached gives way (decision D41).
+//!
+//! Each broker reports its health every second, and none of it is replicated. A leadership moves
+//! only to a member of the ISR. If a disk is the cause, that member must also have shown that its
+//! own disk works, so that a stall of all disks moves nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::brokers::{ChangeBatch, ControllerSoftState, check_broker_epoch};
+use super::election::LeaderElection;
+use super::error::ControllerError;
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::partition_change::PartitionChangeBuilder;
+use super::request::{ReportHealthParams, ReportHealthResult};
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::Instant;
+use ottla_metadata::{Image, PartitionRegistration, TopicImage};
+use ottla_protocol::records::metadata::MetadataRecord;
+
+const REPORT_LIFETIME: Duration = Duration::from_secs(3);
+/// How long a successor's disk must have worked. Disks that stall together return moments apart.
+const PROOF_AGE_MIN: Duration = Duration::from_secs(1);
+/// A broker that has not learned of its handover after this long has its metadata on that disk.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(super) struct HealthReports {
+    by_broker: BTreeMap<BrokerId, BrokerHealth>,
+    /// Until then, the brokers probe their disks.
+    handover_open_until: Instant,
+}
+
+#[derive(Debug)]
+struct BrokerHealth {
+    report: ReportHealthParams,
+    reported_at: Instant,
+    /// Since when each directory has been among the proven ones.
+    proven_since: BTreeMap<Uuid, Instant>,
+    handover: Option<Handover>,
+}
+
+/// A change that has taken partitions from a broker, until that is known to have it.
+#[derive(Debug, Clone, Copy)]
+struct Handover {
+    offset: Offset,
+    /// It is set by the broker's next report, which follows the commit.
+    deadline: Option<Instant>,
+}
+
+impl HealthReports {
+    fn insert(
+        &mut self,
+        report: &ReportHealthParams,
+        image: &Image,
+        now: Instant,
+    ) -> &mut BrokerHealth {
+        self.by_broker.retain(|id, it| it.is_current(*id, image, now));
+        let previous = self.by_broker.remove(&report.broker);
+        let since = |dir: &Uuid| previous.as_ref()?.proven_since.get(dir).copied();
+        let proven_since =
+            report.proven_dirs.iter().map(|dir| (*dir, since(dir).unwrap_or(now))).collect();
+        let handover = previous
+            .and_then(|it| it.handover)
+            .filter(|it| report.committed_offset <= it.offset && !report.stalled_dirs.is_empty());
+        let health =
+            BrokerHealth { report: report.clone(), reported_at: now, proven_since, handover };
+        self.by_broker.entry(report.broker).or_insert(health)
+    }
+
+    fn result_for(&self, broker: BrokerId, is_fenced: bool, now: Instant) -> ReportHealthResult {
+        let reports = || self.by_broker.values().map(|it| &it.report);
+        let cut_off = reports().filter(|it| it.unreachable_brokers.contains(&broker));
+        let clocks = self.by_broker.iter().map(|(id, it)| {
+            (*id, it.report.wall_ms.saturating_add((now - it.reported_at).as_millis() as i64))
+        });
+        ReportHealthResult {
+            is_handover_open: now < self.handover_open_until,
+            is_fenced,
+            unreachable_from: cut_off.map(|it| it.broker).collect(),
+            clocks: clocks.collect(),
+        }
+    }
+
+    pub fn has_trouble(&self) -> bool {
+        let mut reports = self.by_broker.values().map(|it| &it.report);
+        reports.any(|it| it.has_disk_trouble() || !it.unreachable_brokers.is_empty())
+    }
+}
+
+impl BrokerHealth {
+    fn is_current(&self, id: BrokerId, image: &Image, now: Instant) -> bool {
+        now < self.reported_at + REPORT_LIFETIME
+            && check_broker_epoch(image, id, self.report.broker_epoch).is_ok()
+    }
+
+    fn take_overdue_handover(&mut self, now: Instant) -> Option<Handover> {
+        self.handover.take_if(|it| *it.deadline.get_or_insert(now + HANDOVER_TIMEOUT) <= now)
+    }
+}
+
+impl ReportHealthParams {
+    fn has_disk_trouble(&self) -> bool {
+        !self.stalled_dirs.is_empty() || !self.unreadable_dirs.is_empty()
+    }
+
+    /// Only a report of the troubled broker itself moves its partitions, so the trouble is current.
+    fn give_way(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<MetadataRecord> {
+        let election = LeaderElection::new(image, soft, cx);
+        let mut is_open = false;
+        let changes = image.topics().partitions().filter(|it| it.2.isr.contains(&self.broker));
+        let changes = changes.filter_map(|(topic, index, partition)| {
+            let successors = election.successors(topic, partition, self.broker);
+            is_open |= !successors.is_empty();
+            let leader = successors.into_iter().find(|id| election.is_proven(partition, *id))?;
+            let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
+            change.set_leader(leader);
+            if election.leaves_isr(topic, partition, self.broker) {
+                election.set_isr(&mut change, topic, others_in_sync(partition, self.broker));
+            }
+            change.build()
+        });
+        let records = ChangeBatch::take_from(changes).records;
+        if is_open {
+            soft.health.handover_open_until = cx.now + REPORT_LIFETIME;
+        }
+        if !records.is_empty()
+            && let Some(own) = soft.health.by_broker.get_mut(&self.broker)
+        {
+            tracing::warn!(
+                broker = self.broker.0,
+                partitions = records.len(),
+                "taking partitions from a broker whose disk is stalled or cannot be read"
+            );
+            own.handover.get_or_insert(Handover { offset: cx.position.0, deadline: None });
+            soft.schedule_rebalance(cx);
+        }
+        records
+    }
+}
+
+impl ControllerRequest for ReportHealthParams {
+    const IS_FROM_NODE: bool = true;
+    type Response = Result<ReportHealthResult, ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let broker = match check_broker_epoch(image, self.broker, self.broker_epoch) {
+            Ok(broker) => broker,
+            Err(error) => return ControllerResult::from_error(error),
+        };
+        // Such a broker would go on naming itself to its clients as their leader.
+        let is_behind =
+            soft.health.insert(self, image, cx.now).take_overdue_handover(cx.now).is_some();
+        let records = match broker.is_active() {
+            true if is_behind => soft.fence_stalled_broker(image, broker, cx),
+            true if self.has_disk_trouble() => self.give_way(image, soft, cx),
+            _ => Vec::new(),
+        };
+        let result = soft.health.result_for(self.broker, broker.is_fenced || is_behind, cx.now);
+        ControllerResult { records, response: Ok(result) }
+    }
+}
+
+pub(super) fn others_in_sync(partition: &PartitionRegistration, broker: BrokerId) -> Vec<BrokerId> {
+    partition.isr.iter().copied().filter(|id| *id != broker).collect()
+}
+
+impl LeaderElection<'_> {
+    fn health(&self, id: BrokerId) -> Option<&BrokerHealth> {
+        self.soft.health.by_broker.get(&id).filter(|it| it.is_current(id, self.image, self.now))
+    }
+
+    /// Whether the replica's directory `matches`. If that is not known, all of the broker's must.
+    fn is_in_dir(
+        &self,
+        partition: &PartitionRegistration,
+        id: BrokerId,
+        matches: impl Fn(&BrokerHealth, &Uuid) -> bool,
+    ) -> bool {
+        let Some((health, broker)) = self.health(id).zip(self.image.broker(id)) else {
+            return false;
+        };
+        match partition.replica_directory(id) {
+            dir if broker.log_dirs.is_empty() || broker.log_dirs.contains(&dir) => {
+                matches(health, &dir)
+            }
+            _ => broker.log_dirs.iter().all(|dir| matches(health, dir)),
+        }
+    }
+
+    fn has_disk_trouble(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        self.is_in_dir(partition, id, |it, dir| {
+            it.report.stalled_dirs.contains(dir) || it.report.unreadable_dirs.contains(dir)
+        })
+    }
+
+    fn is_proven(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        self.is_in_dir(partition, id, |it, dir| {
+            it.proven_since.get(dir).is_some_and(|since| *since + PROOF_AGE_MIN <= self.now)
+        })
+    }
+
+    /// Whether `from` cannot reach `to`, if it has reported at all.
+    fn is_cut(&self, from: BrokerId, to: BrokerId) -> Option<bool> {
+        self.health(from).map(|it| it.report.unreachable_brokers.contains(&to))
+    }
+
+    /// Whether a leadership that moves to `id` would be worse off there.
+    pub fn is_in_trouble(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        self.has_disk_trouble(partition, id)
+            || partition.isr.iter().any(|from| self.is_cut(*from, id) == Some(true))
+    }
+
+    /// A stalled member holds up all commits. But too small an ISR commits nothing either.
+    fn leaves_isr(
+        &self,
+        topic: &TopicImage,
+        partition: &PartitionRegistration,
+        id: BrokerId,
+    ) -> bool {
+        self.is_in_dir(partition, id, |it, dir| it.report.stalled_dirs.contains(dir))
+            && partition.isr.len() > self.min_isr(topic)
+    }
+
+    /// Who may lead once `broker` has given way, in order of preference. It is nobody if it need not.
+    fn successors(
+        &self,
+        topic: &TopicImage,
+        partition: &PartitionRegistration,
+        broker: BrokerId,
+    ) -> Vec<BrokerId> {
+        let candidates = match &partition.leader {
+            Some(id) if *id == broker && self.has_disk_trouble(partition, broker) => {
+                &partition.replicas[..]
+            }
+            leader if self.leaves_isr(topic, partition, broker) => leader.as_slice(),
+            _ => &[],
+        };
+        candidates.iter().copied().filter(|id| self.can_take_over(partition, *id)).collect()
+    }
+
+    fn can_take_over(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        partition.isr.contains(&id)
+            && self.is_acceptable_leader(partition, id)
+            && self.health(id).is_some()
+            && !self.has_disk_trouble(partition, id)
+    }
+
+    /// The member that takes over from a leader which no other replica can reach.
+    pub fn successor_after_cut(
+        &self,
+        partition: &PartitionRegistration,
+        leader: BrokerId,
+    ) -> Option<BrokerId> {
+        let others = || partition.replicas.iter().copied().filter(|id| *id != leader);
+        // A replica outside the ISR that reports nothing is down.
+        let is_cut = |id| self.is_cut(id, leader).unwrap_or(!partition.isr.contains(&id));
+        others().find(|id| self.can_take_over(partition, *id)).filter(|_| others().all(is_cut))
+    }
+}

@@ -1,0 +1,183 @@
+//! The ways to take a partition's lock, whose holder may wait for a disk that hangs.
+//!
+//! A request waits for the lock, and holds up only its own connection. Work that serves all
+//! directories must not wait: it leaves its change in a backlog, or skips the partition.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::Partition;
+use super::state::PartitionState;
+use super::waiters::PendingWakeups;
+use crate::error::{ReplicaError, RetriableReplicaError};
+use ottla_base::common::{LeaderEpoch, lock};
+use ottla_base::env::{Disk, Tasks, lock_isolated};
+use ottla_base::invariant;
+
+/// The disks of a broker's log directories.
+pub struct Disks {
+    tasks: Tasks,
+    by_dir: Vec<Arc<Disk>>,
+    /// Stands in for a directory that is missing.
+    missing: Arc<Disk>,
+}
+
+impl Disks {
+    pub fn new(tasks: &Tasks, by_dir: Vec<Arc<Disk>>) -> Arc<Self> {
+        Arc::new(Self { tasks: tasks.clone(), by_dir, missing: Arc::default() })
+    }
+
+    #[inline]
+    pub fn get(&self, dir_index: usize) -> &Arc<Disk> {
+        self.by_dir.get(dir_index).unwrap_or(&self.missing)
+    }
+}
+
+type StateChange = Box<dyn FnOnce(&Partition, &mut PartitionState, &mut PendingWakeups) + Send>;
+
+/// The changes that the next holder of the lock applies first.
+#[derive(Default)]
+pub(super) struct Backlog {
+    changes: Mutex<Vec<StateChange>>,
+    has_changes: AtomicBool,
+}
+
+impl Backlog {
+    #[inline]
+    pub fn has_changes(&self) -> bool {
+        self.has_changes.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the change is the first.
+    fn push(&self, change: StateChange) -> bool {
+        let mut changes = lock(&self.changes);
+        changes.push(change);
+        !self.has_changes.swap(true, Ordering::SeqCst)
+    }
+
+    /// The backlog has changes until this has returned none.
+    fn take(&self) -> Vec<StateChange> {
+        let mut changes = lock(&self.changes);
+        self.has_changes.store(!changes.is_empty(), Ordering::SeqCst);
+        std::mem::take(&mut changes)
+    }
+}
+
+impl Partition {
+    #[inline]
+    pub fn disk(&self) -> &Arc<Disk> {
+        self.disks.get(self.dir_index())
+    }
+
+    /// Call this before a request takes the lock. After the error, every client looks for the
+    /// leader again.
+    #[inline]
+    pub(crate) fn check_disk(&self) -> Result<(), ReplicaError> {
+        if !self.disk().refuses_requests() {
+            return Ok(());
+        }
+        Err(RetriableReplicaError::NotLeader { leader: None, epoch: LeaderEpoch::NONE }.into())
+    }
+
+    /// Whether the lock can be had without waiting for a slow disk.
+    pub fn is_responsive(self: &Arc<Self>) -> bool {
+        !self.backlog.has_changes() && self.change_state(|_, _, _| {})
+    }
+
+    /// Applies `change` now, or else before anybody else gets the lock. Returns whether it was now.
+    pub(super) fn change_state(
+        self: &Arc<Self>,
+        change: impl FnOnce(&Self, &mut PartitionState, &mut PendingWakeups) + Send + 'static,
+    ) -> bool {
+        if !self.backlog.has_changes()
+            && let Some(state) = self.disk().lock_unless_slow(&self.state)
+        {
+            self.run_locked(state, |state, wakeups| change(self, state, wakeups));
+            return true;
+        }
+        if self.backlog.push(Box::new(change)) {
+            let partition = self.clone();
+            drop(self.disks.tasks.spawn_blocking(move || partition.with_state(|_, _| {})));
+        }
+        false
+    }
+
+    /// Runs `operation` under the lock, then sends the wakeups that it collected.
+    #[inline]
+    pub(super) fn with_state<R>(
+        &self,
+        operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
+    ) -> R {
+        self.run_locked(lock_isolated(&self.state), operation)
+    }
+
+    /// Like [`Self::with_state`], for an operation that makes a few calls to the disk.
+    #[inline]
+    pub(super) fn with_disk<R>(
+        &self,
+        operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
+    ) -> R {
+        self.disk().isolate(|| {
+            self.with_state(|state, wakeups| {
+                let _call = self.disk().begin_call();
+                operation(state, wakeups)
+            })
+        })
+    }
+
+    #[inline]
+    pub(super) fn run_locked<R>(
+        &self,
+        mut state: MutexGuard<'_, PartitionState>,
+        operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
+    ) -> R {
+        if self.backlog.has_changes() || self.state.is_poisoned() {
+            self.apply_backlog(&mut state);
+        }
+        let mut wakeups = PendingWakeups::default();
+        #[cfg(any(test, feature = "testing"))]
+        let before = super::ReplicaSnapshot::take(&state);
+        let result = operation(&mut state, &mut wakeups);
+        #[cfg(any(test, feature = "testing"))]
+        self.expose_change(before, &state);
+        drop(state);
+        wakeups.send();
+        result
+    }
+
+    #[cold]
+    fn apply_backlog(&self, state: &mut PartitionState) {
+        invariant!(!self.state.is_poisoned(), "a panic has left {} half changed", self.name());
+        let mut wakeups = PendingWakeups::default();
+        while self.backlog.has_changes() {
+            self.backlog.take().into_iter().for_each(|change| change(self, state, &mut wakeups));
+        }
+        self.advance_high_watermark(state, &mut wakeups);
+        wakeups.send();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{TestNode, batch, partition_change, summarize};
+    use ottla_base::common::{LeaderEpoch, lock};
+
+    #[tokio::test]
+    async fn a_partition_that_hangs_holds_up_neither_the_metadata_nor_a_scrape() {
+        let mut node = TestNode::with_topic(&[]);
+        let partition = node.partition(0);
+        let hang = lock(&partition.state);
+        partition.disk().set_stalled(true);
+        node.apply([partition_change(1, 0, -1, None), partition_change(1, 1, 1, None)]);
+        node.apply([partition_change(1, 0, 1, None)]);
+        drop(node.metrics.scrape());
+        assert_eq!(node.partition(1).leader_epoch(), LeaderEpoch(1));
+        drop(hang);
+
+        assert_eq!(partition.leader_epoch(), LeaderEpoch(2));
+        for (is_stalled, expected) in [(true, ("not leader", -1)), (false, ("ok", 0))] {
+            partition.disk().set_stalled(is_stalled);
+            assert_eq!(summarize(&node.produce(vec![(0, batch(&["v"]))]).await[0]), expected);
+        }
+    }
+}
