@@ -378,3 +378,45 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: The memory ceiling leaves no room for new producers, groups or partitions.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_log_directory_stalled{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_log_directory_stalled{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaLogDirectoryStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: The disk of a log directory does not answer.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_log_directory_unreadable{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_log_directory_unreadable{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaLogDirectoryUnreadable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Records cannot be read from a log directory.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_unreachable_from_brokers{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_unreachable_from_brokers{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaBrokerUnreachable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Other brokers cannot reach a broker.

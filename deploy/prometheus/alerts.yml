@@ -122,6 +122,27 @@ groups:
         annotations:
           summary: The memory ceiling leaves no room for new producers, groups or partitions.
 
+      - alert: OttlaLogDirectoryStalled
+        expr: ottla_log_directory_stalled{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of a log directory does not answer.
+
+      - alert: OttlaLogDirectoryUnreadable
+        expr: max_over_time(ottla_log_directory_unreadable{job="ottla"}[15m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Records cannot be read from a log directory.
+
+      - alert: OttlaBrokerUnreachable
+        expr: ottla_unreachable_from_brokers{job="ottla"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Other brokers cannot reach a broker.
+
       - alert: OttlaCompactionFails
         expr: sum without (logDirectory) (kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla"}) > 0
         for: 5m
