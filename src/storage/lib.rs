@@ -7,8 +7,8 @@
 //! # Folders
 //!
 //! - `directory/`: one log directory, which owns the logs.
-//! - `startup/`: loading and recovery.
-//! - `writing/`: the [`Log`], with appends, flushes and truncation. `clean/` compacts it.
+//! - `startup/`: loading the logs of a directory.
+//! - `writing/`: the [`Log`], with recovery, appends, flushes and truncation. `clean/` compacts it.
 //! - `reading/`: reads by offset and by time.
 //! - `repair/`: checking a segment, and replacing its bad batches.
 //! - `segments/`: the segments and their open files.

@@ -43,8 +43,8 @@ impl Log {
     ) -> Result<Option<DeletedSegments>, DiskError> {
         let old = cleaned.sources();
         let first = old.first().map_or(0, |segment| segment.base_offset());
-        let index = self.sealed.partition_point(|segment| segment.base_offset() < first);
-        let current = self.sealed.get(index..index + old.len());
+        let index = self.sealed().partition_point(|segment| segment.base_offset() < first);
+        let current = self.sealed().get(index..index + old.len());
         if !current.is_some_and(|current| current.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b))) {
             return Ok(None);
         }
@@ -59,8 +59,7 @@ impl Log {
             return Err(roll_back_renames(cleaned, old.len(), error));
         }
         let sealed = Arc::new(cleaned.to_sealed());
-        Arc::make_mut(&mut self.sealed).splice(index..index + old.len(), [sealed]);
-        self.dir_unsynced = true;
+        self.splice_sealed(index..index + old.len(), &[sealed]);
         // The next startup removes any snapshots that cannot be removed now.
         drop(self.remove_snapshots(&old[1..]));
         Ok(Some(DeletedSegments::new(old)))
@@ -69,14 +68,10 @@ impl Log {
     /// Removes the producer snapshots of segments that were merged into an earlier one. Recovery
     /// starts only at a segment's base offset, so it can no longer use them.
     fn remove_snapshots(&self, merged: &[Arc<SealedSegment>]) -> Result<(), DiskError> {
-        let files: &Files = &self.dir.files;
+        let files: &Files = &self.dir().files;
         for segment in merged {
-            let offset = segment.base_offset();
-            let needed = self.producers.snapshot_offset == offset
-                || self.snapshots_unsynced.contains(&offset);
-            let path = segment.file.snapshot_path();
-            if !needed {
-                remove_if_exists(files, &path)?;
+            if !self.needs_snapshot(segment.base_offset()) {
+                remove_if_exists(files, &segment.file.snapshot_path())?;
             }
         }
         Ok(())

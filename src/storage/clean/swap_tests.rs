@@ -23,7 +23,7 @@ fn a_full_disk_that_also_fails_the_rollback_of_a_swap_loses_no_record() {
             Err(CleanError::Disk(error)) if error.fails_directory() => half_swaps += 1,
             _ => {
                 assert_eq!(retained_records(&log), expected, "{first} {distance}");
-                let entries = disk.files.list(&log.location.dir()).unwrap();
+                let entries = disk.files.list(&log.location().dir()).unwrap();
                 assert!(!entries.iter().any(|it| it.name.ends_with(".swap")), "{first} {distance}");
             }
         }

@@ -114,7 +114,7 @@ impl CleanView {
 
     /// Returns whether the log's sealed segments are unchanged since the snapshot.
     pub fn is_current(&self, log: &Log) -> bool {
-        Arc::ptr_eq(&self.sealed, &log.sealed)
+        Arc::ptr_eq(&self.sealed, log.sealed())
     }
 
     /// The offset at which a pass must begin at the latest.
@@ -124,7 +124,7 @@ impl CleanView {
 
     /// Whether `log` is the one of the snapshot, and has not been cut since.
     pub fn is_uncut(&self, log: &Log) -> bool {
-        Arc::ptr_eq(&self.location, &log.location)
+        Arc::ptr_eq(&self.location, log.location())
             && self.truncation_count == log.truncation_count()
     }
 
@@ -202,7 +202,7 @@ impl LastRecords {
             let last_offset = producer.batches().last().map(|batch| batch.last_offset);
             (producer.epoch, last_offset)
         };
-        Self(log.producers.iter().map(|(id, producer)| (id, last(producer))).collect())
+        Self(log.producers().iter().map(|(id, producer)| (id, last(producer))).collect())
     }
 
     /// Returns whether this header must be retained to preserve its producer's state. The last data
@@ -229,13 +229,13 @@ impl Log {
     /// Takes a snapshot for the cleaner, in constant time.
     pub fn clean_view(&self) -> CleanView {
         CleanView {
-            dir: self.dir.clone(),
-            location: self.location.clone(),
-            sealed: self.sealed.clone(),
-            start_offset: self.start_offset,
-            end_offset: self.end_offset,
-            active_base_offset: self.active.base_offset(),
-            unsynced_from: self.unsynced_from,
+            dir: self.dir().clone(),
+            location: self.location().clone(),
+            sealed: self.sealed().clone(),
+            start_offset: self.start_offset(),
+            end_offset: self.end_offset(),
+            active_base_offset: self.active().base_offset(),
+            unsynced_from: self.unsynced_from(),
             truncation_count: self.truncation_count(),
             clean_until: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
         }
@@ -243,10 +243,10 @@ impl Log {
 
     /// Captures the producer state and settings for a cleaner pass.
     pub fn clean_context(&self) -> CleanContext {
-        let config = self.config.load();
+        let config = self.config();
         CleanContext {
             last_records: LastRecords::from_log(self),
-            active_aborted: self.active.aborted_txns.clone(),
+            active_aborted: self.active().aborted_txns.clone(),
             segment_bytes: u64::from(config.segment_bytes),
             index_bytes: u64::from(config.segment_index_bytes),
             index_interval_bytes: config.index_interval_bytes,

@@ -22,11 +22,11 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`]; each file is then in at least one of the two places.
     pub fn collect_committed_cuts(&self, log: &mut Log) -> Result<(), DiskError> {
-        if log.set_aside.iter().any(SetAsideSegment::is_committed) {
-            let dir = log.location.dir();
+        if log.has_committed_cuts() {
+            let dir = log.location().dir();
             let (cuts, _) = self.list_committed_cuts(&dir)?;
             self.move_cuts(&dir, &cuts)?;
-            log.set_aside.retain(|it| !it.is_committed());
+            log.forget_committed_cuts();
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ mod tests {
             let kept = disk.path.join(CUT_RECORDS_DIR_NAME).join(name);
             assert_eq!(disk.files.read(&kept).unwrap(), records);
             assert_eq!(dir.cut_records_bytes().unwrap(), records.len() as u64);
-            assert!(!disk.files.try_exists(&log.location.dir()).unwrap());
+            assert!(!disk.files.try_exists(&log.location().dir()).unwrap());
         }
     }
 }

@@ -66,14 +66,14 @@ impl Log {
             start_offset: (start > self.first_base_offset()).then_some(start),
             high_watermark,
             first_dirty_offset: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
-            segment_count: (!self.sealed.is_empty()).then(|| self.filled_segment_count()),
-            location: self.location.clone(),
+            segment_count: (!self.sealed().is_empty()).then(|| self.filled_segment_count()),
+            location: self.location().clone(),
         }
     }
 
     pub(crate) fn filled_segment_count(&self) -> usize {
-        let sealed = self.sealed.iter().filter(|segment| segment.size_bytes > 0).count();
-        sealed + usize::from(self.active.size_bytes > 0)
+        let sealed = self.sealed().iter().filter(|segment| segment.size_bytes > 0).count();
+        sealed + usize::from(self.active().size_bytes > 0)
     }
 }
 

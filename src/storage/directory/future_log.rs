@@ -30,7 +30,7 @@ impl LogDir {
         };
         let dir = self.path().join(name);
         let mut log = self.create_log_in(dir, topic_id, config, start_offset, now_ms)?;
-        log.metadata_unsynced = true;
+        log.note_new_name();
         Ok(log)
     }
 
@@ -47,7 +47,7 @@ impl LogDir {
         let to = self.vacate_partition_dir(partition)?;
         self.remove_partition_dir(&to)?;
         let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
-        log.location.relocate(&to, false, rename)?;
+        log.location().relocate(&to, false, rename)?;
         self.unsynced.store(true, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     }
@@ -61,24 +61,5 @@ impl Log {
     /// [`DiskError`] if a file operation fails.
     pub fn restart_copy(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.truncate_fully(offset, now_ms)
-    }
-
-    /// Takes over the producer state, leader epochs and configuration of `other`, which holds the
-    /// same records. That state also reflects batches that retention has deleted.
-    pub fn take_state_from(&mut self, other: &mut Log) {
-        let snapshot_offset = self.producers.snapshot_offset.min(other.producers.end_offset);
-        self.producers = std::mem::take(&mut other.producers);
-        self.producers.snapshot_offset = snapshot_offset;
-        self.epochs = other.epochs.clone();
-        // The copy of a compacted log begins at its first remaining batch.
-        self.epochs.truncate_from_start(self.start_offset);
-        self.config = other.config.clone();
-        // Until the new name is durable, a startup would prefer `other` and cut what follows here.
-        self.metadata_unsynced = true;
-    }
-
-    /// Makes the log follow the live configuration of its partition.
-    pub fn set_config(&mut self, config: Arc<ArcSwap<LogConfig>>) {
-        self.config = config;
     }
 }

@@ -24,8 +24,8 @@ use crate::formats::meta_properties::MetaProperties;
 use crate::formats::partition_metadata::LogState;
 use crate::optional_files::exists;
 use crate::segments::fd_cache::FdCache;
-use crate::startup::load::LogLoader;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
+use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::state::StateFile;
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
@@ -260,7 +260,7 @@ impl LogDir {
         partition: &TopicPartition,
         log: &Log,
     ) -> Result<DeletedLog, DiskError> {
-        self.rename_to_deleted(partition, &log.location)
+        self.rename_to_deleted(partition, log.location())
     }
 
     /// Removes a log at once, for when a full disk has no room for the longer name that
@@ -270,11 +270,11 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn remove_log(&self, log: &Log) -> Result<(), DiskError> {
-        let dir = log.location.dir();
+        let dir = log.location().dir();
         self.unsynced.store(true, Ordering::Relaxed);
-        log.location.relocate(&dir, true, |_| Ok::<(), DiskError>(()))?;
-        log.active.file.remove()?;
-        log.sealed.iter().rev().try_for_each(|segment| segment.file.remove())?;
+        log.location().relocate(&dir, true, |_| Ok::<(), DiskError>(()))?;
+        log.active().file.remove()?;
+        log.sealed().iter().rev().try_for_each(|segment| segment.file.remove())?;
         self.remove_partition_dir(&dir)
     }
 
@@ -293,7 +293,7 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn mark_stray(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
-        self.rename_to_stray(partition, &log.location)
+        self.rename_to_stray(partition, log.location())
     }
 
     pub(crate) fn rename_to_stray(

@@ -21,8 +21,9 @@ use crate::formats::partition_metadata::LogState;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::SEGMENT_BYTES_MAX;
 use crate::writing::flush::run_flush_plans;
+use crate::writing::leader_epochs::LeaderEpochs;
 use crate::writing::log::{Log, LogConfig};
-use crate::writing::producer_state::{ProducerEntry, ProducerTable};
+use crate::writing::producer_state::ProducerEntry;
 use crate::writing::state::StateFile;
 use ottla_base::common::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
@@ -96,7 +97,7 @@ impl Drop for StagedLog {
     fn drop(&mut self) {
         if let Some(log) = &self.0 {
             // The next startup removes what is left.
-            drop(log.dir.files.remove_dir_all(&log.location.dir()));
+            drop(log.dir().files.remove_dir_all(&log.location().dir()));
         }
     }
 }
@@ -185,19 +186,19 @@ impl Log {
                 last_timestamp: producer.last_timestamp,
             })
         };
-        let epochs = self.epochs.to_checkpoint(self.end_offset);
+        let epochs = self.epochs().to_checkpoint(self.end_offset());
         let mut snapshot = LogSnapshot {
             number,
-            start_offset: self.start_offset,
-            end_offset: self.end_offset,
-            purged_below: self.purged_below().min(self.end_offset),
+            start_offset: self.start_offset(),
+            end_offset: self.end_offset(),
+            purged_below: self.purged_below().min(self.end_offset()),
             may_have_gaps: !self.is_never_compacted(),
             leader_epochs: epochs.entries().iter().map(|(epoch, at)| (epoch.0, *at)).collect(),
-            open_txns: self.producers.iter().filter_map(open_txn).collect(),
+            open_txns: self.producers().iter().filter_map(open_txn).collect(),
             files: BTreeMap::new(),
         };
-        let files = &self.dir.files;
-        for segment in self.sealed.iter().filter(|it| it.next_base_offset > self.start_offset) {
+        let files = &self.dir().files;
+        for segment in self.sealed().iter().filter(|it| it.next_base_offset > self.start_offset()) {
             for kind in FileKind::LOG_AND_INDEXES {
                 let from = segment.file.path(kind);
                 let size_bytes = match files.file_size(&from) {
@@ -217,36 +218,27 @@ impl Log {
     fn fill_from(&mut self, params: &StageLogParams<'_>) -> Result<(), StorageError> {
         let StageLogParams { snapshot, source, .. } = params;
         for name in snapshot.files.keys() {
-            let (from, to) = (snapshot.path(source, name), self.location.file_path(name));
-            source.files.link_or_copy(&from, &self.dir.files, &to).context("link", &from)?;
+            let (from, to) = (snapshot.path(source, name), self.location().file_path(name));
+            source.files.link_or_copy(&from, &self.dir().files, &to).context("link", &from)?;
         }
         let ends = snapshot.segments().skip(1).map(|it| it.0).chain([snapshot.end_offset]);
         let sealed = snapshot.segments().zip(ends).map(|((base_offset, size_bytes), end)| {
             Arc::new(SealedSegment::new(self.segment_files(base_offset), size_bytes as u32, end))
         });
-        self.sealed = Arc::new(sealed.collect());
-        self.start_offset = snapshot.start_offset;
+        let mut epochs = LeaderEpochs::default();
         for (epoch, offset) in &snapshot.leader_epochs {
-            self.epochs.assign(LeaderEpoch(*epoch), *offset);
+            epochs.assign(LeaderEpoch(*epoch), *offset);
         }
-        self.epochs.truncate_from_start(self.start_offset);
+        self.begin_restore(sealed.collect(), snapshot.start_offset, epochs);
         self.abort_open_txns(params)?;
-        self.producers = ProducerTable::new(self.end_offset);
-        self.producers.snapshot_offset = 0;
-        self.write_snapshot()?;
-        self.trusted_end = self.end_offset;
-        (self.durable_until, self.unsynced_from) = match self.dir.files.skips_syncs() {
-            true => (self.end_offset, self.end_offset),
-            false => (self.first_base_offset(), self.first_base_offset()),
-        };
-        Ok(())
+        Ok(self.complete_restore()?)
     }
 
     fn abort_open_txns(&mut self, params: &StageLogParams<'_>) -> Result<(), StorageError> {
         for txn in &params.snapshot.open_txns {
             let mut producer = ProducerEntry::new(ProducerEpoch(txn.producer_epoch));
             producer.txn_first_offset = Some(txn.first_offset);
-            self.producers.restore(ProducerId(txn.producer_id), producer);
+            self.producers_mut().restore(ProducerId(txn.producer_id), producer);
         }
         for txn in &params.snapshot.open_txns {
             let end = TxnEnd {
@@ -288,7 +280,7 @@ impl LogDir {
     /// # Errors
     /// A file operation has failed, here or in the snapshot.
     pub fn fill_log(&self, log: &mut Log, params: &StageLogParams<'_>) -> Result<(), StorageError> {
-        let (dir, empty_segment) = (log.location.dir(), log.active.file.path(FileKind::Log));
+        let (dir, empty_segment) = (log.location().dir(), log.active().file.path(FileKind::Log));
         let reuse = |path: &Path| {
             if params.state_file().state() != LogState::of_new_log() {
                 self.create_partition_dir(&dir, &params.state_file())?;
@@ -296,7 +288,7 @@ impl LogDir {
             Ok(self.context.files.rename(&empty_segment, path).context("create", path)?)
         };
         let filled = self.build_log(&dir, params, reuse)?;
-        filled.location.succeed(&log.location);
+        filled.location().succeed(log.location());
         *log = filled;
         Ok(())
     }
@@ -313,7 +305,7 @@ impl LogDir {
             let loader =
                 self.new_loader(dir.to_owned(), params.state_file(), config.clone(), 0, *now_ms);
             let mut log = loader.empty_log(snapshot.end_offset);
-            create_active_segment(&log.active.file.path(FileKind::Log))?;
+            create_active_segment(&log.active().file.path(FileKind::Log))?;
             log.fill_from(params)?;
             Ok(log)
         };
@@ -331,19 +323,19 @@ impl LogDir {
         log: &mut Log,
         mut staged: StagedLog,
     ) -> Result<DeletedLog, DiskError> {
-        let path = log.location.dir();
+        let path = log.location().dir();
         let put_in_place = |location: &LogLocation| {
             let rename =
                 |from: &Path| self.context.files.rename(from, &path).context("rename", from);
             location.relocate(&path, false, rename)
         };
-        let deleted = self.rename_to_deleted(partition, &log.location)?;
-        if let Err(error) = staged.0.iter().try_for_each(|new| put_in_place(&new.location)) {
-            put_in_place(&log.location).map_err(DiskError::into_fatal)?;
+        let deleted = self.rename_to_deleted(partition, log.location())?;
+        if let Err(error) = staged.0.iter().try_for_each(|new| put_in_place(new.location())) {
+            put_in_place(log.location()).map_err(DiskError::into_fatal)?;
             return Err(error);
         }
         if let Some(new) = staged.0.take() {
-            new.location.succeed(&log.location);
+            new.location().succeed(log.location());
             *log = new;
         }
         self.unsynced.store(true, Ordering::Relaxed);
@@ -363,7 +355,7 @@ pub fn flush_staged_logs<'a>(
         return Ok(());
     }
     let mut logs = Vec::from_iter(staged.filter_map(|staged| staged.0.as_mut()));
-    let plans = logs.iter_mut().map(|log| log.plan_flush(log.end_offset));
+    let plans = logs.iter_mut().map(|log| log.plan_flush(log.end_offset()));
     let plans = plans.collect::<Result<Vec<_>, _>>()?;
     run_flush_plans(files, &plans)?;
     logs.into_iter().zip(&plans).for_each(|(log, plan)| log.complete_flush(plan));

@@ -55,7 +55,7 @@ impl Fixture {
         disk.sim.crash(seed);
         let dir = disk.open().unwrap();
         let loaded = disk.load(&dir, None).logs.remove(0);
-        assert_eq!((loaded.damaged_from, loaded.log.lost_start), (None, None));
+        assert_eq!((loaded.damaged_from, loaded.log.lost_start()), (None, None));
         Self { disk, dir, log: *loaded.log, place }
     }
 
@@ -155,9 +155,9 @@ fn a_startup_that_cuts_or_continues_a_linked_segment_leaves_the_snapshot_unchang
         fill(&mut fixture.log, 3);
         let snapshot = fixture.snapshot();
         let files = fixture.disk.files.clone();
-        files.remove_file(&fixture.log.active.file.path(FileKind::Log)).unwrap();
+        files.remove_file(&fixture.log.active().file.path(FileKind::Log)).unwrap();
         if is_torn {
-            let file = fixture.log.sealed[0].file.open_log().unwrap();
+            let file = fixture.log.sealed()[0].file.open_log().unwrap();
             file.set_len(file.size_bytes().unwrap() - 1).unwrap();
         }
         let before = fixture.snapshot_bytes(&snapshot);

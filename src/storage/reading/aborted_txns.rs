@@ -36,8 +36,8 @@ impl Log {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadPlan, StorageError> {
-        let offsets = self.active.offset_index.entries();
-        let relative = (from - self.active.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
+        let offsets = self.active().offset_index.entries();
+        let relative = (from - self.active().base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
         // The first batch is returned whole regardless of its size; it ends before the index entry
         // of any later batch.
         let first = offsets.partition_point(|entry| entry.relative_offset < relative);
@@ -48,7 +48,7 @@ impl Log {
             let after = offsets.partition_point(|entry| (entry.position as usize) < end);
             offsets.get(after).copied()
         });
-        let aborted = ActiveAbortedTxns { txns: self.active.aborted_txns.clone(), upper_bound };
+        let aborted = ActiveAbortedTxns { txns: self.active().aborted_txns.clone(), upper_bound };
         let mut plan = self.plan_read(from, until)?;
         plan.active_aborted = Some(aborted);
         Ok(plan)

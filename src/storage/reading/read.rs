@@ -346,7 +346,7 @@ impl Log {
     /// # Errors
     /// [`LogClientError::OffsetOutOfRange`] if `from` is outside the log.
     pub fn plan_read(&self, from: Offset, until: Offset) -> Result<ReadPlan, StorageError> {
-        let (start, end) = (self.start_offset, self.end_offset);
+        let (start, end) = (self.start_offset(), self.end_offset());
         if from < start || from > end {
             return Err(LogClientError::OffsetOutOfRange { offset: from, start, end }.into());
         }
@@ -355,8 +355,8 @@ impl Log {
             view: LogView::new(self),
             from,
             until,
-            from_hint: self.active.position_hint(from),
-            until_hint: self.active.position_hint(until),
+            from_hint: self.active().position_hint(from),
+            until_hint: self.active().position_hint(until),
             active_aborted: None,
         })
     }

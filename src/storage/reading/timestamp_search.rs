@@ -167,8 +167,8 @@ fn find_record(
 impl Log {
     /// Plans [`TimestampSearch::first_at_or_after`] for `timestamp`.
     pub fn plan_timestamp_search(&self, timestamp: i64) -> TimestampSearch {
-        let base_offset = self.active.base_offset();
-        let entry = self.active.time_index.lookup(timestamp);
+        let base_offset = self.active().base_offset();
+        let entry = self.active().time_index.lookup(timestamp);
         let relative = entry.map_or(0, |entry| entry.relative_offset);
         let hint_timestamp = entry.map(|entry| entry.timestamp);
         TimestampSearch {
@@ -179,18 +179,18 @@ impl Log {
 
     /// Plans [`TimestampSearch::find_max`].
     pub fn plan_max_timestamp(&self) -> TimestampSearch {
-        self.new_timestamp_search(i64::MAX, self.active.max_timestamp.offset)
+        self.new_timestamp_search(i64::MAX, self.active().max_timestamp.offset)
     }
 
     fn new_timestamp_search(&self, timestamp: i64, hint_offset: Offset) -> TimestampSearch {
         TimestampSearch {
             view: LogView::new(self),
-            start_offset: self.start_offset,
-            active_max: self.active.max_timestamp,
+            start_offset: self.start_offset(),
+            active_max: self.active().max_timestamp,
             timestamp,
             hint_offset,
             hint_timestamp: None,
-            hint_position: self.active.position_before(hint_offset),
+            hint_position: self.active().position_before(hint_offset),
         }
     }
 

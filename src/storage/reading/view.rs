@@ -39,11 +39,11 @@ pub(crate) struct SegmentView<'a> {
 impl LogView {
     pub fn new(log: &Log) -> Self {
         Self {
-            sealed: log.sealed.clone(),
-            active: log.active.file.clone(),
-            active_bytes: log.active.size_bytes,
-            end_offset: log.end_offset,
-            verified_from: log.verified_from,
+            sealed: log.sealed().clone(),
+            active: log.active().file.clone(),
+            active_bytes: log.active().size_bytes,
+            end_offset: log.end_offset(),
+            verified_from: log.verified_from(),
             gap_meaning: log.gap_meaning(),
             epoch_max: LeaderEpoch(i32::MAX),
             truncation_count: log.truncation_count(),

@@ -64,14 +64,14 @@ impl Log {
         let view = LogView::new(self);
         let segment = view.segment(view.segment_index(base_offset));
         (segment.file.base_offset == base_offset).then(|| SegmentCheck {
-            dir: self.dir.clone(),
-            location: self.location.clone(),
+            dir: self.dir().clone(),
+            location: self.location().clone(),
             truncation_count: self.truncation_count(),
             file: segment.file.clone(),
-            start_offset: self.start_offset,
+            start_offset: self.start_offset(),
             gap_meaning: self.gap_meaning(),
             epochs: if self.is_never_compacted() {
-                self.epochs.clone()
+                self.epochs().clone()
             } else {
                 Default::default()
             },
@@ -85,7 +85,7 @@ impl Log {
 
     /// The base offsets of the segments in which a read or a check has met corruption.
     pub fn corrupt_segments(&self) -> Vec<Offset> {
-        let files = self.sealed.iter().map(|segment| &segment.file).chain([&self.active.file]);
+        let files = self.sealed().iter().map(|segment| &segment.file).chain([&self.active().file]);
         files.filter(|file| file.is_corrupt()).map(|file| file.base_offset).collect()
     }
 }

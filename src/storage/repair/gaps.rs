@@ -48,7 +48,7 @@ impl Log {
     pub(crate) fn gap_meaning(&self) -> GapMeaning {
         match self.is_never_compacted() {
             true => GapMeaning::Damage,
-            false if self.config.load().compacted => GapMeaning::Compaction,
+            false if self.config().compacted => GapMeaning::Compaction,
             false => GapMeaning::Unknown,
         }
     }
@@ -57,15 +57,14 @@ impl Log {
     /// empty segment stands for them, so that the log start does not move here or on any follower.
     /// Returns its offset if no gap will show the loss. A sole replica begins with what it has.
     pub fn settle_lost_start(&mut self, has_other_replicas: bool, now_ms: i64) -> Option<Offset> {
-        let (from, to) = (self.lost_start.take()?, self.first_base_offset());
-        tracing::warn!(dir = %self.location.dir().display(), from, to, "the first segments of a log are gone");
+        let (from, to) = (self.lost_start()?, self.first_base_offset());
+        tracing::warn!(dir = %self.location().dir().display(), from, to, "the first segments of a log are gone");
         let empty = has_other_replicas.then(|| self.create_empty_segment(from..to, now_ms));
         let Some(Ok(empty)) = empty else {
-            self.epochs.truncate_from_start(self.start_offset);
+            self.give_up_lost_start();
             return has_other_replicas.then_some(from);
         };
-        Arc::make_mut(&mut self.sealed).insert(0, empty);
-        self.start_offset = from;
+        self.cover_lost_start(empty);
         (!self.is_never_compacted()).then_some(from)
     }
 
@@ -76,7 +75,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Arc<SealedSegment>, DiskError> {
         let mut empty = self.create_segment(offsets.start, now_ms)?;
-        empty.seal_indexes(&self.dir.files).inspect_err(|_| drop(empty.file.remove()))?;
+        empty.seal_indexes(&self.dir().files).inspect_err(|_| drop(empty.file.remove()))?;
         Ok(Arc::new(SealedSegment::new(empty.file, 0, offsets.end)))
     }
 
@@ -88,7 +87,7 @@ impl Log {
     /// [`DiskError`] if a file operation fails.
     pub fn find_cut_segment(&self) -> Result<Option<Offset>, DiskError> {
         let meaning = self.gap_meaning();
-        for segment in self.sealed.iter() {
+        for segment in self.sealed().iter() {
             let is_cut = meaning != GapMeaning::Damage
                 && unless_corrupt(segment.is_cut_short())? == Some(true);
             if !is_cut && meaning != GapMeaning::Compaction {
@@ -110,13 +109,13 @@ impl Log {
             segment.file.close();
             precedes_gap
         };
-        self.sealed.iter().filter(precedes_gap).count() + usize::from(self.lost_start.is_some())
+        self.sealed().iter().filter(precedes_gap).count() + usize::from(self.lost_start().is_some())
     }
 
     fn has_damaging_gap_after(&self, segment: &SealedSegment) -> bool {
         let next = segment.next_base_offset;
         let Ok(end_offset) = segment.end_offset() else { return false };
-        let gap = end_offset.max(self.start_offset)..next;
+        let gap = end_offset.max(self.start_offset())..next;
         !gap.is_empty() && self.gap_meaning().judge(&segment.file, gap).is_err()
     }
 }

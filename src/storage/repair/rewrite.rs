@@ -88,23 +88,23 @@ impl Log {
         if !check.is_current() {
             return Ok(None);
         }
-        if Arc::ptr_eq(&self.active.file, &check.file) {
+        if Arc::ptr_eq(&self.active().file, &check.file) {
             self.roll(now_ms)?;
         }
-        let source = self.sealed.iter().find(|it| Arc::ptr_eq(&it.file, &check.file));
+        let source = self.sealed().iter().find(|it| Arc::ptr_eq(&it.file, &check.file));
         let Some(source) = source else { return Ok(None) };
         Ok(Some(SegmentRepair {
-            dir: self.dir.clone(),
-            config: self.config.load_full(),
-            epochs: self.epochs.clone(),
+            dir: self.dir().clone(),
+            config: Arc::clone(&self.config()),
+            epochs: self.epochs().clone(),
             gap_meaning: self.gap_meaning(),
-            start_offset: self.start_offset,
+            start_offset: self.start_offset(),
             source: source.clone(),
             position: 0,
             bad_ranges: check.bad_ranges.iter().cloned().collect(),
             taken_bytes: 0,
             end_offset: source.base_offset(),
-            producers: read_producers_at_base(&self.dir.files, &source.file)?,
+            producers: read_producers_at_base(&self.dir().files, &source.file)?,
             aborted_txns: BTreeMap::new(),
             is_full: false,
             copy: CleanedSegment::create(&self.clean_view(), std::slice::from_ref(source), now_ms)?,
@@ -141,16 +141,16 @@ impl Log {
         now_ms: i64,
     ) -> Result<Arc<SealedSegment>, DiskError> {
         let offset = repair.end_offset;
-        let path = self.location.segment_path(offset, FileKind::Snapshot);
+        let path = self.location().segment_path(offset, FileKind::Snapshot);
         let producers = repair.producers.iter();
-        self.dir
+        self.dir()
             .files
             .write(&path, &producer_snapshot::encode(producers))
             .context("write", &path)?;
         let empty = self.create_empty_segment(offset..repair.source.next_base_offset, now_ms)?;
         let copy = SealedSegment::new(repair.copy.file().clone(), repair.copy.size_bytes(), offset);
-        let index = self.sealed.partition_point(|it| it.base_offset() < copy.base_offset());
-        Arc::make_mut(&mut self.sealed).splice(index..=index, [Arc::new(copy), empty.clone()]);
+        let index = self.sealed().partition_point(|it| it.base_offset() < copy.base_offset());
+        self.splice_sealed(index..index + 1, &[Arc::new(copy), empty.clone()]);
         Ok(empty)
     }
 }

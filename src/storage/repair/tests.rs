@@ -72,8 +72,8 @@ impl Replica {
         let mut bytes = self.disk.files.read(&self.path(segment)).unwrap();
         change(&mut bytes);
         self.disk.files.write_atomic(&self.path(segment), &bytes).unwrap();
-        self.log.sealed.iter().for_each(|segment| segment.file.close());
-        self.log.active.file.close();
+        self.log.sealed().iter().for_each(|segment| segment.file.close());
+        self.log.active().file.close();
     }
 
     fn bytes(&self) -> Vec<u8> {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::foreign_records::was_compacted;
-use super::load::LogLoader;
 use crate::directory::log_dir::{DeletedLog, FAILURE_MARKER, LogDir};
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
@@ -25,6 +24,7 @@ use crate::formats::partition_metadata::{
 };
 use crate::optional_files::{exists, read_entry};
 use crate::writing::flush::run_flush_plans;
+use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig};
 use crate::writing::state::StateFile;
 use ottla_base::common::{Offset, TopicId, TopicPartition};
@@ -334,7 +334,7 @@ impl LogDir {
         let gap = scanned_from.map_or(Ok(None), |offset| log.find_unflushed_gap(offset))?;
         // The next recovery would end the log at a gap that is not below its recovery point.
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
-        let damaged_from = log.lost_start.filter(|_| !is_start_flushed).or(gap).or(damaged_from);
+        let damaged_from = log.lost_start().filter(|_| !is_start_flushed).or(gap).or(damaged_from);
         let committed_offset = high_watermark;
         let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
         Ok(LoadedLog {
@@ -441,7 +441,7 @@ fn was_never_flushed(dir: &Dir) -> Result<bool, DiskError> {
 }
 
 fn assume_worst_state(log: &mut Log) {
-    let file = log.location.file_path(PARTITION_METADATA);
+    let file = log.location().file_path(PARTITION_METADATA);
     tracing::error!(file = %file.display(), "the state of a log is corrupt; with other replicas, it is fetched again");
     log.set_damaged_from(Some(0));
     assume_worst_compaction(log);
@@ -450,7 +450,7 @@ fn assume_worst_state(log: &mut Log) {
 /// For a log that has lost its state: all of it may be dirty, and any tombstone may be gone.
 fn assume_worst_compaction(log: &mut Log) {
     log.set_first_dirty_offset(0);
-    if log.config.load().compacted {
+    if log.config().compacted {
         log.set_purged_below(log.active_base_offset());
     }
 }

@@ -343,8 +343,9 @@ fn truncation_invalidates_verified_ranges() {
 #[test]
 fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
     let all_aborted = |log: &Log| {
-        let sealed = log.sealed.iter().map(|segment| segment.file.aborted_txns(|_| Ok(Vec::new())));
-        let lists = sealed.map(Result::unwrap).chain([log.active.aborted_txns.clone()]);
+        let sealed =
+            log.sealed().iter().map(|segment| segment.file.aborted_txns(|_| Ok(Vec::new())));
+        let lists = sealed.map(Result::unwrap).chain([log.active().aborted_txns.clone()]);
         lists.flat_map(|list| list.to_vec()).collect::<Vec<_>>()
     };
     let removals: [&[&str]; 5] =
@@ -476,7 +477,7 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     fill(&mut log, 30);
     log.allow_gaps().unwrap();
     let segment = log.segments()[1];
-    let path = log.location.segment_path(segment.base_offset, FileKind::Log);
+    let path = log.location().segment_path(segment.base_offset, FileKind::Log);
     assert_eq!(log.find_cut_segment().unwrap(), None);
     let bytes = disk.files.read(&path).unwrap();
     let batch_bytes = bytes.len() / (segment.next_base_offset - segment.base_offset) as usize;

@@ -402,7 +402,7 @@ fn truncation_rolls_back_batches_producers_and_epochs() {
         assert!(log.truncate_to(to, NOW).unwrap());
         assert!(!log.truncate_to(to, NOW).unwrap());
         assert_eq!((log.end_offset(), contents(&log, 0).len() as i64), (to, to));
-        let latest = log.epochs.latest();
+        let latest = log.epochs().latest();
         let expected = (to > 0).then(|| LeaderEpoch((to as i32 - 1) / 10));
         assert_eq!(latest, expected, "to {to}");
         let next = log.append(
@@ -460,7 +460,7 @@ fn reading_a_removed_log_reports_deletion() {
     fill(&mut log, 30);
     let (early, late) = (log.plan_read(0, 30).unwrap(), log.plan_read(0, 30).unwrap());
     let pinned = early.locate(200, true).unwrap();
-    log.sealed.iter().for_each(|segment| segment.file.close());
+    log.sealed().iter().for_each(|segment| segment.file.close());
     let deleted = dir.delete_log(&partition(), &log).unwrap();
     dir.remove_deleted(&deleted).unwrap();
     let error = late.locate(200, true).unwrap_err();
@@ -476,11 +476,11 @@ fn reading_a_truncated_segment_reports_deletion() {
     fill(&mut log, 30);
     let plans = [log.plan_read(0, 30).unwrap(), log.plan_read(20, 30).unwrap()];
     let pinned = plans[1].locate(200, true).unwrap();
-    log.sealed.iter().for_each(|segment| segment.file.close());
+    log.sealed().iter().for_each(|segment| segment.file.close());
     log.truncate_to(10, NOW).unwrap();
     assert!(plans[1].locate(200, true).unwrap_err().is_deleted());
     assert!(!decode_records(&pinned.read().unwrap()).is_empty(), "a pinned file stays readable");
-    log.sealed.iter().for_each(|segment| segment.file.close());
+    log.sealed().iter().for_each(|segment| segment.file.close());
     log.truncate_fully(100, NOW).unwrap();
     assert!(plans[0].locate(200, true).unwrap_err().is_deleted());
     let remaining = disk.files.list(Path::new("/data/orders-0")).unwrap();

@@ -72,11 +72,11 @@ fn the_same_log_comes_back_after_a_clean_stop_a_kill_and_a_crash_after_a_flush()
         }
         let expected = contents(&log, 0);
         let size_bytes = log.size_bytes();
-        let epochs = log.epochs.clone();
+        let epochs = log.epochs().clone();
         let times = log.max_timestamp().unwrap();
         let (_dir, mut log) = restart(&disk, shutdown, dir, log);
         assert_eq!((contents(&log, 0), log.size_bytes()), (expected, size_bytes), "{shutdown}");
-        assert_eq!((&log.epochs, log.max_timestamp().unwrap()), (&epochs, times), "{shutdown}");
+        assert_eq!((log.epochs(), log.max_timestamp().unwrap()), (&epochs, times), "{shutdown}");
         assert_eq!(
             append(&mut log, &producer_batch(1, 0, 40, 1, false)).unwrap(),
             40,

@@ -142,7 +142,7 @@ impl Log {
         plan.until = until;
         plan.truncation_count = self.truncation_count();
         self.plan_epoch_checkpoint(&mut plan)?;
-        let needs_sync = |base: Offset| base >= self.unsynced_from && base < until;
+        let needs_sync = |base: Offset| base >= self.unsynced_from() && base < until;
         for segment in self.sealed.iter().filter(|segment| needs_sync(segment.base_offset())) {
             plan.segments.push(segment.file.clone());
             plan.files.extend(segment.file.index_file_names());
@@ -151,21 +151,21 @@ impl Log {
         // If the unflushed records have been deleted, only the active segment stands for their
         // offsets. Nobody would complete an empty plan.
         let needs_active = until > self.active.base_offset() || plan.segments.is_empty();
-        if needs_active && until > self.durable_until {
+        if needs_active && until > self.durable_until() {
             plan.segments.push(self.active.file.clone());
         }
-        if plan.segments.is_empty() && self.snapshots_unsynced.is_empty() {
+        if plan.segments.is_empty() && self.durability.unsynced_snapshots().is_empty() {
             return Ok(plan);
         }
-        plan.snapshots.clone_from(&self.snapshots_unsynced);
+        plan.snapshots = self.durability.unsynced_snapshots().to_vec();
         let name = |offset: &Offset| segment_file_name(*offset, FileKind::Snapshot).into();
         plan.files.extend(plan.snapshots.iter().map(name));
-        if std::mem::take(&mut self.metadata_unsynced) {
+        if self.durability.take_metadata_change() {
             plan.files.push(PARTITION_METADATA.into());
             // The log's creator may not have synced the parent directory yet.
             plan.dirs.extend(self.location.dir().parent().map(Path::to_path_buf));
         }
-        plan.syncs_partition_dir |= std::mem::take(&mut self.dir_unsynced);
+        plan.syncs_partition_dir |= self.durability.take_dir_change();
         Ok(plan)
     }
 
@@ -191,20 +191,27 @@ impl Log {
         if plan.truncation_count != self.truncation_count() {
             return;
         }
-        self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
-        let synced_until = plan.synced_until.min(self.active.base_offset());
-        self.unsynced_from = self.unsynced_from.max(synced_until);
-        self.snapshots_unsynced.retain(|offset| !plan.snapshots.contains(offset));
+        self.durability.note_synced_records(plan.until.min(self.end_offset));
+        self.durability.note_synced_segments(plan.synced_until.min(self.active.base_offset()));
+        self.durability.note_synced_snapshots(&plan.snapshots);
     }
 
     /// Records that `plan` failed, so that the next plan repeats all of its work.
     pub fn abort_flush(&mut self, plan: &FlushPlan) {
-        self.dir_unsynced |= plan.syncs_partition_dir;
-        self.metadata_unsynced |=
-            plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
+        if plan.syncs_partition_dir {
+            self.durability.note_dir_change();
+        }
+        if plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA) {
+            self.durability.note_metadata_change();
+        }
         if plan.replaces_epochs {
             self.checkpointed_epochs = None;
         }
+    }
+
+    /// Has the next flush sync the name of the log's directory.
+    pub(crate) fn note_new_name(&mut self) {
+        self.durability.note_metadata_change();
     }
 
     /// Flushes the whole log without releasing the partition lock.
@@ -237,7 +244,7 @@ impl Log {
                 position += count as u64;
             }
         }
-        self.dir_unsynced = true;
+        self.durability.note_dir_change();
         Ok(())
     }
 }

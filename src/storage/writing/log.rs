@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
+use super::durability::Durability;
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
 use super::preallocation::Preallocation;
@@ -98,39 +99,30 @@ pub(super) struct BatchRun {
 
 /// The log of one partition. Its owner guards it with the partition lock.
 pub struct Log {
-    pub(crate) dir: Arc<LogDirContext>,
-    pub(crate) location: Arc<LogLocation>,
-    pub(crate) config: Arc<ArcSwap<LogConfig>>,
+    pub(super) dir: Arc<LogDirContext>,
+    pub(super) location: Arc<LogLocation>,
+    pub(super) config: Arc<ArcSwap<LogConfig>>,
     /// The sealed segments by base offset. The list is copy-on-write, so readers keep a snapshot.
-    pub(crate) sealed: Arc<Vec<Arc<SealedSegment>>>,
-    pub(crate) active: ActiveSegment,
-    pub(crate) preallocation: Option<Preallocation>,
-    pub(crate) producers: ProducerTable,
-    pub(crate) epochs: LeaderEpochs,
+    pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
+    pub(super) active: ActiveSegment,
+    pub(super) preallocation: Option<Preallocation>,
+    pub(super) producers: ProducerTable,
+    pub(super) epochs: LeaderEpochs,
     /// The content of the leader epoch checkpoint. It is unknown after a replacement has failed.
-    pub(crate) checkpointed_epochs: Option<LeaderEpochs>,
-    pub(crate) start_offset: Offset,
-    pub(crate) end_offset: Offset,
+    pub(super) checkpointed_epochs: Option<LeaderEpochs>,
+    pub(super) start_offset: Offset,
+    pub(super) end_offset: Offset,
     /// Where the log began before its first segments were removed, until [`Log::settle_lost_start`].
-    pub(crate) lost_start: Option<Offset>,
-    /// All records below this offset are durable.
-    pub(crate) durable_until: Offset,
-    /// The base offset of the first segment whose data, indexes or closing snapshot are unsynced.
-    pub(crate) unsynced_from: Offset,
+    pub(super) lost_start: Option<Offset>,
+    pub(super) durability: Durability,
     /// The recovery point with which the log was opened or restored. While an empty segment starts
     /// there, recovery need not scan the one before, which would bring forgotten producers back.
-    pub(crate) trusted_end: Offset,
-    /// Files were created or removed since the partition directory was last synced.
-    pub(crate) dir_unsynced: bool,
+    pub(super) trusted_end: Offset,
     /// Batches from this offset on were written or recovered by this process. Older ones have their
     /// CRCs verified when first read.
-    pub(crate) verified_from: Offset,
-    /// `partition.metadata` or the name of the log's directory may not be synced.
-    pub(crate) metadata_unsynced: bool,
-    /// The offsets of the producer snapshots that are not yet durable, in ascending order.
-    pub(crate) snapshots_unsynced: Vec<Offset>,
-    pub(crate) set_aside: BTreeSet<SetAsideSegment>,
-    pub(crate) state_file: StateFile,
+    pub(super) verified_from: Offset,
+    pub(super) set_aside: BTreeSet<SetAsideSegment>,
+    pub(super) state_file: StateFile,
 }
 
 impl Log {
@@ -146,7 +138,7 @@ impl Log {
 
     /// All records below this offset are durable.
     pub fn durable_until(&self) -> Offset {
-        self.durable_until
+        self.durability.durable_until()
     }
 
     /// The offset whose segment, with all later ones, must be scanned after a crash.
@@ -154,12 +146,12 @@ impl Log {
     /// It lies inside the first segment whose indexes are not durable, even if all its data is.
     /// That segment's end offset would not do, because it belongs to the next segment after a roll.
     pub fn recovery_point(&self) -> Offset {
-        let unsynced = self.sealed.iter().find(|s| s.base_offset() >= self.unsynced_from);
+        let unsynced = self.sealed.iter().find(|s| s.base_offset() >= self.unsynced_from());
         if unsynced.is_none() && self.active.base_offset() == self.trusted_end {
-            return self.durable_until.min((self.end_offset - 1).max(self.trusted_end));
+            return self.durable_until().min((self.end_offset - 1).max(self.trusted_end));
         }
         let next = unsynced.map_or(self.end_offset, |segment| segment.next_base_offset);
-        self.durable_until.min((next - 1).max(self.first_base_offset()))
+        self.durable_until().min((next - 1).max(self.first_base_offset()))
     }
 
     /// Changes whenever records may have been replaced by others at the same offsets.
@@ -479,7 +471,7 @@ impl Log {
             dir.files.remove_file(&path).context("remove", &path).map_err(DiskError::into_fatal)?;
             return Err(source).context("truncate", &path);
         }
-        self.dir_unsynced = true;
+        self.durability.note_dir_change();
         Ok(ActiveSegment::empty(file, now_ms, self.random_jitter_ms()))
     }
 
@@ -488,14 +480,14 @@ impl Log {
         SegmentFiles::new(files, self.location.clone(), base_offset, cache)
     }
 
-    pub(crate) fn random_jitter_ms(&self) -> i64 {
+    pub(super) fn random_jitter_ms(&self) -> i64 {
         let config = self.config.load();
         let jitter_max_ms = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
         if jitter_max_ms == 0 { 0 } else { self.dir.random.below(jitter_max_ms) as i64 }
     }
 
     /// Writes a producer snapshot at the log end offset, unless it already exists.
-    pub(crate) fn write_snapshot(&mut self) -> Result<(), DiskError> {
+    pub(super) fn write_snapshot(&mut self) -> Result<(), DiskError> {
         if self.producers.snapshot_offset >= self.producers.end_offset {
             return Ok(());
         }
@@ -506,8 +498,7 @@ impl Log {
         let result = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
         result.context("write", &path)?;
         self.producers.snapshot_offset = offset;
-        self.snapshots_unsynced.push(offset);
-        self.dir_unsynced = true;
+        self.durability.note_new_snapshot(offset);
         Ok(())
     }
 

@@ -1,14 +1,28 @@
 //! Changing a log. `log` appends and rolls, with `producer_state`, `leader_epochs` and
-//! `preallocation`, and `copy` appends another log's batches. `flush` makes them durable.
+//! `preallocation`, and `copy` appends another log's batches. `flush` makes them durable,
+//! and `durability` knows what is left to sync.
 //! `truncation` shortens a log at either end, and `set_aside` keeps what is cut. `state` stores
 //! what the segments do not show.
+//!
+//! `load` opens a log, with `producer_replay` and, after a crash, `recovery`. `takeover` gives it the
+//! state of another log or of a test's snapshot.
+//!
+//! Only this folder sees the fields of a log. The others read them through `parts`, and change the
+//! list of segments through `splice`.
 
 pub(crate) mod copy;
+mod durability;
 pub(crate) mod flush;
 pub(crate) mod leader_epochs;
+pub(crate) mod load;
 pub(crate) mod log;
+mod parts;
 pub(crate) mod preallocation;
+mod producer_replay;
 pub(crate) mod producer_state;
+mod recovery;
 pub(crate) mod set_aside;
+mod splice;
 pub(crate) mod state;
+mod takeover;
 pub(crate) mod truncation;

@@ -162,7 +162,7 @@ impl Log {
             // Records of a later epoch at the same offsets are others, written after an election.
             CutLabel::Refetch { end_offset, last_epoch } => {
                 end_offset <= self.start_offset
-                    || (end_offset <= self.durable_until
+                    || (end_offset <= self.durable_until()
                         && self.epoch_before(end_offset) <= last_epoch)
             }
             CutLabel::Committed { .. } => false,
@@ -213,6 +213,15 @@ impl Log {
         self.truncate_fully(offset, now_ms)
     }
 
+    pub(crate) fn has_committed_cuts(&self) -> bool {
+        self.set_aside.iter().any(SetAsideSegment::is_committed)
+    }
+
+    /// Call this when the files of the committed cuts have left the log's directory.
+    pub(crate) fn forget_committed_cuts(&mut self) {
+        self.set_aside.retain(|it| !it.is_committed());
+    }
+
     fn cut_files(&self, segment: SetAsideSegment) -> Arc<SegmentFiles> {
         let (files, cache) = (self.dir.files.clone(), self.dir.fd_cache.clone());
         let (location, suffix) = (self.location.clone(), segment.label.suffix());
@@ -259,13 +268,13 @@ impl Log {
     }
 
     /// The time for a label, which is later than that of any earlier cut.
-    pub(crate) fn new_cut_time(&self, now_ms: i64) -> i64 {
+    pub(super) fn new_cut_time(&self, now_ms: i64) -> i64 {
         let times = self.set_aside.iter().filter_map(|it| it.label.time_ms());
         times.map(|time_ms| time_ms.saturating_add(1)).fold(now_ms, i64::max)
     }
 
     /// Takes a whole segment out of the log by renaming it.
-    pub(crate) fn set_segment_aside(
+    pub(super) fn set_segment_aside(
         &mut self,
         file: &SegmentFiles,
         label: CutLabel,
@@ -276,7 +285,7 @@ impl Log {
     }
 
     /// Durably copies `file` from byte `position` on, and returns the name of the copy.
-    pub(crate) fn set_tail_aside(
+    pub(super) fn set_tail_aside(
         &mut self,
         file: &SegmentFiles,
         position: u64,

@@ -61,7 +61,7 @@ impl Log {
 
     /// The leader may not have compacted what is fetched after a cut. If that counted as clean,
     /// its tombstones would expire without removing the values before them.
-    pub(crate) fn store_cut(&mut self, offset: Offset) -> Result<(), DiskError> {
+    pub(super) fn store_cut(&mut self, offset: Offset) -> Result<(), DiskError> {
         if offset < self.first_dirty_offset() {
             // A cut takes the whole batch of its offset, which is not known yet.
             self.set_first_dirty_offset(self.segment_base_for(offset).min(offset));
@@ -131,7 +131,7 @@ impl Log {
             (self.location.file_path(PARTITION_METADATA), self.state_file.encode());
         // The write must be atomic: recovery takes a torn file to mean the log was never flushed.
         self.dir.files.write_atomic(&path, content.as_bytes()).context("write", &path)?;
-        self.metadata_unsynced = true;
+        self.durability.note_metadata_change();
         Ok(())
     }
 }

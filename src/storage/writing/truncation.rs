@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
+use super::producer_replay::rebuild_producers;
 use super::producer_state::ProducerTable;
 use crate::error::{DiskError, IoContext, LogClientError, StorageError, unless_corrupt};
 use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, parse_segment_file};
@@ -14,7 +15,6 @@ use crate::segments::batch_reader::find_batch;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, SegmentIndexes};
 use crate::segments::segment_files::SegmentFiles;
-use crate::startup::producer_replay::rebuild_producers;
 use crate::startup::reindex::{read_producers_at_base, rebuild_indexes};
 use ottla_base::common::Offset;
 use ottla_base::env::OpenMode;
@@ -145,7 +145,7 @@ impl Log {
         });
         let renamed = self.sealed.iter().take_while(|it| !it.file.is_in_log()).count();
         let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..renamed).collect();
-        self.dir_unsynced = true;
+        self.durability.note_dir_change();
         self.location.set_deletion_unsynced();
         match result {
             Err(error) if deleted.is_empty() || !error.is_transient() => Err(error),
@@ -174,7 +174,7 @@ impl Log {
         // A crash may forget the producers of expired records, but must not bring back an older
         // state of theirs, with sequences that are behind and transactions that never end.
         if self.producers.snapshot_offset < self.end_offset {
-            self.snapshots_unsynced.clear();
+            self.durability.note_all_snapshots_removed();
             self.remove_snapshots_above(-1)?;
             self.sync_dir()?;
         }
@@ -189,14 +189,13 @@ impl Log {
     pub fn prepare_truncation(&mut self, offset: Offset) {
         self.start_offset = self.start_offset.min(offset.max(self.first_base_offset()));
         let base_offset = self.segment_base_for(offset).min(offset);
-        self.durable_until = self.durable_until.min(base_offset);
-        self.unsynced_from = self.unsynced_from.min(base_offset);
+        self.durability.prepare_cut(base_offset);
         self.location.count_truncation();
     }
 
     /// Whether no flush has raised the recovery point since [`Log::prepare_truncation`].
     pub fn is_prepared_for_truncation(&self, offset: Offset) -> bool {
-        self.durable_until <= self.segment_base_for(offset).min(offset)
+        self.durable_until() <= self.segment_base_for(offset).min(offset)
     }
 
     /// The base offset of the segment that holds `offset`, or of the first one.
@@ -248,7 +247,7 @@ impl Log {
             self.reopen_last_sealed(offset, now_ms)?;
         }
         // Later segments that came back after a power loss would follow a hole.
-        if self.dir_unsynced {
+        if self.durability.is_dir_unsynced() {
             self.sync_dir()?;
         }
         let active = &mut self.active;
@@ -264,9 +263,7 @@ impl Log {
         active.truncate(position, self.end_offset)?;
         self.verified_from = self.verified_from.min(self.end_offset);
         self.start_offset = self.start_offset.min(self.end_offset);
-        self.durable_until = self.durable_until.min(self.end_offset);
-        self.unsynced_from = self.unsynced_from.min(self.active.base_offset());
-        self.snapshots_unsynced.retain(|snapshot| *snapshot <= self.end_offset);
+        self.durability.note_cut(self.active.base_offset(), self.end_offset);
         self.epochs.truncate_from_end(self.end_offset);
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
@@ -275,7 +272,7 @@ impl Log {
     }
 
     /// Prepares the sealed segment that a cut at `offset` would make the active one.
-    pub(crate) fn unshare_segment_at(&self, offset: Offset) -> Result<(), DiskError> {
+    pub(super) fn unshare_segment_at(&self, offset: Offset) -> Result<(), DiskError> {
         let segment = self.sealed.iter().find(|segment| segment.next_base_offset > offset);
         segment.filter(|_| self.dir.has_snapshots).map_or(Ok(()), |it| it.file.unshare())
     }
@@ -298,9 +295,8 @@ impl Log {
         self.active = self.create_segment(offset, now_ms)?;
         self.start_offset = offset;
         self.end_offset = offset;
-        self.durable_until = offset;
-        self.unsynced_from = offset;
-        self.snapshots_unsynced.clear();
+        self.durability.note_all_segments_replaced(offset);
+        self.durability.note_all_snapshots_removed();
         self.epochs = LeaderEpochs::default();
         self.checkpointed_epochs = Some(LeaderEpochs::default());
         self.producers = ProducerTable::new(offset);
@@ -310,8 +306,9 @@ impl Log {
     /// Syncs the unflushed snapshots that follow the first `count` sealed segments.
     fn sync_snapshots(&mut self, count: usize) -> Result<(), DiskError> {
         let end_offsets = self.sealed[..count].iter().map(|segment| segment.next_base_offset);
-        let unsynced: Vec<_> =
-            end_offsets.filter(|offset| self.snapshots_unsynced.contains(offset)).collect();
+        let unsynced: Vec<_> = end_offsets
+            .filter(|offset| self.durability.unsynced_snapshots().contains(offset))
+            .collect();
         for offset in &unsynced {
             let path = self.location.segment_path(*offset, FileKind::Snapshot);
             let file = self.dir.files.open(&path, OpenMode::ReadWrite).context("open", &path)?;
@@ -321,22 +318,22 @@ impl Log {
             return Ok(());
         }
         self.sync_dir()?;
-        self.snapshots_unsynced.retain(|offset| !unsynced.contains(offset));
+        self.durability.note_synced_snapshots(&unsynced);
         Ok(())
     }
 
     /// Syncs the partition directory, so that a crash cannot resurrect removed files.
-    pub(crate) fn sync_dir(&mut self) -> Result<(), DiskError> {
+    pub(super) fn sync_dir(&mut self) -> Result<(), DiskError> {
         let dir = self.location.dir();
         let synced = self.dir.fd_cache.open_with_eviction(|| self.dir.files.sync_dir(&dir));
         synced.context("sync", &dir)?;
-        self.dir_unsynced = false;
+        self.durability.note_dir_sync();
         Ok(())
     }
 
     /// Makes the last sealed segment the active one. It is not read if it has nothing below
     /// `cut_offset`, since it may be cut for being corrupt.
-    pub(crate) fn reopen_last_sealed(
+    pub(super) fn reopen_last_sealed(
         &mut self,
         cut_offset: Offset,
         now_ms: i64,
@@ -346,7 +343,7 @@ impl Log {
         };
         // The index files will be rewritten, so no mapping of them may stay cached.
         last.file.close_indexes();
-        self.dir_unsynced = true;
+        self.durability.note_dir_change();
         let files = &self.dir.files;
         let jitter_ms = self.random_jitter_ms();
         self.end_offset = last.next_base_offset;

@@ -178,6 +178,6 @@ fn a_startup_after_a_disk_failure() {
 fn a_startup_that_finishes_a_swap() {
     sweep_startup(|it| {
         compact(it)?;
-        Ok(it.log.sealed[0].file.change_suffix(".swap")?)
+        Ok(it.log.sealed()[0].file.change_suffix(".swap")?)
     });
 }

@@ -90,12 +90,12 @@ fn offsets_set_aside(disk: &TestDisk, dir: &std::path::Path) -> Vec<Offset> {
 
 /// The directory must have the log's segments, under their regular names, and no others.
 fn check_files(disk: &TestDisk, log: &Log) {
-    let entries = disk.files.list(&log.location.dir()).unwrap().into_iter();
+    let entries = disk.files.list(&log.location().dir()).unwrap().into_iter();
     let names =
         entries.map(|it| it.name).filter(|it| it.ends_with(".log") || it.ends_with(".swap"));
-    let files = log.sealed.iter().map(|segment| &segment.file).chain([&log.active.file]);
+    let files = log.sealed().iter().map(|segment| &segment.file).chain([&log.active().file]);
     assert_eq!(Vec::from_iter(names), Vec::from_iter(files.map(|it| it.file_name(FileKind::Log))));
-    for segment in log.sealed.iter() {
+    for segment in log.sealed().iter() {
         let size_bytes = disk.files.file_size(&segment.file.path(FileKind::Log)).unwrap();
         assert_eq!(size_bytes, u64::from(segment.size_bytes));
     }

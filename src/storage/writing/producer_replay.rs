@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::reindex::replay_batch;
+use super::log::Log;
+use super::producer_state::{BATCHES_RETAINED, ProducerTable};
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{FileKind, segment_file_name};
 use crate::formats::producer_snapshot;
 use crate::optional_files::read_entry;
 use crate::segments::batch_reader::{HeaderReader, for_each_header};
 use crate::segments::segment_files::SegmentFiles;
-use crate::writing::log::Log;
-use crate::writing::producer_state::{BATCHES_RETAINED, ProducerTable};
+use crate::startup::reindex::replay_batch;
 use ottla_base::common::{NO_OFFSET, Offset};
 use ottla_base::env::Dir;
 
@@ -21,7 +21,7 @@ const LOOKBACK_INDEX_ENTRIES: usize = 64;
 
 /// Rebuilds the producer state at the log end offset: loads the newest valid one of `snapshots`,
 /// then replays the batches after it.
-pub(crate) fn rebuild_producers(
+pub(super) fn rebuild_producers(
     log: &mut Log,
     dir: &Dir,
     snapshots: &BTreeSet<Offset>,

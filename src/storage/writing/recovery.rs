@@ -9,18 +9,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::foreign_records;
 use super::load::{LogLoader, rebuild_epochs};
+use super::log::{Log, parse_txn_marker};
 use super::producer_replay::rebuild_producers;
-use super::startup_cleanup::PartitionDirListing;
+use super::set_aside::{CutLabel, SetAsideSegment};
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::FileKind;
 use crate::optional_files::remove_if_exists;
 use crate::segments::batch_reader::{RecoveryReader, ValidBatch};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds};
-use crate::writing::log::{Log, parse_txn_marker};
-use crate::writing::set_aside::{CutLabel, SetAsideSegment};
+use crate::startup::foreign_records;
+use crate::startup::startup_cleanup::PartitionDirListing;
 use ottla_base::common::Offset;
 use ottla_base::env::File;
 
@@ -37,7 +37,7 @@ enum SegmentTail {
 impl LogLoader {
     /// Opens the segments below the recovery point, and scans the one that contains it and all
     /// later ones. `has_epochs` says whether the leader epochs were loaded from their checkpoint.
-    pub(crate) fn recover(
+    pub(super) fn recover(
         &self,
         log: &mut Log,
         listing: PartitionDirListing,
@@ -55,9 +55,9 @@ impl LogLoader {
         let base_offsets: Vec<Offset> =
             segments[durable_count..].iter().map(|segment| segment.base_offset).collect();
         log.verified_from = base_offsets[0];
-        log.durable_until = recovery_point;
+        log.durability.begin_recovery(recovery_point);
         self.scan_segments(log, &base_offsets, listing.snapshots)?;
-        log.durable_until = log.durable_until.min(log.end_offset);
+        log.durability.complete_recovery(log.end_offset);
         Ok(())
     }
 
@@ -121,8 +121,8 @@ impl LogLoader {
             log.epochs.assign(header.leader_epoch, header.base_offset);
             // A recovery point can lie inside a batch, where no high watermark may stop. Batches
             // are flushed whole.
-            if (header.base_offset + 1..header.next_offset()).contains(&log.durable_until) {
-                log.durable_until = header.next_offset();
+            if (header.base_offset + 1..header.next_offset()).contains(&log.durable_until()) {
+                log.durability.note_synced_records(header.next_offset());
             }
             let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
             if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {

@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use super::durability::Durability;
+use super::leader_epochs::LeaderEpochs;
+use super::log::{Log, LogConfig, LogDirContext};
 use super::producer_replay::rebuild_producers;
-use super::reindex::{ReindexedSegment, rebuild_indexes};
-use super::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
+use super::producer_state::ProducerTable;
+use super::state::StateFile;
 use crate::error::{DiskError, IoContext};
 use crate::formats::clean_shutdown::remove_clean_shutdown_marker;
 use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation, segment_file_name};
@@ -19,10 +22,8 @@ use crate::segments::batch_reader::{HeaderReader, find_batch, for_each_header};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, SegmentIndexes};
 use crate::segments::segment_files::SegmentFiles;
-use crate::writing::leader_epochs::LeaderEpochs;
-use crate::writing::log::{Log, LogConfig, LogDirContext};
-use crate::writing::producer_state::ProducerTable;
-use crate::writing::state::StateFile;
+use crate::startup::reindex::{ReindexedSegment, rebuild_indexes};
+use crate::startup::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
 use ottla_base::common::Offset;
 use ottla_base::env::{Dir, DirEntry, OpenMode};
 
@@ -138,16 +139,12 @@ impl LogLoader {
             rebuild_epochs(log)?;
         }
         log.verified_from = log.end_offset;
-        log.durable_until = log.end_offset;
-        // Shutdown does not flush an empty log, so even its directory entry may not be durable.
-        let is_empty = log.end_offset == 0;
-        log.dir_unsynced = is_empty;
-        log.metadata_unsynced = is_empty;
+        log.durability.note_clean_load(log.end_offset);
         rebuild_producers(log, &self.partition_dir, &listing.snapshots, self.now_ms)
     }
 
     /// Opens the first `count` segments as sealed, without a scan. At least one more must follow.
-    pub(crate) fn open_durable_segments(
+    pub(super) fn open_durable_segments(
         &self,
         log: &mut Log,
         listing: &PartitionDirListing,
@@ -159,7 +156,7 @@ impl LogLoader {
         }
         // Indexes that were just rebuilt are not durable yet.
         let reindexed = segments[..count].iter().find(|segment| !segment.is_indexed);
-        log.unsynced_from = reindexed.unwrap_or(&segments[count]).base_offset;
+        log.durability.note_synced_segments(reindexed.unwrap_or(&segments[count]).base_offset);
         Ok(())
     }
 
@@ -186,14 +183,10 @@ impl LogLoader {
             checkpointed_epochs: Some(LeaderEpochs::default()),
             start_offset: base_offset,
             end_offset: base_offset,
-            durable_until: base_offset,
-            unsynced_from: base_offset,
+            durability: Durability::new(base_offset, self.had_clean_shutdown),
             trusted_end: self.recovery_point.unwrap_or(0),
             verified_from: base_offset,
             lost_start: None,
-            dir_unsynced: !self.had_clean_shutdown,
-            metadata_unsynced: !self.had_clean_shutdown,
-            snapshots_unsynced: Vec::new(),
             set_aside: BTreeSet::new(),
             state_file: self.state_file,
         };
@@ -201,23 +194,23 @@ impl LogLoader {
         log
     }
 
-    pub(crate) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
+    pub(super) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
         let cache = self.dir.fd_cache.clone();
         SegmentFiles::new(self.dir.files.clone(), self.location.clone(), base_offset, cache)
     }
 
-    pub(crate) fn segment_size(&self, base_offset: Offset) -> Result<u32, DiskError> {
+    pub(super) fn segment_size(&self, base_offset: Offset) -> Result<u32, DiskError> {
         let name = segment_file_name(base_offset, FileKind::Log);
         let path = || self.location.file_path(&name);
         let size_bytes = self.partition_dir.file_size(&name).with_context("stat", path)?;
         u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path(), "larger than a segment"))
     }
 
-    pub(crate) fn is_never_compacted(&self) -> bool {
+    pub(super) fn is_never_compacted(&self) -> bool {
         self.state_file.state().is_never_compacted
     }
 
-    pub(crate) fn index_interval_bytes(&self) -> u32 {
+    pub(super) fn index_interval_bytes(&self) -> u32 {
         self.config.load().index_interval_bytes
     }
 
@@ -326,7 +319,7 @@ impl LogLoader {
     /// The offset from which a gap means lost data, or `None` if gaps are legal anywhere. Data
     /// below the recovery point was durable, so a gap there, or in a compacted log, comes from
     /// compaction.
-    pub(crate) fn contiguous_from(&self) -> Option<Offset> {
+    pub(super) fn contiguous_from(&self) -> Option<Offset> {
         let may_be_compacted = self.written_by_kafka || self.config.load().compacted;
         self.recovery_point.filter(|_| self.is_never_compacted() || !may_be_compacted)
     }
@@ -370,7 +363,7 @@ fn read_epochs(dir: &Dir) -> Result<Option<LeaderEpochs>, DiskError> {
 }
 
 /// Derives the leader epochs from the batch headers of all segments loaded so far.
-pub(crate) fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
+pub(super) fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
     let sealed = log.sealed.iter().map(|s| (s.file.clone(), s.size_bytes));
     let active = (log.active.file.clone(), log.active.size_bytes);
     let segments: Vec<_> =

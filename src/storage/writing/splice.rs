@@ -1,0 +1,28 @@
+//! Putting the segments that compaction and repair have made into a log. Their files are in place.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::log::Log;
+use crate::segments::sealed_segment::SealedSegment;
+
+impl Log {
+    /// Replaces the sealed segments at `indexes` with others that span the same offsets.
+    pub(crate) fn splice_sealed(&mut self, indexes: Range<usize>, segments: &[Arc<SealedSegment>]) {
+        Arc::make_mut(&mut self.sealed).splice(indexes, segments.iter().cloned());
+        self.durability.note_dir_change();
+    }
+
+    /// Starts the log with `placeholder`, which stands for its lost first segments.
+    pub(crate) fn cover_lost_start(&mut self, placeholder: Arc<SealedSegment>) {
+        self.lost_start = None;
+        self.start_offset = placeholder.base_offset();
+        self.splice_sealed(0..0, &[placeholder]);
+    }
+
+    /// Lets the log begin with the segments that it still has.
+    pub(crate) fn give_up_lost_start(&mut self) {
+        self.lost_start = None;
+        self.epochs.truncate_from_start(self.start_offset);
+    }
+}
