@@ -92,6 +92,7 @@ impl LogLoader {
             self.recover(&mut log, listing, has_epochs)?;
         }
         self.restore_start_offset(&mut log)?;
+        log.assert_invariants();
         // A crash may have taken the segment that followed a snapshot's last.
         if self.dir.has_snapshots && log.end_offset > 0 {
             log.active.file.unshare()?;
@@ -189,6 +190,7 @@ impl LogLoader {
             lost_start: None,
             set_aside: BTreeSet::new(),
             state_file: self.state_file,
+            unfinished_cuts: 0,
         };
         log.active.jitter_ms = log.random_jitter_ms();
         log

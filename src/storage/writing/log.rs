@@ -123,6 +123,8 @@ pub struct Log {
     pub(super) verified_from: Offset,
     pub(super) set_aside: BTreeSet<SetAsideSegment>,
     pub(super) state_file: StateFile,
+    /// The cuts that are under way or have failed. They leave the segments and offsets at odds.
+    pub(super) unfinished_cuts: u32,
 }
 
 impl Log {
@@ -452,6 +454,7 @@ impl Log {
         let sealed = SealedSegment::new(old.file, old.size_bytes, self.end_offset)
             .with_max_timestamp(old.max_timestamp);
         Arc::make_mut(&mut self.sealed).push(Arc::new(sealed));
+        self.assert_invariants_from(self.sealed.len() - 1);
         Ok(())
     }
 

@@ -8,11 +8,12 @@
 //! state of another log or of a test's snapshot.
 //!
 //! Only this folder sees the fields of a log. The others read them through `parts`, and change the
-//! list of segments through `splice`.
+//! list of segments through `splice`. `invariants` checks each change of that list.
 
 pub(crate) mod copy;
 mod durability;
 pub(crate) mod flush;
+mod invariants;
 pub(crate) mod leader_epochs;
 pub(crate) mod load;
 pub(crate) mod log;

@@ -133,7 +133,7 @@ impl Log {
             "keeping the records that are cut from a log"
         );
         self.release_preallocation();
-        self.location.count_truncation();
+        self.begin_cut();
         // The newest goes first, so that a crash leaves a log without a hole.
         while self.active.base_offset() >= offset {
             let (file, base_offset) = (self.active.file.clone(), self.active.base_offset());
@@ -152,7 +152,9 @@ impl Log {
             }
             self.reopen_last_sealed(offset, now_ms)?;
         }
-        self.truncate_to(offset, now_ms).map(drop)
+        self.truncate_to(offset, now_ms)?;
+        self.complete_cut();
+        Ok(())
     }
 
     /// Gives up the files that are no longer needed. The caller removes them.

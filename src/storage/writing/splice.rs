@@ -11,6 +11,7 @@ impl Log {
     pub(crate) fn splice_sealed(&mut self, indexes: Range<usize>, segments: &[Arc<SealedSegment>]) {
         Arc::make_mut(&mut self.sealed).splice(indexes, segments.iter().cloned());
         self.durability.note_dir_change();
+        self.assert_invariants();
     }
 
     /// Starts the log with `placeholder`, which stands for its lost first segments.

@@ -54,6 +54,7 @@ impl Log {
         let unsynced_from =
             if self.dir.files.skips_syncs() { self.end_offset } else { self.first_base_offset() };
         self.durability.note_all_segments_replaced(unsynced_from);
+        self.assert_invariants();
         Ok(())
     }
 }

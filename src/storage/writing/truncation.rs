@@ -147,6 +147,7 @@ impl Log {
         let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..renamed).collect();
         self.durability.note_dir_change();
         self.location.set_deletion_unsynced();
+        self.assert_invariants();
         match result {
             Err(error) if deleted.is_empty() || !error.is_transient() => Err(error),
             _ => Ok(DeletedSegments::new(&deleted)),
@@ -241,7 +242,7 @@ impl Log {
         self.store_cut(offset)?;
         self.unshare_segment_at(offset)?;
         self.preallocation = None;
-        self.location.count_truncation();
+        self.begin_cut();
         while self.active.base_offset() > offset {
             self.active.file.delete_now()?;
             self.reopen_last_sealed(offset, now_ms)?;
@@ -268,6 +269,7 @@ impl Log {
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
         rebuild_producers(self, &self.dir.files.dir(self.location.dir()), &snapshots, now_ms)?;
+        self.complete_cut();
         Ok(true)
     }
 
@@ -283,7 +285,7 @@ impl Log {
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.store_cut(0)?;
-        self.location.count_truncation();
+        self.begin_cut();
         self.active.file.delete_now()?;
         let sealed = std::mem::take(&mut self.sealed);
         sealed.iter().rev().try_for_each(|segment| segment.file.delete_now())?;
@@ -300,6 +302,7 @@ impl Log {
         self.epochs = LeaderEpochs::default();
         self.checkpointed_epochs = Some(LeaderEpochs::default());
         self.producers = ProducerTable::new(offset);
+        self.complete_cut();
         self.sync_dir()
     }
 
