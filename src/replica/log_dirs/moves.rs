@@ -320,7 +320,7 @@ impl ReplicaMover {
         let source_index = partition.dir_index();
         let swapped = partition.promote_future(self.env.clock.wall_ms(), |current, future| {
             let target = self.dir(future.dir_index()).storage();
-            target.promote_future(&name, future.log()).map_err(MoveError::in_future)?;
+            target.promote_future(&name, future.log_mut()).map_err(MoveError::in_future)?;
             // The swap is now irreversible, even if the old log cannot be renamed.
             Ok(self.dir(source_index).storage().delete_log(&name, current))
         })?;

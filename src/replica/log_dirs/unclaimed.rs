@@ -345,7 +345,7 @@ impl LogClaim<'_> {
     fn promote(&self, mut future: UnclaimedLog) -> Option<UnclaimedLog> {
         // The log that is gone took records until the swap, which may never have come.
         future.damaged_from = future.damaged_from.or(Some(future.log.end_offset()));
-        match self.dir_of(&future).storage().promote_future(self.name, &future.log) {
+        match self.dir_of(&future).storage().promote_future(self.name, &mut future.log) {
             Ok(()) => {
                 self.log_dirs.mark_entries_unsynced(future.dir_index);
                 Some(future)

@@ -36,6 +36,10 @@ impl FutureLog {
         &self.log
     }
 
+    pub fn log_mut(&mut self) -> &mut Log {
+        &mut self.log
+    }
+
     pub(super) fn into_parts(self) -> (usize, Box<Log>) {
         (self.dir_index, self.log)
     }
@@ -240,7 +244,7 @@ impl Partition {
     pub(crate) fn promote_future<T>(
         &self,
         now_ms: i64,
-        rename_dirs: impl FnOnce(&Log, &FutureLog) -> Result<T, MoveError>,
+        rename_dirs: impl FnOnce(&Log, &mut FutureLog) -> Result<T, MoveError>,
     ) -> Result<Option<T>, MoveError> {
         self.with_state(|state, wakeups| {
             let damaged_from = state.damaged_from();

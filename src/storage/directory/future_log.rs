@@ -43,11 +43,17 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`]; the log then keeps its old name.
-    pub fn promote_future(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
+    pub fn promote_future(
+        &self,
+        partition: &TopicPartition,
+        log: &mut Log,
+    ) -> Result<(), DiskError> {
         let to = self.vacate_partition_dir(partition)?;
         self.remove_partition_dir(&to)?;
         let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
         log.location().relocate(&to, false, rename)?;
+        // Until the new name is durable, a startup would prefer the old log and cut what follows here.
+        log.note_new_name();
         self.unsynced.store(true, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     }

@@ -23,8 +23,6 @@ impl Log {
         // The copy of a compacted log begins at its first remaining batch.
         self.epochs.truncate_from_start(self.start_offset);
         self.config = other.config.clone();
-        // Until the new name is durable, a startup would prefer `other` and cut what follows here.
-        self.durability.note_metadata_change();
     }
 
     /// Makes the log follow the live configuration of its partition.
