@@ -301,7 +301,6 @@ impl LogCleaner {
         let (view, last_stable_offset) = partition.clean_view()?;
         let config = partition.config();
         let measured = view.cleanable_range(&CleanBounds {
-            clean_until: view.clean_until,
             last_stable_offset,
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,

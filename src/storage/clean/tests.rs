@@ -88,10 +88,9 @@ pub(crate) fn limits(now_ms: i64) -> CleanLimits {
     }
 }
 
-pub(super) fn bounds(log: &mut Log, clean_until: Option<Offset>) -> CleanBounds {
+pub(super) fn bounds(log: &mut Log) -> CleanBounds {
     let end = log.end_offset();
     CleanBounds {
-        clean_until,
         last_stable_offset: log.first_unstable_offset(end).unwrap_or(end),
         min_lag_ms: 0,
         max_lag_ms: i64::MAX,
@@ -106,8 +105,9 @@ pub(crate) fn run_pass_with(
     limits: &CleanLimits,
 ) -> Result<CleanStats, CleanError> {
     log.flush()?;
-    let bounds = bounds(log, from);
-    let view = log.clean_view();
+    let bounds = bounds(log);
+    let mut view = log.clean_view();
+    view.clean_until = from;
     let cleanable = view.cleanable_range(&bounds)?;
     let context = log.clean_context();
     let mut hooks = TestHooks { log, replaced: Vec::new(), remaining_calls: u64::MAX };
@@ -227,11 +227,11 @@ fn unstable_unflushed_or_recent_records_are_not_cleanable() {
     let flushed = log.active_base_offset();
     let measure =
         |log: &Log, bounds: CleanBounds| log.clean_view().cleanable_range(&bounds).unwrap();
-    let before = bounds(&mut log, None);
+    let before = bounds(&mut log);
     let unflushed = measure(&log, before);
     assert_eq!((unflushed.end_offset, unflushed.awaits_flush), (0, true));
     log.flush().unwrap();
-    let base = bounds(&mut log, None);
+    let base = bounds(&mut log);
     let segments: Vec<Offset> = log.segments().iter().map(|segment| segment.base_offset).collect();
     let third = segments[2];
     #[rustfmt::skip]
@@ -245,11 +245,13 @@ fn unstable_unflushed_or_recent_records_are_not_cleanable() {
     for (name, bounds, until) in table {
         assert_eq!(measure(&log, bounds).end_offset, until, "{name}");
     }
-    let half = measure(&log, CleanBounds { clean_until: Some(third), ..base });
+    log.set_first_dirty_offset(third);
+    let half = measure(&log, base);
     assert_eq!(half.first_dirty_offset, third);
     assert_eq!(half.clean_bytes + half.cleanable_bytes, log.size_bytes());
     assert!(half.dirty_ratio() < 1.0 && half.dirty_ratio() > 0.0);
-    let lost = measure(&log, CleanBounds { clean_until: Some(99), ..base });
+    log.set_first_dirty_offset(99);
+    let lost = measure(&log, base);
     assert_eq!((lost.first_dirty_offset, lost.is_checkpoint_reset), (0, true), "beyond the end");
     let overdue = CleanBounds { max_lag_ms: 1_000, now_ms: NOW + 5_000, ..base };
     assert_eq!(measure(&log, overdue).overdue_ms, 4_000);
@@ -397,7 +399,7 @@ fn replaced_segments_stay_readable_until_their_files_are_removed() {
     log.flush().unwrap();
     let plan = log.plan_read(0, 40).unwrap();
     let expected = plan.locate(10_000, true).unwrap().read().unwrap();
-    let bounds = bounds(&mut log, None);
+    let bounds = bounds(&mut log);
     let view = log.clean_view();
     let cleanable = view.cleanable_range(&bounds).unwrap();
     let context = log.clean_context();
@@ -419,7 +421,7 @@ fn a_pass_that_is_aborted_or_overtaken_by_retention_changes_nothing() {
     fill(&mut log, 40, 4);
     log.flush().unwrap();
     let before = retained_records(&log);
-    let bounds = bounds(&mut log, None);
+    let bounds = bounds(&mut log);
     let view = log.clean_view();
     let cleanable = view.cleanable_range(&bounds).unwrap();
     let context = log.clean_context();

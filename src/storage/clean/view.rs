@@ -25,14 +25,12 @@ pub struct CleanView {
     unsynced_from: Offset,
     truncation_count: u32,
     /// The end of the previous pass, or `None` if the log was never cleaned.
-    pub clean_until: Option<Offset>,
+    pub(super) clean_until: Option<Offset>,
 }
 
 /// The inputs that limit the cleanable range.
 #[derive(Debug, Clone, Copy)]
 pub struct CleanBounds {
-    /// The end of the previous pass, or `None` if the log was never cleaned.
-    pub clean_until: Option<Offset>,
     pub last_stable_offset: Offset,
     /// `min.compaction.lag.ms`
     pub min_lag_ms: i64,
@@ -75,7 +73,7 @@ impl CleanView {
     /// # Errors
     /// [`DiskError`] on an I/O error, or if retention has removed a segment since the snapshot.
     pub fn cleanable_range(&self, bounds: &CleanBounds) -> Result<CleanableRange, DiskError> {
-        let checkpoint = bounds.clean_until.unwrap_or(self.start_offset);
+        let checkpoint = self.clean_until.unwrap_or(self.start_offset);
         let is_in_range = (self.start_offset..=self.end_offset).contains(&checkpoint);
         let first_dirty_offset = if is_in_range { checkpoint } else { self.start_offset };
         let dirty = &self.sealed[self.segment_index(first_dirty_offset)..];
