@@ -1,11 +1,12 @@
 //! Tests of checkpoint rows that are dropped, and of the fsyncs that this costs.
 
 use crate::directory::log_dir::LogDir;
+use crate::error::DiskError;
 use crate::formats::checkpoint::{CheckpointOffsets, LOG_START_FILE};
-use crate::testing::{ENOSPC, NOW, TestDisk, fill, partition, row, small_config, topic_id};
+use crate::testing::{NOW, TestDisk, fill, partition, row, small_config, topic_id};
 use crate::writing::log::Log;
 use ottla_base::common::TopicPartition;
-use ottla_base::env::FileOp;
+use ottla_base::env::fault_sweep::{Ending, sweep_faults};
 
 const RECORDS: i64 = 30;
 const TOPICS: usize = 40;
@@ -162,21 +163,25 @@ fn a_start_that_retention_has_raised_is_durable_after_a_checkpoint() {
 }
 
 #[test]
-fn segments_that_a_full_disk_cannot_rename_stay_hidden_and_go_later() {
-    let cases = |skip| [(skip, 1, false), (skip, 1, true), (skip, 2, true)];
-    for (skip, in_a_row, is_retried) in (0..10).flat_map(cases) {
-        assert_start_survives_power_loss(|disk, dir, mut log| {
-            let sealed = log.segments().len();
-            let mut delete = || log.delete_segments_below(RECORDS).map_or(0, |it| it.count());
-            (0..in_a_row).for_each(|_| disk.sim.inject_fault(FileOp::DirChange, skip, ENOSPC));
-            let count = delete();
-            assert!(count < sealed);
-            if is_retried {
-                assert_eq!(count + delete() + delete(), sealed);
-            }
-            (dir, log)
-        });
-    }
+fn the_sweep_of_a_deletion_hides_the_segments_that_stay_and_deletes_them_later() {
+    sweep_faults(|case| {
+        let (disk, dir, mut log) = checkpointed_log();
+        let sealed_count = log.segments().len();
+        case.begin(&disk.sim);
+        let result = log.delete_segments_below(RECORDS);
+        case.end(&disk.sim);
+        if result.as_ref().is_err_and(DiskError::fails_directory) || !disk.sim.has_power() {
+            return;
+        }
+        if case.ending == Ending::Continuation {
+            let rest = log.delete_segments_below(RECORDS).unwrap();
+            assert_eq!(result.map_or(0, |it| it.count()) + rest.count(), sealed_count);
+        }
+        dir.write_checkpoints([row(&log)]).unwrap();
+        drop((dir, log));
+        case.restart(&disk.sim);
+        assert_eq!(disk.reopen(None).1.start_offset(), RECORDS);
+    });
 }
 
 /// Leaves a start offset of 20 in the file, although the checkpoint fails.

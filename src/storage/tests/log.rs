@@ -354,35 +354,6 @@ fn a_failed_write_leaves_nothing_and_the_next_one_succeeds() {
 }
 
 #[test]
-fn a_failed_roll_leaves_the_log_as_it_was() {
-    // Each file operation of a roll fails once.
-    for (on, skipped_calls) in [
-        (FileOp::Write, 0),
-        (FileOp::Write, 1),
-        (FileOp::Write, 2),
-        (FileOp::Write, 3),
-        (FileOp::DirChange, 0),
-        (FileOp::DirChange, 1),
-        (FileOp::DirChange, 2),
-        (FileOp::DirChange, 3),
-    ] {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        fill(&mut log, 4);
-        disk.sim.inject_fault(on, skipped_calls, 28);
-        let failed = log.roll(NOW).is_err();
-        assert!(failed, "{on:?} {skipped_calls} is not part of a roll");
-        assert_eq!((log.segment_count(), log.end_offset()), (1, 4));
-        log.roll(NOW).unwrap();
-        append(&mut log, &batch(&[(NOW, "next")])).unwrap();
-        assert_eq!(contents(&log, 0).len(), 5);
-        disk.shut_down(dir, log);
-        assert_eq!(contents(&disk.reopen(Some(7)).1, 0).len(), 5);
-    }
-}
-
-#[test]
 fn truncation_rolls_back_batches_producers_and_epochs() {
     for to in 0..30 {
         let disk = TestDisk::new(small_config());
@@ -551,21 +522,6 @@ fn after_a_crash_the_durable_records_end_with_a_batch() {
     drop((dir, log));
     let (_dir, log) = disk.reopen(None);
     assert_eq!((log.durable_until(), log.end_offset()), (3, 4));
-}
-
-#[test]
-fn a_failed_fsync_names_its_file_and_does_not_move_the_recovery_point() {
-    for skipped_calls in 0..5 {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        fill(&mut log, 20);
-        disk.sim.inject_fault(FileOp::Sync, skipped_calls, 5);
-        let error = log.flush().unwrap_err();
-        assert!(error.path.starts_with("/data/orders-0") && !error.is_full(), "{error}");
-        assert_eq!((log.durable_until(), log.recovery_point()), (0, 0));
-        assert_eq!(log.end_offset(), 20);
-    }
 }
 
 /// A named change to a log between planning a flush and running it.

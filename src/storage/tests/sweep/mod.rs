@@ -56,6 +56,27 @@ fn a_flush_and_its_checkpoints() {
 }
 
 #[test]
+fn a_failed_roll_leaves_the_log_as_it_was() {
+    sweep(|it| {
+        let result = it.log.roll(NOW);
+        assert_eq!(it.log.segment_count(), if result.is_ok() { 4 } else { 3 });
+        assert_eq!(it.log.end_offset(), 8);
+        Ok(result?)
+    });
+}
+
+#[test]
+fn a_failed_flush_names_its_file_and_does_not_move_the_recovery_point() {
+    sweep_after(append_across_a_roll, |it| {
+        let before = (it.log.durable_until(), it.log.recovery_point());
+        it.flush().inspect_err(|error| {
+            assert!(error.to_string().contains("/data/orders-0"), "{error}");
+            assert_eq!((it.log.durable_until(), it.log.recovery_point()), before);
+        })
+    });
+}
+
+#[test]
 fn a_copy_from_a_compacted_leader() {
     sweep(|it| {
         let batch = plain_batch(&[("copied", Some("value"))]);
