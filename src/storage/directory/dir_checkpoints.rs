@@ -29,6 +29,8 @@ pub struct CheckpointRow {
     pub first_dirty_offset: Option<Offset>,
     /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
     pub segment_count: Option<usize>,
+    /// The log's state is durable, and not just that of a new log, which may yet be marked as damaged.
+    pub(crate) has_stored_marks: bool,
     pub(crate) location: Arc<LogLocation>,
 }
 
@@ -67,6 +69,8 @@ impl Log {
             high_watermark,
             first_dirty_offset: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
             segment_count: (!self.sealed().is_empty()).then(|| self.filled_segment_count()),
+            has_stored_marks: self.is_state_stored()
+                && (self.end_offset() > 0 || self.damaged_from().is_some()),
             location: self.location().clone(),
         }
     }
@@ -139,6 +143,7 @@ impl LogDir {
         &self,
         rows: &[CheckpointRow],
     ) -> Result<Replacements, DiskError> {
+        self.resume_migration(rows)?;
         self.sync_deletions(rows)?;
         let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
         let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {

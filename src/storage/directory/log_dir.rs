@@ -3,7 +3,7 @@
 //! Invariants: only one process uses a directory at a time. The clean shutdown marker is written
 //! only after everything else in the directory is durable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -83,6 +83,8 @@ pub struct LogDir {
     pub(crate) context: Arc<LogDirContext>,
     /// Partition directories were created or renamed since the last sync.
     pub(crate) unsynced: AtomicBool,
+    /// While files of format 6 are left, the partitions whose marks may be only there.
+    pub(crate) unmigrated: Mutex<Option<BTreeSet<TopicPartition>>>,
     /// The current content of each checkpoint file, used to skip unchanged ones.
     checkpoint_cache: Mutex<BTreeMap<&'static str, CachedCheckpoint>>,
     /// Serializes checkpoint writers, and stops them after a clean shutdown.
@@ -436,6 +438,7 @@ impl LockedDir {
             }),
             path,
             unsynced: AtomicBool::new(false),
+            unmigrated: Mutex::default(),
             checkpoint_cache: Mutex::default(),
             is_closed: Mutex::default(),
             _lock: lock.keep_file(),

@@ -1,20 +1,34 @@
 //! Stores which logs a startup has found damaged. Recovery and the next checkpoint erase what
 //! showed the loss, so a second restart would otherwise take such a log for whole.
 
+use std::collections::BTreeSet;
+
 use super::load_dir::{LoadLogsParams, LoadLogsResult, LoadedLog};
+use crate::directory::dir_checkpoints::CheckpointRow;
 use crate::directory::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
 use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
 use crate::formats::clean_shutdown::CleanShutdownMarker;
 use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{TopicPartition, lock};
 use ottla_base::env::try_map_parallel;
 
 /// Formats 5 and 6 have two parts of the logs' states in these offset checkpoints.
 const OLD_FILES: [&str; 2] = [".ottla_damaged", ".ottla_purged"];
 
+fn has_marks(log: &Log) -> bool {
+    log.purged_below() > 0 || log.damaged_from().is_some()
+}
+
 impl LoadLogsResult {
+    /// The partitions whose logs have marks, or get one when they are created again.
+    fn marked_partitions(&self, params: &LoadLogsParams<'_>) -> BTreeSet<TopicPartition> {
+        let marked = self.logs.iter().filter(|it| has_marks(&it.log)).map(|it| &it.partition);
+        let vanished = self.vanished.iter().filter(|it| (params.id_to_refetch)(it).is_some());
+        marked.chain(vanished).cloned().collect()
+    }
+
     /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
     /// which is missing, so they are damaged from their start, unless gaps or a short end show where.
     pub(crate) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
@@ -74,9 +88,7 @@ impl LogDir {
         let creation = self.recreate_vanished_logs(loaded, params);
         // After a failed fsync, the page cache may show a migration that the disk lacks.
         let marked = loaded.logs.iter_mut().filter(|_| has_old_files).map(|it| &mut it.log);
-        marked
-            .filter(|it| it.purged_below() > 0 || it.damaged_from().is_some())
-            .for_each(|it| it.distrust_stored_state());
+        marked.filter(|it| has_marks(it)).for_each(|it| it.distrust_stored_state());
         let changed =
             loaded.logs.iter_mut().map(|it| &mut *it.log).filter(|it| !it.is_state_stored());
         let stored = try_map_parallel(params.threads, changed.collect(), Log::store_state);
@@ -88,11 +100,33 @@ impl LogDir {
             // A full disk must not prevent the startup. The running broker tries again.
             Err(error) if error.is_transient() => {
                 tracing::warn!(%error, "a restart may forget which logs have lost records until this file can be written");
+                if has_old_files {
+                    *lock(&self.unmigrated) = Some(loaded.marked_partitions(params));
+                }
                 Ok(())
             }
             Ok(()) if has_old_files => self.remove_old_files(),
             result => result,
         }
+    }
+
+    /// Removes the old files that the startup had to leave, once the logs have stored their marks.
+    /// The next startup would otherwise mark a log again that has been repaired since.
+    pub(crate) fn resume_migration(&self, rows: &[CheckpointRow]) -> Result<(), DiskError> {
+        let mut unmigrated = lock(&self.unmigrated);
+        let Some(partitions) = unmigrated.as_mut() else { return Ok(()) };
+        for row in rows.iter().filter(|row| row.has_stored_marks) {
+            partitions.remove(&row.partition);
+        }
+        if partitions.is_empty() {
+            match self.remove_old_files() {
+                Ok(()) => *unmigrated = None,
+                // The next checkpoint tries again.
+                Err(error) if error.is_transient() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Only a log can remember that its records are gone.

@@ -2,7 +2,7 @@
 
 use crate::testing::*;
 use crate::{CutReason, Log, LogDir};
-use ottla_base::env::fault_sweep::sweep_faults;
+use ottla_base::env::fault_sweep::{Ending, sweep_faults};
 
 /// A flushed log of 20 records, which the cleaner has passed up to its last segment, at 14.
 fn cleaned_log() -> (TestDisk, LogDir, Log) {
@@ -83,16 +83,22 @@ fn a_corrupt_state_counts_as_damage_and_costs_no_record() {
     assert_eq!(contents(&log, 0).len(), 20);
 }
 
+/// A directory of format 6, whose log is purged below 5 and damaged from 17.
+fn disk_of_format_6() -> TestDisk {
+    let (disk, dir, log) = cleaned_log();
+    disk.shut_down(dir, log);
+    let content = format!("version: 0\ntopic_id: {}", topic_id());
+    let path = disk.path.join("orders-0/partition.metadata");
+    disk.files.write_atomic(&path, content.as_bytes()).unwrap();
+    disk.write_checkpoint(".ottla_purged", 5);
+    disk.write_checkpoint(".ottla_damaged", 17);
+    disk
+}
+
 #[test]
 fn the_sweep_of_a_migration_keeps_the_marks_of_format_6() {
     sweep_faults(|case| {
-        let (disk, dir, log) = cleaned_log();
-        disk.shut_down(dir, log);
-        let content = format!("version: 0\ntopic_id: {}", topic_id());
-        let path = disk.path.join("orders-0/partition.metadata");
-        disk.files.write_atomic(&path, content.as_bytes()).unwrap();
-        disk.write_checkpoint(".ottla_purged", 5);
-        disk.write_checkpoint(".ottla_damaged", 17);
+        let disk = disk_of_format_6();
         case.begin(&disk.sim);
         drop(disk.open().and_then(|dir| disk.try_load(&dir, Some(7))));
         case.end(&disk.sim);
@@ -104,5 +110,27 @@ fn the_sweep_of_a_migration_keeps_the_marks_of_format_6() {
             assert!(!disk.files.try_exists(&disk.path.join(".ottla_damaged")).unwrap());
             disk.sim.crash(1);
         }
+    });
+}
+
+#[test]
+fn the_sweep_of_a_migration_brings_no_repaired_damage_back() {
+    sweep_faults(|case| {
+        let disk = disk_of_format_6();
+        case.begin(&disk.sim);
+        let result = disk.open().and_then(|dir| Ok((disk.try_load(&dir, Some(7))?, dir)));
+        case.end(&disk.sim);
+        let Some((mut loaded, dir)) = result.ok().filter(|_| disk.sim.has_power()) else { return };
+        let log = &mut loaded.logs[0].log;
+        let is_repaired = case.ending == Ending::Continuation;
+        if is_repaired {
+            log.set_damaged_from(None);
+            log.store_state().unwrap();
+        }
+        dir.write_checkpoints([row(log)]).unwrap();
+        case.restart(&disk.sim);
+        let (_dir, log) = disk.reopen(None);
+        assert_eq!(log.damaged_from(), if is_repaired { None } else { Some(17) });
+        assert_eq!(log.purged_below(), 5);
     });
 }
