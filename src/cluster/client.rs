@@ -155,6 +155,10 @@ impl ControllerClient {
         self.0.local.as_ref().is_some_and(|local| local.quorum.is_log_stalled())
     }
 
+    pub(super) fn set_local_disk_suspect(&self, is_suspect: bool) {
+        self.0.local.iter().for_each(|local| local.quorum.set_disk_suspect(is_suspect));
+    }
+
     fn local_leader(&self, leader: &QuorumLeader) -> Option<&LocalController> {
         self.0.local.as_ref().filter(|local| leader.node_id == Some(local.id.0))
     }

@@ -98,8 +98,10 @@ impl HealthReporter {
         let (controller, log_dirs) = (&self.lifecycle.controller, &self.replicas.log_dirs);
         let clock = controller.clock();
         while self.lifecycle.is_running() {
+            let report = self.report();
+            controller.set_local_disk_suspect(!report.stalled_dirs.is_empty());
             // The heartbeats log it if the controller does not answer.
-            let result = controller.submit(self.report(), clock.deadline_in(REQUEST_TIMEOUT)).await;
+            let result = controller.submit(report, clock.deadline_in(REQUEST_TIMEOUT)).await;
             let is_handover_open = result.as_ref().is_ok_and(|it| it.is_handover_open);
             result.into_iter().for_each(|result| self.apply(result));
             let is_urgent = is_handover_open || log_dirs.has_slow_dir();

@@ -107,7 +107,9 @@ impl ElectLeadersParams {
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
         election.ensure_leader(&mut change, topic);
         if change.target.leader.is_none() {
+            // An election of all partitions must not empty those that a restart would bring back.
             if let [sole] = partition.replicas[..]
+                && self.topics.is_some()
                 && election.is_up(sole)
             {
                 return restart_empty(change, sole).map(Some);

@@ -158,8 +158,10 @@ impl<'a> LeaderElection<'a> {
     /// The changes that hand partitions back to their first replica, where that is in sync.
     pub fn preferred_elections(&self) -> impl Iterator<Item = PartitionChangeRecord> {
         self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
-            let is_led_by_other = partition.leader.as_ref() != partition.replicas.first();
-            is_led_by_other.then(|| self.elect_preferred(topic, index, partition))?
+            let preferred = *partition.replicas.first()?;
+            let is_due =
+                partition.leader != Some(preferred) && !self.is_in_trouble(partition, preferred);
+            is_due.then(|| self.elect_preferred(topic, index, partition))?
         })
     }
 
@@ -170,9 +172,7 @@ impl<'a> LeaderElection<'a> {
         partition: &PartitionRegistration,
     ) -> Option<PartitionChangeRecord> {
         let is_ready = |id: &&BrokerId| {
-            partition.isr.contains(id)
-                && self.is_acceptable_leader(partition, **id)
-                && !self.is_in_trouble(partition, **id)
+            partition.isr.contains(id) && self.is_acceptable_leader(partition, **id)
         };
         let preferred = partition.replicas.first().filter(is_ready)?;
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);

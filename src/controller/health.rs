@@ -15,7 +15,7 @@ use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{ReportHealthParams, ReportHealthResult};
-use ottla_base::common::{BrokerId, Offset};
+use ottla_base::common::BrokerId;
 use ottla_base::env::Instant;
 use ottla_metadata::{Image, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -23,8 +23,9 @@ use ottla_protocol::records::metadata::MetadataRecord;
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 /// How long a successor's disk must have worked. Disks that stall together return moments apart.
 const PROOF_AGE_MIN: Duration = Duration::from_secs(1);
-/// A broker that has not learned of its handover after this long has its metadata on that disk.
-const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+/// A stalled broker that learns nothing of what others know for this long has its metadata log on
+/// that disk.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct HealthReports {
@@ -39,15 +40,8 @@ struct BrokerHealth {
     reported_at: Instant,
     /// Since when each directory has been among the proven ones.
     proven_since: BTreeMap<Uuid, Instant>,
-    handover: Option<Handover>,
-}
-
-/// A change that has taken partitions from a broker, until that is known to have it.
-#[derive(Debug, Clone, Copy)]
-struct Handover {
-    offset: Offset,
-    /// It is set by the broker's next report, which follows the commit.
-    deadline: Option<Instant>,
+    /// Since when the broker has been stalled, with metadata that stands still behind that of another.
+    behind_since: Option<Instant>,
 }
 
 impl HealthReports {
@@ -56,17 +50,22 @@ impl HealthReports {
         report: &ReportHealthParams,
         image: &Image,
         now: Instant,
-    ) -> &mut BrokerHealth {
+    ) -> &BrokerHealth {
         self.by_broker.retain(|id, it| it.is_current(*id, image, now));
         let previous = self.by_broker.remove(&report.broker);
         let since = |dir: &Uuid| previous.as_ref()?.proven_since.get(dir).copied();
         let proven_since =
             report.proven_dirs.iter().map(|dir| (*dir, since(dir).unwrap_or(now))).collect();
-        let handover = previous
-            .and_then(|it| it.handover)
-            .filter(|it| report.committed_offset <= it.offset && !report.stalled_dirs.is_empty());
+        let is_behind = !report.stalled_dirs.is_empty()
+            && self
+                .by_broker
+                .values()
+                .any(|it| it.report.committed_offset > report.committed_offset);
+        let unchanged = previous.filter(|it| it.report.committed_offset == report.committed_offset);
+        let behind_since =
+            is_behind.then(|| unchanged.and_then(|it| it.behind_since).unwrap_or(now));
         let health =
-            BrokerHealth { report: report.clone(), reported_at: now, proven_since, handover };
+            BrokerHealth { report: report.clone(), reported_at: now, proven_since, behind_since };
         self.by_broker.entry(report.broker).or_insert(health)
     }
 
@@ -94,10 +93,6 @@ impl BrokerHealth {
     fn is_current(&self, id: BrokerId, image: &Image, now: Instant) -> bool {
         now < self.reported_at + REPORT_LIFETIME
             && check_broker_epoch(image, id, self.report.broker_epoch).is_ok()
-    }
-
-    fn take_overdue_handover(&mut self, now: Instant) -> Option<Handover> {
-        self.handover.take_if(|it| *it.deadline.get_or_insert(now + HANDOVER_TIMEOUT) <= now)
     }
 }
 
@@ -131,15 +126,12 @@ impl ReportHealthParams {
         if is_open {
             soft.health.handover_open_until = cx.now + REPORT_LIFETIME;
         }
-        if !records.is_empty()
-            && let Some(own) = soft.health.by_broker.get_mut(&self.broker)
-        {
+        if !records.is_empty() {
             tracing::warn!(
                 broker = self.broker.0,
                 partitions = records.len(),
                 "taking partitions from a broker whose disk is stalled or cannot be read"
             );
-            own.handover.get_or_insert(Handover { offset: cx.position.0, deadline: None });
             soft.schedule_rebalance(cx);
         }
         records
@@ -160,9 +152,12 @@ impl ControllerRequest for ReportHealthParams {
             Ok(broker) => broker,
             Err(error) => return ControllerResult::from_error(error),
         };
+        let behind_since = soft.health.insert(self, image, cx.now).behind_since;
+        if behind_since.is_some() && broker.is_active() {
+            soft.health.handover_open_until = cx.now + REPORT_LIFETIME;
+        }
         // Such a broker would go on naming itself to its clients as their leader.
-        let is_behind =
-            soft.health.insert(self, image, cx.now).take_overdue_handover(cx.now).is_some();
+        let is_behind = behind_since.is_some_and(|since| since + METADATA_TIMEOUT <= cx.now);
         let records = match broker.is_active() {
             true if is_behind => soft.fence_stalled_broker(image, broker, cx),
             true if self.has_disk_trouble() => self.give_way(image, soft, cx),

@@ -164,7 +164,7 @@ fn overlong_varints_are_rejected_in_every_field() {
                 let result = check_and_decode(
                     key,
                     version,
-                    &replace_tail(&sample.bytes, position, overlong, 100),
+                    &replace_tail(&sample.bytes, position, overlong, sample.bytes.len() + 100),
                 );
                 let is_rejected = matches!(
                     result,

@@ -60,6 +60,11 @@ impl Quorum {
         self.member.is_writer_stalled()
     }
 
+    /// While a disk of this node hangs, a leader resigns sooner if its own write does too.
+    pub fn set_disk_suspect(&self, is_suspect: bool) {
+        self.member.set_disk_suspect(is_suspect);
+    }
+
     /// Identifies the founding of this member's log, which a configured cluster id does not. A
     /// recovery keeps it.
     pub fn founding_id(&self) -> Option<Uuid> {

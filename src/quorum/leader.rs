@@ -123,8 +123,8 @@ impl Leader {
         let unchanged = self.unsynced_since.filter(|(index, _)| *index == status.synced_index);
         self.unsynced_since = is_writing.then(|| unchanged.unwrap_or((status.synced_index, now)));
         let is_full = self.stalled_since.is_some_and(|since| now - since >= FULL_DISK_TIMEOUT);
-        let is_hung =
-            self.unsynced_since.is_some_and(|(_, since)| now - since >= SLOW_DISK_TIMEOUT);
+        let timeout = if member.is_disk_suspect() { FULL_DISK_TIMEOUT } else { SLOW_DISK_TIMEOUT };
+        let is_hung = self.unsynced_since.is_some_and(|(_, since)| now - since >= timeout);
         if is_full || is_hung { Err(ResignReason::Disk) } else { Ok(()) }
     }
 }

@@ -128,6 +128,14 @@ impl Member {
         self.stall.is_stalled.load(Ordering::Relaxed)
     }
 
+    pub fn is_disk_suspect(&self) -> bool {
+        self.stall.is_disk_suspect.load(Ordering::Relaxed)
+    }
+
+    pub fn set_disk_suspect(&self, is_suspect: bool) {
+        self.stall.is_disk_suspect.store(is_suspect, Ordering::Relaxed);
+    }
+
     /// Writes the origin of the log ahead of whatever Raft appends next, whose fsync covers it.
     pub fn record_origin(&self, origin: Origin) {
         // The lock is held until the frame is queued, so that a rewrite of the file cannot miss it.

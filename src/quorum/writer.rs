@@ -65,13 +65,19 @@ pub(super) struct WalFile {
 #[derive(Clone)]
 pub(super) struct WriteStall {
     pub is_stalled: Arc<AtomicBool>,
+    /// A disk of this node's broker does not answer, and may be this log's too.
+    pub is_disk_suspect: Arc<AtomicBool>,
     /// Whether the writer may sleep between retries. If it may not, a full disk is fatal.
     may_block: bool,
 }
 
 impl WriteStall {
     pub fn new(write_mode: WalWriteMode) -> Self {
-        Self { is_stalled: Arc::default(), may_block: write_mode == WalWriteMode::DedicatedThread }
+        Self {
+            is_stalled: Arc::default(),
+            is_disk_suspect: Arc::default(),
+            may_block: write_mode == WalWriteMode::DedicatedThread,
+        }
     }
 
     /// Completes once the writer has been stalled for longer than a shutdown is willing to wait.

@@ -97,7 +97,7 @@ fn report_disk(log_dirs: &Arc<LogDirectories>, dir_index: usize, page: &mut Metr
         labels,
         u8::from(state == DirectoryState::Stalled),
     );
-    if matches!(state, DirectoryState::Offline | DirectoryState::Stalled) {
+    if state == DirectoryState::Offline || dir.disk().is_slow() {
         return;
     }
     let measure = move |it: &LogDirectories| {

@@ -17,6 +17,7 @@
 //! | `replication/` | `IsrManager` | takes changes of ISRs to the controller |
 //! | `cleaner/` | [`LogCleaner`] | schedules compaction |
 //! | `repair/` | `LogRepairer` | scans for corruption, and patches it from other replicas |
+//! | `disks.rs` | `Disks` | work that its caller can leave at a stalled disk |
 //! | `restore.rs` | [`LogRestore`] | replaces the logs with those of a test's snapshot |
 //! | `housekeeping.rs` | `Housekeeper` | periodic retention, checkpoints and flushes |
 //!
@@ -36,6 +37,7 @@
 mod cleaner;
 #[cfg(test)]
 mod counters_tests;
+mod disks;
 mod error;
 mod fetch;
 mod gauges;

@@ -20,7 +20,8 @@ const LOCK_ATTEMPTS_MAX: u32 = 300;
 const LOCK_PAUSE_STEP: Duration = Duration::from_micros(20);
 
 pub struct Disk {
-    timer: Arc<CallTimer>,
+    timer: CallTimer,
+    long_call_timer: Arc<CallTimer>,
     is_stalled: AtomicBool,
     stall_begun: Notify,
     pub(super) read_permits: Arc<Semaphore>,
@@ -32,7 +33,8 @@ pub struct Disk {
 impl Default for Disk {
     fn default() -> Self {
         Self {
-            timer: Arc::default(),
+            timer: CallTimer::default(),
+            long_call_timer: Arc::default(),
             is_stalled: AtomicBool::new(false),
             stall_begun: Notify::new(),
             read_permits: Arc::new(Semaphore::new(CONCURRENT_READS_MAX)),
@@ -43,8 +45,17 @@ impl Default for Disk {
 }
 
 impl Disk {
-    pub fn timer(&self) -> &Arc<CallTimer> {
+    pub fn timer(&self) -> &CallTimer {
         &self.timer
+    }
+
+    /// Times work that may take long on a sound disk too. A delay here only has the disk probed.
+    pub fn long_call_timer(&self) -> &Arc<CallTimer> {
+        &self.long_call_timer
+    }
+
+    pub fn begin_long_call(&self) -> TimedCall<Arc<CallTimer>> {
+        TimedCall::begin(self.long_call_timer.clone())
     }
 
     /// Runs and times `operation`, which uses this disk. Other tasks do not wait for it.

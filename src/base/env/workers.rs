@@ -10,7 +10,7 @@ use std::future::poll_fn;
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -45,8 +45,8 @@ pub struct Workers {
 
 struct TaskEntry {
     waker: Waker,
-    /// The task was woken to see whether it runs, and has not finished a poll since.
-    is_summoned: AtomicBool,
+    /// The polls that have returned.
+    poll_count: AtomicU32,
     socket: Option<SocketId>,
 }
 
@@ -120,12 +120,18 @@ pub fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
     }
 }
 
-/// tokio keeps the task that was woken last for this worker alone. That task must not wait for
-/// another disk than the one whose records have woken it, so an empty task takes its place.
+/// A task must not wait for another disk than the one whose records have woken it.
 #[inline]
 pub(super) fn note_disk(address: usize) {
-    let is_other = LAST_DISK.replace(Some(address)).is_some_and(|last| last != address);
-    if is_other && WorkerLeave::take().0.is_some() {
+    if LAST_DISK.replace(Some(address)).is_some_and(|last| last != address) {
+        release_woken_task();
+    }
+}
+
+/// tokio keeps the task that was woken last for this worker alone, which may be about to wait for a
+/// disk. An empty task takes that place, so that another worker can run the woken one.
+pub fn release_woken_task() {
+    if WorkerLeave::take().0.is_some() {
         tokio::spawn(std::future::ready(()));
     }
 }
@@ -175,14 +181,14 @@ impl Workers {
         work: F,
     ) -> F::Output {
         let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
-        let entry = Arc::new(TaskEntry { waker, is_summoned: AtomicBool::new(false), socket });
+        let entry = Arc::new(TaskEntry { waker, poll_count: AtomicU32::new(0), socket });
         let registration = TaskRegistration(&self, Arc::as_ptr(&entry).addr());
         lock(&self.tasks).insert(registration.1, entry.clone());
         let mut work = pin!(work);
         poll_fn(|cx| {
             LAST_DISK.set(None);
             let poll = work.as_mut().poll(cx);
-            entry.is_summoned.store(false, Relaxed);
+            entry.poll_count.fetch_add(1, Relaxed);
             poll
         })
         .await
@@ -205,12 +211,11 @@ impl Workers {
         }
     }
 
-    fn summon_tasks(&self) -> Vec<Arc<TaskEntry>> {
-        let tasks = Vec::from_iter(lock(&self.tasks).values().cloned());
-        for task in &tasks {
-            task.is_summoned.store(true, Relaxed);
-            task.waker.wake_by_ref();
-        }
+    /// Wakes all tasks, and returns each with its count of polls before that.
+    fn summon_tasks(&self) -> Vec<(Arc<TaskEntry>, u32)> {
+        let with_count = |task: &Arc<TaskEntry>| (task.clone(), task.poll_count.load(Relaxed));
+        let tasks = Vec::from_iter(lock(&self.tasks).values().map(with_count));
+        tasks.iter().for_each(|(task, _)| task.waker.wake_by_ref());
         tasks
     }
 
@@ -219,8 +224,8 @@ impl Workers {
     pub async fn close_stuck_connections(&self, clock: &Clock, timeout: Duration) {
         let tasks = self.summon_tasks();
         clock.sleep(timeout).await;
-        let stuck = tasks.iter().filter(|task| task.is_summoned.load(Relaxed));
-        for SocketId { descriptor, peer } in stuck.filter_map(|task| task.socket) {
+        let stuck = tasks.iter().filter(|(task, count)| task.poll_count.load(Relaxed) == *count);
+        for SocketId { descriptor, peer } in stuck.filter_map(|(task, _)| task.socket) {
             if let Some(socket) = platform::duplicate_socket(descriptor, peer) {
                 // The peer may have left already.
                 let _ = socket.shutdown(Shutdown::Both);

@@ -15,7 +15,7 @@ use crate::env::Instant;
 /// How much of the journal a load reads before it yields to other tasks.
 pub(super) const LOAD_CHUNK_BYTES: usize = 1 << 20;
 /// The delay before retrying a journal that failed or was not ready.
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What the driver does next.
 enum DriverAction {
@@ -128,7 +128,7 @@ impl<M: Machine> RuntimeCore<M> {
     fn poll_leading(&self, mut inner: MutexGuard<'_, RuntimeInner<M>>) -> DriverAction {
         let now = self.env.clock.now();
         let readiness = self.journal.check_ready();
-        let is_ready = readiness.is_ok();
+        let is_ready = readiness.is_ok() && !self.is_disk_stalled();
         if is_ready && inner.next_deadline().is_some_and(|due| due <= now) {
             self.fire_timers(&mut inner);
         }

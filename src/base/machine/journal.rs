@@ -149,6 +149,8 @@ pub enum NotReadyError {
     Storage,
     #[error("what is left of the disk is reserved for the metadata log")]
     DiskFull,
+    #[error("the journal's disk does not answer")]
+    DiskStalled,
 }
 
 /// Why an append or a read failed. After a failed append the machine is rebuilt, except for

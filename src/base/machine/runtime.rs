@@ -3,6 +3,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context as PollContext, Poll, ready};
 
@@ -74,6 +75,8 @@ pub(super) struct RuntimeCore<M: Machine> {
     /// or a stop.
     pub wake_driver: Notify,
     pub state: watch::Sender<RuntimeState>,
+    /// A stall has refused heartbeats and other work, so the machine is rebuilt when it ends.
+    has_missed_requests: AtomicBool,
 }
 
 impl<M: Machine> Runtime<M> {
@@ -113,6 +116,7 @@ impl<M: Machine> Runtime<M> {
             on_effect,
             inner: Mutex::new(RuntimeInner::new(seeds)),
             wake_driver: Notify::new(),
+            has_missed_requests: AtomicBool::new(false),
             state: watch::channel(RuntimeState::Idle).0,
         };
         Self { core: Arc::new(core) }
@@ -262,6 +266,16 @@ impl<M: Machine> Runtime<M> {
         Ok((value, Some(committed)))
     }
 
+    /// If the disk refuses requests, waits until that has ended and the machine is loaded again.
+    pub async fn wait_for_disk(&self) {
+        if self.core.check_disk().is_ok() {
+            return;
+        }
+        while self.catch_up().await == Err(NotReadyError::DiskStalled.into()) {
+            self.core.env.clock.sleep(super::driver::RETRY_BACKOFF).await;
+        }
+    }
+
     pub fn state(&self) -> watch::Receiver<RuntimeState> {
         self.core.state.subscribe()
     }
@@ -309,19 +323,22 @@ impl<M: Machine> RuntimeCore<M> {
     /// Takes the lock. A panic under the lock may have left a change half applied, so a poisoned
     /// lock causes the machine to be rebuilt.
     pub fn lock(&self) -> MutexGuard<'_, RuntimeInner<M>> {
-        self.fail_if_poisoned(lock_isolated(&self.inner))
+        self.fail_if_outdated(lock_isolated(&self.inner))
     }
 
     fn lock_unless_slow(&self) -> Option<MutexGuard<'_, RuntimeInner<M>>> {
         let Some(disk) = self.journal.disk() else { return Some(self.lock()) };
-        disk.lock_unless_slow(&self.inner).map(|inner| self.fail_if_poisoned(inner))
+        disk.lock_unless_slow(&self.inner).map(|inner| self.fail_if_outdated(inner))
     }
 
-    fn fail_if_poisoned<'a>(
+    fn fail_if_outdated<'a>(
         &self,
         mut inner: MutexGuard<'a, RuntimeInner<M>>,
     ) -> MutexGuard<'a, RuntimeInner<M>> {
-        if self.inner.is_poisoned() {
+        let has_stall_ended =
+            self.has_missed_requests.load(Ordering::Relaxed) && !self.is_disk_stalled();
+        if has_stall_ended || self.inner.is_poisoned() {
+            self.has_missed_requests.store(false, Ordering::Relaxed);
             self.inner.clear_poison();
             self.fail(&mut inner);
             self.wake_driver.notify_one();
@@ -331,10 +348,18 @@ impl<M: Machine> RuntimeCore<M> {
 
     /// Another broker is about to take over from a stalled disk.
     fn check_disk(&self) -> Result<(), SubmitError> {
-        match self.journal.disk().is_some_and(Disk::refuses_requests) {
-            true => Err(NotReadyError::NotLeader.into()),
-            false => Ok(()),
+        if !self.journal.disk().is_some_and(Disk::refuses_requests) {
+            return Ok(());
         }
+        if !self.leadership.borrow().is_leader {
+            return Err(NotReadyError::NotLeader.into());
+        }
+        self.has_missed_requests.fetch_or(self.is_disk_stalled(), Ordering::Relaxed);
+        Err(NotReadyError::DiskStalled.into())
+    }
+
+    pub fn is_disk_stalled(&self) -> bool {
+        self.journal.disk().is_some_and(Disk::is_stalled)
     }
 
     /// Checks that the machine is loaded and belongs to the current leader epoch.
@@ -392,6 +417,8 @@ impl<M: Machine, R: Send + 'static> Future for ResponseFuture<M, R> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
         let result = match &mut self.state {
             ResponseState::Ready(result) => result.take(),
+            // The machine may be stuck. During a stall, all tasks are woken now and then.
+            ResponseState::Pending { core, .. } if core.is_disk_stalled() => None,
             ResponseState::Pending { receiver, .. } => ready!(Pin::new(receiver).poll(cx)).ok(),
         };
         // The waiter is gone, so the drop need not wait for the mutex.

@@ -305,6 +305,9 @@ impl GroupCoordinator {
         for response in pending {
             match response.await {
                 Ok((groups, _)) => listed.extend(groups),
+                Err(SubmitError::NotReady(NotReadyError::DiskStalled)) => {
+                    return Err(RetriableGroupError::NotAvailable.into());
+                }
                 Err(error) => match to_group_error(&error) {
                     GroupError::Retriable(RetriableGroupError::NotCoordinator) => {}
                     error => return Err(error),
@@ -464,6 +467,7 @@ fn spawn_regex_resolution(
 /// Writes tombstones for the offsets of deleted topics. If a shard fails or is not led by this
 /// broker, its offsets remain until they expire, as in Kafka.
 async fn delete_offsets_of_topics(shard: Arc<Runtime<GroupMachine>>, topics: Vec<TopicName>) {
+    shard.wait_for_disk().await;
     drop(shard.submit(ResumeShareSyncs));
     let request = || DeleteTopicOffsets { topics: topics.clone() };
     while let Ok((DeletionProgress::Partial, _)) = shard.submit(request()).await {}
@@ -480,7 +484,9 @@ pub(super) fn to_group_error(error: &SubmitError) -> GroupError {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas | NotReadyError::DiskFull) => {
             RetriableGroupError::NotAvailable
         }
-        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
+        SubmitError::NotReady(
+            NotReadyError::NotLeader | NotReadyError::Storage | NotReadyError::DiskStalled,
+        )
         | SubmitError::Interrupted => RetriableGroupError::NotCoordinator,
         SubmitError::Loading => RetriableGroupError::Loading,
         SubmitError::ProducerRejected(error) => return (*error).into(),

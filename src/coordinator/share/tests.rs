@@ -147,6 +147,7 @@ async fn a_missing_topic_loses_its_state_unless_the_image_is_older_than_the_lead
         let fixture = ShareFixture::start().await;
         fixture.fail_over(epoch).await;
         fixture.publish(&[SHARE_TOPIC, "t"], &[SHARE_TOPIC]);
+        tokio::task::yield_now().await;
         assert_eq!(fixture.states().await.len(), remaining);
     }
 }

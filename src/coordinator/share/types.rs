@@ -80,7 +80,9 @@ impl From<SubmitError> for ShareStateError {
     fn from(error: SubmitError) -> Self {
         match error {
             SubmitError::Loading => Self::Loading,
-            SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
+            SubmitError::NotReady(
+                NotReadyError::NotLeader | NotReadyError::Storage | NotReadyError::DiskStalled,
+            )
             | SubmitError::Interrupted => Self::NotCoordinator,
             SubmitError::NotReady(_) | SubmitError::ProducerRejected(_) => Self::NotAvailable,
         }

@@ -190,6 +190,9 @@ impl TxnCoordinator {
         for shard in self.inner.shards.all().values() {
             match shard.submit(&filter).await {
                 Ok((matches, _)) => listings.extend(matches),
+                Err(SubmitError::NotReady(NotReadyError::DiskStalled)) => {
+                    return Err(RetriableTxnError::NotAvailable.into());
+                }
                 Err(error) => match map_submit_error(&error) {
                     TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {}
                     error => return Err(error),
@@ -246,7 +249,7 @@ impl TxnCoordinatorInner {
 pub(super) fn map_submit_error(error: &SubmitError) -> TxnCoordinatorError {
     let retriable = match error {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas | NotReadyError::DiskFull) => RetriableTxnError::NotAvailable,
-        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
+        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage | NotReadyError::DiskStalled)
         | SubmitError::Interrupted
         // This cannot occur: the machine writes only plain batches.
         | SubmitError::ProducerRejected(_) => RetriableTxnError::NotCoordinator,

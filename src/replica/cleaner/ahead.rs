@@ -68,7 +68,7 @@ impl LogCleaner {
                 let selected = LogToClean {
                     partition: partition.clone(),
                     cleanable,
-                    now_ms: self.env.clock.wall_ms(),
+                    expiry_ms: Some(self.env.clock.wall_ms()),
                     overdue_ms: 0,
                 };
                 self.clean_log(&selected, ahead_ms)?;

@@ -77,7 +77,7 @@ struct LogToClean {
     partition: Arc<Partition>,
     cleanable: CleanableRange,
     /// See [`Partition::expiry_time_ms`].
-    now_ms: i64,
+    expiry_ms: Option<i64>,
     /// The longest time by which any candidate log exceeds its `max.compaction.lag.ms`.
     overdue_ms: i64,
 }
@@ -175,11 +175,25 @@ impl LogCleaner {
                 }
             }
             let cleaner = self.clone();
-            let result = tasks.spawn_blocking(move || cleaner.clean_filthiest(worker_id)).await;
+            let result = tokio::select! {
+                biased;
+                result = tasks.spawn_blocking(move || cleaner.clean_filthiest(worker_id)) => result,
+                // The pass goes on alone when its disk answers, and keeps its log claimed.
+                () = self.wait_for_stall(worker_id) => Ok(false),
+            };
             cleaned = result.unwrap_or_else(|error| {
                 self.handle_worker_panic(worker_id, &error.to_string());
                 false
             });
+        }
+    }
+
+    async fn wait_for_stall(&self, worker_id: usize) {
+        let take_stalled = || {
+            self.state().workers.get_mut(&worker_id)?.partition.take_if(|it| it.disk().is_stalled())
+        };
+        while take_stalled().is_none() {
+            self.env.clock.sleep(Duration::from_secs(1)).await;
         }
     }
 
@@ -243,14 +257,19 @@ impl LogCleaner {
             if partition.disk().is_stalled() || !partition.is_responsive() {
                 continue;
             }
-            let Some(now_ms) = partition.expiry_time_ms(now_ms, &self.clocks) else { continue };
+            // Without its leader's time, a follower does only what depends on no clock.
+            let expiry_ms = partition.expiry_time_ms(now_ms, &self.clocks);
+            if expiry_ms.is_none() && config.min_compaction_lag_ms > 0 {
+                continue;
+            }
+            let now_ms = expiry_ms.unwrap_or(now_ms);
             let Some(cleanable) = self.find_cleanable(&partition, now_ms) else { continue };
             overdue_ms = overdue_ms.max(cleanable.overdue_ms);
             let ratio = cleanable.dirty_ratio();
             max_dirty = max_dirty.max(ratio);
             let is_overdue = cleanable.overdue_ms > 0 && cleanable.cleanable_bytes > 0;
             let is_due = is_overdue || ratio > config.min_cleanable_dirty_ratio;
-            let log = LogToClean { partition, cleanable, now_ms, overdue_ms: 0 };
+            let log = LogToClean { partition, cleanable, expiry_ms, overdue_ms: 0 };
             if is_due && best.as_ref().is_none_or(|best| rank(&log) > rank(best)) {
                 best = Some(log);
             }

@@ -34,9 +34,10 @@ impl LogCleaner {
         }
         let mut pass = PartitionPass { cleaner: self, partition };
         let awaited = partition.replicas_out_of_sync();
-        let may_purge = partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
-        let limits =
-            CleanLimits { now_ms: selected.now_ms, ahead_ms, ..self.limits(partition, may_purge) };
+        let now_ms = selected.expiry_ms.unwrap_or(self.env.clock.wall_ms());
+        let may_purge = selected.expiry_ms.is_some()
+            && partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
+        let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, may_purge) };
         match clean(&view, &context, &selected.cleanable, &limits, &mut pass) {
             Ok(stats) => {
                 let topic = &*partition.topic;

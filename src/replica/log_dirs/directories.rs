@@ -17,7 +17,8 @@ use uuid::Uuid;
 use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher};
 use super::load::LoadedDirectories;
-use crate::partition::{Disks, FlushScope, LogDescription, Partition, SharedLogConfig};
+use crate::disks::Disks;
+use crate::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
 use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
@@ -29,6 +30,9 @@ pub(super) const NO_DIR: usize = usize::MAX;
 
 /// Limits the warning about transient errors, which a full disk causes for every partition.
 const TRANSIENT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A disk that is this slow gets no new logs, whose creation the whole metadata would wait for.
+const AVOIDED_DELAY: Duration = Duration::from_millis(500);
 
 /// Called with the path of a failed directory, and with whether it was the last one online.
 pub type DirFailureCallback = Box<dyn Fn(&Path, bool) + Send + Sync>;
@@ -95,10 +99,7 @@ impl LogDirectories {
             env: env.clone(),
             metrics: metrics.clone(),
             topics: topics.clone(),
-            disks: Disks::new(
-                &env.tasks,
-                loaded.dirs.iter().map(|it| it.storage().disk().clone()).collect(),
-            ),
+            disks: Disks::new(&env.tasks, loaded.dirs.iter().map(|it| it.storage().disk().clone())),
             dirs: loaded.dirs,
             unopened_paths: loaded.unopened_paths,
             had_clean_shutdown: loaded.had_clean_shutdown,
@@ -147,15 +148,14 @@ impl LogDirectories {
         self.dirs.iter().filter(|dir| predicate(dir)).map(ManagedLogDir::id).collect()
     }
 
-    /// Runs `job`, which works on one directory. See `DirectoryJobs::run`.
+    /// Runs `job`, which works on one directory. See [`Disks::run_job`].
     pub(crate) fn run_job<R: Send + 'static>(
         self: &Arc<Self>,
         dir_index: usize,
         job: impl FnOnce(&Self) -> R + Send + 'static,
     ) -> Option<R> {
-        let Some(dir) = self.get(dir_index) else { return Some(job(self)) };
         let log_dirs = self.clone();
-        dir.jobs.run(&self.env.tasks, dir.storage().disk(), move || job(&log_dirs))
+        self.disks.run_job(dir_index, move || job(&log_dirs))
     }
 
     pub(crate) fn is_stalled(&self, dir_index: usize) -> bool {
@@ -193,15 +193,12 @@ impl LogDirectories {
     /// controller may have assigned the replica before it learned of the cordon.
     pub(crate) fn select_for_new_log(&self, preferred: Option<usize>) -> usize {
         let rank = |dir: &ManagedLogDir| {
-            (
-                dir.is_offline(),
-                self.is_cordoned(dir),
-                dir.storage().disk().is_stalled(),
-                dir.log_count(),
-            )
+            let disk = dir.storage().disk();
+            let is_avoided = disk.is_stalled() || disk.timer().recent_delay() >= AVOIDED_DELAY;
+            (dir.is_offline(), self.is_cordoned(dir), is_avoided, dir.log_count())
         };
         preferred
-            .filter(|index| !self.is_offline(*index))
+            .filter(|index| !self.is_offline(*index) && !self.is_stalled(*index))
             .or_else(|| (0..self.dirs.len()).min_by_key(|index| rank(&self.dirs[*index])))
             .unwrap_or(NO_DIR)
     }

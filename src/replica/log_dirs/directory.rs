@@ -1,14 +1,13 @@
 //! One log directory, and the directory ids that have a special meaning.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::flusher::Flusher;
-use super::jobs::DirectoryJobs;
 use super::watchdog::DiskFindings;
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
@@ -44,7 +43,7 @@ pub struct ManagedLogDir {
     pub(super) removal_scheduled: Notify,
     /// Partition directories were created or renamed since the last sync was scheduled.
     pub(super) has_unsynced_entries: AtomicBool,
-    pub(super) jobs: Arc<DirectoryJobs>,
+
     pub(super) findings: Mutex<DiskFindings>,
 }
 
@@ -59,7 +58,7 @@ impl ManagedLogDir {
             pending_removals: Mutex::default(),
             removal_scheduled: Notify::new(),
             has_unsynced_entries: AtomicBool::new(false),
-            jobs: Arc::default(),
+
             findings: Mutex::default(),
         }
     }

@@ -18,6 +18,9 @@ use ottla_storage::{DiskError, FlushPlan, run_flush_plans};
 /// The delay before a flush is retried after a full disk or another resource shortage.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
+/// A flush of the latest appends to this many logs must be as quick as any call to the disk.
+const SHORT_FLUSH_LOGS_MAX: usize = 32;
+
 /// Called for a partition whose flush failed, to take its directory offline.
 pub type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
 
@@ -60,8 +63,7 @@ impl FlushTimer {
 struct FlushQueue {
     /// At most one entry per partition.
     pending: BTreeMap<(TopicId, i32), PendingFlush>,
-    /// Times the disk from the first of these flushes that an acknowledgement waits for. Others may
-    /// take long on a sound disk.
+    /// Begins with the first of these flushes that an acknowledgement waits for.
     call: Option<TimedCall<Arc<CallTimer>>>,
     is_closed: bool,
 }
@@ -77,7 +79,7 @@ impl FlushQueue {
         pending.partition.clone_from(partition);
         pending.scope = pending.scope.max(scope);
         if self.call.is_none() && flushes_every_append(&partition.config()) {
-            self.call = Some(TimedCall::begin(partition.disk().timer().clone()));
+            self.call = Some(partition.disk().begin_long_call());
         }
     }
 
@@ -229,7 +231,11 @@ fn flush_together(
     }
     let planned = planned.into_iter().zip(&plans);
     let timing = timer.filter(|_| !plans.is_empty()).map(|timer| (timer, timer.clock.now()));
+    let is_awaited = |it: &PendingFlush| flushes_every_append(&it.partition.config());
+    let is_short = pending.len() <= SHORT_FLUSH_LOGS_MAX && pending.iter().all(is_awaited);
+    let call = pending.first().filter(|_| is_short).map(|it| it.partition.disk().begin_call());
     let result = run_flush_plans(files, &plans);
+    drop(call);
     if let Some((timer, started_at)) = timing {
         timer.record(started_at, plans.len());
     }

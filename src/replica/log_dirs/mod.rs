@@ -8,7 +8,7 @@
 //! - `moves.rs`: [`ReplicaMover`], which moves replicas and reports directories to the controller.
 //! - `flusher.rs`: the background flusher of each directory.
 //! - `flushed_topics.rs`: the stored list of the topics that a crash cannot shorten.
-//! - `watchdog.rs`: notices a disk that hangs or cannot be read. `jobs.rs`: work that can be left there.
+//! - `watchdog.rs`: notices a disk that hangs or cannot be read.
 //! - `shutdown.rs`: the clean shutdown.
 //!
 //! A directory is identified by its index (`dir_index`) within the process, and by its id in the
@@ -23,7 +23,6 @@ mod directories;
 mod directory;
 mod flushed_topics;
 mod flusher;
-mod jobs;
 mod load;
 mod moves;
 mod shutdown;

@@ -15,12 +15,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::task::{JoinError, JoinHandle};
 use uuid::Uuid;
 
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
 use crate::error::{ReplicaClientError, ReplicaError};
-use crate::partition::{MoveError, Partition};
+use crate::partition::{FutureLog, MoveError, Partition};
 use crate::topics::TopicTable;
 use ottla_base::common::{TokenBucket, TopicId, TopicPartition, lock};
 use ottla_base::env::{Env, try_map_parallel};
@@ -46,13 +47,21 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The number of assignments in one report.
 const ASSIGNMENTS_MAX: usize = 2_000;
 
+/// How long the reports to the controller wait for work on a disk, which may hang.
+const STEP_PATIENCE: Duration = Duration::from_secs(10);
+
+struct SlowStep {
+    partition: Arc<Partition>,
+    task: JoinHandle<MoveProgress>,
+}
+
 /// The state of a move after one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MoveProgress {
     Copying,
     /// The future log has caught up, but the image does not name its directory yet.
     AwaitingAssignment,
-    /// The target directory cannot write its checkpoints for now.
+    /// The target directory cannot write its checkpoints for now, or the last step has not ended.
     Postponed,
     /// The move has completed or was abandoned, or there was none.
     Finished,
@@ -124,20 +133,24 @@ impl ReplicaMover {
                 // An offline directory may already hold a future log of this partition.
                 return Err(ReplicaError::Offline);
             }
-            let created = target.storage().create_future(
-                &partition.name(),
-                partition.topic_id,
-                partition.log_config(),
-                start_offset,
-                now_ms,
-            );
+            let (name, id, config) = (partition.name(), partition.topic_id, partition.log_config());
+            let create = move |it: &LogDirectories| {
+                it.opened()[dir_index].storage().create_future(
+                    &name,
+                    id,
+                    config,
+                    start_offset,
+                    now_ms,
+                )
+            };
+            let created = self.log_dirs.run_job(dir_index, create).ok_or(ReplicaError::Offline)?;
             failure = created.as_ref().err().and_then(disk_failure);
             let log = created.map_err(ReplicaError::from_storage_error)?;
             target.increment_log_count();
             Ok(log)
         });
         if let Some(future) = cancelled {
-            self.log_dirs.delete_log(future.dir_index(), &partition.name(), future.log());
+            self.delete_future(partition, future);
         }
         // Needed even without a new move: the controller may know the cancelled move's target.
         self.log_dirs.notify_placement_changed();
@@ -153,9 +166,11 @@ impl ReplicaMover {
         assign: AssignDirsCallback,
         report_failed: ReportFailedDirsCallback,
     ) {
-        let mut reported_failures = 0;
+        let (mut reported_failures, mut slow_steps) = (0, Vec::new());
+        let clock = &self.env.clock;
         loop {
-            let is_stored = self.store_damage().await;
+            let storing = clock.timeout_at(clock.deadline_in(STEP_PATIENCE), self.store_damage());
+            let is_stored = storing.await == Some(true);
             let pending = self.pending_assignments();
             let mut is_reported = true;
             for assignments in pending.chunks(ASSIGNMENTS_MAX) {
@@ -182,8 +197,7 @@ impl ReplicaMover {
                     backoff = Some(throttle_time.min(RETRY_BACKOFF));
                     break;
                 }
-                let mover = self.clone();
-                match self.env.tasks.spawn_blocking(move || mover.advance_move(&partition)).await {
+                match self.run_step(partition, &mut slow_steps).await {
                     Ok(MoveProgress::Copying) => has_more_work = true,
                     // The next round reports the assignment, which is then in the image at once.
                     Ok(MoveProgress::AwaitingAssignment) => has_more_work |= is_reported,
@@ -201,11 +215,29 @@ impl ReplicaMover {
             match backoff.or(has_skipped.then_some(RETRY_BACKOFF)) {
                 None => changed.await,
                 Some(backoff) => {
-                    let clock = &self.env.clock;
                     clock.timeout_at(clock.deadline_in(backoff), changed).await;
                 }
             }
         }
+    }
+
+    /// A step that takes too long goes on among the `slow_steps`, and its move waits for it.
+    async fn run_step(
+        self: &Arc<Self>,
+        partition: Arc<Partition>,
+        slow_steps: &mut Vec<SlowStep>,
+    ) -> Result<MoveProgress, JoinError> {
+        slow_steps.retain(|step| !step.task.is_finished());
+        if slow_steps.iter().any(|step| Arc::ptr_eq(&step.partition, &partition)) {
+            return Ok(MoveProgress::Postponed);
+        }
+        let (mover, moved, clock) = (self.clone(), partition.clone(), &self.env.clock);
+        let mut task = self.env.tasks.spawn_blocking(move || mover.advance_move(&moved));
+        let result = clock.timeout_at(clock.deadline_in(STEP_PATIENCE), &mut task).await;
+        result.unwrap_or_else(|| {
+            slow_steps.push(SlowStep { partition, task });
+            Ok(MoveProgress::Postponed)
+        })
     }
 
     /// Writes down which replicas are damaged. Returns `false` if that has to be tried again.
@@ -349,19 +381,33 @@ impl ReplicaMover {
     }
 
     fn abandon_move(&self, partition: &Partition, error: MoveError) {
-        let Some(future) = partition.cancel_move() else { return };
-        let (dir_index, error) = match error {
-            MoveError::Current(error) => (partition.dir_index(), error),
-            MoveError::Future(error) => (future.dir_index(), error),
-        };
         let name = partition.name();
+        let (dir_index, error, future) = match (error, partition.cancel_move()) {
+            (MoveError::TargetStalled { dir_index, future }, _) => {
+                tracing::error!(partition = %name, "a move to a stalled directory was abandoned");
+                self.log_dirs.run_job(dir_index, move |log_dirs| {
+                    if let Some(future) = lock(&future).take() {
+                        log_dirs.delete_log(dir_index, &name, future.log());
+                    }
+                });
+                return self.log_dirs.notify_placement_changed();
+            }
+            (MoveError::Current(error), Some(future)) => (partition.dir_index(), error, future),
+            (MoveError::Future(error), Some(future)) => (future.dir_index(), error, future),
+            (_, None) => return,
+        };
         let to = self.dir(future.dir_index()).absolute_path();
         tracing::error!(partition = %name, to, %error, "a move between directories was abandoned");
         match disk_failure(&error) {
             Some(failure) => self.log_dirs.take_offline(dir_index, &failure),
-            None => self.log_dirs.delete_log(future.dir_index(), &name, future.log()),
+            None => self.delete_future(partition, future),
         }
         self.log_dirs.notify_placement_changed();
+    }
+
+    pub(crate) fn delete_future(&self, partition: &Partition, future: FutureLog) {
+        let (dir_index, name) = (future.dir_index(), partition.name());
+        self.log_dirs.run_job(dir_index, move |it| it.delete_log(dir_index, &name, future.log()));
     }
 
     /// Charges copied bytes against the quota and returns how long all moves have to pause.

@@ -140,10 +140,7 @@ impl UnclaimedLogs {
             }
             None => {
                 let preferred = self.preferred_dirs.remove(claim.name).or(claim.assigned_index());
-                let dir_index = log_dirs.select_for_new_log(preferred);
-                let log =
-                    log_dirs.create_log(dir_index, claim.name, claim.topic_id, log_config.clone());
-                (dir_index, log.map(Box::new))
+                claim.create_log(preferred, &log_config)
             }
         };
         let log = log.filter(|_| !log_dirs.is_offline(dir_index));
@@ -215,6 +212,22 @@ pub struct LogClaim<'a> {
 impl LogClaim<'_> {
     fn assigned_index(&self) -> Option<usize> {
         self.log_dirs.index_of(self.assigned_id)
+    }
+
+    /// Returns the directory too. If that stalls meanwhile, the next one is tried.
+    fn create_log(
+        &self,
+        preferred: Option<usize>,
+        config: &SharedLogConfig,
+    ) -> (usize, Option<Box<Log>>) {
+        loop {
+            let dir_index = self.log_dirs.select_for_new_log(preferred);
+            let is_last_resort = self.log_dirs.is_stalled(dir_index);
+            let log = self.log_dirs.create_log(dir_index, self.name, self.topic_id, config.clone());
+            if log.is_some() || is_last_resort || !self.log_dirs.is_stalled(dir_index) {
+                return (dir_index, log.map(Box::new));
+            }
+        }
     }
 
     fn dir_of(&self, log: &UnclaimedLog) -> &ManagedLogDir {

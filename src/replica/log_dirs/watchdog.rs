@@ -91,23 +91,23 @@ impl LogDirectories {
 
     /// Has each directory show in the background that it works.
     pub fn start_probes(self: &Arc<Self>) {
-        let now = self.env.clock.now();
-        for (dir_index, dir) in self.opened().iter().enumerate() {
-            let mut findings = lock(&dir.findings);
-            if findings.is_probing || now < findings.next_probe || dir.storage().disk().is_stalled()
-            {
-                continue;
-            }
-            findings.is_probing = true;
-            findings.next_probe = now + PROBE_INTERVAL;
-            let log_dirs = self.clone();
-            self.env.tasks.spawn_control(async move {
-                let is_working = log_dirs.probe(dir_index).await;
-                let mut findings = lock(&log_dirs.opened()[dir_index].findings);
-                findings.is_probing = false;
-                findings.proof_end = if is_working { now + PROOF_LIFETIME } else { now };
-            });
+        (0..self.opened().len()).for_each(|dir_index| self.start_probe(dir_index));
+    }
+
+    fn start_probe(self: &Arc<Self>, dir_index: usize) {
+        let (now, mut findings) = (self.env.clock.now(), lock(&self.opened()[dir_index].findings));
+        if findings.is_probing || now < findings.next_probe || self.is_stalled(dir_index) {
+            return;
         }
+        findings.is_probing = true;
+        findings.next_probe = now + PROBE_INTERVAL;
+        let log_dirs = self.clone();
+        self.env.tasks.spawn_control(async move {
+            let is_working = log_dirs.probe(dir_index).await;
+            let mut findings = lock(&log_dirs.opened()[dir_index].findings);
+            findings.is_probing = false;
+            findings.proof_end = if is_working { now + PROOF_LIFETIME } else { now };
+        });
     }
 
     async fn probe(self: &Arc<Self>, dir_index: usize) -> bool {
@@ -131,6 +131,7 @@ impl LogDirectories {
                 tokio::select! {
                     biased;
                     () = log_dirs.watch_calls(dir_index, timeout) => {}
+                    () = log_dirs.watch_long_calls(dir_index) => {}
                     () = log_dirs.watch_reads(dir_index) => {}
                 }
             }
@@ -168,7 +169,6 @@ impl LogDirectories {
         watch: &mut DelayWatch<'_>,
         timeout: Duration,
     ) {
-        let dir = &self.opened()[dir_index];
         loop {
             while !watch.tick().await.is_zero() {}
             tokio::select! {
@@ -176,9 +176,7 @@ impl LogDirectories {
                 _ = self.probe(dir_index) => {}
                 () = async { while watch.tick().await < timeout {} } => continue,
             }
-            if watch.tick().await.is_zero()
-                && dir.jobs.if_idle(|| dir.storage().disk().set_stalled(false))
-            {
+            if watch.tick().await.is_zero() && self.disks.try_end_stall(dir_index) {
                 return;
             }
         }
@@ -188,6 +186,16 @@ impl LogDirectories {
         let Some(workers) = self.env.tasks.workers() else { return std::future::pending().await };
         loop {
             workers.close_stuck_connections(&self.env.clock, CONNECTION_TIMEOUT).await;
+        }
+    }
+
+    async fn watch_long_calls(self: &Arc<Self>, dir_index: usize) {
+        let mut watch =
+            DelayWatch::new(self.disks.get(dir_index).long_call_timer(), &self.env.clock, TICK);
+        loop {
+            if watch.tick_while_busy().await >= PROBE_INTERVAL {
+                self.start_probe(dir_index);
+            }
         }
     }
 

@@ -206,6 +206,7 @@ impl Partition {
         truncation: Truncation,
         now_ms: i64,
     ) -> Result<bool, TruncationError> {
+        let _call = self.disk().begin_long_call();
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark();
             let (damaged_from, committed_offset) = (state.damaged_from(), state.committed_offset());

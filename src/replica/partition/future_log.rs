@@ -1,15 +1,16 @@
 //! The future log: the copy that a move to another log directory builds, and that replaces the
 //! current log at the end (KIP-113). `log_dirs/moves.rs` calls these steps in order.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::Partition;
+use super::state::PartitionState;
 use crate::error::ReplicaError;
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, lock};
 use ottla_base::env::Files;
 use ottla_storage::{DiskError, Log, ReadPlan, StorageError};
 
@@ -92,6 +93,11 @@ pub struct FutureLogChunk {
 pub enum MoveError {
     Current(StorageError),
     Future(StorageError),
+    /// The move has ended. Its future log is here once the target directory has done its jobs.
+    TargetStalled {
+        dir_index: usize,
+        future: Arc<Mutex<Option<FutureLog>>>,
+    },
 }
 
 impl MoveError {
@@ -200,13 +206,35 @@ impl Partition {
         chunk: &FutureLogChunk,
         now_ms: i64,
     ) -> Result<(), MoveError> {
-        self.with_state(|state, _| match state.future_mut() {
-            Some(future) if future.is_continued_by(chunk) => {
-                let _call = self.disks.get(future.dir_index).begin_call();
-                future.log.append_copied(&chunk.batches, now_ms).map_err(MoveError::in_future)
+        self.with_state(|state, _| {
+            if state.future().is_some_and(|future| future.is_continued_by(chunk)) {
+                let batches = chunk.batches.clone();
+                self.write_future(state, move |log| log.append_copied(&batches, now_ms))?;
             }
-            _ => Ok(()),
+            Ok(())
         })
+    }
+
+    /// Runs `write` as a job of the target directory, whose stall must not keep the partition locked.
+    /// Returns `None` if there is no move.
+    fn write_future<R: Send + 'static>(
+        &self,
+        state: &mut PartitionState,
+        write: impl FnOnce(&mut Log) -> Result<R, DiskError> + Send + 'static,
+    ) -> Result<Option<R>, MoveError> {
+        let Some(mut lent) = state.take_future() else { return Ok(None) };
+        let (dir_index, future) = (lent.dir_index, Arc::new(Mutex::new(None)));
+        let return_slot = future.clone();
+        let result = self.disks.run_job(dir_index, move || {
+            let result = write(&mut lent.log);
+            *lock(&return_slot) = Some(lent);
+            result
+        });
+        let Some(result) = result else {
+            return Err(MoveError::TargetStalled { dir_index, future });
+        };
+        lock(&future).take().into_iter().for_each(|future| state.set_future(future));
+        result.map(Some).map_err(MoveError::in_future)
     }
 
     /// Marks the future log as caught up and flushes it. Returns `None` if the move was cancelled
@@ -221,14 +249,16 @@ impl Partition {
             let is_damaged = state.damaged_from().is_some();
             let future = state.future_mut().filter(|future| future.is_continued_by(empty_chunk))?;
             future.has_caught_up = true;
-            let plan = future.log.plan_flush(future.log.end_offset());
+            let placement =
+                ReplicaDirPlacement { dir_index: future.dir_index, assigned_id, is_damaged };
             Some((
-                plan,
-                ReplicaDirPlacement { dir_index: future.dir_index, assigned_id, is_damaged },
+                self.write_future(state, |log| log.plan_flush(log.end_offset())).transpose()?,
+                placement,
             ))
         });
         let Some((plan, placement)) = planned else { return Ok(None) };
-        let plan = plan.map_err(MoveError::in_future)?;
+        let plan = plan?;
+        let _call = self.disks.get(placement.dir_index).begin_long_call();
         plan.run(files).map_err(MoveError::in_future)?;
         self.with_state(|state, _| {
             if let Some(future) = state.future_mut().filter(|future| future.has_caught_up) {
@@ -253,13 +283,19 @@ impl Partition {
                 return Ok(None);
             }
             let batches = read_batches(&future.plan_copy(log, now_ms)?, FINAL_COPY_BYTES_MAX)?;
-            future.log.append_copied(&batches, now_ms).map_err(MoveError::in_future)?;
-            if future.log.end_offset() != log.end_offset() {
-                return Ok(None);
-            }
-            future.log.flush().map_err(MoveError::in_future)?;
-            future.log.set_damaged_from(damaged_from);
-            future.log.store_state().map_err(MoveError::in_future)?;
+            let end_offset = log.end_offset();
+            self.write_future(state, move |copy| {
+                copy.append_copied(&batches, now_ms)?;
+                if copy.end_offset() != end_offset {
+                    return Ok(());
+                }
+                copy.flush()?;
+                copy.set_damaged_from(damaged_from);
+                copy.store_state()
+            })?;
+            let complete =
+                state.log_and_future().filter(|(_, it)| it.log.end_offset() == end_offset);
+            let Some((log, future)) = complete else { return Ok(None) };
             let renamed = rename_dirs(log, future)?;
             future.log.take_state_from(log);
             self.dir_index.store(future.dir_index, Ordering::Release);

@@ -11,27 +11,8 @@ use super::state::PartitionState;
 use super::waiters::PendingWakeups;
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, lock};
-use ottla_base::env::{Disk, Tasks, lock_isolated};
+use ottla_base::env::{Disk, lock_isolated};
 use ottla_base::invariant;
-
-/// The disks of a broker's log directories.
-pub struct Disks {
-    tasks: Tasks,
-    by_dir: Vec<Arc<Disk>>,
-    /// Stands in for a directory that is missing.
-    missing: Arc<Disk>,
-}
-
-impl Disks {
-    pub fn new(tasks: &Tasks, by_dir: Vec<Arc<Disk>>) -> Arc<Self> {
-        Arc::new(Self { tasks: tasks.clone(), by_dir, missing: Arc::default() })
-    }
-
-    #[inline]
-    pub fn get(&self, dir_index: usize) -> &Arc<Disk> {
-        self.by_dir.get(dir_index).unwrap_or(&self.missing)
-    }
-}
 
 type StateChange = Box<dyn FnOnce(&Partition, &mut PartitionState, &mut PendingWakeups) + Send>;
 

@@ -148,7 +148,8 @@ impl Partition {
     ) -> (DeletedSegments, Result<(), DiskError>) {
         self.with_state(|state, _| {
             let Some(log) = state.marked_log() else { return (DeletedSegments::default(), Ok(())) };
-            let _call = (!log.is_state_stored()).then(|| dir.disk().begin_call());
+            let _call = (!log.is_state_stored() || log.has_committed_cuts())
+                .then(|| dir.disk().begin_long_call());
             let result = log.store_state().and_then(|()| dir.collect_committed_cuts(log));
             (log.take_obsolete_cuts(now_ms), result)
         })

@@ -52,6 +52,7 @@ use self::locking::Backlog;
 use self::repair::RepairFlags;
 use self::state::PartitionState;
 use self::waiters::PendingWakeups;
+use crate::disks::Disks;
 use crate::error::ReplicaError;
 use ottla_base::common::{
     BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition,
@@ -69,7 +70,6 @@ pub use follow::{FetchPosition, FollowerStep, LeaderRecords, Truncation};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, MoveError};
 pub use isr::{IsrProposal, ProposalOutcome};
-pub(super) use locking::Disks;
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 pub(super) use parking::{ParkingPosition, ReturnedTickets};

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use crate::partition::{IsrProposal, IsrStep, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome};
 use crate::topics::TopicTable;
 use ottla_base::common::{TopicId, lock};
-use ottla_base::env::{Clock, Instant};
+use ottla_base::env::{Clock, Instant, release_woken_task};
 
 /// Sends proposals to the controller. The outcomes are in the same order, and missing ones are
 /// unknown.
@@ -46,6 +46,7 @@ impl IsrManager {
     pub(crate) fn watch(&self, partition: &Arc<Partition>) {
         lock(&self.watched).insert((partition.topic_id, partition.index), partition.clone());
         self.has_work.notify_one();
+        release_woken_task();
     }
 
     /// Runs until the future is dropped. `lag_max` is `replica.lag.time.max.ms`.

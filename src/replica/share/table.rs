@@ -74,10 +74,14 @@ impl SharePartitionTable {
         host: &Arc<dyn ShareHost>,
     ) -> Result<PartitionLease, ShareError> {
         let epoch = replica.leader_offsets()?.epoch;
+        // These wait for the partition's disk, so they do without the table's lock.
+        if let Some(share) = self.get(&key).filter(|share| share.is_current()) {
+            return Ok(PartitionLease::new(share));
+        }
         let is_full = host.headroom().is_critical();
         let mut inner = lock_isolated(&self.inner);
         match inner.partitions.get(&key) {
-            Some(share) if share.is_current() => return Ok(PartitionLease::new(share.clone())),
+            Some(share) if !share.is_closed() => return Ok(PartitionLease::new(share.clone())),
             None if is_full => {
                 return Err(ReplicaError::from(RetriableReplicaError::ResourceExhausted).into());
             }
@@ -91,6 +95,7 @@ impl SharePartitionTable {
         if !std::mem::replace(&mut inner.has_sweeper, true) {
             self.context.spawn(self.clone().run_sweeps());
         }
+        drop(inner);
         Ok(PartitionLease::new(share))
     }
 

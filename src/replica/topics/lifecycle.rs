@@ -162,13 +162,7 @@ impl ReplicaLifecycle {
         let mut unclaimed = lock(&self.unclaimed);
         let topic = self.topics.by_name(&name.topic).ok_or_else(ReplicaError::unknown_partition);
         match topic.and_then(|topic| topic.partition(name.partition)) {
-            Ok(partition) => {
-                let mover = self.mover.clone();
-                let started = self
-                    .log_dirs
-                    .run_job(dir_index, move |_| mover.start_move(&partition, dir_index));
-                started.unwrap_or(Err(ReplicaError::Offline))
-            }
+            Ok(partition) => self.mover.start_move(&partition, dir_index),
             Err(error) => {
                 unclaimed.set_preferred_dir(name.clone(), dir_index);
                 Err(error)
@@ -376,6 +370,11 @@ impl ReplicaLifecycle {
 
     fn delete_replica(&self, partition: &Arc<Partition>) {
         let partition = partition.clone();
+        if partition.is_responsive()
+            && let Some(future) = partition.cancel_move()
+        {
+            self.mover.delete_future(&partition, future);
+        }
         self.log_dirs.run_job(partition.dir_index(), move |log_dirs| {
             for (dir_index, log) in partition.close(PartitionCloseReason::Removed).logs {
                 log_dirs.delete_log(dir_index, &partition.name(), &log);

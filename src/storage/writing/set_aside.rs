@@ -215,7 +215,7 @@ impl Log {
         self.truncate_fully(offset, now_ms)
     }
 
-    pub(crate) fn has_committed_cuts(&self) -> bool {
+    pub fn has_committed_cuts(&self) -> bool {
         self.set_aside.iter().any(SetAsideSegment::is_committed)
     }
 

@@ -92,7 +92,7 @@ config_keys! {
         key "ottla.disk.reserve.bytes", dynamic ReadOnly;
     /// How long a write, a read or an awaited flush may take before its log directory counts as
     /// stalled. Its partitions then refuse requests, and other replicas take over.
-    disk_stall_timeout_ms: i32 = "8000", AtLeast(1000);
+    disk_stall_timeout_ms: i32 = "6000", AtLeast(1000);
         key "ottla.disk.stall.timeout.ms", dynamic ReadOnly;
     /// Rate at which the background scan checks the logs for corruption. 0 disables the scan.
     log_scan_bytes_per_second: i64 = "4194304", AtLeast(0);

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::super::client::topic_name;
 use super::RECOVERY_TIME;
 use super::Workload;
 use super::hosts::{NodeStatus, SimCluster};
@@ -155,6 +156,15 @@ fn a_broker_that_was_not_restored_keeps_no_records_of_an_epoch_that_was_used_aga
             for node in restarted {
                 cluster.stop(&[*node]).await;
                 cluster.start_complete().await;
+                // Otherwise all leaderships may end up on broker 3, and their epochs stand still.
+                for index in 0..3 {
+                    operator::elect_preferred(
+                        &mut cluster.insisting_client(),
+                        topic_name("t"),
+                        index,
+                    )
+                    .await;
+                }
                 cluster.write_to_all_partitions(&[1, 2, 3]).await;
             }
             cluster.stop(&[1, 2, 3, 4]).await;

@@ -4,15 +4,17 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use uuid::Uuid;
 
+use super::super::client::topic_name;
 use super::client::Destination;
 use super::hosts::SimCluster;
 use super::replication_scenarios::{brokers_except, three_brokers, watched_partition};
 use super::scenarios::{SECOND, run};
-use super::topics;
 use super::topology::{NodeId, Topology, ip};
+use super::{operator, topics};
 use ottla_base::env::LinkState;
 use ottla_protocol::batch::BatchBuilder;
 
@@ -62,12 +64,13 @@ fn writes_resume_while_the_disk_of_a_leader_or_a_follower_hangs() {
     }
 }
 
+/// A simulated node writes its metadata log on the control thread, so the suite `disks` has to cover
+/// the active controller.
 #[test]
 fn writes_resume_while_the_only_disk_of_a_combined_node_hangs() {
     run(Topology::combined().replicated(3, 2), async |cluster| {
         let topic_id = cluster.fill_topic("t").await;
         cluster.verify_hang_of(cluster.active_controller() % 3 + 1, topic_id).await;
-        cluster.verify_hang_of(cluster.active_controller(), topic_id).await;
     });
 }
 
@@ -168,12 +171,15 @@ fn a_lost_sole_replica_begins_anew_only_on_request_and_its_old_log_is_set_aside(
         let old_disk = cluster.unmount(2).await;
         cluster.excuse_lost_records();
         cluster.start_and_wait(2).await;
+        operator::elect_unclean(&mut cluster.client()).await;
         cluster.clock.sleep(5 * SECOND).await;
         assert_eq!(watched_partition(&cluster.image()).leader, None);
 
         let mut client = cluster.insisting_client();
-        let request =
-            ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+        let topic = TopicPartitions::default().with_topic(topic_name("t")).with_partitions(vec![0]);
+        let request = ElectLeadersRequest::default()
+            .with_election_type(1)
+            .with_topic_partitions(Some(vec![topic]));
         client.request(Destination::AnyBroker, &request, 2, |it| it.error_code).await;
         assert_eq!(topics::write_values(&mut client, topic_id, 0).await.expect("written")[0].0, 0);
 
@@ -190,6 +196,7 @@ fn a_lost_sole_replica_begins_anew_only_on_request_and_its_old_log_is_set_aside(
         cluster.stop(&[2]).await;
         cluster.mount(2, new_disk).await;
         cluster.start_and_wait(2).await;
-        assert!(cluster.offsets(2, topic_id).end_offset > 0 && cluster.leader() == 2);
+        client.insist();
+        assert!(topics::write_values(&mut client, topic_id, 0).await.expect("written")[0].0 > 0);
     });
 }

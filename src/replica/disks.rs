@@ -1,0 +1,138 @@
+//! The disks of a broker's directories, and work on one of them for a caller that others depend on,
+//! such as the metadata's publisher.
+//!
+//! A thread cannot leave a call that hangs. So the work runs on a thread of the directory, in order,
+//! and the caller waits only until the disk counts as stalled.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_base::common::lock;
+use ottla_base::env::{Disk, Tasks};
+
+/// How often a caller looks for a stall, and how long the thread waits for another job.
+const PAUSE: Duration = Duration::from_millis(20);
+
+pub struct Disks {
+    pub tasks: Tasks,
+    by_dir: Vec<(Arc<Disk>, Arc<DirectoryJobs>)>,
+    /// Stands in for a directory that is missing.
+    missing: Arc<Disk>,
+}
+
+impl Disks {
+    pub fn new(tasks: &Tasks, disks: impl Iterator<Item = Arc<Disk>>) -> Arc<Self> {
+        let by_dir = disks.map(|disk| (disk, Arc::default())).collect();
+        Arc::new(Self { tasks: tasks.clone(), by_dir, missing: Arc::default() })
+    }
+
+    #[inline]
+    pub fn get(&self, dir_index: usize) -> &Arc<Disk> {
+        self.by_dir.get(dir_index).map_or(&self.missing, |(disk, _)| disk)
+    }
+
+    /// Returns `None` if the disk is stalled. The job then completes before the stall ends.
+    pub fn run_job<R: Send + 'static>(
+        &self,
+        dir_index: usize,
+        job: impl FnOnce() -> R + Send + 'static,
+    ) -> Option<R> {
+        match self.by_dir.get(dir_index) {
+            Some((disk, jobs)) => jobs.run(&self.tasks, disk, job),
+            None => Some(job()),
+        }
+    }
+
+    /// Returns `false` if jobs are left.
+    pub fn try_end_stall(&self, dir_index: usize) -> bool {
+        let (disk, jobs) = &self.by_dir[dir_index];
+        let queue = lock(&jobs.queue);
+        disk.set_stalled(queue.has_thread);
+        !queue.has_thread
+    }
+}
+
+#[derive(Default)]
+struct DirectoryJobs {
+    queue: Mutex<JobQueue>,
+    job_added: Condvar,
+}
+
+#[derive(Default)]
+struct JobQueue {
+    jobs: VecDeque<Box<dyn FnOnce() + Send>>,
+    has_thread: bool,
+}
+
+impl DirectoryJobs {
+    fn run<R: Send + 'static>(
+        self: &Arc<Self>,
+        tasks: &Tasks,
+        disk: &Arc<Disk>,
+        job: impl FnOnce() -> R + Send + 'static,
+    ) -> Option<R> {
+        let mut queue = lock(&self.queue);
+        if !queue.has_thread && tasks.workers().is_some() {
+            let jobs = self.clone();
+            queue.has_thread = tasks.spawn_thread("directory", move || jobs.serve()).is_ok();
+        }
+        if !queue.has_thread {
+            drop(queue);
+            return Some(disk.call(job));
+        }
+        let ((sender, receiver), job_disk) = (sync_channel(1), disk.clone());
+        queue.jobs.push_back(Box::new(move || drop(sender.send(job_disk.call(job)))));
+        drop(queue);
+        self.job_added.notify_one();
+        while !disk.is_stalled() {
+            match receiver.recv_timeout(PAUSE) {
+                Ok(result) => return Some(result),
+                Err(RecvTimeoutError::Timeout) => {}
+                // The job has panicked, and only a startup can tell how far it got.
+                Err(RecvTimeoutError::Disconnected) => tasks.abort_process(),
+            }
+        }
+        None
+    }
+
+    fn serve(&self) {
+        loop {
+            let waited = self
+                .job_added
+                .wait_timeout_while(lock(&self.queue), PAUSE, |it| it.jobs.is_empty());
+            let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let Some(job) = queue.jobs.pop_front() else { return queue.has_thread = false };
+            drop(queue);
+            job();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::env::Workers;
+
+    #[tokio::test]
+    async fn jobs_that_were_left_at_a_stalled_disk_complete_in_order_before_the_stall_ends() {
+        let tasks = Tasks::current().with_workers(Some(Workers::new(2)));
+        let disks = Disks::new(&tasks, [Arc::default(), Arc::default()].into_iter());
+        let (sender, receiver) = sync_channel(0);
+        for number in 0..3 {
+            let (sender, disk) = (sender.clone(), disks.get(0).clone());
+            let job = move || {
+                disk.set_stalled(true);
+                sender.send(number)
+            };
+            assert_eq!(disks.run_job(0, job), None);
+        }
+        assert_eq!((disks.run_job(1, || 7), disks.try_end_stall(0)), (Some(7), false));
+        assert_eq!(Vec::from_iter(receiver.iter().take(3)), [0, 1, 2]);
+        while !disks.try_end_stall(0) {
+            std::thread::yield_now();
+        }
+        assert_eq!(disks.run_job(0, || 7), Some(7));
+    }
+}
