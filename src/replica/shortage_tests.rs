@@ -6,7 +6,9 @@ use std::time::Duration;
 use super::partition::FlushScope;
 use super::produce::{PartitionJournal, ProduceResult};
 use crate::testing::*;
+use ottla_base::env::fault_sweep::{FaultCase, sweep_shortage};
 use ottla_base::env::{FileOp, Files, SimFiles};
+use ottla_base::machine::testing::on_virtual_time;
 use ottla_base::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
 
 const EMFILE: i32 = 24;
@@ -25,6 +27,10 @@ async fn idle_node(configs: &[(&str, &str)]) -> TestNode {
 fn sim_disk(node: &TestNode) -> SimFiles {
     let Files::Sim(disk) = &node.env.files else { panic!("simulated") };
     disk.clone()
+}
+
+fn sweep(op: FileOp, errno: i32, test: impl AsyncFn(&FaultCase)) {
+    sweep_shortage(op, errno, |case| on_virtual_time(test(case)));
 }
 
 fn inject_consecutive_faults(disk: &SimFiles, on: FileOp, skipped_calls: u64, errno: i32) {
@@ -64,35 +70,33 @@ async fn clients_get_a_retriable_error_and_nothing_goes_offline() {
     assert!(node.failed_dirs.lock().unwrap().is_empty());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
-    let mut attempts = 0;
-    for skipped_calls in 0..12 {
+#[test]
+fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
+    sweep(FileOp::Open, EMFILE, async |case| {
         let node = idle_node(&[("flush.messages", "1"), ("internal.segment.bytes", "1200")]).await;
         node.use_manual_flusher();
-        let value = "v".repeat(500);
         let mut pending = Vec::new();
         for _ in 0..5 {
-            let params = node.produce_params(-1, vec![(0, batch(&[&value]))]);
+            let params = node.produce_params(-1, vec![(0, batch(&[&"v".repeat(500)]))]);
             let ProduceResult::Delayed(delayed) = node.replicas.writer.produce(params).await else {
                 panic!("waits")
             };
             pending.push(delayed);
         }
-        inject_consecutive_faults(&sim_disk(&node), FileOp::Open, skipped_calls, EMFILE);
-        while node.partition(0).offsets().unwrap().high_watermark < 5 {
-            node.run_flusher();
-            attempts += 1;
-            assert!(attempts < 100, "never flushed");
-        }
+        case.begin(&sim_disk(&node));
+        node.run_flusher();
+        case.end(&sim_disk(&node));
+        node.run_flusher();
         for (index, delayed) in pending.into_iter().enumerate() {
             assert_eq!(summarize(&delayed.wait().await[0]), ("ok", index as i64));
         }
-        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {skipped_calls}");
-        sim_disk(&node).crash(skipped_calls);
-        drop(node);
-    }
-    assert!(attempts > 12, "no flush was retried");
+        assert!(node.failed_dirs.lock().unwrap().is_empty());
+        node.env.files.sync_dir("/".as_ref()).unwrap();
+        case.restart(&sim_disk(&node));
+        let mut node = TestNode::with_files(node.stop().await);
+        node.create_topic("t", 1, 2, &[]);
+        assert_eq!(node.partition(0).offsets().unwrap().log_end, 5);
+    });
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,36 +120,34 @@ async fn records_dropped_by_a_failed_fsync_are_never_acknowledged() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn housekeeping_recovers_from_a_shortage_at_any_call() {
-    for (on, errno) in
+#[test]
+fn housekeeping_recovers_from_a_shortage_at_any_call() {
+    for (op, errno) in
         [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::DirChange, ENOMEM)]
     {
-        for skipped_calls in 0..12 {
-            let configs = [("internal.segment.bytes", "1200"), ("retention.bytes", "1500")];
-            let node = idle_node(&configs).await;
+        sweep(op, errno, async |case| {
+            let node =
+                idle_node(&[("internal.segment.bytes", "1200"), ("retention.bytes", "1500")]).await;
+            node.use_manual_flusher();
             for _ in 0..8 {
                 node.append(batch(&[&"v".repeat(500)])).await;
             }
-            inject_consecutive_faults(&sim_disk(&node), on, skipped_calls, errno);
-            for _ in 0..6 {
+            let keep_house = async || {
                 node.replicas.log_dirs.write_checkpoints();
                 node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
                 node.env.clock.sleep(Duration::from_secs(61)).await;
                 node.replicas.log_dirs.remove_due_files(0);
-            }
-            let case = format!("{on:?}, call {skipped_calls}");
-            assert!(node.failed_dirs.lock().unwrap().is_empty(), "{case}");
-            assert!(
-                node.partition(0).offsets().unwrap().log_start > 0,
-                "{case}: retention never ran"
-            );
-            // Clear the remaining faults so that listing the directory succeeds.
-            sim_disk(&node).kill();
+            };
+            case.begin(&sim_disk(&node));
+            keep_house().await;
+            case.end(&sim_disk(&node));
+            keep_house().await;
+            assert!(node.failed_dirs.lock().unwrap().is_empty());
+            assert!(node.partition(0).offsets().unwrap().log_start > 0, "retention never ran");
             let entries = node.env.files.list("/data/t-0".as_ref()).unwrap();
             let deleted: Vec<_> = entries.iter().filter(|e| e.name.ends_with(".deleted")).collect();
-            assert!(on == FileOp::DirChange || deleted.is_empty(), "{case}: {deleted:?}");
-        }
+            assert!(op == FileOp::DirChange || deleted.is_empty(), "{deleted:?}");
+        });
     }
 }
 
@@ -166,17 +168,19 @@ async fn a_journal_append_succeeds_after_a_shortage() {
     assert_eq!(journal.end_offset(), 1);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_long_shortage_during_topic_creation_takes_nothing_offline() {
-    for skipped_calls in 0..12 {
+#[test]
+fn a_long_shortage_during_topic_creation_takes_nothing_offline() {
+    sweep(FileOp::Open, EMFILE, async |case| {
         let mut node = TestNode::new();
-        (0..20).for_each(|_| sim_disk(&node).inject_fault(FileOp::Open, skipped_calls, EMFILE));
+        case.begin(&sim_disk(&node));
         node.create_topic("t", 1, 1, &[]);
         node.wait_until_idle().await;
-        (0..20).for_each(|_| node.replicas.lifecycle.create_missing_logs(0));
-        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {skipped_calls}");
-        assert!(node.partition(0).offsets().is_ok(), "call {skipped_calls}");
-    }
+        node.replicas.lifecycle.create_missing_logs(0);
+        case.end(&sim_disk(&node));
+        node.replicas.lifecycle.create_missing_logs(0);
+        assert!(node.failed_dirs.lock().unwrap().is_empty());
+        assert!(node.partition(0).offsets().is_ok());
+    });
 }
 
 #[tokio::test(start_paused = true)]

@@ -86,7 +86,16 @@ pub fn sweep_faults(test: impl Fn(&FaultCase)) {
     let endings = [Ending::Continuation, Ending::Kill, Ending::PowerLoss];
     let kinds = FAULTS.into_iter().flat_map(|fault| endings.map(|ending| (fault, ending)));
     let kinds = kinds.filter(|kind| *kind != (Fault::PowerCut, Ending::Continuation));
-    let stride = seeds::stride();
+    sweep(kinds, seeds::stride(), test);
+}
+
+/// Runs `test` with a shortage that begins at each call of class `op`, and lasts until
+/// [`FaultCase::end`]. The process goes on.
+pub fn sweep_shortage(op: FileOp, errno: i32, test: impl Fn(&FaultCase)) {
+    sweep([(Fault::Lasting(op, errno), Ending::Continuation)].into_iter(), 1, test);
+}
+
+fn sweep(kinds: impl Iterator<Item = (Fault, Ending)>, stride: u32, test: impl Fn(&FaultCase)) {
     let mut hit_count = 0;
     // Each kind begins at another call, so that a sample still reaches all calls.
     for ((fault, ending), first_call) in kinds.zip((0..u64::from(stride)).cycle()) {

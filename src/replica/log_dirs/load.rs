@@ -128,7 +128,7 @@ fn absolute_path(env: &Env, dir: &LogDir) -> String {
 /// The copy of a move can stand in for a log that has vanished.
 fn has_no_moves(env: &Env, dirs: &[PathBuf]) -> bool {
     let has_copy =
-        |dir: &PathBuf| env.files.has_entry(dir, |entry| entry.name.ends_with("-future"));
+        |dir: &PathBuf| env.files.has_entry(dir, |entry| LogDir::is_future_dir_name(&entry.name));
     dirs.iter().all(|dir| matches!(has_copy(dir), Ok(false)))
 }
 

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::log_dir::LogDir;
 use crate::error::{DiskError, IoContext, LogDirError, StorageError};
-use crate::formats::file_names::future_dir_name;
+use crate::formats::file_names::{DirName, future_dir_name, parse_dir};
 use crate::writing::log::{Log, LogConfig};
 use ottla_base::common::{Offset, TopicId, TopicPartition};
 
@@ -37,6 +37,10 @@ impl LogDir {
     /// Returns whether the directory name of a future log for `partition` fits the length limit.
     pub fn is_future_name_valid(partition: &TopicPartition) -> bool {
         future_dir_name(partition, uuid::Uuid::nil()).is_some()
+    }
+
+    pub fn is_future_dir_name(name: &str) -> bool {
+        matches!(parse_dir(name), DirName::Future(_))
     }
 
     /// Renames a future log to the partition's regular directory name. Readers are unaffected.
