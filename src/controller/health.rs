@@ -262,6 +262,19 @@ impl LeaderElection<'_> {
         let others = || partition.replicas.iter().copied().filter(|id| *id != leader);
         // A replica outside the ISR that reports nothing is down.
         let is_cut = |id| self.is_cut(id, leader).unwrap_or(!partition.isr.contains(&id));
-        others().find(|id| self.can_take_over(partition, *id)).filter(|_| others().all(is_cut))
+        if !others().all(is_cut) {
+            return None;
+        }
+        // A follower that is itself cut off from everybody cannot reach its leader either.
+        let leader_cuts = self.count_cuts(leader);
+        others().find(|id| self.can_take_over(partition, *id) && self.count_cuts(*id) < leader_cuts)
+    }
+
+    /// How many brokers are cut off from `id` in either direction, and how many cannot reach it.
+    fn count_cuts(&self, id: BrokerId) -> (usize, usize) {
+        let peers = || self.soft.health.by_broker.keys().copied();
+        let is_cut = |from, to| self.is_cut(from, to) == Some(true);
+        let either_way = peers().filter(|peer| is_cut(*peer, id) || is_cut(id, *peer));
+        (either_way.count(), peers().filter(|peer| is_cut(*peer, id)).count())
     }
 }

@@ -12,19 +12,23 @@ use ottla_base::common::{BrokerId, lock};
 use ottla_protocol::messages::ApiVersionsRequest;
 
 impl ReplicaFetchers {
-    /// Tries the leaders that have sent no response since the last call, and the brokers that are
-    /// `known` to be unreachable, which must not get their leaderships back too early.
+    /// Tries the leaders that have sent no response since the last call. While some are `known` to be
+    /// unreachable, it tries all brokers, which tells the controller on whose side the fault is.
     pub(crate) async fn find_unreachable(
         &self,
         known: &[BrokerId],
         timeout: Duration,
     ) -> Vec<BrokerId> {
-        let mut responses = BTreeMap::from_iter(known.iter().map(|id| (*id, false)));
+        let image = self.context.publisher.image();
+        let mut responses = BTreeMap::new();
+        if !known.is_empty() {
+            responses.extend(image.brokers().map(|broker| (broker.id, false)));
+            responses.remove(&self.context.id);
+        }
         for (id, fetcher) in &lock(&self.assignments).fetchers {
             *responses.entry(id.leader).or_default() |=
                 fetcher.progress.has_response.swap(false, Ordering::Relaxed);
         }
-        let image = self.context.publisher.image();
         responses.retain(|id, has_response| {
             !*has_response && image.broker(*id).is_some_and(|it| it.is_active())
         });

@@ -113,6 +113,22 @@ fn a_leader_gives_way_when_both_followers_cannot_reach_it_and_not_for_one() {
 }
 
 #[test]
+fn a_sole_follower_that_reaches_no_broker_does_not_take_over() {
+    let mut topology = three_brokers(2, 1);
+    topology.replication.lag_max = 8 * SECOND;
+    run(topology, async |cluster| {
+        let topic_id = cluster.fill_topic("t").await;
+        let (leader, follower) = (cluster.leader(), cluster.follower());
+        for other in brokers_except(follower) {
+            cluster.network.set_link(ip(follower), ip(other), LinkState::Held);
+        }
+        cluster.try_writes_for(14 * SECOND, topic_id).await;
+        assert!(cluster.leader() == leader && !cluster.is_in_isr(follower));
+        cluster.heal_and_verify().await;
+    });
+}
+
+#[test]
 fn a_leader_that_cannot_send_its_records_gives_way() {
     run(three_brokers(3, 2), async |cluster| {
         let mut client = cluster.insisting_client();
