@@ -122,7 +122,8 @@ impl Disk {
             std::thread::sleep(LOCK_PAUSE_STEP * attempt);
             try_lock(mutex)
         });
-        try_lock(mutex).or_else(|| run_isolated(|| retries.next()))
+        // The wait is timed, because many quick calls in a row keep a mutex as busy as one slow call.
+        try_lock(mutex).or_else(|| self.call(|| retries.next()))
     }
 
     pub(super) fn report_read_error(&self, path: &Path, error: &io::Error) {

@@ -121,7 +121,8 @@ impl MetadataSubscriber for ShareCoordinator {
         self.shards.apply_delta(delta, |journal| self.start_shard(journal));
         if delta.deleted_topics().next().is_some() {
             // A shard that cannot write now finds the deleted topics in a later sweep.
-            for shard in self.shards.all().values().cloned() {
+            for shard in self.shards.all().values() {
+                let shard = shard.clone();
                 self.env.tasks.spawn_data(async move { drop(shard.submit(SweepParams)) });
             }
         }

@@ -18,8 +18,9 @@ use ottla_storage::{DiskError, FlushPlan, run_flush_plans};
 /// The delay before a flush is retried after a full disk or another resource shortage.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A flush of the latest appends to this many logs must be as quick as any call to the disk.
+/// A flush of this many logs and bytes must be as quick as any call to the disk.
 const SHORT_FLUSH_LOGS_MAX: usize = 32;
+const SHORT_FLUSH_BYTES_MAX: u64 = 32 << 20;
 
 /// Called for a partition whose flush failed, to take its directory offline.
 pub type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
@@ -232,7 +233,10 @@ fn flush_together(
     let planned = planned.into_iter().zip(&plans);
     let timing = timer.filter(|_| !plans.is_empty()).map(|timer| (timer, timer.clock.now()));
     let is_awaited = |it: &PendingFlush| flushes_every_append(&it.partition.config());
-    let is_short = pending.len() <= SHORT_FLUSH_LOGS_MAX && pending.iter().all(is_awaited);
+    let bytes = plans.iter().map(|it| it.unflushed_bytes).fold(0, u64::saturating_add);
+    let is_short = pending.len() <= SHORT_FLUSH_LOGS_MAX
+        && bytes <= SHORT_FLUSH_BYTES_MAX
+        && pending.iter().all(is_awaited);
     let call = pending.first().filter(|_| is_short).map(|it| it.partition.disk().begin_call());
     let result = run_flush_plans(files, &plans);
     drop(call);

@@ -178,7 +178,8 @@ impl Partition {
         expiry_ms: i64,
     ) -> Result<DeletedSegments, StorageError> {
         let config = self.config();
-        self.with_disk(|state, _| {
+        let _call = self.disk().begin_long_call();
+        self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
             let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
             let (until, includes_active) =

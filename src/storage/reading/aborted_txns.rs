@@ -62,24 +62,22 @@ impl ReadPlan {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
-        self.view.read(|| self.find_aborted_txns(slices))
-    }
-
-    fn find_aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut overlapping = Vec::new();
         let (Some(active), Some((first, end))) = (&self.active_aborted, slices.end) else {
             return Ok(overlapping);
         };
         let segment = self.view.segment(first);
-        let upper_bound = match segment.sealed {
-            Some(_) => index::first_from_position(&segment.file.offset_index()?, end),
-            None => active.upper_bound,
-        };
-        let until = upper_bound.map_or(Ok(None), |entry| verified_index_offset(segment, entry))?;
+        let until = self.view.read(|| {
+            let upper_bound = match segment.sealed {
+                Some(_) => index::first_from_position(&segment.file.offset_index()?, end),
+                None => active.upper_bound,
+            };
+            upper_bound.map_or(Ok(None), |entry| verified_index_offset(segment, entry))
+        })?;
         let until = until.unwrap_or(segment.next_base_offset);
         for segment_index in first..self.view.segment_count() {
             let txns = match self.view.segment(segment_index).sealed {
-                Some(sealed) => sealed.aborted_txns()?,
+                Some(sealed) => self.view.read(|| sealed.aborted_txns())?,
                 None => active.txns.clone(),
             };
             if !collect_overlapping(&txns, self.from, until, &mut overlapping) {

@@ -41,6 +41,8 @@ pub struct FlushPlan {
     /// After the plan has run, all records below this offset are durable.
     pub(crate) until: Offset,
     truncation_count: u32,
+    /// An estimate, from the mean size of the log's records.
+    pub unflushed_bytes: u64,
 }
 
 impl FlushPlan {
@@ -157,6 +159,10 @@ impl Log {
         if plan.segments.is_empty() && self.durability.unsynced_snapshots().is_empty() {
             return Ok(plan);
         }
+        let mean_bytes =
+            self.size_bytes() / (self.end_offset - self.first_base_offset()).max(1) as u64;
+        plan.unflushed_bytes =
+            mean_bytes.saturating_mul((until - self.durable_until()).max(0) as u64);
         plan.snapshots = self.durability.unsynced_snapshots().to_vec();
         let name = |offset: &Offset| segment_file_name(*offset, FileKind::Snapshot).into();
         plan.files.extend(plan.snapshots.iter().map(name));
