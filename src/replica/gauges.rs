@@ -97,18 +97,15 @@ fn report_disk(log_dirs: &Arc<LogDirectories>, dir_index: usize, page: &mut Metr
         labels,
         u8::from(state == DirectoryState::Stalled),
     );
-    if state == DirectoryState::Offline || dir.disk().is_slow() {
+    if state == DirectoryState::Offline {
         return;
     }
-    let measure = move |it: &LogDirectories| {
-        (it.disk_space(dir_index), it.opened()[dir_index].storage().cut_records_bytes())
-    };
-    let Some((space, cut_bytes)) = log_dirs.run_job(dir_index, measure) else { return };
-    if let Ok(space) = space {
+    let usage = log_dirs.usage(dir_index);
+    if let Some(space) = usage.space {
         page.put_labelled(ScrapedMetric::LogDirectoryFree, labels, space.usable_bytes);
         page.put_labelled(ScrapedMetric::LogDirectoryCapacity, labels, space.total_bytes);
     }
-    if let Ok(bytes) = cut_bytes {
+    if let Some(bytes) = usage.cut_records_bytes {
         page.put_labelled(ScrapedMetric::CutRecords, labels, bytes);
     }
 }
@@ -122,13 +119,13 @@ fn report_partitions(topics: &TopicTable, page: &mut MetricsPage) {
     let mut under_min_isr = 0;
     let mut at_min_isr = 0;
     let mut follower_lags: BTreeMap<BrokerId, Offset> = BTreeMap::new();
-    for partition in partitions.iter().filter(|it| it.is_responsive()) {
+    for partition in &partitions {
         let stats = partition.stats();
         let index = partition.index.to_string();
         let PartitionStats { is_leader, replica_count, isr_size, min_isr, .. } = stats;
         let labels = page.share_labels(ScrapedMetric::LogSize, &[&index, &partition.topic]);
         leaders += usize::from(is_leader);
-        offline += usize::from(stats.log.is_none());
+        offline += usize::from(stats.is_offline);
         producers += stats.producer_count;
         page.put_shared(ScrapedMetric::PartitionReplicas, &labels, replica_count as i64);
         page.put_shared(ScrapedMetric::PartitionInSync, &labels, isr_size as i64);

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::directories::LogDirectories;
 use ottla_base::common::lock;
-use ottla_base::env::{DelayWatch, Instant};
+use ottla_base::env::{DelayWatch, DiskSpace, Instant};
 
 const TICK: Duration = Duration::from_millis(250);
 /// During a stall, a connection whose task does not run for this long is closed.
@@ -26,6 +26,13 @@ pub(super) struct DiskFindings {
     is_probing: bool,
     next_probe: Instant,
     proof_end: Instant,
+    usage: DiskUsage,
+}
+
+#[derive(Default, Clone, Copy)]
+pub(crate) struct DiskUsage {
+    pub space: Option<DiskSpace>,
+    pub cut_records_bytes: Option<u64>,
 }
 
 /// The state of a directory that was opened.
@@ -52,6 +59,19 @@ impl LogDirectories {
             None if self.env.clock.now() < findings.proof_end => DirectoryState::Proven,
             None => DirectoryState::Online,
         }
+    }
+
+    /// A slow disk keeps its last figures, because a gap in a series would reset its alerts.
+    pub(crate) fn usage(self: &Arc<Self>, dir_index: usize) -> DiskUsage {
+        if !self.disks.get(dir_index).is_slow() {
+            self.run_job(dir_index, move |log_dirs| {
+                let dir = &log_dirs.opened()[dir_index];
+                let space = log_dirs.disk_space(dir_index).ok();
+                let cut_records_bytes = dir.storage().cut_records_bytes().ok();
+                lock(&dir.findings).usage = DiskUsage { space, cut_records_bytes };
+            });
+        }
+        lock(&self.opened()[dir_index].findings).usage
     }
 
     pub fn states(&self) -> impl Iterator<Item = (Uuid, DirectoryState)> {

@@ -147,11 +147,13 @@ mod tests {
     async fn a_partition_that_hangs_holds_up_neither_the_metadata_nor_a_scrape() {
         let mut node = TestNode::with_topic(&[]);
         let partition = node.partition(0);
+        drop(node.metrics.scrape());
         let hang = lock(&partition.state);
         partition.disk().set_stalled(true);
         node.apply([partition_change(1, 0, -1, None), partition_change(1, 1, 1, None)]);
         node.apply([partition_change(1, 0, 1, None)]);
-        drop(node.metrics.scrape());
+        let page = node.metrics.render();
+        assert!(page.contains("_leadercount 2\n") && page.contains("cut_records_bytes{"), "{page}");
         assert_eq!(node.partition(1).leader_epoch(), LeaderEpoch(1));
         drop(hang);
 

@@ -55,11 +55,12 @@ use self::waiters::PendingWakeups;
 use crate::disks::Disks;
 use crate::error::ReplicaError;
 use ottla_base::common::{
-    BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition,
+    BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition, lock,
 };
 use ottla_base::env::Instant;
 use ottla_base::machine::Leadership;
 use ottla_config::TopicConfig;
+use ottla_metadata::PartitionRegistration;
 use ottla_storage::{Log, LogConfig};
 
 pub use append::VerificationParams;
@@ -103,6 +104,8 @@ pub struct Partition {
     disks: Arc<Disks>,
     state: Mutex<PartitionState>,
     backlog: Backlog,
+    /// That of the latest role, for a scrape that cannot have the lock.
+    registration: Mutex<Option<Arc<PartitionRegistration>>>,
     journal_watches: OnceLock<JournalWatches>,
     repair_flags: RepairFlags,
 }
@@ -167,6 +170,7 @@ impl Partition {
             log_config: logs.log_config,
             disks: logs.disks,
             backlog: Backlog::default(),
+            registration: Mutex::default(),
             state: Mutex::new(PartitionState::new(
                 logs.log,
                 logs.future,
@@ -214,6 +218,7 @@ impl Partition {
 
     /// Applies the leadership and ISR from the metadata image.
     pub(crate) fn apply_role(self: &Arc<Self>, role: ReplicaRole, now: Instant) {
+        *lock(&self.registration) = Some(role.partition.clone());
         self.change_state(move |partition, state, wakeups| {
             state.apply_role(role, partition.broker_id, now, wakeups);
             partition.notify_leadership(state);
@@ -240,11 +245,15 @@ impl Partition {
     /// Gives up a log whose directory is gone, so that an empty one is created in `dir_index`.
     pub(crate) fn give_up_lost_log(self: &Arc<Self>, dir_index: usize) {
         self.change_state(move |partition, state, _| {
-if state.log().is_none() {
-tracing::warn!(partition = %partition.name(), "a partition whose only replica is lost begins anew, empty");
-partition.dir_index.store(dir_index, Ordering::Release);
-state.give_up_lost_log();
-}});
+            if state.log().is_none() {
+                tracing::warn!(
+                    partition = %partition.name(),
+                    "a partition whose only replica is lost begins anew, empty"
+                );
+                partition.dir_index.store(dir_index, Ordering::Release);
+                state.give_up_lost_log();
+            }
+        });
     }
 
     /// Whether the log could not be created yet and is still wanted.

@@ -1,8 +1,10 @@
 //! Snapshots of a partition for metrics and DescribeLogDirs. The lock is held only to copy them.
 
-use super::Partition;
+use std::sync::Arc;
+
 use super::state::last_stable_offset;
-use ottla_base::common::{BrokerId, Offset, TopicPartition};
+use super::{Partition, ReplicaRole};
+use ottla_base::common::{BrokerId, Offset, TopicPartition, lock};
 use ottla_base::telemetry::ScrapedMetric;
 use ottla_storage::Log;
 
@@ -16,7 +18,7 @@ pub struct PartitionStats {
     pub producer_count: usize,
     /// How many offsets each follower that has fetched is behind this leader.
     pub follower_lags: Vec<(BrokerId, Offset)>,
-    /// `None` if the log is offline.
+    pub is_offline: bool,
     pub log: Option<[(ScrapedMetric, i64); 5]>,
 }
 
@@ -39,16 +41,25 @@ pub struct PartitionOffsets {
 }
 
 impl Partition {
-    pub(crate) fn stats(&self) -> PartitionStats {
-        let config = self.config();
+    fn role_stats(&self, role: &ReplicaRole) -> PartitionStats {
+        let mut stats = PartitionStats { is_leader: role.is_leader, ..Default::default() };
+        if role.is_leader {
+            stats.replica_count = role.partition.replicas.len();
+            stats.isr_size = role.isr().len();
+            stats.min_isr = role.min_isr(&self.config());
+        }
+        stats
+    }
+
+    /// While the partition waits for a slow disk, this has only what the metadata says.
+    pub(crate) fn stats(self: &Arc<Self>) -> PartitionStats {
+        if !self.is_responsive() {
+            let registration = lock(&self.registration).clone().unwrap_or_default();
+            return self.role_stats(&ReplicaRole::for_broker(&registration, self.broker_id));
+        }
         self.with_state(|state, _| {
-            let role = state.role();
-            let mut stats = PartitionStats { is_leader: role.is_leader, ..Default::default() };
-            if role.is_leader {
-                stats.replica_count = role.partition.replicas.len();
-                stats.isr_size = role.isr().len();
-                stats.min_isr = role.min_isr(&config);
-            }
+            let mut stats = self.role_stats(state.role());
+            stats.is_offline = state.log().is_none();
             if let Some((followers, log)) = state.followers().zip(state.log()) {
                 let fetching = followers.iter().filter(|follower| follower.end_offset >= 0);
                 stats.follower_lags =
