@@ -142,8 +142,13 @@ impl PartitionRegistration {
     /// The epoch in which an operator gave the only replica up as lost. A log of earlier epochs has
     /// other records at the same offsets.
     pub fn restart_epoch(&self) -> Option<LeaderEpoch> {
-        let epoch = self.leader_epoch.0 - self.leader_epoch.0 % Self::RESTART_EPOCH_STEP;
-        (self.is_recovering && self.replicas.len() == 1 && epoch > 0).then_some(LeaderEpoch(epoch))
+        Some(self.epoch_floor())
+            .filter(|it| self.is_recovering && self.replicas.len() == 1 && it.0 > 0)
+    }
+
+    /// The latest epoch in which the partition may have begun anew.
+    pub fn epoch_floor(&self) -> LeaderEpoch {
+        LeaderEpoch(self.leader_epoch.0 - self.leader_epoch.0 % Self::RESTART_EPOCH_STEP)
     }
 }
 

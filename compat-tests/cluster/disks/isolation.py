@@ -85,6 +85,20 @@ def administer_beside_hung_disk() -> None:
         use_sound_disk(node)
 
 
+def create_on_hanging_disk() -> None:
+    """A start without the sound disk would take an empty log on the other for the partition."""
+    with Rig(1) as cluster:
+        (node,) = cluster.nodes
+        second = add_disk(node)
+        place(node, cluster.start().create("first", [[1]]), node.data)
+        with hanging({node: second}, "mkdir,mkdirat", future_names=("new-0",)):
+            cluster.create_topic([node], "new")
+            wait_until_hit(node, second)
+            eventually(lambda: check_writable(node, "new"))
+        eventually(lambda: signs.check_healthy(node))
+        expect(list(node.disk.glob("*/new-0")), [node.data / "new-0"], "the logs of the new partition")
+
+
 def wait_for_checkpoint(directory: Path, topic: str, offset: int) -> None:
     path = directory / "replication-offset-checkpoint"
     eventually(lambda: expect(f"{topic} 0 {offset}" in path.read_text().splitlines(), True, f"{path} has {topic} at {offset}"))
@@ -128,6 +142,7 @@ def expire_on_full_disk() -> None:
 TESTS = {
     "a slow disk delays no request for the other": slow_down_disk,
     "groups and topics are managed beside a disk with 20 stuck connections": administer_beside_hung_disk,
+    "a creation that hangs goes to the other disk and leaves no log behind": create_on_hanging_disk,
     "a full directory blocks no truncation in the other": truncate_beside_full_disk,
     "retention frees space with no byte free": expire_on_full_disk,
 }

@@ -18,7 +18,7 @@ use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher};
 use super::load::LoadedDirectories;
 use crate::disks::Disks;
-use crate::partition::{FlushScope, LogDescription, Partition, SharedLogConfig};
+use crate::partition::{FlushScope, LogDescription, Partition};
 use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
@@ -30,9 +30,6 @@ pub(super) const NO_DIR: usize = usize::MAX;
 
 /// Limits the warning about transient errors, which a full disk causes for every partition.
 const TRANSIENT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// A disk that is this slow gets no new logs, whose creation the whole metadata would wait for.
-const AVOIDED_DELAY: Duration = Duration::from_millis(500);
 
 /// Called with the path of a failed directory, and with whether it was the last one online.
 pub type DirFailureCallback = Box<dyn Fn(&Path, bool) + Send + Sync>;
@@ -188,21 +185,6 @@ impl LogDirectories {
         self.settings.load().cordoned.iter().any(|path| path == dir.storage().path())
     }
 
-    /// Chooses the directory for a new log: `preferred` if it is online, or else the online
-    /// directory with the fewest logs. A cordoned directory is the last resort, because the
-    /// controller may have assigned the replica before it learned of the cordon.
-    pub(crate) fn select_for_new_log(&self, preferred: Option<usize>) -> usize {
-        let rank = |dir: &ManagedLogDir| {
-            let disk = dir.storage().disk();
-            let is_avoided = disk.is_stalled() || disk.timer().recent_delay() >= AVOIDED_DELAY;
-            (dir.is_offline(), self.is_cordoned(dir), is_avoided, dir.log_count())
-        };
-        preferred
-            .filter(|index| !self.is_offline(*index) && !self.is_stalled(*index))
-            .or_else(|| (0..self.dirs.len()).min_by_key(|index| rank(&self.dirs[*index])))
-            .unwrap_or(NO_DIR)
-    }
-
     /// Wakes the `ReplicaMover`, which may have a move to run or something to report.
     pub(crate) fn notify_placement_changed(&self) {
         self.placement_changed.notify_one();
@@ -343,30 +325,8 @@ pub(super) fn disk_failure(error: &StorageError) -> Option<String> {
     error.fails_directory().then(|| error.to_string())
 }
 
-/// Creating and deleting logs.
+/// Deleting logs.
 impl LogDirectories {
-    /// Creates a partition directory with an empty log. Returns `None` if the disk is full, is
-    /// stalled or has failed.
-    pub(crate) fn create_log(
-        self: &Arc<Self>,
-        dir_index: usize,
-        name: &TopicPartition,
-        topic_id: TopicId,
-        config: SharedLogConfig,
-    ) -> Option<Log> {
-        if self.is_stalled(dir_index) {
-            return None;
-        }
-        let name = name.clone();
-        let created = self.run_job(dir_index, move |it| {
-            it.dirs[dir_index].storage().create_log(&name, topic_id, config, it.now_ms())
-        })?;
-        let log = created.inspect_err(|error| self.handle_dir_error(dir_index, error)).ok()?;
-        self.dirs[dir_index].increment_log_count();
-        self.mark_entries_unsynced(dir_index);
-        Some(log)
-    }
-
     /// Renames the log's directory for deletion and schedules the removal of its files.
     pub(crate) fn delete_log(&self, dir_index: usize, name: &TopicPartition, log: &Log) {
         let storage = self.dirs[dir_index].storage();

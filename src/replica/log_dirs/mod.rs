@@ -4,6 +4,7 @@
 //! - `directory.rs`: one directory, with its log count and the files that await removal.
 //! - `directories.rs`: [`LogDirectories`], the set of all directories and its failure policy.
 //! - `load.rs`: loads all logs at startup.
+//! - `creation.rs`: places and creates new logs.
 //! - `unclaimed.rs`: matches the loaded logs with the replicas in the image, or creates new logs.
 //! - `moves.rs`: [`ReplicaMover`], which moves replicas and reports directories to the controller.
 //! - `flusher.rs`: the background flusher of each directory.
@@ -19,11 +20,14 @@
 //! for its partitions are rejected, and the controller revokes their leadership. A transient error
 //! (a full disk, or a shortage of descriptors or memory) takes nothing offline.
 
+mod creation;
 mod directories;
 mod directory;
 mod flushed_topics;
 mod flusher;
 mod load;
+#[cfg(test)]
+mod loss_tests;
 mod moves;
 mod shutdown;
 #[cfg(test)]
@@ -33,6 +37,7 @@ mod tests;
 mod unclaimed;
 mod watchdog;
 
+pub(super) use creation::NewLog;
 pub(super) use directories::{DirFailureCallback, LogDirectories};
 pub use directories::{DirectorySettings, LogDirDescription};
 pub(super) use directory::DeletedFiles;

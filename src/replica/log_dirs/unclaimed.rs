@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::creation::NewLog;
 use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
@@ -36,17 +37,35 @@ pub(super) struct UnclaimedLog {
     pub damaged_from: Option<Offset>,
 }
 
-impl UnclaimedLog {
-    fn mark_stray(&self, log_dirs: &LogDirectories, name: &TopicPartition, what: &str) {
-        match log_dirs.opened()[self.dir_index].storage().mark_stray(name, &self.log) {
+/// Keeping logs that no replica uses.
+impl LogDirectories {
+    fn mark_stray(&self, dir_index: usize, name: &TopicPartition, log: &Log, what: &str) {
+        match self.opened()[dir_index].storage().mark_stray(name, log) {
             Ok(path) => {
-                log_dirs.record_log_removed(self.dir_index);
+                self.record_log_removed(dir_index);
                 tracing::warn!(
-                    partition = %name, to = %path.display(), end = self.log.end_offset(),
+                    partition = %name, to = %path.display(), end = log.end_offset(),
                     "{what} was renamed as stray; delete it if its records are not needed"
                 );
             }
-            Err(error) => log_dirs.handle_dir_error(self.dir_index, &error),
+            Err(error) => self.handle_dir_error(dir_index, &error),
+        }
+    }
+
+    /// Keeps the records of a log that an operator has given up as lost, and removes the log.
+    pub(crate) fn set_aside_log(&self, dir_index: usize, name: &TopicPartition, log: &mut Log) {
+        let offset = log.segment_base_for(0);
+        log.prepare_truncation(offset);
+        if let Err(error) = log.set_aside_from(offset, CutReason::Committed, self.now_ms()) {
+            // Only a startup can tell how far the cut got.
+            return self.take_offline(dir_index, &error.to_string());
+        }
+        if let Err(error) = self.opened()[dir_index].storage().collect_committed_cuts(log) {
+            self.handle_dir_error(dir_index, &error);
+        }
+        match log.size_bytes() {
+            0 => self.delete_log(dir_index, name, log),
+            _ => self.mark_stray(dir_index, name, log, "a log that was given up as lost"),
         }
     }
 }
@@ -61,6 +80,8 @@ pub struct UnclaimedLogs {
     vanished: BTreeSet<TopicPartition>,
     /// Directories requested by AlterReplicaLogDirs before the replica existed.
     preferred_dirs: HashMap<TopicPartition, usize>,
+    /// The outcomes of [`Self::create_ahead`], with their directories.
+    created: BTreeMap<TopicPartition, (usize, Option<Box<Log>>)>,
     changes: DirectoryChanges,
 }
 
@@ -86,7 +107,7 @@ impl UnclaimedLogs {
                  another broker leads are set aside and fetched anew"
             );
         }
-        Self { logs, vanished, preferred_dirs: HashMap::new(), changes }
+        Self { logs, vanished, preferred_dirs: HashMap::new(), created: BTreeMap::new(), changes }
     }
 
     pub fn partition_count(&self) -> usize {
@@ -102,19 +123,42 @@ impl UnclaimedLogs {
         self.preferred_dirs.insert(name, dir_index);
     }
 
+    /// Creates the logs that `claims` are about to need, with one job for each directory. A job for
+    /// each log would take twice as long, for the changes of threads.
+    pub fn create_ahead<'a>(
+        &mut self,
+        log_dirs: &Arc<LogDirectories>,
+        claims: impl Iterator<Item = LogClaim<'a>>,
+    ) {
+        let mut planned = Vec::from_iter(log_dirs.opened().iter().map(|_| Vec::new()));
+        for claim in claims {
+            if !self.logs.contains_key(&claim.name)
+                && !claim.may_be_offline(self.changes.has_missing_dir)
+            {
+                let preferred =
+                    self.preferred_dirs.get(&claim.name).copied().or(claim.assigned_index());
+                let dir_index = log_dirs.select_for_new_log(preferred, &planned);
+                planned[dir_index].push(claim.new_log());
+            }
+        }
+        for (dir_index, logs) in planned.into_iter().enumerate() {
+            for (name, log) in log_dirs.create_logs(dir_index, logs) {
+                self.created.insert(name, (dir_index, log.map(Box::new)));
+            }
+        }
+    }
+
     /// Returns the replica's existing logs, or creates an empty log.
     ///
     /// The result has no log if creation failed, in which case housekeeping retries it, or if the
     /// log may be in an offline directory, in which case an empty log would hide its records. But a
     /// replicated partition whose directory is no longer configured starts anew, as damaged.
-    pub fn claim_or_create(
-        &mut self,
-        claim: &LogClaim<'_>,
-        log_config: SharedLogConfig,
-    ) -> PartitionLogs {
-        let log_dirs = claim.log_dirs;
-        let may_be_offline = claim.may_be_offline(self.changes.has_missing_dir);
-        let candidates = self.logs.remove(claim.name).unwrap_or_default();
+    pub fn claim_or_create(&mut self, claim: &LogClaim<'_>) -> PartitionLogs {
+        let (log_dirs, log_config) = (claim.log_dirs, claim.log_config.clone());
+        let created = self.created.remove(&claim.name);
+        let may_be_offline =
+            created.is_none() && claim.may_be_offline(self.changes.has_missing_dir);
+        let candidates = self.logs.remove(&claim.name).unwrap_or_default();
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
             *damaged_from =
@@ -126,7 +170,7 @@ impl UnclaimedLogs {
             log
         };
         let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
-        let has_vanished = self.vanished.remove(claim.name) && claim.is_startup;
+        let has_vanished = self.vanished.remove(&claim.name) && claim.is_startup;
         let damaged_from = match &current {
             _ if !claim.is_replicated => None,
             Some(current) => claim.find_damage(current, &self.changes),
@@ -139,8 +183,8 @@ impl UnclaimedLogs {
                 (NO_DIR, None)
             }
             None => {
-                let preferred = self.preferred_dirs.remove(claim.name).or(claim.assigned_index());
-                claim.create_log(preferred, &log_config)
+                let preferred = self.preferred_dirs.remove(&claim.name).or(claim.assigned_index());
+                created.unwrap_or_else(|| claim.create_log(preferred))
             }
         };
         let log = log.filter(|_| !log_dirs.is_offline(dir_index));
@@ -175,7 +219,7 @@ impl UnclaimedLogs {
                 } else {
                     let what = "a log that the metadata does not assign to this broker, as after a \
                         reassignment or a restore,";
-                    surplus.mark_stray(log_dirs, name, what);
+                    log_dirs.mark_stray(surplus.dir_index, name, &surplus.log, what);
                 }
             }
             !logs.is_empty()
@@ -196,7 +240,8 @@ impl UnclaimedLogs {
 /// Identifies a replica that needs its log.
 pub struct LogClaim<'a> {
     pub log_dirs: &'a Arc<LogDirectories>,
-    pub name: &'a TopicPartition,
+    pub name: TopicPartition,
+    pub log_config: &'a SharedLogConfig,
     pub topic_id: TopicId,
     /// The id of the directory that the image assigns to the replica.
     pub assigned_id: Uuid,
@@ -206,7 +251,8 @@ pub struct LogClaim<'a> {
     pub is_replicated: bool,
     pub has_other_leader: bool,
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
-    pub restart_epoch: Option<LeaderEpoch>,
+    pub has_restarted: bool,
+    pub epoch_floor: LeaderEpoch,
 }
 
 impl LogClaim<'_> {
@@ -214,16 +260,16 @@ impl LogClaim<'_> {
         self.log_dirs.index_of(self.assigned_id)
     }
 
+    fn new_log(&self) -> NewLog {
+        NewLog { name: self.name.clone(), topic_id: self.topic_id, config: self.log_config.clone() }
+    }
+
     /// Returns the directory too. If that stalls meanwhile, the next one is tried.
-    fn create_log(
-        &self,
-        preferred: Option<usize>,
-        config: &SharedLogConfig,
-    ) -> (usize, Option<Box<Log>>) {
+    fn create_log(&self, preferred: Option<usize>) -> (usize, Option<Box<Log>>) {
         loop {
-            let dir_index = self.log_dirs.select_for_new_log(preferred);
+            let dir_index = self.log_dirs.select_for_new_log(preferred, &[]);
             let is_last_resort = self.log_dirs.is_stalled(dir_index);
-            let log = self.log_dirs.create_log(dir_index, self.name, self.topic_id, config.clone());
+            let log = self.log_dirs.create_log(dir_index, self.new_log());
             if log.is_some() || is_last_resort || !self.log_dirs.is_stalled(dir_index) {
                 return (dir_index, log.map(Box::new));
             }
@@ -263,7 +309,7 @@ impl LogClaim<'_> {
         match self.assigned_index() {
             Some(dir_index) => self.log_dirs.is_offline(dir_index),
             None if is_assigned_directory(self.assigned_id) => true,
-            None if self.restart_epoch.is_some() => false,
+            None if self.has_restarted => false,
             // An existing replica whose directory was never reported could be anywhere.
             None => self.is_startup && (has_missing_dir || self.log_dirs.has_offline_dirs()),
         }
@@ -283,10 +329,9 @@ impl LogClaim<'_> {
         };
         // The stale logs belong to a topic of the same name that was deleted during downtime.
         logs.extract_if(.., |log| !is_this_topic(log)).for_each(|stale| self.discard(&stale, None));
-        let is_given_up = |it: &mut UnclaimedLog| {
-            it.log.last_epoch().zip(self.restart_epoch).is_some_and(|(last, first)| last < first)
-        };
-        logs.extract_if(.., is_given_up).for_each(|log| self.set_aside(log));
+        if self.epoch_floor.0 > 0 {
+            self.set_aside_given_up(&mut logs);
+        }
         let mut futures = Vec::from_iter(logs.extract_if(.., |log| log.is_future));
         let is_assigned = |log: &UnclaimedLog| self.assigned_index() == Some(log.dir_index);
 
@@ -323,20 +368,18 @@ impl LogClaim<'_> {
         (current, future)
     }
 
-    /// Keeps the records of a log that an operator had given up as lost.
-    fn set_aside(&self, mut returned: UnclaimedLog) {
-        let (dir, log) = (self.dir_of(&returned).storage(), &mut returned.log);
-        let offset = log.segment_base_for(0);
-        log.prepare_truncation(offset);
-        match log.set_aside_from(offset, CutReason::Committed, self.log_dirs.now_ms()) {
-            Ok(()) => {
-                if let Err(error) = dir.collect_committed_cuts(log) {
-                    self.log_dirs.handle_dir_error(returned.dir_index, &error);
-                }
-                self.discard(&returned, None);
-            }
-            // Only a startup can tell how far the cut got.
-            Err(error) => self.log_dirs.take_offline(returned.dir_index, &error.to_string()),
+    /// Removes those of `logs` that date from before an operator gave the partition up as lost.
+    fn set_aside_given_up(&self, logs: &mut Vec<UnclaimedLog>) {
+        // Further replicas clear the mark of a restart. The epoch alone only speaks against copies.
+        let is_assigned =
+            |it: &UnclaimedLog| !it.is_future && self.assigned_index() == Some(it.dir_index);
+        let has_assigned = logs.iter().any(is_assigned);
+        let is_given_up = |it: &mut UnclaimedLog| {
+            it.log.last_epoch().is_some_and(|last| last < self.epoch_floor)
+                && (self.has_restarted || (has_assigned && !is_assigned(it)))
+        };
+        for mut returned in logs.extract_if(.., is_given_up) {
+            self.log_dirs.set_aside_log(returned.dir_index, &self.name, &mut returned.log);
         }
     }
 
@@ -346,11 +389,12 @@ impl LogClaim<'_> {
         if log.size_bytes() == 0
             || retained.is_some_and(|retained| contains_last_batch_of(&retained.log, log))
         {
-            return self.log_dirs.delete_log(*dir_index, self.name, log);
+            return self.log_dirs.delete_log(*dir_index, &self.name, log);
         }
-        surplus.mark_stray(
-            self.log_dirs,
-            self.name,
+        self.log_dirs.mark_stray(
+            *dir_index,
+            &self.name,
+            log,
             "a duplicate log, or the log of a deleted topic,",
         );
     }
@@ -358,7 +402,7 @@ impl LogClaim<'_> {
     fn promote(&self, mut future: UnclaimedLog) -> Option<UnclaimedLog> {
         // The log that is gone took records until the swap, which may never have come.
         future.damaged_from = future.damaged_from.or(Some(future.log.end_offset()));
-        match self.dir_of(&future).storage().promote_future(self.name, &mut future.log) {
+        match self.dir_of(&future).storage().promote_future(&self.name, &mut future.log) {
             Ok(()) => {
                 self.log_dirs.mark_entries_unsynced(future.dir_index);
                 Some(future)

@@ -9,7 +9,7 @@ use super::table::TopicTable;
 use super::topic::{PartitionSlot, Topic, TopicCounters};
 use crate::error::ReplicaError;
 use crate::log_dirs::{
-    CleanShutdown, FlushedTopics, LogClaim, LogDirectories, ReplicaMover, UnclaimedLogs,
+    CleanShutdown, FlushedTopics, LogClaim, LogDirectories, NewLog, ReplicaMover, UnclaimedLogs,
 };
 use crate::partition::{
     FlushScope, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
@@ -23,6 +23,8 @@ use ottla_storage::DiskError;
 
 /// The warning about logs of unknown partitions names this many.
 const STRAYS_NAMED_MAX: usize = 100;
+/// The creation of this many logs is timed as one call to a disk, and must not look like a slow one.
+const CREATION_BATCH: usize = 64;
 
 /// Serializes every change to the set of replicas on this broker.
 pub struct ReplicaLifecycle {
@@ -78,15 +80,27 @@ impl ReplicaLifecycle {
         let reconfigured = self.reconfigured_topics(delta);
         let deferred_configs = self.reconfigure_ahead_of_roles(&reconfigured, &delta.after);
 
-        let mut new_slots: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
-        for change in delta.changed_partitions() {
+        let changes = Vec::from_iter(delta.changed_partitions().map(|change| {
             let topic = topics.get(change.topic.id).cloned().unwrap_or_else(|| {
                 let topic = self.new_topic_entry(change.topic, &delta.after);
                 topics.insert(topic.clone());
                 topic
             });
-            let slots = new_slots.entry(topic.id).or_insert_with(|| Vec::clone(&topic.slots()));
-            self.apply_partition_change(&topic, slots, &change, &mut unclaimed, is_startup);
+            (topic, change)
+        }));
+        let mut new_slots: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
+        for batch in changes.chunks(CREATION_BATCH) {
+            let new_replicas = batch.iter().filter(|(_, change)| {
+                !is_startup
+                    && change.before.is_none()
+                    && change.after.replicas.contains(&self.broker_id)
+            });
+            let claims = new_replicas.map(|(topic, change)| self.claim(topic, change, is_startup));
+            unclaimed.create_ahead(&self.log_dirs, claims);
+            for (topic, change) in batch {
+                let slots = new_slots.entry(topic.id).or_insert_with(|| Vec::clone(&topic.slots()));
+                self.apply_partition_change(topic, slots, change, &mut unclaimed, is_startup);
+            }
         }
         for (id, slots) in new_slots {
             if let Some(topic) = topics.get(id) {
@@ -187,13 +201,12 @@ impl ReplicaLifecycle {
         if !partition.needs_log() || self.log_dirs.is_offline(dir_index) {
             return true;
         }
-        let created = self.log_dirs.create_log(
-            dir_index,
-            &partition.name(),
-            partition.topic_id,
-            partition.log_config(),
-        );
-        created.map(|log| partition.install_log(log)).is_some()
+        let log = NewLog {
+            name: partition.name(),
+            topic_id: partition.topic_id,
+            config: partition.log_config(),
+        };
+        self.log_dirs.create_log(dir_index, log).map(|log| partition.install_log(log)).is_some()
     }
 
     /// Closes all replicas, flushes their logs and writes the clean-shutdown markers.
@@ -325,8 +338,7 @@ impl ReplicaLifecycle {
         match (&slots[index], is_assigned_here) {
             (PartitionSlot::Local(partition), true) => {
                 if change.after.restart_epoch() > change.before.and_then(|it| it.restart_epoch()) {
-                    partition.give_up_lost_log(self.log_dirs.select_for_new_log(None));
-                    self.create_missing_log(partition);
+                    self.restart_empty(partition);
                 }
                 self.apply_role(partition, change);
             }
@@ -343,6 +355,20 @@ impl ReplicaLifecycle {
         }
     }
 
+    fn restart_empty(&self, partition: &Arc<Partition>) {
+        // The copy of an unfinished move is all that is left of the old records.
+        if partition.is_responsive()
+            && partition.with_log(|_| ()).is_err()
+            && let Some(mut copy) = partition.cancel_move()
+        {
+            let (dir_index, name) = (copy.dir_index(), partition.name());
+            self.log_dirs
+                .run_job(dir_index, move |it| it.set_aside_log(dir_index, &name, copy.log_mut()));
+        }
+        partition.give_up_lost_log(self.log_dirs.select_for_new_log(None, &[]));
+        self.create_missing_log(partition);
+    }
+
     fn create_replica(
         &self,
         topic: &Topic,
@@ -350,22 +376,32 @@ impl ReplicaLifecycle {
         unclaimed: &mut UnclaimedLogs,
         is_startup: bool,
     ) -> Arc<Partition> {
-        let name = TopicPartition { topic: topic.name.clone(), partition: change.index };
-        let claim = LogClaim {
-            log_dirs: &self.log_dirs,
-            name: &name,
-            topic_id: topic.id,
-            assigned_id: change.after.replica_directory(self.broker_id),
-            is_startup,
-            restart_epoch: change.after.restart_epoch(),
-            is_replicated: change.after.replicas.len() > 1,
-            has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
-        };
-        let logs = unclaimed.claim_or_create(&claim, topic.log_config.clone());
+        let claim = self.claim(topic, change, is_startup);
+        let logs = unclaimed.claim_or_create(&claim);
         if logs.future.is_some() {
             self.log_dirs.notify_placement_changed();
         }
-        Arc::new(Partition::new(name, topic.id, self.broker_id, topic.shared_config(), logs))
+        Arc::new(Partition::new(claim.name, topic.id, self.broker_id, topic.shared_config(), logs))
+    }
+
+    fn claim<'a>(
+        &'a self,
+        topic: &'a Topic,
+        change: &PartitionChange<'_>,
+        is_startup: bool,
+    ) -> LogClaim<'a> {
+        LogClaim {
+            log_dirs: &self.log_dirs,
+            name: TopicPartition { topic: topic.name.clone(), partition: change.index },
+            log_config: &topic.log_config,
+            topic_id: topic.id,
+            assigned_id: change.after.replica_directory(self.broker_id),
+            is_startup,
+            has_restarted: change.after.restart_epoch().is_some(),
+            epoch_floor: change.after.epoch_floor(),
+            is_replicated: change.after.replicas.len() > 1,
+            has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
+        }
     }
 
     fn delete_replica(&self, partition: &Arc<Partition>) {
