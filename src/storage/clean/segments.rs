@@ -1,5 +1,6 @@
 //! The cleaner's I/O: reading sealed segments and writing their replacement.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,7 +18,7 @@ use ottla_base::common::Offset;
 use ottla_base::env::{File, Files, OpenMode};
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 
-/// Reads the batches of a sealed segment and verifies their CRCs.
+/// Reads the batches of a sealed segment and verifies their CRCs, and their offsets, which those do not cover.
 pub(crate) struct CleanerReader {
     segment: Arc<SegmentFiles>,
     file: Arc<File>,
@@ -26,6 +27,8 @@ pub(crate) struct CleanerReader {
     /// The read-ahead bytes, which start at `position`.
     buffer: Bytes,
     position: u64,
+    /// The offsets that the remaining batches may have.
+    offsets: Range<Offset>,
     /// The bytes read since the last call of [`CleanerReader::take_read_bytes`].
     read_bytes: u64,
 }
@@ -43,6 +46,7 @@ impl CleanerReader {
             chunk_bytes,
             buffer: Bytes::new(),
             position: u64::from(position),
+            offsets: 0..segment.next_base_offset,
             read_bytes: 0,
         })
     }
@@ -81,6 +85,11 @@ impl CleanerReader {
         if !(0..=i64::from(i32::MAX)).contains(&relative_offset) || header.last_offset_delta < 0 {
             return Err(self.corruption_at(position, "offsets outside the segment".to_owned()));
         }
+        if header.base_offset < self.offsets.start || header.last_offset() >= self.offsets.end {
+            let reason = format!("offset {} is out of order", header.base_offset);
+            return Err(self.corruption_at(position, reason));
+        }
+        self.offsets.start = header.next_offset();
         Ok(Some((header, bytes)))
     }
 

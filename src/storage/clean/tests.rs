@@ -465,6 +465,21 @@ fn a_corrupt_batch_fails_the_pass_with_its_file_and_position() {
 }
 
 #[test]
+fn a_flipped_offset_fails_the_pass_although_no_checksum_covers_it() {
+    for bit in [1, 64] {
+        let (disk, _dir, mut log) = new_log();
+        fill(&mut log, 40, 4);
+        log.flush().unwrap();
+        let path = disk.path.join("orders-0/00000000000000000000.log");
+        let mut bytes = disk.files.read(&path).unwrap();
+        bytes[7] ^= bit;
+        disk.files.write(&path, &bytes).unwrap();
+        let result = run_pass_with(&mut log, None, &limits(NOW));
+        assert!(matches!(result, Err(CleanError::Disk(error)) if error.is_corruption()), "{bit}");
+    }
+}
+
+#[test]
 fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     let (disk, dir, mut log) = new_log();
     // These three segments are too large to merge, and the third supersedes the other two.

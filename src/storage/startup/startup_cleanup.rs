@@ -143,8 +143,9 @@ fn remove_obsolete_files(
 /// Renames `.swap` files into place. The segments they cover are removed first, so that the
 /// procedure can simply be repeated after another crash.
 fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<(), DiskError> {
-    let swapped: Vec<String> =
-        names.iter().filter_map(|name| name.strip_suffix(SWAP_SUFFIX)).map(str::to_owned).collect();
+    let stems = names.iter().filter_map(|name| name.strip_suffix(SWAP_SUFFIX));
+    let swapped =
+        Vec::from_iter(stems.filter(|it| parse_segment_file(it).is_some()).map(str::to_owned));
     for name in &swapped {
         let Some((base_offset, FileKind::Log)) = parse_segment_file(name) else { continue };
         let next = read_next_offset(files, &dir.join(format!("{name}{SWAP_SUFFIX}")), base_offset)?;

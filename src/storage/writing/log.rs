@@ -329,10 +329,14 @@ impl Log {
         let header_bytes = batch.patched_header(base_offset, leader_epoch, append_time);
         let max_timestamp = append_time.unwrap_or(batch.max_timestamp);
         let header = BatchHeader { base_offset, leader_epoch, max_timestamp, ..batch.header };
-        ottla_base::invariant!(
-            header.last_offset() >= base_offset,
-            "negative offset delta: {header:?}"
-        );
+        if header.next_offset() <= base_offset {
+            ottla_base::invariant!(
+                header.last_offset_delta >= 0,
+                "negative offset delta: {header:?}"
+            );
+            let path = self.active.file.path(FileKind::Log);
+            return Err(DiskError::corrupt(&path, "the log has no offsets left".to_owned()).into());
+        }
         let size_bytes = batch.bytes.len();
         let config = self.config.load();
         let segment_bytes = config.segment_bytes as usize;
