@@ -1,5 +1,6 @@
 """The trouble of a slow, hung or full directory stays there."""
 
+import os
 import select
 import shutil
 import socket
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import ask
 import signs
-from injection import hanging, wait_until_hit
+from injection import hanging, injecting, wait_until_hit
 from nodes import INTERNAL_PORT
 from operators import RECORD_BYTES, fill
 from replicas import Broker
@@ -99,6 +100,45 @@ def create_on_hanging_disk() -> None:
         expect(list(node.disk.glob("*/new-0")), [node.data / "new-0"], "the logs of the new partition")
 
 
+@contextmanager
+def two_disks(settings: dict | None = None) -> Iterator[tuple[Rig, Broker, Path]]:
+    """The topic `sound` is on the first disk, and `hung` on the second."""
+    with Rig(1, settings) as cluster:
+        (node,) = cluster.nodes
+        second = add_disk(node)
+        cluster.start()
+        for topic, directory in {"sound": node.data, "hung": second}.items():
+            place(node, cluster.create(topic, [[1]]), directory)
+            write(node, topic, "first")
+        yield cluster, node, second
+
+
+def flood_hung_disk() -> None:
+    with two_disks() as (_, node, second), hanging({node: second}), ExitStack() as stack:
+        for _ in range(400):
+            stack.enter_context(begin_write(node, "hung"))
+        eventually(lambda: signs.check_stalled(node, second))
+        threads = len(list(Path(f"/proc/{node.process.pid}/task").iterdir()))
+        assert threads < 100 + 3 * (os.cpu_count() or 1), f"{threads} threads"
+
+
+def move_from_hung_disk() -> None:
+    """The hang begins with the last rename of the move, under the partition's lock."""
+    with two_disks({"replica.high.watermark.checkpoint.interval.ms": 200}) as (_, node, second):
+        with injecting("/^rename", "delay_enter=3600s", {node: [second / "hung-0"]}):
+            call(node.external, "AlterReplicaLogDirs", 2, dirs=[{"path": str(node.data), "topics": [{"name": "hung", "partitions": [0]}]}])
+            eventually(lambda: signs.check_stalled(node, second))
+            write(node, "sound", "second")
+            wait_for_checkpoint(node.data, "sound", 2)
+        assert b"first" in served(node, "hung"), "the move has lost a record"
+
+
+def stop_beside_unnoticed_hang() -> None:
+    with two_disks() as (_, node, second), hanging({node: second}, future_names=(f"hung-0/{1:020}.snapshot",)):
+        node.process.terminate()
+        eventually(lambda: expect((node.data / ".kafka_cleanshutdown").exists(), True, "the sound directory is closed"))
+
+
 def wait_for_checkpoint(directory: Path, topic: str, offset: int) -> None:
     path = directory / "replication-offset-checkpoint"
     eventually(lambda: expect(f"{topic} 0 {offset}" in path.read_text().splitlines(), True, f"{path} has {topic} at {offset}"))
@@ -143,6 +183,9 @@ TESTS = {
     "a slow disk delays no request for the other": slow_down_disk,
     "groups and topics are managed beside a disk with 20 stuck connections": administer_beside_hung_disk,
     "a creation that hangs goes to the other disk and leaves no log behind": create_on_hanging_disk,
+    "writes that queue for a hung disk occupy few threads": flood_hung_disk,
+    "a move from a hung disk is noticed and holds up no checkpoint": move_from_hung_disk,
+    "a stop closes the sound directory beside a hang that is new": stop_beside_unnoticed_hang,
     "a full directory blocks no truncation in the other": truncate_beside_full_disk,
     "retention frees space with no byte free": expire_on_full_disk,
 }

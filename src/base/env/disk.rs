@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use super::workers::{self, run_isolated, try_lock};
 use super::{CallTimer, TimedCall};
@@ -15,9 +15,12 @@ use crate::common::lock;
 
 /// The number of threads that may read from one disk for clients. This bounds their memory use.
 pub(super) const CONCURRENT_READS_MAX: usize = 16;
+/// While threads wait for disks, this many append to one. Each holds a descriptor and a request.
+const CONCURRENT_APPENDS_MAX: usize = 8;
 /// [`Disk::lock_unless_slow`] tries this often, and pauses longer each time: a second in all.
 const LOCK_ATTEMPTS_MAX: u32 = 300;
 const LOCK_PAUSE_STEP: Duration = Duration::from_micros(20);
+const LOCK_PAUSE: Duration = Duration::from_micros(200);
 
 pub struct Disk {
     timer: CallTimer,
@@ -25,6 +28,7 @@ pub struct Disk {
     is_stalled: AtomicBool,
     stall_begun: Notify,
     pub(super) read_permits: Arc<Semaphore>,
+    append_permits: Semaphore,
     /// The latest failure to send records that nobody has taken yet.
     read_error: Mutex<Option<String>>,
     read_failed: Notify,
@@ -38,6 +42,7 @@ impl Default for Disk {
             is_stalled: AtomicBool::new(false),
             stall_begun: Notify::new(),
             read_permits: Arc::new(Semaphore::new(CONCURRENT_READS_MAX)),
+            append_permits: Semaphore::new(CONCURRENT_APPENDS_MAX),
             read_error: Mutex::default(),
             read_failed: Notify::new(),
         }
@@ -111,6 +116,31 @@ impl Disk {
             biased;
             output = work => Some(output),
             () = stall_begun => None,
+        }
+    }
+
+    /// Waits without a thread for a turn to append. Returns `None` if the disk is stalled.
+    pub async fn append_turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.unless_stalled(self.append_permits.acquire()).await?.ok()
+    }
+
+    /// Waits for a mutex whose holder may wait for this disk. A long wait has the disk probed, so
+    /// that a hang is noticed even if the holder's call is not timed.
+    #[cold]
+    pub fn wait_for_lock<'a, T>(&self, mutex: &'a Mutex<T>) -> MutexGuard<'a, T> {
+        let _call = TimedCall::begin(&*self.long_call_timer);
+        run_isolated(|| lock(mutex))
+    }
+
+    /// Like [`Self::wait_for_lock`], but only until the disk is stalled. Workers must not call it.
+    pub fn lock_unless_stalled<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
+        let _call = TimedCall::begin(&*self.long_call_timer);
+        loop {
+            let guard = try_lock(mutex);
+            if guard.is_some() || self.is_stalled() {
+                return guard;
+            }
+            std::thread::sleep(LOCK_PAUSE);
         }
     }
 

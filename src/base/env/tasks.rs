@@ -86,6 +86,7 @@ impl Tasks {
     }
 
     /// Present if the node goes on serving while a disk hangs.
+    #[inline]
     pub fn workers(&self) -> Option<&Workers> {
         self.workers.as_deref()
     }

@@ -142,6 +142,12 @@ pub(super) fn are_too_many_waiting() -> bool {
 }
 
 impl Workers {
+    /// Whether some calls already occupy threads beyond the workers.
+    #[inline]
+    pub fn are_crowded(&self) -> bool {
+        self.waits.call_count() > self.count
+    }
+
     pub fn new(count: usize) -> Arc<Self> {
         Arc::new(Self { count, waits: CallTimer::default(), tasks: Mutex::default() })
     }

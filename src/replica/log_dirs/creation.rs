@@ -1,12 +1,12 @@
 //! Chooses the directories of new logs, and creates the logs there.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use super::directories::{LogDirectories, NO_DIR};
-use crate::partition::SharedLogConfig;
-use ottla_base::common::{TopicId, TopicPartition, lock};
-use ottla_storage::Log;
+use crate::partition::{Partition, SharedLogConfig};
+use ottla_base::common::{Offset, TopicId, TopicPartition};
+use ottla_storage::{Log, StorageError};
 
 /// A disk that is this slow gets no new logs, whose creation the whole metadata would wait for.
 const AVOIDED_DELAY: Duration = Duration::from_millis(500);
@@ -15,6 +15,16 @@ pub(crate) struct NewLog {
     pub name: TopicPartition,
     pub topic_id: TopicId,
     pub config: SharedLogConfig,
+}
+
+impl NewLog {
+    pub fn of(partition: &Partition) -> Self {
+        Self {
+            name: partition.name(),
+            topic_id: partition.topic_id,
+            config: partition.log_config(),
+        }
+    }
 }
 
 impl LogDirectories {
@@ -30,7 +40,15 @@ impl LogDirectories {
             let (dir, disk) = (&self.opened()[*index], self.disks.get(*index));
             let is_avoided = disk.is_stalled() || disk.timer().recent_delay() >= AVOIDED_DELAY;
             let log_count = dir.log_count() + planned.get(*index).map_or(0, Vec::len);
-            (dir.is_offline(), self.is_cordoned(dir), is_avoided, log_count)
+            let is_full = !is_avoided && !dir.is_offline() && dir.storage().is_exhausted();
+            (
+                dir.is_offline(),
+                self.is_cordoned(dir),
+                disk.is_stalled(),
+                is_full,
+                is_avoided,
+                log_count,
+            )
         };
         preferred
             .filter(|index| !self.is_offline(*index) && !self.is_stalled(*index))
@@ -54,21 +72,58 @@ impl LogDirectories {
         if logs.is_empty() || self.is_stalled(dir_index) {
             return Vec::new();
         }
-        let outcomes = Arc::new(Mutex::new(Vec::new()));
-        let slot = outcomes.clone();
-        let job = move |it: &Self| *lock(&slot) = it.create_until_trouble(dir_index, logs);
-        if self.run_job(dir_index, job).is_some() {
-            return std::mem::take(&mut lock(&outcomes));
-        }
+        let create = move |it: &Self| it.create_until_trouble(dir_index, logs);
         // The replicas go elsewhere. A start without that directory would take these logs for theirs.
-        self.run_job(dir_index, move |log_dirs| {
-            for (name, log) in lock(&outcomes).drain(..) {
+        let outcomes = self.run_job_or_undo(dir_index, create, move |log_dirs, outcomes| {
+            for (name, log) in outcomes {
                 if let Some(log) = log {
                     log_dirs.delete_log(dir_index, &name, &log);
                 }
             }
         });
-        Vec::new()
+        outcomes.unwrap_or_default()
+    }
+
+    /// Creates the copy for a move. Returns `None` if the disk is stalled.
+    pub(super) fn create_future(
+        self: &Arc<Self>,
+        dir_index: usize,
+        log: NewLog,
+        start_offset: Offset,
+    ) -> Option<Result<Log, StorageError>> {
+        let name = log.name.clone();
+        let create = move |it: &Self| {
+            let dir = &it.opened()[dir_index];
+            let created = dir.storage().create_future(
+                &log.name,
+                log.topic_id,
+                log.config,
+                start_offset,
+                it.now_ms(),
+            );
+            created.inspect(|_| dir.increment_log_count())
+        };
+        // The next startup would carry out the move that was refused.
+        self.run_job_or_undo(dir_index, create, move |log_dirs, created| {
+            if let Ok(log) = created {
+                log_dirs.delete_log(dir_index, &name, &log);
+            }
+        })
+    }
+
+    /// Like [`Self::run_job`], but a result that comes too late for the caller goes to `undo`.
+    fn run_job_or_undo<R: Send + 'static>(
+        self: &Arc<Self>,
+        dir_index: usize,
+        job: impl FnOnce(&Self) -> R + Send + 'static,
+        undo: impl FnOnce(&Self, R) + Send + 'static,
+    ) -> Option<R> {
+        let (sender, receiver) = mpsc::sync_channel(1);
+        if self.run_job(dir_index, move |it| drop(sender.send(job(it)))).is_some() {
+            return receiver.try_recv().ok();
+        }
+        self.run_job(dir_index, move |it| receiver.try_recv().map(|result| undo(it, result)));
+        None
     }
 
     fn create_until_trouble(
@@ -94,5 +149,54 @@ impl LogDirectories {
             }
         }
         outcomes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::*;
+    use ottla_base::env::{FileOp, Files, SimFiles};
+    use ottla_storage::LogDirOptions;
+
+    async fn started_node(disk: &SimFiles) -> TestNode {
+        let options = LogDirOptions { reserve_bytes: Some(1 << 20), ..LogDirOptions::default() };
+        let mut node =
+            TestNode::with_options(Files::Sim(disk.clone()), &["/a", "/b"], &[], &options);
+        node.create_topic("t", 1, 2, &[]);
+        node.wait_until_idle().await;
+        node
+    }
+
+    /// Returns how many partitions of a new topic have a log in each directory.
+    fn create_150_logs(node: &mut TestNode) -> [usize; 2] {
+        node.create_topic("new", 2, 150, &[]);
+        [0, 1].map(|dir_index| {
+            let partitions = node.replicas.topics.partitions_in(dir_index);
+            partitions.filter(|it| &*it.topic == "new" && it.offsets().is_ok()).count()
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_new_logs_are_spread_evenly() {
+        assert_eq!(create_150_logs(&mut started_node(&SimFiles::default()).await), [75, 75]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_rest_avoid_a_directory_that_fails_at_the_first() {
+        let disk = SimFiles::default();
+        let mut node = started_node(&disk).await;
+        disk.inject_fault(FileOp::DirChange, 0, 5);
+        assert_eq!(create_150_logs(&mut node), [0, 149]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_logs_avoid_a_directory_that_was_found_full() {
+        let disk = SimFiles::default();
+        let mut node = started_node(&disk).await;
+        disk.set_free_bytes(1 << 20);
+        disk.inject_fault(FileOp::Write, 0, 28);
+        node.produce(vec![(0, batch(&["v"]))]).await;
+        disk.clear_faults();
+        assert_eq!(create_150_logs(&mut node), [0, 150]);
     }
 }

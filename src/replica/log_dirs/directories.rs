@@ -409,7 +409,10 @@ impl LogDirectories {
     pub(crate) fn write_checkpoints_in(&self, dir_index: usize) -> bool {
         let Some(dir) = self.get(dir_index).filter(|dir| !dir.is_offline()) else { return true };
         let partitions = self.topics.local_partitions();
-        // A partition of another directory may be on its way here.
+        // A partition may be on its way here. Its disk is first waited for without the checkpoints' lock.
+        for partition in &partitions {
+            partition.wait_if_moving_to(dir_index);
+        }
         let candidates =
             partitions.iter().filter(|it| it.dir_index() == dir_index || it.may_move_to(dir_index));
         let rows = candidates.filter_map(|it| it.checkpoint_row(dir_index));

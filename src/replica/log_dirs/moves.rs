@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle};
 use uuid::Uuid;
 
+use super::creation::NewLog;
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
 use crate::error::{ReplicaClientError, ReplicaError};
@@ -124,8 +125,6 @@ impl ReplicaMover {
         partition: &Partition,
         dir_index: usize,
     ) -> Result<(), ReplicaError> {
-        let now_ms = self.env.clock.wall_ms();
-        let target = self.dir(dir_index);
         let cancelled = partition.cancel_move_unless_to(dir_index)?;
         let mut failure = None;
         let result = partition.start_move(dir_index, |start_offset| {
@@ -133,21 +132,11 @@ impl ReplicaMover {
                 // An offline directory may already hold a future log of this partition.
                 return Err(ReplicaError::Offline);
             }
-            let (name, id, config) = (partition.name(), partition.topic_id, partition.log_config());
-            let create = move |it: &LogDirectories| {
-                it.opened()[dir_index].storage().create_future(
-                    &name,
-                    id,
-                    config,
-                    start_offset,
-                    now_ms,
-                )
-            };
-            let created = self.log_dirs.run_job(dir_index, create).ok_or(ReplicaError::Offline)?;
+            let created =
+                self.log_dirs.create_future(dir_index, NewLog::of(partition), start_offset);
+            let created = created.ok_or(ReplicaError::Offline)?;
             failure = created.as_ref().err().and_then(disk_failure);
-            let log = created.map_err(ReplicaError::from_storage_error)?;
-            target.increment_log_count();
-            Ok(log)
+            created.map_err(ReplicaError::from_storage_error)
         });
         if let Some(future) = cancelled {
             self.delete_future(partition, future);
@@ -350,11 +339,15 @@ impl ReplicaMover {
     fn swap_logs(&self, partition: &Partition) -> Result<MoveProgress, MoveError> {
         let name = partition.name();
         let source_index = partition.dir_index();
+        let source = self.dir(source_index).storage();
         let swapped = partition.promote_future(self.env.clock.wall_ms(), |current, future| {
             let target = self.dir(future.dir_index()).storage();
-            target.promote_future(&name, future.log_mut()).map_err(MoveError::in_future)?;
+            target
+                .disk()
+                .call(|| target.promote_future(&name, future.log_mut()))
+                .map_err(MoveError::in_future)?;
             // The swap is now irreversible, even if the old log cannot be renamed.
-            Ok(self.dir(source_index).storage().delete_log(&name, current))
+            Ok(source.disk().call(|| source.delete_log(&name, current)))
         })?;
         let Some(old_log) = swapped else { return Ok(MoveProgress::Copying) };
 
@@ -364,7 +357,6 @@ impl ReplicaMover {
         if let Err(error) = target.storage().sync_entries() {
             self.log_dirs.handle_dir_error(partition.dir_index(), &error);
         }
-        let source = self.dir(source_index).storage();
         match old_log.and_then(|deleted| source.sync_entries().map(|()| deleted)) {
             Ok(deleted) => {
                 let delay_ms = partition.config().file_delete_delay_ms;

@@ -1,5 +1,7 @@
 //! The clean shutdown of the log directories, which lets the next startup skip recovery.
 
+use std::sync::Arc;
+
 use super::directories::LogDirectories;
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_storage::{CheckpointRow, DiskError, FlushPlan, Log};
@@ -18,7 +20,8 @@ struct ClosedLogs {
 }
 
 impl<'a> CleanShutdown<'a> {
-    pub fn new(log_dirs: &'a LogDirectories) -> Self {
+    pub fn new(log_dirs: &'a Arc<LogDirectories>) -> Self {
+        log_dirs.reveal_stalls();
         let closed = log_dirs.opened().iter().map(|dir| match dir.storage().disk().is_stalled() {
             true => Err(DiskError {
                 operation: "close",

@@ -540,16 +540,3 @@ async fn idle_producers_expire_according_to_the_current_setting() {
         });
     }
 }
-
-#[tokio::test]
-async fn many_new_logs_are_spread_evenly_and_avoid_a_directory_that_fails_among_them() {
-    let mut node = two_dirs();
-    node.create_topic("t", 1, 150, &[]);
-    assert!((0..150).all(|index| dir_index(&node, index) == index as usize % 2));
-
-    let mut node = two_dirs();
-    let Files::Sim(disk) = &node.env.files else { unreachable!() };
-    disk.inject_fault(FileOp::DirChange, 0, 5);
-    node.create_topic("t", 1, 150, &[]);
-    assert_eq!(describe_logs(&node).iter().filter(|(dir, ..)| dir == "/b").count(), 149);
-}

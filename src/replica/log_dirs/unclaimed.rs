@@ -172,6 +172,10 @@ impl UnclaimedLogs {
         let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
         let has_vanished = self.vanished.remove(&claim.name) && claim.is_startup;
         let damaged_from = match &current {
+            Some(UnclaimedLog { damaged_from: Some(from), .. }) if !claim.is_replicated => {
+                tracing::warn!(partition = %claim.name, from, "a sole replica may have lost records");
+                None
+            }
             _ if !claim.is_replicated => None,
             Some(current) => claim.find_damage(current, &self.changes),
             None => (claim.is_dir_gone() || has_vanished).then_some(0),

@@ -109,6 +109,16 @@ impl LogDirectories {
             .collect()
     }
 
+    /// Waits until each of several directories has answered a probe or counts as stalled.
+    pub(super) fn reveal_stalls(self: &Arc<Self>) {
+        if self.opened().len() > 1 && self.env.tasks.workers().is_some() {
+            for dir_index in (0..self.opened().len()).filter(|index| !self.is_offline(*index)) {
+                // An error is an answer too, and the caller's own calls will meet it.
+                self.run_job(dir_index, move |it| drop(it.opened()[dir_index].storage().probe()));
+            }
+        }
+    }
+
     /// Has each directory show in the background that it works.
     pub fn start_probes(self: &Arc<Self>) {
         (0..self.opened().len()).for_each(|dir_index| self.start_probe(dir_index));

@@ -129,10 +129,15 @@ impl Partition {
         self.disk().is_stalled() || target.is_stalled()
     }
 
-    /// This waits for no other directory's disk, unless a move from there has begun.
-    pub(crate) fn may_move_to(self: &Arc<Self>, dir_index: usize) -> bool {
+    pub(crate) fn may_move_to(&self, dir_index: usize) -> bool {
         self.last_move_target.load(Ordering::Acquire) == dir_index
-            && (!self.disk().is_stalled() || self.is_responsive())
+    }
+
+    /// Waits until the lock is free or the disk is stalled.
+    pub(crate) fn wait_if_moving_to(&self, dir_index: usize) {
+        if self.dir_index() != dir_index && self.may_move_to(dir_index) {
+            drop(self.disk().lock_unless_stalled(&self.state));
+        }
     }
 
     /// Returns `None` if the controller does not need to know the replica's directory.

@@ -11,7 +11,7 @@ use super::state::PartitionState;
 use super::waiters::PendingWakeups;
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, lock};
-use ottla_base::env::{Disk, lock_isolated};
+use ottla_base::env::{Disk, try_lock};
 use ottla_base::invariant;
 
 type StateChange = Box<dyn FnOnce(&Partition, &mut PartitionState, &mut PendingWakeups) + Send>;
@@ -89,7 +89,8 @@ impl Partition {
         &self,
         operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
     ) -> R {
-        self.run_locked(lock_isolated(&self.state), operation)
+        let state = try_lock(&self.state).unwrap_or_else(|| self.disk().wait_for_lock(&self.state));
+        self.run_locked(state, operation)
     }
 
     /// Like [`Self::with_state`], for an operation that makes a few calls to the disk.

@@ -5,7 +5,7 @@ use super::purges::may_purge;
 use super::state::{flushes_every_append, last_stable_offset};
 use crate::replication::BrokerClocks;
 use ottla_base::common::{Offset, millis};
-use ottla_base::env::Instant;
+use ottla_base::env::{Instant, lock_isolated};
 use ottla_config::TopicConfig;
 use ottla_storage::{
     CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log, LogDir,
@@ -120,7 +120,11 @@ impl Partition {
 impl Partition {
     /// The checkpoint entry for the current or the future log, whichever is in this directory.
     pub(crate) fn checkpoint_row(&self, dir_index: usize) -> Option<CheckpointRow> {
-        self.with_state(|state, _| {
+        let state = match self.dir_index() == dir_index {
+            true => lock_isolated(&self.state),
+            false => self.disk().lock_unless_stalled(&self.state)?,
+        };
+        self.run_locked(state, |state, _| {
             let log = match state.future().filter(|future| future.dir_index() == dir_index) {
                 Some(future) => future.log(),
                 None => {

@@ -16,6 +16,7 @@ use crate::memory::ReplicaMemoryLimits;
 use crate::partition::{AppendParams, AppendSource, Partition, RequiredAcks};
 use crate::topics::Topic;
 use ottla_base::common::{LocalArc, NO_OFFSET, VerificationGuard, lock};
+use ottla_base::env::Workers;
 use ottla_config::{CompressionType, TimestampType, TopicConfig};
 use ottla_protocol::batch::{
     self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
@@ -50,7 +51,7 @@ pub struct PartitionAppend {
 
 impl ReplicaWriter {
     /// Appends each partition's batch. The future completes on its first poll, unless validation
-    /// takes so much codec work that it has to yield to other connections.
+    /// takes so much codec work that it has to yield to other connections, or a disk is slow.
     pub async fn produce(&self, params: ProduceParams) -> ProduceResult {
         let appends = &params.partitions;
         if let Some(error) =
@@ -70,6 +71,9 @@ impl ReplicaWriter {
         for (index, append) in appends.iter().enumerate() {
             let result = match context.admit(index, append) {
                 Err(error) => PartitionAppendResult::rejected(error),
+                Ok(admitted) if self.env.tasks.workers().is_some_and(Workers::are_crowded) => {
+                    Box::pin(context.append_in_turn(admitted)).await
+                }
                 Ok(admitted) => match context.check(&admitted) {
                     Check::Checked { batch, config } => context.append(&admitted, &batch, &config),
                     Check::TooHeavy => Box::pin(context.check_heavy_and_append(admitted)).await,
@@ -178,7 +182,24 @@ impl ProduceContext<'_> {
         admitted: AdmittedBatch<'_>,
     ) -> PartitionAppendResult {
         let checked = self.check_heavy(&admitted).await;
-        // The replica may have been reassigned during the check.
+        self.wait_and_append(admitted, checked).await
+    }
+
+    async fn append_in_turn(&mut self, admitted: AdmittedBatch<'_>) -> PartitionAppendResult {
+        let Check::Checked { batch, .. } = self.check(&admitted) else {
+            return self.check_heavy_and_append(admitted).await;
+        };
+        self.wait_and_append(admitted, batch).await
+    }
+
+    async fn wait_and_append(
+        &mut self,
+        admitted: AdmittedBatch<'_>,
+        checked: Result<CheckedBatch, BatchError>,
+    ) -> PartitionAppendResult {
+        let disk = admitted.partition.disk().clone();
+        let _turn = disk.append_turn().await;
+        // The replica may have been reassigned meanwhile, or its disk may have stalled.
         match admitted.topic.partition(admitted.append.partition) {
             Ok(partition) => {
                 let config = partition.config();

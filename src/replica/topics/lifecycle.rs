@@ -201,11 +201,7 @@ impl ReplicaLifecycle {
         if !partition.needs_log() || self.log_dirs.is_offline(dir_index) {
             return true;
         }
-        let log = NewLog {
-            name: partition.name(),
-            topic_id: partition.topic_id,
-            config: partition.log_config(),
-        };
+        let log = NewLog::of(partition);
         self.log_dirs.create_log(dir_index, log).map(|log| partition.install_log(log)).is_some()
     }
 

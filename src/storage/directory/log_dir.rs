@@ -130,6 +130,11 @@ impl LogDir {
         self.context.reserve.was_found_full()
     }
 
+    /// Whether it was found full and still is. Only then does this query the disk.
+    pub fn is_exhausted(&self) -> bool {
+        self.context.reserve.is_exhausted()
+    }
+
     pub fn directory_id(&self) -> Uuid {
         self.directory_id
     }
