@@ -18,6 +18,7 @@ use crate::formats::file_names::FileKind;
 use crate::formats::producer_snapshot;
 use crate::formats::txn_index::AbortedTxn;
 use crate::segments::sealed_segment::SealedSegment;
+use crate::startup::foreign_records::{copy_tail_to_stray, is_blank};
 use crate::startup::reindex::{read_producers_at_base, rebuild_aborted_txns};
 use crate::writing::leader_epochs::LeaderEpochs;
 use crate::writing::log::{Log, LogConfig, LogDirContext, parse_txn_marker};
@@ -175,7 +176,10 @@ impl SegmentRepair {
         }
         match self.bad_ranges.front().map(|range| self.wanted(range)) {
             Some(wanted) if !wanted.is_empty() => return Ok(RepairStep::Fetch(wanted.start)),
-            Some(_) => self.close_range(),
+            Some(_) => {
+                self.keep_surplus_records()?;
+                self.close_range();
+            }
             None => return self.finish().map(|()| RepairStep::Swap),
         }
         Ok(RepairStep::Advance)
@@ -262,6 +266,21 @@ impl SegmentRepair {
         match epoch == header.leader_epoch.0 && (is_beyond || fits) {
             true => OfferOutcome::Taken,
             false => OfferOutcome::Different,
+        }
+    }
+
+    /// Batches at the segment's end that nothing replaces may only be contradicted by the name of the next.
+    fn keep_surplus_records(&self) -> Result<(), DiskError> {
+        let is_surplus = |range: &&BadRange| {
+            self.taken_bytes == 0
+                && range.bytes.end == self.source.size_bytes
+                && range.offsets.start >= self.start_offset
+        };
+        let Some(range) = self.bad_ranges.front().filter(is_surplus) else { return Ok(()) };
+        let (path, from) = (self.source.file.path(FileKind::Log), range.bytes.start.into());
+        match is_blank(&*self.source.file.open_log()?, from).context("read", &path)? {
+            true => Ok(()),
+            false => copy_tail_to_stray(&self.dir, &path, from),
         }
     }
 

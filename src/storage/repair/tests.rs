@@ -372,3 +372,17 @@ fn the_sweep_of_a_repair_loses_no_record() {
         assert!(!is_complete || fetched.is_empty());
     });
 }
+
+#[test]
+fn records_that_overlap_the_next_segment_are_kept_in_a_stray_file() {
+    let mut replica = Replica::filled();
+    let surplus = replica.disk.files.read(&replica.path(1)).unwrap();
+    replica.edit(0, |bytes| bytes.extend(&surplus));
+    replica = replica.restart(|_| {});
+    assert_eq!(replica.scan(), 1);
+    assert_eq!(replica.repair_from(&Replica::filled()), Ok(vec![]));
+    let (files, dir) = (&replica.disk.files, replica.disk.path.join("orders-0"));
+    let stray =
+        files.list(&dir).unwrap().into_iter().find(|it| it.name.ends_with("stray")).unwrap();
+    assert_eq!(files.read(&dir.join(stray.name)).unwrap(), surplus);
+}

@@ -146,7 +146,7 @@ pub(crate) fn copy_tail_to_stray(
     copy_tail(&context.files, segment, from, &to).context("write", &to)?;
     tracing::error!(
         file = %segment.display(), byte = from, to = %to.display(),
-        "records after an offset gap or in a format older than Kafka 0.11 moved to a stray file"
+        "records after an offset gap, beyond their segment or in a format older than Kafka 0.11 moved to a stray file"
     );
     Ok(())
 }
