@@ -190,6 +190,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_creation_that_finds_no_space_leaves_no_directory() {
+        let disk = SimFiles::default();
+        let mut node = started_node(&disk).await;
+        disk.inject_fault(FileOp::Write, 0, 28);
+        node.create_topic("new", 2, 1, &[]);
+        assert_eq!(
+            (disk.faults_hit(), node.env.files.try_exists("/a/new-0".as_ref()).unwrap()),
+            (1, false)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn new_logs_avoid_a_directory_that_was_found_full() {
         let disk = SimFiles::default();
         let mut node = started_node(&disk).await;

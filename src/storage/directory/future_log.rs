@@ -29,7 +29,8 @@ impl LogDir {
             return Err(LogDirError::NameTooLong { partition: partition.clone() }.into());
         };
         let dir = self.path().join(name);
-        let mut log = self.create_log_in(dir, topic_id, config, start_offset, now_ms)?;
+        let created = self.create_log_in(dir.clone(), topic_id, config, start_offset, now_ms);
+        let mut log = created.inspect_err(|error| self.undo_creation(&dir, error))?;
         log.note_new_name();
         Ok(log)
     }

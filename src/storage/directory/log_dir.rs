@@ -170,7 +170,16 @@ impl LogDir {
     ) -> Result<Log, DiskError> {
         let dir = self.vacate_partition_dir(partition)?;
         self.remove_stale_checkpoint_rows(partition)?;
-        self.create_log_in(dir, topic_id, config, 0, now_ms)
+        let created = self.create_log_in(dir.clone(), topic_id, config, 0, now_ms);
+        created.inspect_err(|error| self.undo_creation(&dir, error))
+    }
+
+    /// A startup that could not complete the log would take the whole directory offline.
+    pub(super) fn undo_creation(&self, dir: &Path, error: &DiskError) {
+        if error.is_full() {
+            // The caller reports the first error.
+            let _ = self.remove_partition_dir(dir);
+        }
     }
 
     /// Returns the path for a new log of `partition`, first renaming any non-empty predecessor to a
