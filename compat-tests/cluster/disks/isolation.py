@@ -128,6 +128,7 @@ def move_from_hung_disk() -> None:
         with injecting("/^rename", "delay_enter=3600s", {node: [second / "hung-0"]}):
             call(node.external, "AlterReplicaLogDirs", 2, dirs=[{"path": str(node.data), "topics": [{"name": "hung", "partitions": [0]}]}])
             eventually(lambda: signs.check_stalled(node, second))
+            eventually(lambda: check_writable(node, "hung"))
             write(node, "sound", "second")
             wait_for_checkpoint(node.data, "sound", 2)
         assert b"first" in served(node, "hung"), "the move has lost a record"

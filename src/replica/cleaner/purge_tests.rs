@@ -197,6 +197,6 @@ async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     let last = std::iter::repeat_with(|| copy_step(&node)).find(|it| it.batches.is_empty());
     let partition = node.partition(0);
     assert!(partition.flush_caught_up_future(&last.unwrap(), &node.env.files).is_ok());
-    assert!(matches!(partition.promote_future(NOW_MS, |_, _| Ok(())), Ok(Some(()))));
+    assert!(matches!(partition.promote_future(NOW_MS, |_| Ok(()), drop), Ok(Some(()))));
     assert!(offsets_of_key(&node).is_empty());
 }

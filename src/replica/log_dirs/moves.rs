@@ -12,7 +12,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
@@ -27,7 +27,7 @@ use crate::topics::TopicTable;
 use ottla_base::common::{TokenBucket, TopicId, TopicPartition, lock};
 use ottla_base::env::{Env, try_map_parallel};
 use ottla_metadata::LOST_DIRECTORY_ID;
-use ottla_storage::{LogDir, StorageError};
+use ottla_storage::{Log, LogDir, StorageError};
 
 /// A topic id, a partition index, and the id of the directory that holds the local replica.
 pub type DirAssignment = (TopicId, i32, Uuid);
@@ -340,16 +340,21 @@ impl ReplicaMover {
         let name = partition.name();
         let source_index = partition.dir_index();
         let source = self.dir(source_index).storage();
-        let swapped = partition.promote_future(self.env.clock.wall_ms(), |current, future| {
+        let rename = |future: &mut FutureLog| {
             let target = self.dir(future.dir_index()).storage();
-            target
-                .disk()
-                .call(|| target.promote_future(&name, future.log_mut()))
-                .map_err(MoveError::in_future)?;
-            // The swap is now irreversible, even if the old log cannot be renamed.
-            Ok(source.disk().call(|| source.delete_log(&name, current)))
-        })?;
-        let Some(old_log) = swapped else { return Ok(MoveProgress::Copying) };
+            let renamed = target.disk().call(|| target.promote_future(&name, future.log_mut()));
+            renamed.map_err(MoveError::in_future)
+        };
+        // By now the swap is irreversible, even if the old log cannot be renamed or its disk stalls.
+        let retire = |log: Box<Log>| {
+            let ((sender, receiver), name) = (mpsc::sync_channel(1), name.clone());
+            self.log_dirs.run_job(source_index, move |it| {
+                drop(sender.send(it.opened()[source_index].storage().delete_log(&name, &log)));
+            });
+            receiver
+        };
+        let swapped = partition.promote_future(self.env.clock.wall_ms(), rename, retire)?;
+        let Some(retired) = swapped else { return Ok(MoveProgress::Copying) };
 
         // Sync the new name before removing the old files. If a transient error prevents a step,
         // the next flush syncs the name, and until then either log has all flushed records.
@@ -357,6 +362,7 @@ impl ReplicaMover {
         if let Err(error) = target.storage().sync_entries() {
             self.log_dirs.handle_dir_error(partition.dir_index(), &error);
         }
+        let Ok(old_log) = retired.recv() else { return Ok(MoveProgress::Finished) };
         match old_log.and_then(|deleted| source.sync_entries().map(|()| deleted)) {
             Ok(deleted) => {
                 let delay_ms = partition.config().file_delete_delay_ms;

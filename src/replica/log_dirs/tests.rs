@@ -193,7 +193,7 @@ async fn a_move_that_is_restarted_during_a_step_loses_no_records() {
         node.replicas.lifecycle.move_replica(&name(0), path).unwrap();
     }
     assert!(partition.append_to_future(&stale, NOW_MS).is_ok());
-    let swapped = partition.promote_future(NOW_MS, |_, _| Ok(()));
+    let swapped = partition.promote_future(NOW_MS, |_| Ok(()), drop);
     assert!(matches!(swapped, Ok(None)), "the new future log has not caught up");
 
     while node.replicas.mover.advance_move(&partition) != MoveProgress::Finished {

@@ -273,13 +273,13 @@ impl Partition {
         Ok(Some(placement))
     }
 
-    /// Copies the last batches, calls `rename_dirs` with both logs, and makes the future log the
-    /// current one, all under the lock. Returns `None` if too much remains to be copied or if there
-    /// is no move.
+    /// Copies the last batches, renames the future log, makes it the current one and retires the old
+    /// one, all under the lock. Returns `None` if too much remains to be copied or if there is no move.
     pub(crate) fn promote_future<T>(
         &self,
         now_ms: i64,
-        rename_dirs: impl FnOnce(&Log, &mut FutureLog) -> Result<T, MoveError>,
+        rename: impl FnOnce(&mut FutureLog) -> Result<(), MoveError>,
+        retire: impl FnOnce(Box<Log>) -> T,
     ) -> Result<Option<T>, MoveError> {
         self.with_state(|state, wakeups| {
             let damaged_from = state.damaged_from();
@@ -301,12 +301,13 @@ impl Partition {
             let complete =
                 state.log_and_future().filter(|(_, it)| it.log.end_offset() == end_offset);
             let Some((log, future)) = complete else { return Ok(None) };
-            let renamed = rename_dirs(log, future)?;
+            rename(future)?;
             future.log.take_state_from(log);
-            self.dir_index.store(future.dir_index, Ordering::Release);
-            state.promote_future();
+            let dir_index = future.dir_index;
+            let retired = state.promote_future().map(retire);
+            self.dir_index.store(dir_index, Ordering::Release);
             self.advance_high_watermark(state, wakeups);
-            Ok(Some(renamed))
+            Ok(retired)
         })
     }
 }

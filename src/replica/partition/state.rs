@@ -336,10 +336,9 @@ impl PartitionState {
     }
 
     /// Replaces the log with the future log, if there is one.
-    pub fn promote_future(&mut self) {
-        if let Some((_, log)) = self.future.take().map(FutureLog::into_parts) {
-            self.log = Some(log);
-        }
+    pub fn promote_future(&mut self) -> Option<Box<Log>> {
+        let (_, log) = self.future.take()?.into_parts();
+        self.log.replace(log)
     }
 }
 
