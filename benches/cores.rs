@@ -69,7 +69,7 @@ fn serve(transport: &str, records: &str) -> Outcome<()> {
         _ => Net::Real { backlog: PARTITIONS as u32 },
     };
     tokio::runtime::Runtime::new()?.block_on(async {
-        let node = start_node(dir.path(), PARTITIONS, net.clone()).await?;
+        let node = start_node(dir.path(), PARTITIONS, net.clone(), Clock::real()).await?;
         let (tasks, address) = (Tasks::current(), format!("127.0.0.1:{}", node.address().port()));
         let mut streams = Vec::new();
         for _ in 0..PARTITIONS {

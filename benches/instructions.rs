@@ -17,7 +17,7 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_base::env::Net;
+use ottla_base::env::{Clock, Net};
 use ottla_broker::Dispatcher;
 use ottla_net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
 use ottla_protocol::batch::{Codec, Compression};
@@ -97,7 +97,8 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
     let runtime = runtime.map_err(|error| error.to_string())?;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     runtime.block_on(async {
-        let node = node::start_node(dir.path(), 1, Net::default()).await?;
+        // The node times more of its requests the slower they come, as they do on a busy machine.
+        let node = node::start_node(dir.path(), 1, Net::default(), Clock::stopped()).await?;
         let dispatch = Dispatcher::new(node.broker().clone(), None);
         let full = produce_frame(PRODUCE_VERSION, 0, &batch(RECORDS, RECORD_BYTES, Codec::NONE));
         let compressed = |codec| {

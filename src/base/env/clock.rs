@@ -47,6 +47,13 @@ impl Clock {
         Self { base: tokio::time::Instant::now(), wall: WallClock::System }
     }
 
+    /// Creates a clock whose monotonic time stays at zero, for counts that must not depend on the
+    /// speed of the machine. Its deadlines never pass.
+    pub fn stopped() -> Self {
+        const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+        Self { base: tokio::time::Instant::now() + YEAR, wall: WallClock::System }
+    }
+
     /// Creates a clock whose wall time starts at `base_ms` and advances only with tokio's clock.
     #[cfg(any(test, feature = "testing"))]
     pub fn simulated(base_ms: i64) -> Self {
