@@ -24,14 +24,25 @@ ONE_COORDINATOR = {"offsets.topic.num.partitions": 1, "offsets.topic.replication
 
 
 @contextmanager
-def stuck_broker(settings: dict) -> Iterator[tuple[Rig, Path, list[socket.socket]]]:
-    """A broker whose second disk holds the writes of many connections. That disk has fewer logs, so it is next in turn for a new one."""
-    with Rig(1, ONE_COORDINATOR | settings) as cluster:
+def two_disks(settings: dict | None = None) -> Iterator[tuple[Rig, Broker, Path]]:
+    """The topic `sound` is on the first disk, and `hung` on the second."""
+    with Rig(1, settings) as cluster:
         (node,) = cluster.nodes
         second = add_disk(node)
-        cluster.start().coordinator(ask.GROUP, GROUP)
+        cluster.start()
+        for topic, directory in {"sound": node.data, "hung": second}.items():
+            place(node, cluster.create(topic, [[1]]), directory)
+            write(node, topic, "first")
+        yield cluster, node, second
+
+
+@contextmanager
+def stuck_broker(settings: dict) -> Iterator[tuple[Rig, Path, list[socket.socket]]]:
+    """A broker whose second disk holds the writes of many connections. That disk has fewer logs, so it is next in turn for a new one."""
+    with two_disks(ONE_COORDINATOR | settings) as (cluster, node, second):
+        cluster.coordinator(ask.GROUP, GROUP)
         place(node, "__consumer_offsets", node.data)
-        for topic, directory in {"sound": node.data, "sound-spare": node.data, "hung": second, "hung-spare": second}.items():
+        for topic, directory in {"sound-spare": node.data, "hung-spare": second}.items():
             place(node, cluster.create(topic, [[1]]), directory)
             write(node, topic, "first")
         eventually(lambda: expect(ask.commit_offset(node, GROUP, "sound", 0), 0, "OffsetCommit"))
@@ -98,19 +109,6 @@ def create_on_hanging_disk() -> None:
             eventually(lambda: check_writable(node, "new"))
         eventually(lambda: signs.check_healthy(node))
         expect(list(node.disk.glob("*/new-0")), [node.data / "new-0"], "the logs of the new partition")
-
-
-@contextmanager
-def two_disks(settings: dict | None = None) -> Iterator[tuple[Rig, Broker, Path]]:
-    """The topic `sound` is on the first disk, and `hung` on the second."""
-    with Rig(1, settings) as cluster:
-        (node,) = cluster.nodes
-        second = add_disk(node)
-        cluster.start()
-        for topic, directory in {"sound": node.data, "hung": second}.items():
-            place(node, cluster.create(topic, [[1]]), directory)
-            write(node, topic, "first")
-        yield cluster, node, second
 
 
 def flood_hung_disk() -> None:
