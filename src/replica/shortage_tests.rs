@@ -86,6 +86,8 @@ fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
         case.begin(&sim_disk(&node));
         node.run_flusher();
         case.end(&sim_disk(&node));
+        let is_flushed = node.partition(0).offsets().unwrap().high_watermark == 5;
+        assert_ne!(is_flushed, case.was_hit(), "a flush that has failed commits nothing");
         node.run_flusher();
         for (index, delayed) in pending.into_iter().enumerate() {
             assert_eq!(summarize(&delayed.wait().await[0]), ("ok", index as i64));

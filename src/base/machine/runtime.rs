@@ -14,7 +14,7 @@ use super::inner::{MachinePhase, RuntimeInner, SubmitResult};
 use super::request::RequestId;
 use super::{Journal, JournalProducerError, Machine, NotReadyError, RequestHandler, Ticket};
 use crate::common::Offset;
-use crate::env::{Disk, Env, Random, lock_isolated};
+use crate::env::{Disk, Env, Random, lock_isolated, try_lock};
 
 /// Why a request got no response. All but [`SubmitError::ProducerRejected`] are retriable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -323,7 +323,11 @@ impl<M: Machine> RuntimeCore<M> {
     /// Takes the lock. A panic under the lock may have left a change half applied, so a poisoned
     /// lock causes the machine to be rebuilt.
     pub fn lock(&self) -> MutexGuard<'_, RuntimeInner<M>> {
-        self.fail_if_outdated(lock_isolated(&self.inner))
+        let inner = try_lock(&self.inner).unwrap_or_else(|| match self.journal.disk() {
+            Some(disk) => disk.wait_for_lock(&self.inner),
+            None => lock_isolated(&self.inner),
+        });
+        self.fail_if_outdated(inner)
     }
 
     fn lock_unless_slow(&self) -> Option<MutexGuard<'_, RuntimeInner<M>>> {

@@ -60,9 +60,26 @@ impl Partition {
         Err(RetriableReplicaError::NotLeader { leader: None, epoch: LeaderEpoch::NONE }.into())
     }
 
+    #[inline]
+    pub(super) fn lock(&self) -> MutexGuard<'_, PartitionState> {
+        try_lock(&self.state).unwrap_or_else(|| self.disk().wait_for_lock(&self.state))
+    }
+
+    /// After one failure, further calls fail at once until the lock has been free.
+    pub(super) fn lock_unless_slow(self: &Arc<Self>) -> Option<MutexGuard<'_, PartitionState>> {
+        if self.backlog.has_changes() {
+            return None;
+        }
+        let state = self.disk().lock_unless_slow(&self.state);
+        if state.is_none() {
+            self.defer(Box::new(|_, _, _| {}));
+        }
+        state
+    }
+
     /// Whether the lock can be had without waiting for a slow disk.
     pub fn is_responsive(self: &Arc<Self>) -> bool {
-        !self.backlog.has_changes() && self.change_state(|_, _, _| {})
+        self.lock_unless_slow().is_some()
     }
 
     /// Applies `change` now, or else before anybody else gets the lock. Returns whether it was now.
@@ -70,17 +87,19 @@ impl Partition {
         self: &Arc<Self>,
         change: impl FnOnce(&Self, &mut PartitionState, &mut PendingWakeups) + Send + 'static,
     ) -> bool {
-        if !self.backlog.has_changes()
-            && let Some(state) = self.disk().lock_unless_slow(&self.state)
-        {
+        if let Some(state) = self.lock_unless_slow() {
             self.run_locked(state, |state, wakeups| change(self, state, wakeups));
             return true;
         }
-        if self.backlog.push(Box::new(change)) {
+        self.defer(Box::new(change));
+        false
+    }
+
+    fn defer(self: &Arc<Self>, change: StateChange) {
+        if self.backlog.push(change) {
             let partition = self.clone();
             drop(self.disks.tasks.spawn_blocking(move || partition.with_state(|_, _| {})));
         }
-        false
     }
 
     /// Runs `operation` under the lock, then sends the wakeups that it collected.
@@ -89,8 +108,7 @@ impl Partition {
         &self,
         operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
     ) -> R {
-        let state = try_lock(&self.state).unwrap_or_else(|| self.disk().wait_for_lock(&self.state));
-        self.run_locked(state, operation)
+        self.run_locked(self.lock(), operation)
     }
 
     /// Like [`Self::with_state`], for an operation that makes a few calls to the disk.

@@ -5,7 +5,7 @@ use super::purges::may_purge;
 use super::state::{flushes_every_append, last_stable_offset};
 use crate::replication::BrokerClocks;
 use ottla_base::common::{Offset, millis};
-use ottla_base::env::{Instant, lock_isolated};
+use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
 use ottla_storage::{
     CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log, LogDir,
@@ -121,7 +121,7 @@ impl Partition {
     /// The checkpoint entry for the current or the future log, whichever is in this directory.
     pub(crate) fn checkpoint_row(&self, dir_index: usize) -> Option<CheckpointRow> {
         let state = match self.dir_index() == dir_index {
-            true => lock_isolated(&self.state),
+            true => self.lock(),
             false => self.disk().lock_unless_stalled(&self.state)?,
         };
         self.run_locked(state, |state, _| {

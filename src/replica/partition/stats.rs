@@ -53,11 +53,11 @@ impl Partition {
 
     /// While the partition waits for a slow disk, this has only what the metadata says.
     pub(crate) fn stats(self: &Arc<Self>) -> PartitionStats {
-        if !self.is_responsive() {
+        let Some(state) = self.lock_unless_slow() else {
             let registration = lock(&self.registration).clone().unwrap_or_default();
             return self.role_stats(&ReplicaRole::for_broker(&registration, self.broker_id));
-        }
-        self.with_state(|state, _| {
+        };
+        self.run_locked(state, |state, _| {
             let mut stats = self.role_stats(state.role());
             stats.is_offline = state.log().is_none();
             if let Some((followers, log)) = state.followers().zip(state.log()) {
