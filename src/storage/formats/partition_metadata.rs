@@ -10,6 +10,9 @@ use ottla_base::common::{Offset, TopicId};
 const NEVER_COMPACTED: &str = "ottla_compacted: never";
 const MAYBE_COMPACTED: &str = "ottla_compacted: maybe";
 const CHECKSUM_KEY: &str = " crc32c=";
+/// Nearly all logs keep this line for life, so it is neither formatted nor parsed for each of them.
+const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000000 \
+    purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
 const FILE_BYTES: usize = 180;
 
 /// What a log must remember, and its segments do not show.
@@ -42,6 +45,9 @@ impl LogState {
 
     /// Returns the whole file.
     pub fn encode(&self, topic_id: TopicId) -> String {
+        if *self == Self::of_new_log() {
+            return encode_partition_metadata(topic_id) + NEW_LOG_LINE;
+        }
         let line = format!(
             "{} dirty_from={:019} purged_below={:019} damaged_from={:019}",
             if self.is_never_compacted { NEVER_COMPACTED } else { MAYBE_COMPACTED },
@@ -54,6 +60,9 @@ impl LogState {
     }
 
     pub fn decode(file: &str) -> StateLine {
+        if file.len() == FILE_BYTES && file.ends_with(NEW_LOG_LINE) {
+            return StateLine::Intact(Self::of_new_log());
+        }
         // A corrupt topic id may have taken a line break with it, or added one.
         let line = file.find("ottla_").and_then(|start| file[start..].lines().next());
         let line = line.unwrap_or_default().trim_end();
