@@ -5,7 +5,7 @@
 //! and the caller waits only until the disk counts as stalled.
 
 use std::collections::VecDeque;
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +14,27 @@ use ottla_base::env::{Disk, Tasks};
 
 /// How often a caller looks for a stall, and how long the thread waits for another job.
 const PAUSE: Duration = Duration::from_millis(20);
+
+pub enum JobOutcome<R> {
+    Done(R),
+    /// The disk is stalled. The job completes before the stall ends, and before any later job.
+    Late(Receiver<R>),
+}
+
+impl<R> JobOutcome<R> {
+    pub fn timely_result(self) -> Option<R> {
+        let Self::Done(result) = self else { return None };
+        Some(result)
+    }
+
+    /// Waits for as long as the disk takes. Returns `None` if the job has panicked.
+    pub fn wait(self) -> Option<R> {
+        match self {
+            Self::Done(result) => Some(result),
+            Self::Late(receiver) => receiver.recv().ok(),
+        }
+    }
+}
 
 pub struct Disks {
     pub tasks: Tasks,
@@ -33,15 +54,14 @@ impl Disks {
         self.by_dir.get(dir_index).map_or(&self.missing, |(disk, _)| disk)
     }
 
-    /// Returns `None` if the disk is stalled. The job then completes before the stall ends.
     pub fn run_job<R: Send + 'static>(
         &self,
         dir_index: usize,
         job: impl FnOnce() -> R + Send + 'static,
-    ) -> Option<R> {
+    ) -> JobOutcome<R> {
         match self.by_dir.get(dir_index) {
             Some((disk, jobs)) => jobs.run(&self.tasks, disk, job),
-            None => Some(job()),
+            None => JobOutcome::Done(job()),
         }
     }
 
@@ -72,7 +92,7 @@ impl DirectoryJobs {
         tasks: &Tasks,
         disk: &Arc<Disk>,
         job: impl FnOnce() -> R + Send + 'static,
-    ) -> Option<R> {
+    ) -> JobOutcome<R> {
         let mut queue = lock(&self.queue);
         if !queue.has_thread && tasks.workers().is_some() {
             let jobs = self.clone();
@@ -80,7 +100,7 @@ impl DirectoryJobs {
         }
         if !queue.has_thread {
             drop(queue);
-            return Some(disk.call(job));
+            return JobOutcome::Done(disk.call(job));
         }
         let ((sender, receiver), job_disk) = (sync_channel(1), disk.clone());
         queue.jobs.push_back(Box::new(move || drop(sender.send(job_disk.call(job)))));
@@ -88,13 +108,13 @@ impl DirectoryJobs {
         self.job_added.notify_one();
         while !disk.is_stalled() {
             match receiver.recv_timeout(PAUSE) {
-                Ok(result) => return Some(result),
+                Ok(result) => return JobOutcome::Done(result),
                 Err(RecvTimeoutError::Timeout) => {}
                 // The job has panicked, and only a startup can tell how far it got.
                 Err(RecvTimeoutError::Disconnected) => tasks.abort_process(),
             }
         }
-        None
+        JobOutcome::Late(receiver)
     }
 
     fn serve(&self) {
@@ -126,13 +146,16 @@ mod tests {
                 disk.set_stalled(true);
                 sender.send(number)
             };
-            assert_eq!(disks.run_job(0, job), None);
+            assert_eq!(disks.run_job(0, job).timely_result(), None);
         }
-        assert_eq!((disks.run_job(1, || 7), disks.try_end_stall(0)), (Some(7), false));
+        assert_eq!(
+            (disks.run_job(1, || 7).timely_result(), disks.try_end_stall(0)),
+            (Some(7), false)
+        );
         assert_eq!(Vec::from_iter(receiver.iter().take(3)), [0, 1, 2]);
         while !disks.try_end_stall(0) {
             std::thread::yield_now();
         }
-        assert_eq!(disks.run_job(0, || 7), Some(7));
+        assert_eq!(disks.run_job(0, || 7).timely_result(), Some(7));
     }
 }

@@ -1,15 +1,19 @@
 //! Chooses the directories of new logs, and creates the logs there.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::directories::{LogDirectories, NO_DIR};
+use crate::disks::JobOutcome;
 use crate::partition::{Partition, SharedLogConfig};
-use ottla_base::common::{Offset, TopicId, TopicPartition};
-use ottla_storage::{Log, StorageError};
+use ottla_base::common::{Offset, TopicId, TopicPartition, lock};
+use ottla_storage::{DiskError, Log, StorageError};
 
 /// A disk that is this slow gets no new logs, whose creation the whole metadata would wait for.
 const AVOIDED_DELAY: Duration = Duration::from_millis(500);
+/// How long a directory is avoided after a creation has found no room. Its free bytes do not show a
+/// lack of inodes, or a quota.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(60);
 
 pub(crate) struct NewLog {
     pub name: TopicPartition,
@@ -32,7 +36,7 @@ impl LogDirectories {
     /// directory with the fewest logs, counting those `planned` for each. A cordoned directory is the
     /// last resort, because the controller may have assigned the replica before it learned of the cordon.
     pub(crate) fn select_for_new_log(
-        &self,
+        self: &Arc<Self>,
         preferred: Option<usize>,
         planned: &[Vec<NewLog>],
     ) -> usize {
@@ -40,20 +44,32 @@ impl LogDirectories {
             let (dir, disk) = (&self.opened()[*index], self.disks.get(*index));
             let is_avoided = disk.is_stalled() || disk.timer().recent_delay() >= AVOIDED_DELAY;
             let log_count = dir.log_count() + planned.get(*index).map_or(0, Vec::len);
-            let is_full = !is_avoided && !dir.is_offline() && dir.storage().is_exhausted();
+            let is_full = !is_avoided && !dir.is_offline() && self.is_exhausted(*index);
             (
                 dir.is_offline(),
                 self.is_cordoned(dir),
                 disk.is_stalled(),
+                self.refuses_new_logs(*index),
                 is_full,
                 is_avoided,
                 log_count,
             )
         };
         preferred
-            .filter(|index| !self.is_offline(*index) && !self.is_stalled(*index))
+            .filter(|index| !self.is_offline(*index) && !self.refuses_new_logs(*index))
             .or_else(|| (0..self.opened().len()).min_by_key(rank))
             .unwrap_or(NO_DIR)
+    }
+
+    fn is_exhausted(self: &Arc<Self>, dir_index: usize) -> bool {
+        let query = move |it: &Self| it.opened()[dir_index].storage().is_exhausted();
+        self.opened()[dir_index].storage().was_found_full()
+            && self.run_job(dir_index, query).timely_result().unwrap_or(true)
+    }
+
+    pub(super) fn refuses_new_logs(&self, dir_index: usize) -> bool {
+        self.is_stalled(dir_index)
+            || self.env.clock.now() < lock(&self.opened()[dir_index].findings).refusal_end
     }
 
     /// Creates a partition directory with an empty log. Returns `None` if the disk is full, is
@@ -118,12 +134,13 @@ impl LogDirectories {
         job: impl FnOnce(&Self) -> R + Send + 'static,
         undo: impl FnOnce(&Self, R) + Send + 'static,
     ) -> Option<R> {
-        let (sender, receiver) = mpsc::sync_channel(1);
-        if self.run_job(dir_index, move |it| drop(sender.send(job(it)))).is_some() {
-            return receiver.try_recv().ok();
+        match self.run_job(dir_index, job) {
+            JobOutcome::Done(result) => Some(result),
+            late => {
+                self.run_job(dir_index, move |it| late.wait().map(|result| undo(it, result)));
+                None
+            }
         }
-        self.run_job(dir_index, move |it| receiver.try_recv().map(|result| undo(it, result)));
-        None
     }
 
     fn create_until_trouble(
@@ -141,6 +158,10 @@ impl LogDirectories {
                     self.mark_entries_unsynced(dir_index);
                 }
                 Err(error) => self.handle_dir_error(dir_index, error),
+            }
+            if result.as_ref().is_err_and(DiskError::is_full) {
+                lock(&dir.findings).refusal_end = self.env.clock.deadline_in(REFUSAL_LIFETIME);
+                break;
             }
             let is_last = result.is_err() || dir.storage().disk().is_slow();
             outcomes.push((name, result.ok()));
@@ -199,6 +220,17 @@ mod tests {
             (disk.faults_hit(), node.env.files.try_exists("/a/new-0".as_ref()).unwrap()),
             (1, false)
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_logs_avoid_a_directory_without_inodes_for_a_while() {
+        let disk = SimFiles::default();
+        let mut node = started_node(&disk).await;
+        disk.inject_fault(FileOp::DirChange, 0, 28);
+        assert_eq!(create_150_logs(&mut node), [0, 150]);
+
+        node.env.clock.sleep(super::REFUSAL_LIFETIME).await;
+        assert_eq!(node.replicas.log_dirs.select_for_new_log(None, &[]), 0);
     }
 
     #[tokio::test(start_paused = true)]

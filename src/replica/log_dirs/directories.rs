@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::directory::{DeletedFiles, ManagedLogDir};
 use super::flusher::{FlushFailureCallback, FlushTimer, Flusher};
 use super::load::LoadedDirectories;
-use crate::disks::Disks;
+use crate::disks::{Disks, JobOutcome};
 use crate::partition::{FlushScope, LogDescription, Partition};
 use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
@@ -150,7 +150,7 @@ impl LogDirectories {
         self: &Arc<Self>,
         dir_index: usize,
         job: impl FnOnce(&Self) -> R + Send + 'static,
-    ) -> Option<R> {
+    ) -> JobOutcome<R> {
         let log_dirs = self.clone();
         self.disks.run_job(dir_index, move || job(&log_dirs))
     }

@@ -73,7 +73,7 @@ impl FlushedTopics {
             let job = move |log_dirs: &LogDirectories| {
                 write_list(log_dirs, dir_index, broker_epoch, &listed)
             };
-            self.needs_store |= log_dirs.run_job(dir_index, job) == Some(false);
+            self.needs_store |= log_dirs.run_job(dir_index, job).timely_result() == Some(false);
         }
     }
 }

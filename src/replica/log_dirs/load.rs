@@ -145,8 +145,16 @@ fn replicated_topic_id(
 
 fn add_unclaimed(logs: &mut LogsByPartition, loaded: LoadedLog, dir_index: usize) {
     let high_watermark = loaded.high_watermark.max(loaded.committed_offset);
-    let LoadedLog { partition, topic_id, log, is_future, damaged_from, .. } = loaded;
-    let log = UnclaimedLog { dir_index, is_future, topic_id, log, high_watermark, damaged_from };
+    let LoadedLog { partition, topic_id, log, is_future, damaged_from, is_unused, .. } = loaded;
+    let log = UnclaimedLog {
+        dir_index,
+        is_future,
+        topic_id,
+        log,
+        high_watermark,
+        damaged_from,
+        is_unused,
+    };
     logs.entry(partition).or_insert_with(|| Vec::with_capacity(1)).push(log);
 }
 

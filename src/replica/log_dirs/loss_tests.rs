@@ -1,4 +1,4 @@
-//! What is left of a sole replica that an operator gives up as lost.
+//! A sole replica whose directory is missing, and what is left of it once an operator gives it up.
 
 use uuid::Uuid;
 
@@ -64,4 +64,33 @@ async fn a_log_that_returns_after_replicas_were_added_is_set_aside() {
     });
     node.apply([topic_record(), partition]);
     assert_set_aside(&node);
+}
+
+/// Starts without `/b`, to which `t-0` is assigned, and returns whether that partition is served.
+async fn is_served_without_its_dir(node: TestNode) -> bool {
+    let assigned_id = node.replicas.log_dirs.opened()[1].id();
+    let mut node = TestNode::with_dirs(node.stop().await, &["/a"]);
+    node.apply([topic_record(), partition_with(&[1], |it| it.directories = vec![assigned_id])]);
+    node.partition(0).offsets().is_ok()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_empty_log_of_an_abandoned_creation_does_not_stand_in_for_a_missing_one() {
+    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
+    node.replicas.log_dirs.disks.get(0).set_stalled(true);
+    node.create_topic("t", 1, 1, &[]);
+    node.append(batch(&["real"])).await;
+    node.replicas.log_dirs.disks.get(0).set_stalled(false);
+    node.replicas.log_dirs.create_log(0, super::NewLog::of(&node.partition(0))).unwrap();
+    assert!(!is_served_without_its_dir(node).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_log_that_was_moved_by_hand_is_served() {
+    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
+    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap_err();
+    node.create_topic("t", 1, 1, &[]);
+    node.replicas.lifecycle.close(7).unwrap();
+    node.env.files.rename("/b/t-0".as_ref(), "/a/t-0".as_ref()).unwrap();
+    assert!(is_served_without_its_dir(node).await);
 }

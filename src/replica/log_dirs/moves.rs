@@ -12,7 +12,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
@@ -347,11 +347,10 @@ impl ReplicaMover {
         };
         // By now the swap is irreversible, even if the old log cannot be renamed or its disk stalls.
         let retire = |log: Box<Log>| {
-            let ((sender, receiver), name) = (mpsc::sync_channel(1), name.clone());
+            let name = name.clone();
             self.log_dirs.run_job(source_index, move |it| {
-                drop(sender.send(it.opened()[source_index].storage().delete_log(&name, &log)));
-            });
-            receiver
+                it.opened()[source_index].storage().delete_log(&name, &log)
+            })
         };
         let swapped = partition.promote_future(self.env.clock.wall_ms(), rename, retire)?;
         let Some(retired) = swapped else { return Ok(MoveProgress::Copying) };
@@ -362,7 +361,7 @@ impl ReplicaMover {
         if let Err(error) = target.storage().sync_entries() {
             self.log_dirs.handle_dir_error(partition.dir_index(), &error);
         }
-        let Ok(old_log) = retired.recv() else { return Ok(MoveProgress::Finished) };
+        let Some(old_log) = retired.wait() else { return Ok(MoveProgress::Finished) };
         match old_log.and_then(|deleted| source.sync_entries().map(|()| deleted)) {
             Ok(deleted) => {
                 let delay_ms = partition.config().file_delete_delay_ms;
@@ -381,10 +380,10 @@ impl ReplicaMover {
     fn abandon_move(&self, partition: &Partition, error: MoveError) {
         let name = partition.name();
         let (dir_index, error, future) = match (error, partition.cancel_move()) {
-            (MoveError::TargetStalled { dir_index, future }, _) => {
+            (MoveError::TargetStalled { dir_index, take_future }, _) => {
                 tracing::error!(partition = %name, "a move to a stalled directory was abandoned");
                 self.log_dirs.run_job(dir_index, move |log_dirs| {
-                    if let Some(future) = lock(&future).take() {
+                    if let Some(future) = take_future() {
                         log_dirs.delete_log(dir_index, &name, future.log());
                     }
                 });

@@ -35,6 +35,8 @@ pub(super) struct UnclaimedLog {
     /// The checkpointed one, which may be above the log's end.
     pub high_watermark: Offset,
     pub damaged_from: Option<Offset>,
+    /// See [`ottla_storage::LoadedLog::is_unused`].
+    pub is_unused: bool,
 }
 
 /// Keeping logs that no replica uses.
@@ -158,7 +160,10 @@ impl UnclaimedLogs {
         let created = self.created.remove(&claim.name);
         let may_be_offline =
             created.is_none() && claim.may_be_offline(self.changes.has_missing_dir);
-        let candidates = self.logs.remove(&claim.name).unwrap_or_default();
+        let mut candidates = self.logs.remove(&claim.name).unwrap_or_default();
+        if may_be_offline && !claim.is_replicated {
+            claim.discard_abandoned(&mut candidates);
+        }
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
             *damaged_from =
@@ -268,13 +273,13 @@ impl LogClaim<'_> {
         NewLog { name: self.name.clone(), topic_id: self.topic_id, config: self.log_config.clone() }
     }
 
-    /// Returns the directory too. If that stalls meanwhile, the next one is tried.
+    /// Returns the directory too. If that turns out to be stalled or full, the next one is tried.
     fn create_log(&self, preferred: Option<usize>) -> (usize, Option<Box<Log>>) {
         loop {
             let dir_index = self.log_dirs.select_for_new_log(preferred, &[]);
-            let is_last_resort = self.log_dirs.is_stalled(dir_index);
+            let is_last_resort = self.log_dirs.refuses_new_logs(dir_index);
             let log = self.log_dirs.create_log(dir_index, self.new_log());
-            if log.is_some() || is_last_resort || !self.log_dirs.is_stalled(dir_index) {
+            if log.is_some() || is_last_resort || !self.log_dirs.refuses_new_logs(dir_index) {
                 return (dir_index, log.map(Box::new));
             }
         }
@@ -370,6 +375,19 @@ impl LogClaim<'_> {
             self.repair_topic_id(current);
         }
         (current, future)
+    }
+
+    /// Removes the empty logs of creations that went on in another directory, and that a crash kept
+    /// from being undone. They would hide the records there.
+    fn discard_abandoned(&self, logs: &mut Vec<UnclaimedLog>) {
+        if !logs.is_empty() && logs.iter().all(|it| it.is_unused) {
+            tracing::error!(
+                partition = %self.name,
+                "a partition is offline because its records may be in a log directory that is \
+                 missing; bring that back, or have an unclean election begin it anew"
+            );
+        }
+        logs.extract_if(.., |it| it.is_unused).for_each(|it| self.discard(&it, None));
     }
 
     /// Removes those of `logs` that date from before an operator gave the partition up as lost.

@@ -27,6 +27,8 @@ pub(super) struct DiskFindings {
     next_probe: Instant,
     proof_end: Instant,
     usage: DiskUsage,
+    /// Until then it gets no new logs, because a creation has found no room.
+    pub(super) refusal_end: Instant,
 }
 
 #[derive(Default, Clone, Copy)]

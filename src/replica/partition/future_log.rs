@@ -2,15 +2,15 @@
 //! current log at the end (KIP-113). `log_dirs/moves.rs` calls these steps in order.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::Partition;
 use super::state::PartitionState;
+use crate::disks::JobOutcome;
 use crate::error::ReplicaError;
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_storage::{DiskError, Log, ReadPlan, StorageError};
 
@@ -93,10 +93,10 @@ pub struct FutureLogChunk {
 pub enum MoveError {
     Current(StorageError),
     Future(StorageError),
-    /// The move has ended. Its future log is here once the target directory has done its jobs.
+    /// The move has ended. A job of the target directory can take its future log.
     TargetStalled {
         dir_index: usize,
-        future: Arc<Mutex<Option<FutureLog>>>,
+        take_future: Box<dyn FnOnce() -> Option<FutureLog> + Send>,
     },
 }
 
@@ -228,18 +228,17 @@ impl Partition {
         write: impl FnOnce(&mut Log) -> Result<R, DiskError> + Send + 'static,
     ) -> Result<Option<R>, MoveError> {
         let Some(mut lent) = state.take_future() else { return Ok(None) };
-        let (dir_index, future) = (lent.dir_index, Arc::new(Mutex::new(None)));
-        let return_slot = future.clone();
-        let result = self.disks.run_job(dir_index, move || {
-            let result = write(&mut lent.log);
-            *lock(&return_slot) = Some(lent);
-            result
-        });
-        let Some(result) = result else {
-            return Err(MoveError::TargetStalled { dir_index, future });
-        };
-        lock(&future).take().into_iter().for_each(|future| state.set_future(future));
-        result.map(Some).map_err(MoveError::in_future)
+        let dir_index = lent.dir_index;
+        match self.disks.run_job(dir_index, move || (write(&mut lent.log), lent)) {
+            JobOutcome::Done((result, future)) => {
+                state.set_future(future);
+                result.map(Some).map_err(MoveError::in_future)
+            }
+            late => {
+                let take_future = Box::new(|| late.wait().map(|(_, future)| future));
+                Err(MoveError::TargetStalled { dir_index, take_future })
+            }
+        }
     }
 
     /// Marks the future log as caught up and flushes it. Returns `None` if the move was cancelled

@@ -29,7 +29,7 @@ use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::state::StateFile;
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
-use ottla_base::env::{Disk, FileLock, Files, OpenMode, Random};
+use ottla_base::env::{Disk, FileLock, Files, OpenMode, Random, if_found};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
@@ -80,6 +80,8 @@ pub struct LogDir {
     meta: MetaProperties,
     directory_id: Uuid,
     pub(crate) written_by_kafka: bool,
+    /// This startup has given it its id, so any log in it is from an operator or from an old Kafka.
+    pub(crate) is_new: bool,
     pub(crate) context: Arc<LogDirContext>,
     /// Partition directories were created or renamed since the last sync.
     pub(crate) unsynced: AtomicBool,
@@ -209,9 +211,11 @@ impl LogDir {
         now_ms: i64,
     ) -> Result<Log, DiskError> {
         let state_file = StateFile::new(topic_id, LogState::of_new_log());
+        // The directory is nearly always missing, which one system call shows.
+        let entries = if_found(self.context.files.list(&dir)).context("list", &dir)?;
         self.create_partition_dir(&dir, &state_file)?;
-        let entries = self.context.files.list(&dir).context("list", &dir)?;
-        self.new_loader(dir, state_file, config, start_offset, now_ms).load(entries)
+        self.new_loader(dir, state_file, config, start_offset, now_ms)
+            .load(entries.unwrap_or_default())
     }
 
     pub(crate) fn create_partition_dir(
@@ -419,6 +423,7 @@ impl LockedDir {
             node_id: owner.node_id,
             directory_id: None,
         });
+        let is_new = meta.directory_id.is_none();
         let directory_id = match meta.directory_id {
             Some(id) => {
                 // A killed startup may have left the entries of `meta.properties` and the metadata
@@ -441,6 +446,7 @@ impl LockedDir {
             meta,
             directory_id,
             written_by_kafka: options.written_by_kafka,
+            is_new,
             context: Arc::new(LogDirContext {
                 files: files.clone(),
                 random: random.clone(),

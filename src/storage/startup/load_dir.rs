@@ -59,6 +59,8 @@ pub struct LoadedLog {
     pub is_future: bool,
     /// From here on, records that were durable are missing or have changed.
     pub damaged_from: Option<Offset>,
+    /// The log never had a record, and a crash came between its creation here and its first checkpoint.
+    pub is_unused: bool,
     /// The recovery point according to the checkpoints, or `None` if they do not know the log.
     checkpointed_offset: Option<Offset>,
 }
@@ -74,6 +76,7 @@ impl LoadedLog {
             committed_offset: 0,
             is_future: false,
             damaged_from: Some(0),
+            is_unused: false,
             checkpointed_offset: None,
         }
     }
@@ -305,7 +308,9 @@ impl LogDir {
         checkpoints: &StartupCheckpoints,
     ) -> Result<LoadedLog, StorageError> {
         let metadata = read_entry(&loader.partition_dir, PARTITION_METADATA)?.unwrap_or_default();
-        let metadata = String::from_utf8_lossy(&metadata);
+        // The strict check is several times as fast as the lossy one.
+        let metadata = String::from_utf8(metadata)
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
         let topic_id = decode_topic_id(&loader.partition_dir, &metadata);
         let line = LogState::decode(&metadata);
         let cleaner_offset = checkpoints.cleaner_offsets.get(&partition).copied();
@@ -337,6 +342,10 @@ impl LogDir {
         let damaged_from = log.lost_start().filter(|_| !is_start_flushed).or(gap).or(damaged_from);
         let committed_offset = high_watermark;
         let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
+        let is_unused = checkpoints.unlisted_logs_are_new
+            && !self.is_new
+            && log.end_offset() == 0
+            && !checkpoints.recovery_points.contains_key(&partition);
         Ok(LoadedLog {
             partition,
             topic_id,
@@ -345,6 +354,7 @@ impl LogDir {
             committed_offset,
             is_future,
             damaged_from,
+            is_unused,
             checkpointed_offset: loader.recovery_point,
         })
     }
@@ -399,7 +409,7 @@ impl LogDir {
         let row = |entry: &LoadedLog| {
             entry.log.checkpoint_row(entry.partition.clone(), entry.high_watermark)
         };
-        self.write_checkpoints(loaded.logs.iter().map(row))
+        self.write_checkpoints(loaded.logs.iter().filter(|it| !it.is_unused).map(row))
     }
 
     /// Deletes a log without a topic id if it is empty. Otherwise its contents cannot be attributed
