@@ -261,7 +261,8 @@ async fn futures_can_move_between_threads() {
 async fn log_creation_is_retried_after_a_full_disk() {
     let mut node = TestNode::new();
     let ottla_base::env::Files::Sim(disk) = node.env.files.clone() else { panic!("simulated") };
-    disk.inject_fault(ottla_base::env::FileOp::DirChange, 0, 28);
+    // The log is tried with its batch, and then alone.
+    (0..2).for_each(|_| disk.inject_fault(ottla_base::env::FileOp::DirChange, 0, 28));
     node.create_topic("t", 1, 2, &[]);
     let first = || async { summarize(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
     assert_eq!(first().await.0, "offline");
