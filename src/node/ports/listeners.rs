@@ -170,13 +170,15 @@ pub struct AdvertisedEndpoints {
     pub controller: Vec<Endpoint>,
 }
 
-/// Resolves the machine's own name only once for all listeners, because that can be slow.
+/// Resolves the machine's own name at most once, and only if a listener advertises it, because
+/// that can be slow.
 pub fn advertised_endpoints(
     config: &BrokerConfig,
     bound: &[BoundListener],
     env: &Env,
 ) -> AdvertisedEndpoints {
-    let own_host = resolvable_host_name(env);
+    let needs_name = bound.iter().any(|it| config.listeners.advertises_no_host(&it.info.name));
+    let own_host = if needs_name { resolvable_host_name(env) } else { String::new() };
     let endpoint = |listener: &BoundListener| {
         let port = listener.address.port();
         let (host, port) = config.listeners.advertised_for(&listener.info.name, port, &own_host)?;
