@@ -33,6 +33,8 @@ pub(crate) struct LocatedBatches {
     pub batches: Vec<Range<Offset>>,
     /// Those of `batches` that belong to aborted transactions, for a read of committed records.
     pub aborted: Vec<Range<Offset>>,
+    /// The first offsets of those of `batches` that are markers or have lost all their records.
+    empty_starts: Vec<Offset>,
     /// Where each of `batches` ends in `slices`, which may go on.
     ends: Vec<usize>,
     slices: LogSlices,
@@ -41,6 +43,13 @@ pub(crate) struct LocatedBatches {
 impl LocatedBatches {
     pub fn size_bytes(&self) -> usize {
         self.ends.last().copied().unwrap_or(0)
+    }
+
+    /// Whether a batch that overlaps `offsets` has anything for an application.
+    pub fn has_records(&self, offsets: &Range<Offset>) -> bool {
+        let first = self.batches.partition_point(|batch| batch.end <= offsets.start);
+        let mut overlapping = self.batches[first..].iter().take_while(|it| it.start < offsets.end);
+        overlapping.any(|batch| self.empty_starts.binary_search(&batch.start).is_err())
     }
 
     /// The bytes of the batches that overlap `offsets`.
@@ -87,7 +96,7 @@ impl BatchReadParams {
     fn locate(&self, plan: Option<&ReadPlan>, end: Offset) -> Result<LocatedBatches, DiskError> {
         let slices = plan.map_or(Ok(LogSlices::EMPTY), |it| it.locate(self.max_bytes, true))?;
         let (mut batches, mut ends, mut transactional) = (Vec::new(), Vec::new(), Vec::new());
-        let mut gap_end = None;
+        let (mut gap_end, mut empty_starts) = (None, Vec::new());
         slices.visit_headers(|header, end_position| {
             let offsets = header.base_offset..header.next_offset();
             if self.isolation == IsolationLevel::ReadCommitted
@@ -95,6 +104,9 @@ impl BatchReadParams {
                 && !header.is_control()
             {
                 transactional.push((header.producer_id, offsets.clone()));
+            }
+            if header.is_control() || header.records_count == 0 {
+                empty_starts.push(offsets.start);
             }
             // Offsets that have vanished do not count against what is wanted.
             let skipped = (*gap_end.get_or_insert(offsets.start) - self.offsets.start).max(0);
@@ -113,7 +125,7 @@ impl BatchReadParams {
         let gap_end = gap_end.or(slices.is_empty().then_some(end));
         let gap = gap_end.map(|end| self.offsets.start..end).filter(|gap| !gap.is_empty());
         let aborted = transactional.into_iter().map(|(_, offsets)| offsets).collect();
-        Ok(LocatedBatches { gap, batches, aborted, ends, slices })
+        Ok(LocatedBatches { gap, batches, aborted, empty_starts, ends, slices })
     }
 }
 

@@ -260,7 +260,11 @@ impl ShareManager {
         let LocatedBatches { gap, aborted, batches, .. } = &located;
         let (acquired, next) = share.deliver(|states| {
             gap.iter().chain(aborted).for_each(|offsets| states.skip(offsets.clone()));
-            let acquired = states.acquire(batches, budget.limit, self.lock_params(call));
+            let mut acquired = states.acquire(batches, budget.limit, self.lock_params(call));
+            // librdkafka never acknowledges a marker that comes alone.
+            for empty in acquired.extract_if(.., |it| !located.has_records(&it.offsets)) {
+                states.withhold(empty);
+            }
             (acquired, states.next_offset(settings))
         })?;
         source.backlog = next.zip(source.backlog.take()).map(|(next, backlog)| next..backlog.end);

@@ -375,6 +375,11 @@ impl RecordStates {
         self.archive(offsets, RecordRange::is_available);
     }
 
+    /// Finishes a range that has just been acquired, instead of delivering it.
+    pub fn withhold(&mut self, acquired: AcquiredRange) {
+        self.archive(acquired.offsets, |_| true);
+    }
+
     /// Finishes the records that the log no longer has, except those that may yet get a dead letter.
     pub fn follow_log_start(&mut self, log_start: Offset, settings: &ShareSettings) {
         if log_start > self.start {
