@@ -4,6 +4,7 @@
 //! - `sasl/`: JAAS, and both sides of each mechanism, as exchanges of bytes.
 //! - `http.rs`: the HTTP client that fetches tokens and keys, which the tools share.
 //! - `session.rs`: who a connection's requests come from.
+//! - `software.rs`: which library a client is.
 //! - `authorizer.rs`: the [`Authorizer`] trait with its resources and operations.
 //! - `acl/`: ACLs, their filters, and the authorizer that decides by them.
 //! - `quota/`: which quota applies to a client, its usage, and the throttle time.
@@ -20,7 +21,9 @@ pub mod http;
 pub mod quota;
 pub mod sasl;
 mod session;
+mod software;
 pub mod tls;
 
 pub use authorizer::{AclOperation, Authorizer, ClientIdentity, Resource};
 pub use session::{Principal, Session};
+pub use software::ClientLibrary;

@@ -126,6 +126,10 @@ impl Session {
         self.connection().set_software(name, version);
     }
 
+    pub fn library(&self) -> crate::ClientLibrary {
+        self.connection().library()
+    }
+
     /// Takes over what the client has told about itself before this login on the same connection.
     pub fn continue_from(&self, earlier: &Self) {
         let connection = std::mem::take(&mut *earlier.connection());

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use uuid::Uuid;
 
 use super::series::format_label;
-use crate::Session;
 use crate::acl::host_text;
+use crate::{ClientLibrary, Session};
 use ottla_base::common::{format_uuid, truncate_chars};
 
 /// A client has one instance. A proxy may pass on the requests of a few.
@@ -36,6 +36,11 @@ impl ClientConnection {
     pub fn set_software(&mut self, name: &str, version: &str) {
         let shorten = |text| truncate_chars(text, SOFTWARE_CHARS_MAX).into();
         self.software.get_or_insert_with(|| [name, version].map(shorten));
+    }
+
+    pub fn library(&self) -> ClientLibrary {
+        let identify = |[name, version]: &[Box<str>; 2]| ClientLibrary::identify(name, version);
+        self.software.as_ref().map(identify).unwrap_or_default()
     }
 
     /// Returns the instance that must make room for this one.

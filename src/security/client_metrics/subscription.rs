@@ -6,6 +6,7 @@ use std::sync::Arc;
 use fancy_regex::{Regex, RegexBuilder};
 
 use super::client::{ATTRIBUTE_NAMES, TelemetryClient};
+use crate::ClientLibrary;
 use crate::tls::java_regex;
 use ottla_base::common::{java_hash, sort_in_hash_order};
 use ottla_config::{ConfigError, ConfigMap, SubscriptionConfig};
@@ -111,6 +112,12 @@ impl SubscriptionCache {
 
 const IGNORED: &str = "ignoring an invalid subscription; correct it with kafka-client-metrics";
 
+/// Each client of librdkafka has one of these.
+const LIBRDKAFKA_METRICS: [&str; 2] = [
+    "org.apache.kafka.producer.connection.creation.total",
+    "org.apache.kafka.consumer.connection.creation.total",
+];
+
 /// What all subscriptions together ask of one client.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ClientSubscription {
@@ -138,6 +145,21 @@ impl ClientSubscription {
         let (high, low) = client.instance_id.as_u64_pair();
         let id = checksum ^ ((high ^ low) >> 32) as u32 ^ (high ^ low) as u32;
         Self { id: id as i32, metrics, interval_ms }
+    }
+
+    /// The prefixes as `library` must get them. What it pushes beyond the subscription is ignored.
+    pub fn prefixes_for(&self, library: ClientLibrary) -> Vec<&str> {
+        let mut prefixes = Vec::from_iter(self.metrics.iter().map(String::as_str));
+        match library {
+            // It takes the star for a prefix like any other.
+            ClientLibrary::FranzGo if prefixes == [ALL_METRICS] => prefixes = vec![""],
+            // It aborts its process if it has none of the metrics.
+            ClientLibrary::Librdkafka2_5 if !prefixes.is_empty() => {
+                prefixes.extend(LIBRDKAFKA_METRICS.into_iter().filter(|it| !self.includes(it)));
+            }
+            _ => {}
+        }
+        prefixes
     }
 
     pub(super) fn includes(&self, name: &str) -> bool {

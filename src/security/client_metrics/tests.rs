@@ -241,3 +241,24 @@ fn a_bad_payload_is_refused() {
         assert_eq!(result, Err(error));
     }
 }
+
+#[test]
+fn a_client_is_asked_only_in_ways_that_it_can_follow() {
+    const PRODUCER: &str = "org.apache.kafka.producer.";
+    const CONSUMER: &str = "org.apache.kafka.consumer.connection.creation.total";
+    #[rustfmt::skip]
+    let table: [(&str, &str, &str, &[&str]); 7] = [
+        ("apache-kafka-java",      "3.9.0",               "*",      &["*"]),
+        ("kgo",                    "v1.22.3",             "*",      &[""]),
+        ("kgo",                    "v1.22.3",             PRODUCER, &[PRODUCER]),
+        ("confluent-kafka-python", "2.5.0-rdkafka-2.5.0", PRODUCER, &[PRODUCER, CONSUMER]),
+        ("librdkafka",             "2.5.0",               "*",      &["*"]),
+        ("librdkafka",             "2.5.0",               "",       &[]),
+        ("librdkafka",             "2.12.5",              PRODUCER, &[PRODUCER]),
+    ];
+    for (name, version, metrics, expected) in table {
+        let bench = Bench::new(&[&format!("metrics={metrics}")]);
+        bench.session.set_software(name, version);
+        assert_eq!(bench.subscription().prefixes_for(bench.session.library()), expected, "{name}");
+    }
+}
