@@ -8,8 +8,8 @@ use std::time::Duration;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::consumer_group_heartbeat_response::Assignment;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-    GroupId, TopicName,
+    ApiVersionsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, GroupId, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use ottla_base::env::Clock;
@@ -68,6 +68,11 @@ struct Member {
 
 impl Member {
     async fn run(mut self) -> BenchResult<()> {
+        // Ottla's heartbeat intervals depend on the client.
+        let greeting = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str("apache-kafka-java"))
+            .with_client_software_version(StrBytes::from_static_str("bench"));
+        self.client.call(3, &greeting).await?;
         let join_request = self
             .request()
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)

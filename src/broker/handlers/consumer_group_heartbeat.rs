@@ -62,6 +62,7 @@ fn to_params(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatPar
         client: call.session.identity(call.peer),
         client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
         client_host: format!("/{}", call.peer.ip()).into(),
+        pace: call.session.library().into(),
         requires_member_id: call.header.version >= 1,
     }
 }

@@ -36,6 +36,7 @@ impl Handler for ShareGroupHeartbeatRequest {
             topics: request.subscribed_topic_names.as_ref().map(|it| it.iter().cloned().collect()),
             client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
             client_host: format!("/{}", call.peer.ip()).into(),
+            pace: call.session.library().into(),
         };
         // This comes first, because a slow creation must not use up the first member's session.
         if broker.image().topic(SHARE_TOPIC).is_none() && params.validate().is_ok() {

@@ -183,6 +183,7 @@ fn to_params(call: &Call<StreamsHeartbeat>) -> StreamsHeartbeatParams {
         shutdown_application: request.shutdown_application,
         client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
         client_host: format!("/{}", call.peer.ip()).into(),
+        pace: call.session.library().into(),
         accepts_requests: call.header.version >= 1,
     }
 }

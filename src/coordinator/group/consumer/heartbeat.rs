@@ -103,7 +103,7 @@ impl GroupDecider<'_> {
         Ok(ConsumerHeartbeatResult {
             member_id,
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval_ms(&draft),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(&draft, params.pace),
             assignment: sends_assignment.then(|| without_epochs(&member.current.assigned)),
         })
     }

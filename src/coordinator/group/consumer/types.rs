@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::group::membership::Assignment;
+use crate::group::membership::{Assignment, HeartbeatPace};
 use crate::group::types::{GroupId, InstanceId, MemberId};
 use ottla_base::common::TopicName;
 use ottla_security::ClientIdentity;
@@ -27,6 +27,7 @@ pub struct ConsumerHeartbeatParams {
     pub client_id: Arc<str>,
     /// The client's address in Kafka's format, with a leading `/`.
     pub client_host: Arc<str>,
+    pub pace: HeartbeatPace,
     /// Whose permissions apply if this heartbeat has the group's regular expressions resolved.
     pub client: ClientIdentity,
     /// From v1: the client must generate its own member id (KIP-1082).

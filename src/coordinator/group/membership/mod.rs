@@ -42,4 +42,5 @@ pub use group::{
 pub use kind::{GroupKind, MemberMetadata};
 pub use members::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH, Sender, validate_instance_owner};
 pub use metadata_hash::hash_topics;
+pub use pacing::HeartbeatPace;
 pub use reconcile::Reconciler;

@@ -13,8 +13,8 @@ use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
 use crate::group::events::{RebalanceCause, RebalanceReason};
 use crate::group::membership::{
-    Assignment, CurrentAssignment, GroupKind, JOIN_EPOCH, LEAVE_EPOCH, MembershipError, Sender,
-    without_epochs,
+    Assignment, CurrentAssignment, GroupKind, HeartbeatPace, JOIN_EPOCH, LEAVE_EPOCH,
+    MembershipError, Sender, without_epochs,
 };
 use crate::group::record::NAME_BYTES_MAX;
 use crate::group::types::{GroupId, MemberId};
@@ -31,6 +31,7 @@ pub struct ShareHeartbeatParams {
     pub client_id: Arc<str>,
     /// The client's address in Kafka's format, with a leading `/`.
     pub client_host: Arc<str>,
+    pub pace: HeartbeatPace,
 }
 
 impl GroupCoordinator {
@@ -125,7 +126,7 @@ impl GroupDecider<'_> {
         Ok(ConsumerHeartbeatResult {
             member_id,
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval_ms(&draft),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(&draft, params.pace),
             assignment: sends_assignment.then(|| without_epochs(&member.current.assigned)),
         })
     }

@@ -14,7 +14,7 @@ use crate::group::GroupCoordinator;
 use crate::group::classic::ClassicGroups;
 use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
-use crate::group::membership::{JOIN_EPOCH, MembershipError, without_epochs};
+use crate::group::membership::{HeartbeatPace, JOIN_EPOCH, MembershipError, without_epochs};
 use crate::group::timers::GroupTimer;
 use ottla_protocol::messages::streams_group_heartbeat::Status;
 
@@ -155,7 +155,7 @@ impl GroupDecider<'_> {
             endpoint_epoch: watch.endpoint_epoch,
             endpoints: sends_endpoints.then(|| partitions_by_endpoint(&draft.group, &self.image)),
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval_ms(draft),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(draft, pace_of(params, &statuses)),
             task_offset_interval_ms: settings.task_offset_interval_ms,
             acceptable_recovery_lag: Some(settings.acceptable_recovery_lag),
             statuses,
@@ -193,6 +193,12 @@ impl GroupDecider<'_> {
         }
         statuses
     }
+}
+
+/// Kafka Streams waits two intervals for a missing source topic, and then fails.
+fn pace_of(params: &StreamsHeartbeatParams, statuses: &[Status]) -> HeartbeatPace {
+    let lacks_source = |it: &Status| it.status_code == StatusCode::MissingSourceTopics as i8;
+    if statuses.iter().any(lacks_source) { HeartbeatPace::Steady } else { params.pace }
 }
 
 fn missing_tags_status(member: &StreamsMetadata, required: &[String]) -> Option<Status> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::tasks::{Tasks, from_lists};
-use crate::group::membership::Sender;
+use crate::group::membership::{HeartbeatPace, Sender};
 use crate::group::types::{GroupId, InstanceId, MemberId};
 use ottla_base::common::truncate_chars;
 use ottla_protocol::messages::streams_group_heartbeat::{
@@ -36,6 +36,7 @@ pub struct StreamsHeartbeatParams {
     pub client_id: Arc<str>,
     /// The client's address in Kafka's format, with a leading `/`.
     pub client_host: Arc<str>,
+    pub pace: HeartbeatPace,
     /// From v1: the member can be asked for client tags and for a description of its topology.
     pub accepts_requests: bool,
 }

@@ -55,6 +55,7 @@ pub fn first_heartbeat(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
         owned: Some(Assignment::new()),
         client_id: "c".into(),
         client_host: "/127.0.0.1".into(),
+        pace: HeartbeatPace::Quick,
         client: ClientIdentity { principal: Principal::anonymous(), host: [127, 0, 0, 1].into() },
         requires_member_id: true,
     }

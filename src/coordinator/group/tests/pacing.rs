@@ -48,3 +48,27 @@ fn an_interval_that_is_set_always_holds() {
     let (settled_ms, intervals) = run_members(GroupKeys { fixed_heartbeats, ..default_config() });
     assert!(settled_ms >= 5_000 && intervals.iter().all(|it| *it == 5_000), "{intervals:?}");
 }
+
+#[test]
+fn an_unknown_client_gets_kafkas_interval_if_its_session_allows_that() {
+    #[rustfmt::skip]
+    let table = [
+        // default  session  expected
+        (5_000,     45_000,  5_000),
+        (5_000,     6_000,   5_000),
+        (100,       45_000,  5_000),
+        (100,       3_000,   1_000),
+    ];
+    for (consumer_heartbeat_interval_ms, consumer_session_timeout_ms, expected) in table {
+        let mut fixture = GroupFixture::with_config(GroupKeys {
+            consumer_heartbeat_interval_ms,
+            consumer_session_timeout_ms,
+            consumer_min_heartbeat_interval_ms: 1,
+            consumer_min_session_timeout_ms: 1,
+            ..default_config()
+        });
+        let pace = ottla_security::ClientLibrary::Other.into();
+        let join = ConsumerHeartbeatParams { pace, ..first_heartbeat("m", &["t1"]) };
+        assert_eq!(fixture.call(join).unwrap().heartbeat_interval_ms, expected);
+    }
+}

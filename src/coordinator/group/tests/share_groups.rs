@@ -19,6 +19,7 @@ fn share_heartbeat(group_id: &str, member_epoch: i32) -> ShareHeartbeatParams {
         topics: Some(["t".into()].into()),
         client_id: "c".into(),
         client_host: "/127.0.0.1".into(),
+        pace: HeartbeatPace::Quick,
     }
 }
 

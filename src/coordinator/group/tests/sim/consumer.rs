@@ -83,6 +83,7 @@ impl SimMember {
             owned: Some(owned),
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
+            pace: HeartbeatPace::Quick,
             client: ClientIdentity {
                 principal: Principal::anonymous(),
                 host: [127, 0, 0, 1].into(),

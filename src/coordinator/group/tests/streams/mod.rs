@@ -68,6 +68,7 @@ fn beat(id: &str, member_epoch: i32) -> StreamsHeartbeatParams {
         group_id,
         member_id,
         member_epoch,
+        pace: HeartbeatPace::Quick,
         accepts_requests: true,
         ..Default::default()
     }

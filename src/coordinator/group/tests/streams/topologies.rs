@@ -130,3 +130,9 @@ fn an_empty_group_can_go_back_to_an_earlier_topology_epoch() {
     send(&mut fixture, beat("a", -1));
     assert_eq!(send(&mut fixture, join("b")), "4 [0] []");
 }
+
+#[test]
+fn a_member_whose_source_is_missing_gets_as_long_to_wait_as_from_kafka() {
+    let result = fixture(2, 0).call(join_with("a", "u +c")).unwrap();
+    assert_eq!(result.heartbeat_interval_ms, 5_000);
+}
