@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::api::{ApiKey, ApiSpec, supported_apis};
-use super::batch::{BatchHeader, BatchRules, Codec, Compression, TimestampType, check, records};
+use super::batch::{
+    BatchHeader, BatchRules, Codec, Compression, LegacyMessage, TimestampType, check, records,
+};
 use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
 use super::{guard, messages};
@@ -31,6 +33,9 @@ fn check_and_decode(key: ApiKey, version: i16, mut body: Bytes) {
 /// magic and CRC are fixed up so that the input gets past the header checks.
 pub fn batches(data: &[u8]) {
     let [flags, rest @ ..] = data else { return };
+    if let Ok(Some(message)) = LegacyMessage::take(&mut Bytes::copy_from_slice(rest)) {
+        drop(message.records(1 << 20));
+    }
     let mut bytes = rest.to_vec();
     if flags & 1 == 0 && bytes.len() >= 61 {
         let length = (bytes.len() - 12) as u32;

@@ -8,6 +8,7 @@
 //! - `builder.rs`, `rebuild.rs`: building new batches, and filtering or recompressing existing
 //!   ones.
 //! - `codec.rs`, `decompress.rs`: compression and decompression.
+//! - `legacy.rs`: the two earlier formats, which only the console consumers read.
 //!
 //! # Invariants
 //!
@@ -26,6 +27,7 @@ mod codec;
 mod decompress;
 mod error;
 mod header;
+mod legacy;
 mod rebuild;
 mod records;
 mod scan;
@@ -41,6 +43,7 @@ pub use codec::{Codec, Compression};
 pub use decompress::decompress;
 pub use error::{BatchError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, compute_crc};
+pub use legacy::LegacyMessage;
 pub use rebuild::{build_empty_batch, retain_records};
 pub use records::{Record, RecordHeader, batches, records, records_with_limit};
 pub use scan::{RecordScanner, RecordStamp, RecordSummary};

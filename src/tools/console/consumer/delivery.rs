@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::batch::{
-    BatchError, BatchHeader, Record, TimestampType, batches, compute_crc, records_with_limit,
+    BatchError, BatchHeader, LegacyMessage, Record, TimestampType, batches, compute_crc,
+    records_with_limit,
 };
 use ottla_protocol::messages::fetch::AbortedTransaction;
 
@@ -14,14 +15,28 @@ use crate::Exception;
 use crate::admin::{Position, RESPONSE_BYTES_MAX};
 use crate::console::kafka_exception;
 
-/// It is the same in all message formats.
-const MAGIC_POSITION: usize = 16;
+enum FetchedBatch {
+    Current(BatchHeader, Bytes),
+    Legacy(LegacyMessage),
+}
+
+impl FetchedBatch {
+    fn records(&self) -> Box<dyn Iterator<Item = Result<Record, BatchError>> + '_> {
+        match self {
+            Self::Current(_, bytes) => Box::new(records_with_limit(bytes, RESPONSE_BYTES_MAX)),
+            Self::Legacy(message) => match message.records(RESPONSE_BYTES_MAX) {
+                Ok(records) => Box::new(records.into_iter().map(Ok)),
+                Err(error) => Box::new(std::iter::once(Err(error))),
+            },
+        }
+    }
+}
 
 pub struct Delivery {
     pub partition: TopicPartition,
     pub claim_id: u64,
     first_offset: Offset,
-    batches: Vec<(BatchHeader, Bytes)>,
+    batches: Vec<FetchedBatch>,
     /// This is past any markers and aborted records at the end, which would otherwise count as lag.
     pub end: Position,
 }
@@ -30,7 +45,8 @@ pub struct ConsumerRecord {
     pub record: Record,
     pub partition: i32,
     leader_epoch: i32,
-    pub timestamp_type: TimestampType,
+    /// Message format 0 has none.
+    pub timestamp_type: Option<TimestampType>,
     /// Only a share group counts deliveries.
     pub delivery_count: Option<i16>,
 }
@@ -53,18 +69,15 @@ impl Delivery {
         mut aborted: Vec<AbortedTransaction>,
         checks_crcs: bool,
     ) -> Result<(), Exception> {
-        // Such a message may be shorter than a batch's header, and would be fetched forever.
-        if let Some(magic @ 0..=1) = bytes.get(MAGIC_POSITION) {
-            let text = format!(
-                "{} has message format {magic}, which this tool cannot read.",
-                self.partition
-            );
-            return Err(kafka_exception(text));
-        }
         aborted.sort_by_key(|it| Reverse(it.first_offset));
         let mut aborting_producers = HashSet::new();
-        for batch in batches(bytes) {
+        let mut rest = bytes.clone();
+        loop {
+            self.add_legacy_messages(&mut rest, checks_crcs)
+                .map_err(|error| self.corruption(&error))?;
+            let Some(batch) = batches(&rest).next() else { return Ok(()) };
             let (header, bytes) = batch.map_err(|error| self.corruption(&error))?;
+            rest.advance(bytes.len());
             if checks_crcs && compute_crc(&bytes) != header.crc {
                 let error = BatchError::Corrupt { size_bytes: bytes.len(), crc: header.crc };
                 return Err(self.corruption(&error));
@@ -76,25 +89,52 @@ impl Delivery {
             if header.is_control() {
                 aborting_producers.remove(&producer);
             } else if !(header.is_transactional() && aborting_producers.contains(&producer)) {
-                self.batches.push((header, bytes));
+                self.batches.push(FetchedBatch::Current(header, bytes));
             }
             if header.next_offset() > self.end.offset {
                 let leader_epoch = header.leader_epoch.0;
                 self.end = Position { offset: header.next_offset(), leader_epoch };
             }
         }
+    }
+
+    /// Takes the messages of formats 0 and 1 with which `rest` begins.
+    fn add_legacy_messages(
+        &mut self,
+        rest: &mut Bytes,
+        checks_crcs: bool,
+    ) -> Result<(), BatchError> {
+        while LegacyMessage::is_next(rest) {
+            let Some(message) = LegacyMessage::take(rest)? else {
+                rest.clear();
+                break;
+            };
+            if checks_crcs {
+                message.check_crc()?;
+            }
+            if message.next_offset() > self.end.offset {
+                self.end = message.next_offset().into();
+            }
+            self.batches.push(FetchedBatch::Legacy(message));
+        }
         Ok(())
     }
 
-    /// Decompresses one record at a time.
+    /// Decompresses one record at a time, or one message of an earlier format.
     pub fn records(&self) -> impl Iterator<Item = Result<ConsumerRecord, Exception>> {
-        let records = self.batches.iter().flat_map(move |(header, bytes)| {
-            records_with_limit(bytes, RESPONSE_BYTES_MAX).map(move |record| {
+        let records = self.batches.iter().flat_map(move |batch| {
+            let (leader_epoch, timestamp_type) = match batch {
+                FetchedBatch::Current(header, _) => {
+                    (header.leader_epoch.0, Some(header.timestamp_type()))
+                }
+                FetchedBatch::Legacy(message) => (-1, message.timestamp_type),
+            };
+            batch.records().map(move |record| {
                 Ok(ConsumerRecord {
                     record: record.map_err(|error| self.corruption(&error))?,
                     partition: self.partition.partition,
-                    leader_epoch: header.leader_epoch.0,
-                    timestamp_type: header.timestamp_type(),
+                    leader_epoch,
+                    timestamp_type,
                     delivery_count: None,
                 })
             })
@@ -149,12 +189,17 @@ mod tests {
     }
 
     #[test]
-    fn an_old_message_format_is_an_error_however_short_the_message() {
-        let mut message = vec![0; 34];
-        (message[11], message[MAGIC_POSITION]) = (22, 1);
+    fn old_messages_are_read_before_and_after_a_batch_unless_they_are_cut_or_corrupt() {
+        let message = |offset: Offset| {
+            let mut bytes = [&offset.to_be_bytes()[..], &[0; 92]].concat();
+            bytes[11] = 88;
+            Bytes::from(bytes)
+        };
+        let log = [message(0), batch(1, 1, 1).build(), message(2), message(3).slice(..99)];
         let mut delivery = Delivery::new(TopicPartition::new("t", 0), 0, 0.into());
-        let error = delivery.add_batches(&message.into(), Vec::new(), true).unwrap_err();
-        assert!(error.message.contains("t-0 has message format 1"), "{error}");
+        delivery.add_batches(&log.concat().into(), Vec::new(), false).unwrap();
+        assert_eq!((offsets(&delivery), delivery.end.offset), (vec![0, 1, 2], 3));
+        assert!(delivery.add_batches(&message(3), Vec::new(), true).is_err());
     }
 
     #[test]

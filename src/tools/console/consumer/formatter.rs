@@ -166,8 +166,9 @@ impl DefaultFormatter {
         for (index, column) in self.columns.iter().enumerate() {
             match *column {
                 Column::Timestamp => match record.timestamp_type {
-                    TimestampType::CreateTime => write!(out, "CreateTime:{timestamp}"),
-                    TimestampType::LogAppendTime => write!(out, "LogAppendTime:{timestamp}"),
+                    None => write!(out, "NO_TIMESTAMP"),
+                    Some(TimestampType::CreateTime) => write!(out, "CreateTime:{timestamp}"),
+                    Some(TimestampType::LogAppendTime) => write!(out, "LogAppendTime:{timestamp}"),
                 },
                 Column::Partition => write!(out, "Partition:{}", record.partition),
                 Column::Offset => write!(out, "Offset:{offset}"),
