@@ -90,11 +90,19 @@ impl NodeConnection {
         Ok(connection)
     }
 
-    /// Renews the login if that is due. Returns `None` if a new connection is needed: one that has
-    /// something to read between two calls was closed by the node.
+    /// A connection that has something to read between two calls was closed by the node.
+    pub(super) fn is_closed(&self) -> bool {
+        is_readable(&self.transport.socket, Duration::ZERO)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.last_use.elapsed() >= self.connector.tuning.idle_max
+    }
+
+    /// Renews the login if that is due. Returns `None` if a new connection is needed.
     pub(super) fn reuse(mut self) -> Option<Self> {
-        let is_usable = self.last_use.elapsed() < self.connector.tuning.idle_max
-            && !is_readable(&self.transport.socket, Duration::ZERO)
+        let is_usable = !self.is_idle()
+            && !self.is_closed()
             && (self.login_renewal.is_none_or(|it| it > Instant::now()) || self.log_in().is_ok());
         is_usable.then_some(self)
     }

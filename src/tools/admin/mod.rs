@@ -383,6 +383,14 @@ impl Admin {
         self.connect(&address).inspect_err(|_| self.ask_last(&address))
     }
 
+    /// Drops a connection in use that its node has closed, and returns the node's address.
+    pub fn take_closed_address(&mut self) -> Option<String> {
+        let address =
+            self.connections.values().find(|it| !it.is_idle() && it.is_closed())?.address.clone();
+        self.connections.remove(&address);
+        Some(address)
+    }
+
     /// Keeps a connection that has no request in flight.
     pub fn return_connection(&mut self, connection: NodeConnection) {
         self.connections.insert(connection.address.clone(), connection);

@@ -100,6 +100,15 @@ impl Client {
         Ok(backoff.next(&mut self.failures))
     }
 
+    /// Like [`Self::recover`], for calls to a coordinator. Consumers retry more of its errors than
+    /// the admin client does.
+    pub fn recover_as_member(&mut self, error: AttemptError) -> Result<Duration, Exception> {
+        match error {
+            AttemptError::Fatal(cause) => self.recover(AttemptError::by_code(cause)),
+            error => self.recover(error),
+        }
+    }
+
     /// The pause before a retry for which there is no error to tell.
     pub fn next_backoff(&mut self) -> Duration {
         self.retry_backoff.next(&mut self.failures)

@@ -1,6 +1,6 @@
 //! The plans that are JSON: an object with a version and one list of objects.
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::{Notes, nearest, suggestion};
@@ -23,8 +23,9 @@ pub struct JsonError {
     pub is_data: bool,
 }
 
-/// Refuses a repeated member and text after the object, of which Kafka's tools drop a part.
+/// Refuses a repeated member and a second object, of which Kafka's tools drop a part.
 pub fn parse<T: JsonPlan>(text: &str, notes: &mut Notes) -> Result<T, JsonError> {
+    let text = without_remark(text, notes);
     let file: Value = serde_json::from_str(text).map_err(|error| explain(&error, text))?;
     note_unknown_members(&file, &["version", T::LIST], "top level", notes);
     let entries = file[T::LIST].as_array().map_or(&[][..], Vec::as_slice);
@@ -47,6 +48,19 @@ pub fn parse<T: JsonPlan>(text: &str, notes: &mut Notes) -> Result<T, JsonError>
         notes.add(format!("the plan is empty: it lists no \"{}\".", T::LIST));
     }
     Ok(plan)
+}
+
+/// People save a plan together with the sentence that the tool has printed after it.
+fn without_remark<'a>(text: &'a str, notes: &mut Notes) -> &'a str {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    let Some(Ok(_)) = values.next() else { return text };
+    let (plan, rest) = text.split_at(values.byte_offset());
+    // A brace is another plan, or shows that this one was closed too early.
+    if rest.trim().is_empty() || rest.contains(['{', '}']) {
+        return text;
+    }
+    notes.add("the text after the plan is ignored.");
+    plan
 }
 
 fn shape_error(message: String) -> JsonError {
@@ -114,6 +128,12 @@ mod tests {
             r#"entry 2: the member "size\n" is ignored."#,
         ];
         assert_eq!(notes, expected);
+    }
+
+    #[test]
+    fn a_sentence_after_the_plan_is_pointed_out() {
+        let (count, notes) = read("{\"partitions\": [{}]}\n\nSave this to roll back\n");
+        assert_eq!((count, notes), (Ok(1), vec!["the text after the plan is ignored.".to_owned()]));
     }
 
     #[test]

@@ -36,7 +36,7 @@ impl Assignor {
     pub fn read_list(properties: &ClientProperties) -> Result<Vec<Self>, ClientError> {
         const KEY: &str = "partition.assignment.strategy";
         if properties.list(KEY).next().is_none() {
-            return Ok(vec![Self::Range, Self::RoundRobin]);
+            return Ok(vec![Self::Range, Self::RoundRobin, Self::CooperativeSticky]);
         }
         let parse = |class: &str| match class.strip_prefix("org.apache.kafka.clients.consumer.") {
             Some("RangeAssignor") => Ok(Self::Range),

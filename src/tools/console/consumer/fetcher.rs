@@ -70,7 +70,7 @@ fn look_up_offsets(
     }
     for (partition, offset) in offsets {
         let Some(id) = claims.get(&partition).map(|claim| claim.id) else { continue };
-        let start = match offset.map_err(AttemptError::by_code) {
+        let start = match offset.map_err(lookup_error) {
             // No record is as young as the timestamp.
             Ok(..0) => Start::Lookup(LATEST),
             Ok(offset) => Start::Position(offset.into()),
@@ -91,6 +91,20 @@ fn look_up_offsets(
     result
 }
 
+/// As in Java, nearly every error of ListOffsets and Metadata is worth another attempt.
+fn lookup_error(cause: Exception) -> AttemptError {
+    match cause.code {
+        None
+        | Some(
+            ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::InvalidTopicException
+            | ErrorCode::UnsupportedForMessageFormat
+            | ErrorCode::UnsupportedVersion,
+        ) => AttemptError::Fatal(cause),
+        Some(_) => AttemptError::Retriable(cause),
+    }
+}
+
 fn route(consumer: &Consumer, client: &mut Client, claims: &Claims) -> Result<(), AttemptError> {
     let mut names: Vec<&str> = claims.keys().map(|it| &*it.topic).collect();
     names.dedup();
@@ -105,7 +119,7 @@ fn route(consumer: &Consumer, client: &mut Client, claims: &Claims) -> Result<()
             let outcome = route_claim(claim, partition, &topics, expiry);
             state.has_new_topic |= is_new;
             match outcome {
-                Err(AttemptError::Fatal(cause)) => match AttemptError::by_code(cause) {
+                Err(AttemptError::Fatal(cause)) => match lookup_error(cause) {
                     error @ AttemptError::Fatal(_) => return Err(error),
                     error => result = Err(error),
                 },
@@ -145,7 +159,7 @@ fn run_fetcher(consumer: &Consumer, mut client: Client, broker: i32) -> Result<(
             // The later versions name topics by their id.
             connection.write(&request, 4..=12)?;
             let response = connection.read::<FetchRequest>()?;
-            Exception::check(response.error_code, None).map_err(AttemptError::by_code)?;
+            Exception::check(response.error_code, None).map_err(AttemptError::Retriable)?;
             Ok(response)
         });
         let mut results = BTreeMap::new();
@@ -236,6 +250,13 @@ fn accept(
             Some(ErrorCode::TopicAuthorizationFailed) => {
                 let message = format!("Not authorized to access topics: [{}]", partition.topic);
                 Err(Exception { message, ..cause })
+            }
+            Some(ErrorCode::UnknownServerError) => {
+                log(
+                    "WARN",
+                    format!("Cannot fetch offset {} of {partition}: {cause}", start.offset),
+                );
+                Ok(())
             }
             Some(code) if code.is_retriable() && code != ErrorCode::CorruptMessage => Ok(()),
             _ => Err(cause),

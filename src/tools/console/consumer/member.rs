@@ -78,7 +78,7 @@ impl<'a> Member<'a> {
                 Err(AttemptError::Network(_)) if self.consumer.assignment.lock().is_closing => {
                     break;
                 }
-                Err(error) => self.client.recover(error)?,
+                Err(error) => self.client.recover_as_member(error)?,
             };
         }
         Ok(())

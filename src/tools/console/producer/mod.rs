@@ -145,11 +145,15 @@ impl Producer<'_> {
     }
 
     fn enqueue(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
+        // The metadata may have expired while there was nothing to send.
+        if self.sender.buffered_bytes == 0 && !self.sender.available_partitions.is_empty() {
+            self.run_sender(Duration::ZERO)?;
+        }
         let mut deadline = None;
         if !self.wait_until(&mut deadline, |sender| !sender.available_partitions.is_empty())? {
             let (topic, ms) = (&self.sender.topic, self.sender.settings.max_block.as_millis());
             let text = format!("Topic {topic} not present in metadata after {ms} ms.");
-            return Err(timeout_exception(&text).into());
+            return Err(self.sender.refusal.clone().unwrap_or(timeout_exception(&text)).into());
         }
         let field_bytes = field_bytes(record, excess);
         let bytes = HEADER_BYTES + RECORD_OVERHEAD_BYTES + field_bytes;
@@ -182,12 +186,8 @@ impl Producer<'_> {
         condition: impl Fn(&Sender) -> bool,
     ) -> ToolResult<bool> {
         let mut pause = Duration::ZERO;
-        loop {
-            match &self.sender.failure {
-                Some(failure) => return Err(failure.clone().into()),
-                None if condition(&self.sender) => return Ok(true),
-                None => self.shutdown.check()?,
-            }
+        while !condition(&self.sender) {
+            self.shutdown.check()?;
             let end = *deadline.get_or_insert(Instant::now() + self.sender.settings.max_block);
             if !pause.is_zero() && Instant::now() >= end {
                 return Ok(false);
@@ -198,7 +198,11 @@ impl Producer<'_> {
             let result = self.run_sender(Duration::ZERO);
             self.sender.client.admin.deadline = None;
             result?;
+            if let Some(failure) = self.sender.take_failure() {
+                return Err(failure.into());
+            }
         }
+        Ok(true)
     }
 
     fn too_large(&self, bytes: usize) -> Exception {

@@ -192,6 +192,14 @@ fn add_shorthands(
     Ok(())
 }
 
+/// A fraction is allowed, as in librdkafka.
+fn linger(properties: &ClientProperties) -> Result<Duration, ClientError> {
+    properties.millis("linger.ms", 5).or_else(|error| {
+        let ms = properties.get("linger.ms").and_then(|text| text.parse::<f64>().ok());
+        ms.and_then(|ms| Duration::try_from_secs_f64(ms / 1000.0).ok()).ok_or(error)
+    })
+}
+
 /// The properties of Java's producer.
 pub struct ProducerSettings {
     pub acks: i16,
@@ -227,7 +235,7 @@ impl ProducerSettings {
                         max.in.flight.requests.per.connection of at most 5.";
             return Err(ClientError::Config(text.to_owned()));
         }
-        let linger = properties.millis("linger.ms", 5)?;
+        let linger = linger(properties)?;
         let delivery_timeout = match properties.millis("delivery.timeout.ms", 120_000)? {
             Duration::ZERO => Duration::MAX,
             timeout => timeout,

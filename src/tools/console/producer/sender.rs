@@ -22,6 +22,10 @@ use crate::admin::{AttemptError, NodeConnection, RequestTarget, single_result, s
 use crate::console::client::Client;
 use crate::console::timeout_exception;
 
+/// After this many failures in a row, a record no longer waits for an attempt of its own. A long
+/// input would otherwise take hours to fail.
+const PATIENT_FAILURES_MAX: u32 = 6;
+
 pub struct Sender {
     pub client: Client,
     pub settings: ProducerSettings,
@@ -35,8 +39,11 @@ pub struct Sender {
     pub buffered_bytes: usize,
     /// The batches that have failed, for the caller to report.
     pub rejections: Vec<Rejection>,
-    /// An error after which nothing can be sent, such as a refused login.
-    pub failure: Option<Exception>,
+    /// The error with which the last [`Self::send_ready`] gave up, such as a refused login. It fails
+    /// the records that were waiting, and later ones try again.
+    failure: Option<Exception>,
+    /// The last such error, until the topic's metadata arrives again.
+    pub refusal: Option<Exception>,
     producer: Option<BatchProducer>,
     /// A failure moves this forward to the end of its backoff.
     next_metadata: Instant,
@@ -62,6 +69,7 @@ impl Sender {
             buffered_bytes: 0,
             rejections: Vec::new(),
             failure: None,
+            refusal: None,
             producer: None,
             next_metadata: Instant::now(),
         }
@@ -78,18 +86,26 @@ impl Sender {
     /// or waits for a retry.
     pub fn send_ready(&mut self, linger: Duration) {
         self.queues.iter_mut().for_each(|queue| queue.close_batch(linger));
+        self.failure = None;
         loop {
             self.give_up_batches();
             if self.failure.is_some() {
                 break;
             }
-            match self.refresh_metadata().and_then(|()| self.send_round()) {
+            let readiness = self.check_connections().and_then(|()| self.refresh_metadata());
+            match readiness.and_then(|()| self.send_round()) {
                 Ok(0) => break,
                 Ok(_) => {}
                 Err(error) => self.back_off(error),
             }
         }
         self.buffered_bytes = self.queues.iter().map(|queue| queue.size_bytes).sum();
+    }
+
+    /// The error for a record that is waiting for the metadata or for room, if it should give up.
+    pub fn take_failure(&mut self) -> Option<Exception> {
+        let is_lasting = self.client.failures > PATIENT_FAILURES_MAX;
+        self.failure.take().or_else(|| self.refusal.clone().filter(|_| is_lasting))
     }
 
     fn give_up_batches(&mut self) {
@@ -110,10 +126,26 @@ impl Sender {
     }
 
     fn back_off(&mut self, error: AttemptError) {
-        match self.client.recover(error) {
-            Ok(pause) => self.next_metadata = Instant::now() + pause,
-            Err(exception) => self.failure = Some(exception),
+        let pause = self.client.recover(error).unwrap_or_else(|exception| {
+            self.refusal = Some(exception.clone());
+            self.failure = Some(exception);
+            self.available_partitions.clear();
+            self.client.next_backoff()
+        });
+        self.next_metadata = Instant::now() + pause;
+    }
+
+    /// With `acks=0`, a broker can refuse a batch only by closing the connection.
+    fn check_connections(&mut self) -> Result<(), AttemptError> {
+        if self.settings.acks != 0 {
+            return Ok(());
         }
+        let Some(address) = self.client.admin.take_closed_address() else { return Ok(()) };
+        self.queues.iter_mut().for_each(|queue| queue.leader = None);
+        self.available_partitions.clear();
+        Err(AttemptError::Network(format!(
+            "{address} has closed the connection; with acks=0, the last records may be lost."
+        )))
     }
 
     /// Also gets the producer id, so that no partition has a leader before it has one.
@@ -136,6 +168,7 @@ impl Sender {
     fn set_leaders(&mut self, leaders: &[i32]) -> Result<(), AttemptError> {
         let count = leaders.len();
         self.partition_count = count;
+        self.refusal = None;
         self.queues.resize_with(self.queues.len().max(count), PartitionQueue::default);
         for (index, queue) in self.queues.iter_mut().enumerate() {
             queue.leader = leaders.get(index).copied().filter(|id| *id >= 0);
@@ -195,7 +228,11 @@ impl Sender {
             let failure_count = results.iter().filter(|result| result.is_err()).count();
             let cause = results.iter().find_map(|result| result.clone().err());
             let rejections = queue.complete(results, self.settings.retries);
-            if let Some(cause) = cause.filter(|_| rejections.len() < failure_count) {
+            // The next batch needs the new leader even if this one has no retry left.
+            let is_retried = rejections.len() < failure_count;
+            if let Some(cause) =
+                cause.filter(|it| is_retried || it.code.is_some_and(ErrorCode::is_retriable))
+            {
                 queue.leader = None;
                 outcome = outcome.and(Err(AttemptError::Retriable(cause)));
             }

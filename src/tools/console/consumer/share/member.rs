@@ -58,7 +58,7 @@ impl ShareMember<'_> {
                     self.client.failures = 0;
                     interval
                 }
-                (Err(error), _) | (_, Err(error)) => self.client.recover(error)?,
+                (Err(error), _) | (_, Err(error)) => self.client.recover_as_member(error)?,
             };
             next_heartbeat = Instant::now() + pause;
             for broker in lock(&self.consumer.routes).keys().filter(|id| brokers.insert(**id)) {
