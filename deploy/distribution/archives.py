@@ -1,20 +1,16 @@
 """The tarball and the wheels, each around a binary that is already built."""
 
-import base64
-import hashlib
 import re
-import shutil
 import sys
 import tarfile
-import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
 from image.checkout import REPOSITORY
 from image.debian import output_of
+from ottla_wheel import write_wheel
 
 from .platforms import Platform, oldest_macos
-from .project import manifest
 
 # The libraries of glibc and GCC, which every manylinux system has.
 SYSTEM_LIBRARY = re.compile(r"(lib(c|m|dl|rt|pthread|gcc_s)|ld-linux[\w-]*)\.so\.\d")
@@ -68,48 +64,5 @@ def platform_tag(platform: Platform, binary: Path) -> str:
 
 
 def write_wheels(release: Release, folder: Path, scratch: Path) -> None:
-    for platform in release.kit_binaries:
-        write_wheel(release, platform, folder, scratch / f"wheel-{platform.name}")
-
-
-def write_wheel(release: Release, platform: Platform, folder: Path, tree: Path) -> None:
-    """The binary is the wheel's one script, so no Python stands between a caller and the broker."""
-    version = release.version.replace("-alpha.", "a").replace("-beta.", "b").replace("-rc.", "rc").replace("-dev", ".dev0")
-    binary = release.kit_binaries[platform]
-    scripts, info = tree / f"ottla-{version}.data/scripts", tree / f"ottla-{version}.dist-info"
-    scripts.mkdir(parents=True)
-    shutil.copy(binary, scripts / "ottla")
-    shutil.copytree(REPOSITORY / "kits/python/ottla", tree / "ottla", ignore=shutil.ignore_patterns("__pycache__"))
-    (info / "licenses").mkdir(parents=True)
-    for document in release.documents:
-        shutil.copy(document, info / "licenses")
-    metadata = [
-        "Metadata-Version: 2.4",
-        "Name: ottla",
-        f"Version: {version}",
-        f"Summary: {manifest()['description']}",
-        f"License-Expression: {manifest()['license']}",
-        *(f"License-File: {document.name}" for document in release.documents),
-        # pytest loads the plugin unasked, so on an older Python it would break every test.
-        "Requires-Python: >=3.8",
-        "Classifier: Framework :: Pytest",
-        f"Classifier: Operating System :: {'MacOS' if platform.system == 'macos' else 'POSIX :: Linux'}",
-        "Description-Content-Type: text/markdown",
-        "",
-        (REPOSITORY / "kits/python/README.md").read_text(encoding="utf-8"),
-    ]
-    (info / "METADATA").write_text("\n".join(metadata), encoding="utf-8")
-    tag = f"py3-none-{platform_tag(platform, binary)}"
-    (info / "WHEEL").write_text(f"Wheel-Version: 1.0\nGenerator: ottla\nRoot-Is-Purelib: false\nTag: {tag}\n")
-    (info / "entry_points.txt").write_text("[pytest11]\nottla = ottla.pytest_plugin\n")
-    pack_wheel(tree, info, folder / f"ottla-{version}-{tag}.whl")
-
-
-def pack_wheel(tree: Path, info: Path, wheel: Path) -> None:
-    files = sorted(file for file in tree.rglob("*") if file.is_file())
-    digests = (base64.urlsafe_b64encode(hashlib.sha256(file.read_bytes()).digest()).decode().rstrip("=") for file in files)
-    rows = [f"{file.relative_to(tree)},sha256={digest},{file.stat().st_size}\n" for file, digest in zip(files, digests, strict=True)]
-    (info / "RECORD").write_text("".join(rows) + f"{info.name}/RECORD,,\n")
-    with zipfile.ZipFile(wheel, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
-        for file in [*files, info / "RECORD"]:
-            archive.write(file, file.relative_to(tree))
+    for platform, binary in release.kit_binaries.items():
+        write_wheel(folder, release.version, platform_tag(platform, binary), binary, release.documents)

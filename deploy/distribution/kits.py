@@ -1,8 +1,7 @@
-"""The test kits for Node, Go and the JVM. Each is one package of code, which depends on a package per binary."""
+"""The test kits for Node, Go and the JVM. Each is one package of code, and a package per binary."""
 
 import hashlib
 import json
-import shutil
 import tarfile
 import zipfile
 from collections.abc import Mapping
@@ -41,9 +40,8 @@ func init() {{ carriedBinary, carriedChecksum = binary.Program, binary.Checksum 
 
 
 def write_npm_packages(release: Release, folder: Path, scratch: Path) -> None:
-    tree = shutil.copytree(KITS / "node", scratch / "node", ignore=shutil.ignore_patterns("node_modules", "dist"))
-    output_of("npm", "install", "--include=dev", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", cwd=tree)
-    output_of(tree / "node_modules/.bin/tsc", cwd=tree)
+    tree = scratch / "node"
+    output_of("node", KITS / "node/build.mjs", tree / "dist")
 
     def pack(fields: Mapping[str, object], files: Mapping[str, Path]) -> None:
         description = tree / "packed.json"
@@ -52,12 +50,11 @@ def write_npm_packages(release: Release, folder: Path, scratch: Path) -> None:
             for name, file in {"package.json": description, **files}.items():
                 package.add(file, f"package/{name}", filter=without_owner)
 
-    kit = json.loads((KITS / "node/package.json").read_text())
-    del kit["devDependencies"]
-    kit["optionalDependencies"] = {}
+    # The kit does not name the binaries' packages as dependencies, because pnpm would ask a public registry for them.
+    own = json.loads((REPOSITORY / "package.json").read_text())
+    kit = {key: own[key] for key in ("name", "description", "type", "engines")} | {"main": "dist/index.js", "types": "dist/index.d.ts"}
     for platform, binary in release.kit_binaries.items():
         name = f"{kit['name']}-{platform.os}-{platform.node_arch}"
-        kit["optionalDependencies"][name] = release.version
         # Yarn would otherwise keep the binary in a zip file, where it cannot be run.
         fields = {"name": name, "description": f"Ottla's binary for {platform.name}", "preferUnplugged": True}
         pack({**fields, "os": [platform.os], "cpu": [platform.node_arch]}, {"ottla": binary, **documents_of(release)})

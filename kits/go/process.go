@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 	"unicode/utf16"
 )
@@ -91,8 +90,7 @@ func (p *process) spawn(program string, args []string) (*os.File, error) {
 	p.command = exec.Command(program, args...)
 	p.command.Env = slices.DeleteFunc(os.Environ(), brokerVariable.MatchString)
 	p.command.Stdout, p.command.Stderr = writer, p.logFile
-	// In a session of its own it cleans up after its parent's group is killed.
-	p.command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	p.command.SysProcAttr = ownSession()
 	if p.stdin, err = p.command.StdinPipe(); err == nil {
 		err = p.command.Start()
 	}

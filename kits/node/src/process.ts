@@ -1,7 +1,7 @@
 /** The broker's process. It stops when its stdin ends, so it cannot outlive the process that started it. */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, fstatSync, mkdtempSync, openSync, readSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, fstatSync, mkdtempSync, openSync, readSync, rmSync, writeFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,11 +24,13 @@ export class OttlaError extends Error {
 /** The path of the broker: $OTTLA_BIN, or else the one that was installed with this package. */
 export function binary(): string {
   if (process.env.OTTLA_BIN) return process.env.OTTLA_BIN;
+  // An installation from a clone has it beside the code.
+  if (existsSync(join(__dirname, "ottla"))) return join(__dirname, "ottla");
   const name = `ottla-${process.platform}-${process.arch}`;
   try {
     return join(require.resolve(`${name}/package.json`), "../ottla");
   } catch {
-    throw new OttlaError(`the package ${name} is not installed: install it without --omit=optional, or set OTTLA_BIN`);
+    throw new OttlaError(`the package ${name} is not installed: install its file from Ottla's release (never from a registry) without --omit=optional, or set OTTLA_BIN`);
   }
 }
 

@@ -163,4 +163,6 @@ def _stop_all() -> None:
         process._end(PATIENCE_SECONDS)
 
 
-os.register_at_fork(before=lambda: _lock.acquire(), after_in_parent=lambda: _lock.release(), after_in_child=_drop_inherited_lifelines)
+# pytest loads this module on Windows too.
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=lambda: _lock.acquire(), after_in_parent=lambda: _lock.release(), after_in_child=_drop_inherited_lifelines)

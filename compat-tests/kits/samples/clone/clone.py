@@ -1,0 +1,163 @@
+"""Installs the kits from a copy of the checkout. In place of cargo stands a script that notes its calls and names the tested binary."""
+
+import http.server
+import json
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import threading
+import tomllib
+from pathlib import Path
+
+from projects import HERE, REPOSITORY, Project, examples, release, run
+from verdicts import check, check_each, expect, finish
+
+BINARY = os.environ["OTTLA_BINARY"]
+INSTALLERS = "{OTTLA_CACHE}/kits-installers-{UV_VERSION}-{PNPM_VERSION}/bin".format(**os.environ)
+HOLDERS = {"python": ["python", "holder.py"], "node": ["node", "holder.cjs"], "go": ["go", "run", "./holder"]}
+COMMANDS = [line.partition("#")[0].strip() for line in examples("bash")[0].splitlines()]
+
+
+def make_clone(work):
+    clone = work / "a place/ottla"
+    parts = ["kits", "Cargo.*", ".cargo", ".gitignore", "LICENSE", "package.json", "pyproject.toml", "src/main.rs", "*/versions"]
+    for name in run("git", "ls-files", "--cached", "--others", "--exclude-standard", *parts, cwd=REPOSITORY).splitlines():
+        (clone / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(REPOSITORY / name, clone / name)
+    run("sh", "-ec", "git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm copy", cwd=clone)
+    (work / "ottla.git").symlink_to(clone)
+    return clone
+
+
+def make_project(clone, language):
+    folder = shutil.copytree(HERE / language, Path(tempfile.mkdtemp(dir=clone.parent)), dirs_exist_ok=True)
+    (folder / "bin").mkdir()
+    message = json.dumps({"executable": str(folder / "release/ottla")}, separators=(",", ":"))
+    (folder / "release").mkdir()
+    (folder / "release/ottla").symlink_to(BINARY)
+    (folder / "calls").touch()
+    (folder / "bin/cargo").write_text(f"#!/bin/sh\necho \"$PWD $*\" >> '{folder}/calls'\necho '{message}'\n")
+    (folder / "bin/cargo").chmod(0o755)
+    variables = {name: value for name, value in os.environ.items() if name not in ("OTTLA_BIN", "PYTHONPATH", "VIRTUAL_ENV")}
+    variables |= {"PATH": f"{folder}/bin:{folder}/.venv/bin:{INSTALLERS}:{os.environ['PATH']}"}
+    variables |= {"GOCACHE": run("go", "env", "GOCACHE").strip()}
+    variables |= {"XDG_CACHE_HOME": str(folder / "cache"), "PIP_NO_INDEX": "1", "PIP_PYTHON": ".venv/bin/python", "GOPROXY": "off"}
+    project = Project(folder, variables | {"npm_config_audit": "false", "UV_PYTHON_DOWNLOADS": "never"})
+    project.run(sys.executable, "-m", "venv", "--without-pip", ".venv")
+    (folder / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.8"\n')
+    (folder / "package.json").write_text("{}")
+    (folder / "go.mod").write_text("module shop\n\ngo 1.21\n")
+    return project
+
+
+def builds(project):
+    """Cargo compiles once for each place and set of arguments."""
+    return set((project.folder / "calls").read_text().splitlines())
+
+
+def install(clone, word, language, source):
+    [command] = [line for line in COMMANDS if word in line]
+    project = make_project(clone, language)
+    if source == "git":
+        command = command.replace("../ottla", f"git+file://{clone.parents[1]}/ottla.git")
+    project.run("sh", "-c", command, **({"OTTLA_BIN": BINARY} if source == "binary" else {}))
+    expect(len(builds(project)), 0 if source == "binary" else 1, "builds")
+    if source == "path":
+        assert builds(project).pop().startswith(f"{clone} build --release --locked ")
+    (project.folder / "release/ottla").unlink()
+    assert "/ottla-" in project.run(*HOLDERS[language])
+    if language == "python":
+        assert "ottla @ " in project.run("pip", "freeze"), "a frozen list would ask a registry"
+    expect(run("git", "status", "--short", cwd=clone), "", "changes of the clone")
+
+
+def maven_installs_the_kit_with_its_binary(clone):
+    [command] = [line for line in COMMANDS if "mvn" in line]
+    project = make_project(clone, "python")
+    project.run(*command.split(), "-q", "-B", f"-Dottla.repository={project.folder}/m2")
+    expect(len(builds(project)), 1, "builds")
+    (project.folder / "Use.java").write_text("class Use { public static void main(String[] none) { ottla.test.Ottla.start().reset(); } }")
+    project.run("java", "-cp", ":".join(str(jar) for jar in project.folder.glob("m2/**/*.jar") if "sources" not in jar.name), "Use.java")
+
+
+def a_checkout_of_a_go_project_works_with_and_without_vendoring(clone):
+    project = make_project(clone, "go")
+    (project.folder / "kit_test.go").unlink()
+    script = "git init -q; $0; git add .; git clean -qfX .ottla; go mod download; $0; go mod vendor; $0; git add .; git clean -qfX"
+    project.run("sh", "-ec", script, "../ottla/kits/go/install")
+    project.run(*HOLDERS["go"])
+
+
+def a_wrong_binary_is_named(clone):
+    for binary in "ottla", "/bin/true", "/missing":
+        assert "error: OTTLA_BIN" in make_project(clone, "python").run("pip", "install", clone, code=1, OTTLA_BIN=binary)
+
+
+def npm_has_the_version_of_cargo(clone):
+    version = tomllib.loads((clone / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    expect(json.loads((clone / "package.json").read_text())["version"], version)
+
+
+def the_kits_break_nothing_on_windows(clone):
+    run("go", "build", cwd=clone / "kits/go", env=os.environ | {"GOOS": "windows"})
+    run(sys.executable, "-Bc", "import os, random; del os.register_at_fork; import ottla", cwd=clone / "kits/python")
+
+
+def pnpm_asks_no_registry_for_a_release(clone):
+    paths = []
+
+    class Registry(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            paths.append(self.path)
+            self.send_error(404)
+
+    project = make_project(clone, "node")
+    release(BINARY, project.folder / "dist", "--only=node")
+    with http.server.HTTPServer(("127.0.0.1", 0), Registry) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        options = [f"--registry=http://127.0.0.1:{server.server_port}", "--store-dir=store"]
+        project.run("pnpm", "add", *options, *project.folder.glob("dist/*.tgz"))
+        server.shutdown()
+    expect([path for path in paths if "ottla" in path], [], "requests to the registry")
+    project.run(*HOLDERS["node"])
+
+
+def the_action_builds_once_and_starts_a_broker(clone):
+    project = make_project(clone, "python")
+    files = {name: project.folder / name for name in ("GITHUB_OUTPUT", "GITHUB_ENV", "GITHUB_PATH")}
+    project.environment |= files | {"RUNNER_TEMP": project.folder, "KAFKA_NUM_PARTITIONS": "many"}
+    step = clone / "kits/action/step"
+
+    def values(name):
+        return dict(line.split("=", 1) for line in files[name].read_text().splitlines())
+
+    keys = []
+    for text in "one", "one", "two":
+        (clone / "src/new.rs").write_text(text)
+        project.run(step, "key")
+        project.run(step, "build")
+        keys.append(values("GITHUB_OUTPUT")["key"])
+    (clone / "src/new.rs").unlink()
+    assert keys[0] == keys[1] != keys[2]
+    expect((project.folder / "calls").read_text().count("\n"), 1, "calls of cargo")
+    project.environment |= values("GITHUB_ENV")
+    assert "--$(" in project.run(step, "start", code=1, ARGUMENTS="--$(wrong)")
+    output = project.run(step, "start", ARGUMENTS="--test --ephemeral --port 0 --http-port 0\n--topic 'orders'")
+    try:
+        assert "orders" in run(BINARY, "tools", "topics", "--list", "--bootstrap-server", values("GITHUB_OUTPUT")["bootstrap-servers"])
+    finally:
+        os.kill(int(re.search(r"process (\d+)", output)[1]), signal.SIGTERM)
+
+
+with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
+    clone = make_clone(Path(work))
+    for word, language in ("pip", "python"), ("uv", "python"), ("npm", "node"), ("go", "go"):
+        for source in ["path", "binary"] if word == "go" else ["path", "binary", "git"]:
+            check(f"{word}/{source}", install, clone, word, language, source)
+    check_each([maven_installs_the_kit_with_its_binary, a_checkout_of_a_go_project_works_with_and_without_vendoring], clone)
+    check_each([a_wrong_binary_is_named, npm_has_the_version_of_cargo, the_kits_break_nothing_on_windows], clone)
+    check_each([pnpm_asks_no_registry_for_a_release, the_action_builds_once_and_starts_a_broker], clone)
+finish()
