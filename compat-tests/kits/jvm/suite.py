@@ -175,7 +175,25 @@ def spring_or_one_call_triggers_the_kit_without_the_junit_platform(project):
         expect("1 run, failures: []", output(project, "sample.WithoutPlatform", trigger))
 
 
+def without_a_binary_nothing_is_replaced_and_a_line_says_so(project):
+    text = output(project, "-Dos.arch=ppc64le", "sample.Program", "install")
+    expect("java.lang.Object", text)
+    expect("no binary for Linux on ppc64le, so the tests run on Apache Kafka", text)
+
+
+def testng_gets_a_secured_container_whose_misspelt_setting_is_named(project):
+    # The kit's build has fetched these.
+    jars = [max(Path(os.environ["OTTLA_CACHE"]).glob(f"jvm-libraries-*/{name}-*.jar")) for name in ("testng", "jcommander")]
+    path = ":".join(map(str, [project.class_path(), WORK / "testng", *jars]))
+    subprocess.run(["javac", "-proc:none", "-cp", path, "-d", WORK / "testng", HERE / "testng/SecuredContainer.java"], check=True)
+    text = output(project, "org.testng.TestNG", "-usedefaultlisteners", "false", "-testclass", "SecuredContainer", path=path)
+    expect("Passes: 1, Failures: 0", text)
+    expect("did you mean auto.create.topics.enable", text)
+
+
 PROGRAM_TESTS = [
+    without_a_binary_nothing_is_replaced_and_a_line_says_so,
+    testng_gets_a_secured_container_whose_misspelt_setting_is_named,
     no_broker_outlives_kill_9,
     parallel_jvms_unpack_one_binary_and_mend_a_cut_one,
     a_user_without_a_usable_cache_gets_a_private_folder_for_the_run,

@@ -41,17 +41,25 @@ final class Binary {
         return unpacked;
     }
 
+    /** Whether there is one to try. A wrong OTTLA_BIN counts, so that it fails the tests. */
+    static boolean exists() {
+        return !System.getenv().getOrDefault("OTTLA_BIN", "").isEmpty() || Binary.class.getResource(resourceName()) != null;
+    }
+
+    private static String resourceName() {
+        return "/META-INF/ottla/" + platform() + "/ottla";
+    }
+
     private static String platform() {
         String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "macos");
         return system + "-" + System.getProperty("os.arch").replace("amd64", "x86_64");
     }
 
     private static Path unpack() throws IOException, NoSuchAlgorithmException {
-        String name = "/META-INF/ottla/" + platform() + "/ottla";
+        String name = resourceName();
         URL packed = Binary.class.getResource(name);
         if (packed == null) {
-            throw new OttlaException("the class path has no jar ottla-binary-" + platform()
-                + "; name a binary in OTTLA_BIN, or run on Kafka with -Dottla.enabled=false");
+            throw new OttlaException("the class path has no jar ottla-binary-" + platform() + "; name a binary in OTTLA_BIN");
         }
         String checksum;
         try (InputStream input = Binary.class.getResourceAsStream(name + ".sha256")) {

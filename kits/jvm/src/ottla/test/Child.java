@@ -17,6 +17,8 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
+import java.util.regex.Pattern;
+import ottla.test.replace.Replacements;
 
 /**
  * The broker's process. It stops when its stdin ends, and the system closes that pipe however the JVM dies. There is no
@@ -27,6 +29,7 @@ final class Child {
     private static final int START_SECONDS = 120;
     private static final int STOP_SECONDS = 30;
     private static final int LOG_LINES = 1000;
+    private static final Pattern IGNORED_SETTINGS = Pattern.compile("ignoring (unknown|lines that are no) settings.*");
 
     private final Process process;
     private final CompletableFuture<String> readyLine = new CompletableFuture<>();
@@ -76,6 +79,8 @@ final class Child {
             log.removeFirst();
         }
         log.addLast(line + "\n");
+        // Nobody reads the log of a test that passes.
+        IGNORED_SETTINGS.matcher(line).results().forEach(warning -> Replacements.say(warning.group()));
         followers.forEach(follower -> tell(follower, line + "\n"));
     }
 

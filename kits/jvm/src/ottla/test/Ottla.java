@@ -55,7 +55,18 @@ public final class Ottla implements AutoCloseable {
         return ((Replacement) replaced).ottla();
     }
 
-    /** Replaces the classes of Spring, Kafka and Testcontainers. The JUnit Platform and Spring's test contexts do so by themselves. */
+    /** The same for a broker with SASL or an authorizer. The calls log in with this {@code user:password}. */
+    public static Ottla of(Object replaced, String login) {
+        Ottla broker = of(replaced);
+        return new Ottla(broker.options.copy().login(login), broker.child);
+    }
+
+    /** Whether there is a binary for this machine. Without one nothing is replaced, and {@link #start} fails. */
+    public static boolean isAvailable() {
+        return Binary.exists();
+    }
+
+    /** Replaces the classes of Spring, Kafka and Testcontainers. The JUnit Platform, TestNG and Spring do so by themselves. */
     public static void install() {
         Replacements.install();
     }

@@ -69,7 +69,7 @@ final class Routes {
         }
         Object reason = text.startsWith("{") ? Json.object(Json.read(text)).get("error") : text;
         if (status == HttpURLConnection.HTTP_UNAUTHORIZED) {
-            reason = "it needs the option `login`, with a user of the broker";
+            reason = "it needs the option `login`, with a user of the broker, or Ottla.of(broker, \"user:password\")";
         } else if (status == HttpURLConnection.HTTP_NOT_FOUND && path.startsWith("/nodes") && !text.startsWith("{")) {
             reason = "only a broker with the option `brokers` and one listener has nodes to control";
         }

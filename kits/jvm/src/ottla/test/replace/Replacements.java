@@ -7,12 +7,14 @@ import java.io.InputStream;
 import java.lang.invoke.MethodHandles;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import ottla.test.Ottla;
 import ottla.test.OttlaException;
 
 /** Defines classes under the names of other libraries before anything asks for the originals. The first definition wins. */
 public final class Replacements {
     private static final ClassLoader LOADER = Replacements.class.getClassLoader();
     private static final String SPRING = "org.springframework.kafka.test.";
+    private static final String STREAMS = "org.apache.kafka.streams.integration.utils.";
     private static final String SWITCH = "-Dottla.enabled=false";
     private static final Set<String> SAID = ConcurrentHashMap.newKeySet();
 
@@ -24,10 +26,19 @@ public final class Replacements {
     public static synchronized void install() {
         if (!isDone && isEnabled()) {
             isDone = true;
+            if (!Ottla.isAvailable()) {
+                String machine = System.getProperty("os.name") + " on " + System.getProperty("os.arch");
+                say("there is no binary for " + machine + ", so the tests run on Apache Kafka; OTTLA_BIN can name one");
+                return;
+            }
             try {
                 // The replacement needs this class, which the first releases of the test kit do not have.
                 if (exists("org.apache.kafka.server.fault.MockFaultHandler")) {
                     replaceTestKit("kafka3", "kafka.testkit.");
+                }
+                // Before Kafka 4, the cluster of Streams starts its brokers through this class instead of the test kit.
+                if (exists(STREAMS + "KafkaEmbedded")) {
+                    sayTooOld(STREAMS + "EmbeddedKafkaCluster");
                 }
                 replaceTestKit("kafka4", "org.apache.kafka.common.test.");
                 replaceSpring();
@@ -53,7 +64,7 @@ public final class Replacements {
     }
 
     /** Prints a line once. It goes past the logging libraries, which tests often silence. */
-    static void say(String line) {
+    public static void say(String line) {
         if (SAID.add(line)) {
             System.err.println("Ottla: " + line);
         }
