@@ -215,6 +215,7 @@ async fn begin(cluster: &mut SimCluster, fault: Fault, victims: &[NodeId]) {
         }
         Fault::HungDisk { duration } => {
             victims.iter().for_each(|node| cluster.disk(*node).hang_for(duration));
+            cluster.observer().hung_nodes.extend(victims);
             // The next fault may begin while the disk still hangs.
             cluster.clock.sleep(duration.saturating_sub(Duration::from_secs(1))).await;
         }

@@ -417,7 +417,9 @@ async fn run_node(
         node.shut_down(SHUTDOWN_GRACE).await
     };
     if let Err(error) = result.await {
-        let is_excused = !disk.has_power() || observer.lock().may_exit(id);
+        let has_met_stall = observer.lock().hung_nodes.contains(&id)
+            && error.to_string().ends_with("its disk does not answer");
+        let is_excused = has_met_stall || !disk.has_power() || observer.lock().may_exit(id);
         assert!(is_excused, "node {id} failed while {:?}: {error}", *status.borrow());
         tracing::error!("{}", error.into_failure());
     }

@@ -44,6 +44,8 @@ pub struct ClusterObserver {
     pub partitions: PartitionChecks,
     loss: Option<Loss>,
     excused_exits: BTreeSet<NodeId>,
+    /// The nodes whose disk has hung. A shutdown that meets the stall reports it.
+    pub hung_nodes: BTreeSet<NodeId>,
     strangers: BTreeSet<NodeId>,
 }
 
