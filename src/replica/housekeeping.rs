@@ -122,7 +122,15 @@ impl Housekeeper {
     async fn keep_directory(self: &Arc<Self>, dir_index: usize, intervals: HousekeepingIntervals) {
         let mut schedule = HousekeepingSchedule::new(intervals, self.env.clock.now());
         loop {
-            self.log_dirs.wait_for_removals(dir_index, schedule.next_deadline()).await;
+            let deadline = schedule.next_deadline();
+            tokio::select! {
+                biased;
+                // That round creates the logs of the partitions that have come during the stall.
+                () = self.log_dirs.opened()[dir_index].stall_ended.notified() => {
+                    schedule.checkpoints = self.env.clock.now();
+                }
+                () = self.log_dirs.wait_for_removals(dir_index, deadline) => {}
+            }
             let due = schedule.take_due(self.env.clock.now());
             let housekeeper = self.clone();
             let result =

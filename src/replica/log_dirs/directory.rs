@@ -41,6 +41,7 @@ pub struct ManagedLogDir {
     /// Deleted files, each with the time at which to remove them.
     pending_removals: Mutex<Vec<(Instant, DeletedFiles)>>,
     pub(super) removal_scheduled: Notify,
+    pub(crate) stall_ended: Notify,
     /// Partition directories were created or renamed since the last sync was scheduled.
     pub(super) has_unsynced_entries: AtomicBool,
 
@@ -57,6 +58,7 @@ impl ManagedLogDir {
             flusher: OnceLock::new(),
             pending_removals: Mutex::default(),
             removal_scheduled: Notify::new(),
+            stall_ended: Notify::new(),
             has_unsynced_entries: AtomicBool::new(false),
 
             findings: Mutex::default(),

@@ -189,6 +189,7 @@ impl LogDirectories {
                 () = self.close_stuck_connections() => {}
             }
             tracing::warn!(dir, "log directory answers again");
+            managed.stall_ended.notify_one();
             self.notify_placement_changed();
         }
     }

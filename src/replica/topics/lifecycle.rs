@@ -186,6 +186,8 @@ impl ReplicaLifecycle {
 
     /// Retries the creation of logs that failed because of a full or stalled disk, or a shortage.
     pub(crate) fn create_missing_logs(&self, dir_index: usize) {
+        // The partitions of a change that is under way are not in the table yet.
+        drop(lock(&self.unclaimed));
         for partition in self.topics.partitions_in(dir_index).filter(|it| it.needs_log()) {
             let _guard = lock(&self.unclaimed);
             if !self.create_missing_log(&partition) {

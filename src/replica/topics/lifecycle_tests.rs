@@ -270,3 +270,29 @@ async fn log_creation_is_retried_after_a_full_disk() {
     node.replicas.lifecycle.create_missing_logs(0);
     assert_eq!(first().await, ("ok", 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_comes_during_a_stall_gets_its_log_when_that_ends() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let mut node = TestNode::new();
+    let minute = 60 * SECOND;
+    let intervals = HousekeepingIntervals {
+        initial_delay: minute,
+        retention: minute,
+        checkpoints: minute,
+        producer_expiration: minute,
+        flush: None,
+    };
+    node.env.tasks.spawn_data(node.replicas.housekeeper.clone().run_housekeeping(intervals));
+    for watchdog in node.replicas.log_dirs.watchdogs(SECOND) {
+        node.env.tasks.spawn_control(watchdog);
+    }
+    let disk = node.replicas.log_dirs.opened()[0].storage().disk().clone();
+    let hang = disk.begin_call();
+    node.env.clock.sleep(3 * SECOND).await;
+    node.create_topic("t", 1, 1, &[]);
+    assert!(disk.is_stalled());
+    drop(hang);
+    node.env.clock.sleep(3 * SECOND).await;
+    assert_eq!(node.append(batch(&["a"])).await, 0);
+}
