@@ -15,7 +15,7 @@ const TOPIC_RESOURCE: i8 = 2;
 /// The config source of a topic-level override.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
-/// Returns `None` if the node goes down during the check.
+/// Returns `None` if the node goes down during the check, or if a partition is left to the next one.
 pub async fn verify_after_startup(context: &SimContext) -> Option<()> {
     let mut connection = SimConnection::open(context).await?;
     let request = MetadataRequest::default().with_topics(None);
@@ -29,10 +29,8 @@ pub async fn verify_after_startup(context: &SimContext) -> Option<()> {
     }
     let partitions = context.model().existing_partitions();
     for (name, index) in partitions {
-        let Some((start, end)) = list_offset_range(context, &mut connection, name, index).await?
-        else {
-            continue;
-        };
+        // If a fault hides a partition, the model cannot learn what a power loss has taken from it.
+        let (start, end) = list_offset_range(context, &mut connection, name, index).await??;
         let min_end = context.model().min_end_offset(name, index);
         context.model().observe_offset_range(name, index, min_end, start, end);
         let mut next = start;

@@ -103,7 +103,7 @@ fn take_change<T: Clone>(receiver: &mut watch::Receiver<T>) -> Option<T> {
 
 impl ProcessView {
     fn replica(&self, topic_id: TopicId, index: i32) -> Option<Arc<Partition>> {
-        self.replicas.upgrade()?.topics.by_id(topic_id)?.partition(index).ok()
+        self.replicas.upgrade()?.topics.by_id(topic_id)?.replica(index).ok()
     }
 
     fn add_side(&mut self, probe: NodeProbe) {

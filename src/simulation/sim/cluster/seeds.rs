@@ -36,7 +36,7 @@ fn the_first_seeds_keep_the_invariants() {
 
 #[test]
 fn the_seeds_that_have_failed_before_keep_the_invariants() {
-    for seed in [100_069, 100_416, 100_601, 101_569, 101_877, 126_898] {
+    for seed in [100_069, 100_416, 100_601, 101_569, 101_877, 126_898, 720_148, 721_282] {
         seeds::run_each(seed..seed + 1, run_seed).for_each(drop);
     }
 }
