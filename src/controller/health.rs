@@ -26,6 +26,8 @@ const PROOF_AGE_MIN: Duration = Duration::from_secs(1);
 /// A stalled broker that learns nothing of what others know for this long has its metadata log on
 /// that disk.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
+/// Beyond this many brokers, their clocks take turns, or the traffic would grow with the square.
+const CLOCKS_PER_RESULT_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct HealthReports {
@@ -38,6 +40,8 @@ pub(super) struct HealthReports {
 struct BrokerHealth {
     report: ReportHealthParams,
     reported_at: Instant,
+    /// How many reports came before this one without a gap.
+    turn: usize,
     /// Since when each directory has been among the proven ones.
     proven_since: BTreeMap<Uuid, Instant>,
     /// Since when the broker has been stalled, with metadata that stands still behind that of another.
@@ -61,18 +65,27 @@ impl HealthReports {
                 .by_broker
                 .values()
                 .any(|it| it.report.committed_offset > report.committed_offset);
+        let turn = previous.as_ref().map_or(0, |it| it.turn + 1);
         let unchanged = previous.filter(|it| it.report.committed_offset == report.committed_offset);
         let behind_since =
             is_behind.then(|| unchanged.and_then(|it| it.behind_since).unwrap_or(now));
-        let health =
-            BrokerHealth { report: report.clone(), reported_at: now, proven_since, behind_since };
+        let health = BrokerHealth {
+            report: report.clone(),
+            reported_at: now,
+            turn,
+            proven_since,
+            behind_since,
+        };
         self.by_broker.entry(report.broker).or_insert(health)
     }
 
     fn result_for(&self, broker: BrokerId, is_fenced: bool, now: Instant) -> ReportHealthResult {
         let reports = || self.by_broker.values().map(|it| &it.report);
         let cut_off = reports().filter(|it| it.unreachable_brokers.contains(&broker));
-        let clocks = self.by_broker.iter().map(|(id, it)| {
+        let turn = self.by_broker.get(&broker).map_or(0, |it| it.turn);
+        let turn_count = self.by_broker.len().div_ceil(CLOCKS_PER_RESULT_MAX).max(1);
+        let in_turn = self.by_broker.iter().skip(turn % turn_count).step_by(turn_count);
+        let clocks = in_turn.map(|(id, it)| {
             (*id, it.report.wall_ms.saturating_add((now - it.reported_at).as_millis() as i64))
         });
         ReportHealthResult {
@@ -276,5 +289,46 @@ impl LeaderElection<'_> {
         let is_cut = |from, to| self.is_cut(from, to) == Some(true);
         let either_way = peers().filter(|peer| is_cut(*peer, id) || is_cut(id, *peer));
         (either_way.count(), peers().filter(|peer| is_cut(*peer, id)).count())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn health(broker: BrokerId, turn: usize) -> BrokerHealth {
+        let report = ReportHealthParams {
+            broker,
+            broker_epoch: 0,
+            wall_ms: 0,
+            committed_offset: 0,
+            stalled_dirs: Vec::new(),
+            unreadable_dirs: Vec::new(),
+            proven_dirs: Vec::new(),
+            unreachable_brokers: Vec::new(),
+        };
+        let reported_at = Instant::default();
+        BrokerHealth {
+            report,
+            reported_at,
+            turn,
+            proven_since: BTreeMap::new(),
+            behind_since: None,
+        }
+    }
+
+    #[test]
+    fn seven_short_results_carry_the_clocks_of_a_hundred_brokers() {
+        let brokers = Vec::from_iter((0..100).map(BrokerId));
+        let mut known = Vec::new();
+        for turn in 5..12 {
+            let by_broker = brokers.iter().map(|id| (*id, health(*id, turn))).collect();
+            let reports = HealthReports { by_broker, ..HealthReports::default() };
+            let clocks = reports.result_for(BrokerId(3), false, Instant::default()).clocks;
+            assert!(clocks.len() <= CLOCKS_PER_RESULT_MAX);
+            known.extend(clocks.into_iter().map(|(id, _)| id));
+        }
+        known.sort();
+        assert_eq!(known, brokers);
     }
 }

@@ -226,7 +226,7 @@ pub struct ReportHealthResult {
     pub is_fenced: bool,
     /// The brokers that cannot reach this one.
     pub unreachable_from: Vec<BrokerId>,
-    /// The wall time of each broker, in milliseconds.
+    /// The wall times of the brokers, in milliseconds. In a large cluster they take turns.
     pub clocks: Vec<(BrokerId, i64)>,
 }
 
