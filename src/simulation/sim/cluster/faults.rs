@@ -215,7 +215,8 @@ async fn begin(cluster: &mut SimCluster, fault: Fault, victims: &[NodeId]) {
         }
         Fault::HungDisk { duration } => {
             victims.iter().for_each(|node| cluster.disk(*node).hang_for(duration));
-            cluster.observer().hung_nodes.extend(victims);
+            let end = cluster.clock.deadline_in(duration);
+            cluster.observer().hang_ends.extend(victims.iter().map(|node| (*node, end)));
             // The next fault may begin while the disk still hangs.
             cluster.clock.sleep(duration.saturating_sub(Duration::from_secs(1))).await;
         }

@@ -201,6 +201,7 @@ impl SimCluster {
             self.disk(node).clone(),
             status.clone(),
             self.observer.clone(),
+            self.clock.clone(),
         ));
         self.host_mut(node).boot = Some(Boot { process, env, status });
     }
@@ -407,6 +408,7 @@ async fn run_node(
     disk: SimFiles,
     status: watch::Sender<NodeStatus>,
     observer: SharedObserver,
+    cluster_clock: Clock,
 ) {
     let id = options.config.node.node_id;
     let result = async {
@@ -417,7 +419,9 @@ async fn run_node(
         node.shut_down(SHUTDOWN_GRACE).await
     };
     if let Err(error) = result.await {
-        let has_met_stall = observer.lock().hung_nodes.contains(&id)
+        let hang_end = observer.lock().hang_ends.get(&id).copied();
+        let has_met_stall = hang_end
+            .is_some_and(|end| cluster_clock.now() < end + RECOVERY_TIME + SHUTDOWN_GRACE)
             && error.to_string().ends_with("its disk does not answer");
         let is_excused = has_met_stall || !disk.has_power() || observer.lock().may_exit(id);
         assert!(is_excused, "node {id} failed while {:?}: {error}", *status.borrow());

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use super::partitions::PartitionChecks;
 use super::topology::{NodeId, Topology};
 use ottla_base::common::{BrokerId, Offset, TopicId};
-use ottla_base::env::SimProcess;
+use ottla_base::env::{Instant, SimProcess};
 use ottla_base::machine::{Journal, JournalEntry, Leadership};
 use ottla_base::telemetry::Metrics;
 use ottla_metadata::{Image, Publisher};
@@ -44,8 +44,8 @@ pub struct ClusterObserver {
     pub partitions: PartitionChecks,
     loss: Option<Loss>,
     excused_exits: BTreeSet<NodeId>,
-    /// The nodes whose disk has hung. A shutdown that meets the stall reports it.
-    pub hung_nodes: BTreeSet<NodeId>,
+    /// When the last hang of each node's disk ends. A shutdown that meets the stall reports it.
+    pub hang_ends: BTreeMap<NodeId, Instant>,
     strangers: BTreeSet<NodeId>,
 }
 
