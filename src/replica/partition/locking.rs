@@ -82,17 +82,15 @@ impl Partition {
         self.lock_unless_slow().is_some()
     }
 
-    /// Applies `change` now, or else before anybody else gets the lock. Returns whether it was now.
+    /// Applies `change` now, or else before anybody else gets the lock.
     pub(super) fn change_state(
         self: &Arc<Self>,
         change: impl FnOnce(&Self, &mut PartitionState, &mut PendingWakeups) + Send + 'static,
-    ) -> bool {
-        if let Some(state) = self.lock_unless_slow() {
-            self.run_locked(state, |state, wakeups| change(self, state, wakeups));
-            return true;
+    ) {
+        match self.lock_unless_slow() {
+            Some(state) => self.run_locked(state, |state, wakeups| change(self, state, wakeups)),
+            None => self.defer(Box::new(change)),
         }
-        self.defer(Box::new(change));
-        false
     }
 
     fn defer(self: &Arc<Self>, change: StateChange) {

@@ -135,9 +135,7 @@ impl Drop for WaiterRegistration {
     fn drop(&mut self) {
         let key = self.key;
         match self.partition.disk().is_slow() {
-            true => {
-                _ = self.partition.change_state(move |_, state, _| state.waiters_mut().remove(key))
-            }
+            true => self.partition.change_state(move |_, state, _| state.waiters_mut().remove(key)),
             false => self.partition.with_state(|state, _| state.waiters_mut().remove(key)),
         }
     }
