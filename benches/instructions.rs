@@ -29,6 +29,9 @@ const BUDGET: &str = include_str!("instructions.budget");
 const SLACK_PERCENT: u64 = 5;
 const SHORT_RUN_REQUESTS: u64 = 1_000;
 const LONG_RUN_REQUESTS: u64 = 3_000;
+/// What these do is not counted. It depends on the layout of the heap, which the threads of the
+/// startup and the length of a path change by up to 3 % of a request.
+const ALLOCATOR_FUNCTIONS: [&str; 5] = ["malloc", "calloc", "realloc", "posix_memalign", "free"];
 
 /// The number of 100-byte records in a Java producer's 16 KB batch.
 const RECORDS: usize = 150;
@@ -75,7 +78,9 @@ fn measure_all() -> Result<ExitCode, String> {
 fn count_instructions(case: &str, requests: u64) -> Result<u64, String> {
     let executable = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new("valgrind");
-    command.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]).arg(executable);
+    command.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
+    command.args(ALLOCATOR_FUNCTIONS.map(|name| format!("--toggle-collect={name}")));
+    command.arg("--collect-atstart=yes").arg(executable);
     command.args(["--case", case, &requests.to_string()]);
     let output = command.output().map_err(|error| format!("valgrind: {error}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);
