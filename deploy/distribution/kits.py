@@ -64,8 +64,10 @@ def write_npm_packages(release: Release, folder: Path, scratch: Path) -> None:
 def write_go_modules(release: Release, folder: Path, scratch: Path) -> None:
     """Writes the files that a module proxy serves, for `GOPROXY=file://…`."""
     proxy, version = scratch / "go", f"v{release.version}"
-    sources = [*sorted((KITS / "go").glob("*.go")), KITS / "go/go.mod", KITS / "go/README.md", REPOSITORY / "LICENSE"]
-    files = {file.name: file.read_bytes() for file in sources}
+    root = KITS / "go"
+    sources = [*sorted(root.rglob("*.go")), root / "go.mod", root / "README.md"]
+    files = {str(file.relative_to(root)): file.read_bytes() for file in sources}
+    files["LICENSE"] = (REPOSITORY / "LICENSE").read_bytes()
     kit = files["go.mod"].split()[1].decode()
     for platform, binary in release.kit_binaries.items():
         module = f"{kit}/binary/{platform.os}-{platform.go_arch}"

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -54,8 +55,9 @@ func Launch(options Options) (*Broker, error) {
 	settings := map[string]string{"ottla.http.port": "0", "ottla.registry.port": "0"}
 	maps.Copy(settings, options.Settings)
 	options.Settings = settings
+	options.Variables = maps.Clone(options.Variables)
 	args := []string{"--test", "--ephemeral"}
-	if settings["listeners"] == "" {
+	if settings["listeners"] == "" && options.Variables["KAFKA_LISTENERS"] == "" {
 		args = append(args, "--port=0")
 	}
 	if options.Brokers != 0 {
@@ -69,7 +71,7 @@ func Launch(options Options) (*Broker, error) {
 			args = append(args, name+value)
 		}
 	}
-	running, err := startProcess(args, options.Settings)
+	running, err := startProcess(args, options.Settings, options.Variables)
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +92,14 @@ func (b *Broker) Ready(field string) string {
 
 // Log returns the end of the broker's log.
 func (b *Broker) Log() string { return b.process.log() }
+
+// LogReader reads the log from its start until the broker ends. After io.EOF, it goes on with what has been logged since.
+func (b *Broker) LogReader() io.Reader {
+	return io.NewSectionReader(b.process.logFile, 0, math.MaxInt64)
+}
+
+// IsRunning is false once the broker has been stopped or has failed.
+func (b *Broker) IsRunning() bool { return b.process.checkRunning("run") == nil }
 
 // Reset empties all topics but those in keep, and clears faults and the journal. Schemas stay, and clients stay connected.
 func (b *Broker) Reset(t testing.TB, keep ...string) {

@@ -43,7 +43,7 @@ type process struct {
 	lastLog string
 }
 
-func startProcess(args []string, settings map[string]string) (*process, error) {
+func startProcess(args []string, settings, variables map[string]string) (*process, error) {
 	program, err := Binary()
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func startProcess(args []string, settings map[string]string) (*process, error) {
 	if p.logFile, err = os.Create(filepath.Join(folder, "log")); err != nil {
 		return nil, err
 	}
-	stdout, err := p.spawn(program, append([]string{"--stop-with-stdin", "--config=" + file}, args...))
+	stdout, err := p.spawn(program, append([]string{"--stop-with-stdin", "--config=" + file}, args...), variables)
 	if err != nil {
 		p.logFile.Close()
 		return nil, fmt.Errorf("cannot run %s: %w", program, err)
@@ -81,7 +81,7 @@ func startProcess(args []string, settings map[string]string) (*process, error) {
 }
 
 // spawn returns the broker's stdout.
-func (p *process) spawn(program string, args []string) (*os.File, error) {
+func (p *process) spawn(program string, args []string, variables map[string]string) (*os.File, error) {
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -89,6 +89,9 @@ func (p *process) spawn(program string, args []string) (*os.File, error) {
 	defer writer.Close()
 	p.command = exec.Command(program, args...)
 	p.command.Env = slices.DeleteFunc(os.Environ(), brokerVariable.MatchString)
+	for name, value := range variables {
+		p.command.Env = append(p.command.Env, name+"="+value)
+	}
 	p.command.Stdout, p.command.Stderr = writer, p.logFile
 	p.command.SysProcAttr = ownSession()
 	if p.stdin, err = p.command.StdinPipe(); err == nil {

@@ -21,6 +21,8 @@ type Options struct {
 	AsKafka string
 	// Login is user:password, which the calls need once SASL is on.
 	Login string
+	// Variables are as for Kafka's image, such as KAFKA_NUM_PARTITIONS. They override Settings.
+	Variables map[string]string
 }
 
 // A Record is written by [Broker.Seed]. A Key or Value that is a string or a []byte, under any type name, is stored as it is,

@@ -20,9 +20,11 @@ PATIENCE_SECONDS = 600
 # pytest cuts the reason of a failure to the width of the terminal.
 PYTEST = ["env", "COLUMNS=500", "venv/bin/python", "-m", "pytest", "-rA", "--no-fold-skipped"]
 # Other files belong to the runs of pytest that the sample itself starts.
-PYTEST_RESULT = r"^(?:(?P<passed>PASSED)|FAILED|ERROR|SKIPPED|XFAIL|XPASS) test_(?:kit|page)\.py::(?P<name>\S+).*"
+PYTEST_RESULT = r"^(?:(?P<passed>PASSED)|FAILED|ERROR|SKIPPED|XFAIL|XPASS) test_(?:kit|page|container)\.py::(?P<name>\S+).*"
 # TAP calls a test that was skipped `ok`.
 TAP_RESULT = r"^(?:(?P<passed>ok)(?!.* # (?:SKIP|TODO))|ok|not ok) \d+ - (?:\S+ > )?(?P<name>.+?)(?: # .*)?$"
+GO_RESULT = r"^--- (?:(?P<passed>PASS)|FAIL|SKIP): (?P<name>\S+)"
+TSC = ["../node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16", "--types", "node"]
 # How a test begins in Python, Go and JavaScript.
 TEST_HEAD = r"""(?:def (?=test_)|func (?=Test))(\w+)|\btest\((["'])(.+?)\2"""
 
@@ -122,12 +124,12 @@ class Samples:
         (project.folder / "page.test.mjs").write_text("\n".join(examples("js")))
         return project
 
-    def go(self):
+    def go(self, module=None):
         # The module cache is this run's own, because it would keep the first binary of a version for ever.
         modules, builds = run("go", "env", "GOMODCACHE", "GOCACHE").splitlines()
         caches = {"GOMODCACHE": str(self.work / "modules"), "GOCACHE": builds, "XDG_CACHE_HOME": str(self.work / "cache")}
         project = self.project("go", GOPROXY=f"file://{modules}/cache/download", GOFLAGS="-modcacherw -buildvcs=false", **caches)
-        shutil.copytree(self.room / "go", project.folder, dirs_exist_ok=True)
+        shutil.copytree(module or self.room / "go", project.folder, dirs_exist_ok=True)
         project.install("go get")
         (project.folder / "page_test.go").write_text("\n".join(examples("go")))
         return project

@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 
 import lifetime
-from projects import PYTEST, PYTEST_RESULT, REPOSITORY, TAP_RESULT, Samples, examples, is_wanted, names_in, title
+from projects import GO_RESULT, PYTEST, PYTEST_RESULT, REPOSITORY, TAP_RESULT, TSC, Samples, examples, is_wanted, names_in, title
 from verdicts import Shared, Verdict, check, finish, is_selected, run
 
 PACKING = "the kits are packed"
@@ -17,13 +17,12 @@ def the_python_sample_passes(project):
 
 
 def the_node_sample_passes(project):
-    tsc = project.folder.parent / "node_modules/.bin/tsc"
-    project.run(tsc, "--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16", "--types", "node", "kit.test.mts")
+    project.run(*TSC, "kit.test.mts")
     project.test("node", TAP_RESULT, "node", "--test", "--test-reporter=tap", "kit.test.mjs", "page.test.mjs")
 
 
 def the_go_sample_passes(project):
-    project.test("go", r"^--- (?:(?P<passed>PASS)|FAIL|SKIP): (?P<name>\S+)", "go", "test", "-v", "-vet=off", ".")
+    project.test("go", GO_RESULT, "go", "test", "-v", "-vet=off", ".")
 
 
 def go_with_holder(samples):

@@ -6,6 +6,7 @@ import { isUtf8 } from "node:buffer";
 import { readdirSync } from "node:fs";
 import { Agent, type IncomingMessage, request } from "node:http";
 import { join } from "node:path";
+import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { inspect, types } from "node:util";
 
@@ -19,15 +20,17 @@ const PARENT_KEYS =
 
 /** Starts a broker, and resolves when it serves clients. It ends with `stop()`, its `await using` block, or this process. */
 export async function start(options: Options = {}): Promise<Broker> {
-  const { brokers, topics = [], settings: given = {}, seed, from, asKafka, login, ...others } = withoutNulls(fieldsOf("options", options));
+  const fields = withoutNulls(fieldsOf("options", options));
+  const { brokers, topics = [], settings: given = {}, variables = {}, seed, from, asKafka, login, ...others } = fields;
   const [unknown] = Object.keys(others);
   if (unknown) throw new OttlaError(`there is no option \`${unknown}\``);
   const settings = withoutNulls(fieldsOf("settings", given));
-  const values = Object.entries(withoutNulls({ brokers, seed, from, "as-kafka": asKafka, port: "listeners" in settings ? null : 0 }));
+  const hasListeners = "listeners" in settings || "KAFKA_LISTENERS" in fieldsOf("variables", variables);
+  const values = Object.entries(withoutNulls({ brokers, seed, from, "as-kafka": asKafka, port: hasListeners ? null : 0 }));
   const args = [...values.map(([name, value]) => `--${name}=${value}`), ...[topics].flat().map((topic) => `--topic=${topic}`)];
   const ports = { "ottla.http.port": 0, "ottla.registry.port": 0 };
-  const [running, ready] = await Process.start(["--test", "--ephemeral", ...args], { ...ports, ...settings });
-  return new Broker(running, ready, { brokers, settings, asKafka, login });
+  const [running, ready] = await Process.start(["--test", "--ephemeral", ...args], { ...ports, ...settings }, variables);
+  return new Broker(running, ready, { brokers, settings, variables: { ...variables }, asKafka, login });
 }
 
 function withoutNulls<T extends object>(fields: T): T {
@@ -61,6 +64,16 @@ export class Broker {
   /** The end of the broker's log. */
   log(): string {
     return this.#process.log();
+  }
+
+  /** @internal */
+  followLog(): Readable {
+    return this.#process.followLog();
+  }
+
+  /** @internal */
+  checkRunning(action: string): void {
+    this.#process.checkRunning(action);
   }
 
   /** Empties all topics but those in `keep`, and clears faults and the journal. Schemas stay, and clients stay connected. */

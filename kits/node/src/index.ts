@@ -2,5 +2,6 @@
 
 export { start } from "./broker.js";
 export type { Broker } from "./broker.js";
+export { KafkaContainer, StartedKafkaContainer } from "./container.js";
 export { binary, OttlaError } from "./process.js";
 export type { Fault, Int64, Item, Match, Options, Query, Ready, Request, SeedRecord, Sweep } from "./types.js";

@@ -5,6 +5,7 @@ import { closeSync, existsSync, fstatSync, mkdtempSync, openSync, readSync, rmSy
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { PassThrough, type Readable } from "node:stream";
 import * as timers from "node:timers";
 
 import { parse } from "./json.js";
@@ -12,9 +13,11 @@ import type { Ready } from "./types.js";
 
 export const PATIENCE_MS = 60_000;
 const LOG_PART_BYTES = 8192;
+const LOG_POLL_MS = 100;
+export const BROKER_VARIABLE = /^(KAFKA_|OTTLA_|CLUSTER_ID$)/;
 const IGNORED_SETTINGS = /ignoring (unknown|lines that are no) settings.*/g;
 // Taken now, before a test replaces them with fake timers.
-const { setTimeout, clearTimeout } = timers;
+const { setTimeout, clearTimeout, setInterval, clearInterval } = timers;
 
 /** The broker did not start, has failed, or has refused a call. */
 export class OttlaError extends Error {
@@ -34,6 +37,11 @@ export function binary(): string {
   }
 }
 
+/** The variables of the tests, without those that the binary would take for its settings. */
+export function inheritedVariables(): Record<string, string | undefined> {
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !BROKER_VARIABLE.test(name)));
+}
+
 /** Java's properties syntax, with an escape for every character that could have a meaning in it. */
 function escape(value: unknown): string {
   return String(value).replace(/[^\w.-]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
@@ -48,22 +56,23 @@ export class Process {
   private lastLog?: string;
   private dataDir = "";
 
-  static async start(args: string[], settings: object): Promise<[Process, Ready]> {
+  static async start(args: string[], settings: object, variables: object): Promise<[Process, Ready]> {
     const program = binary();
     const folder = mkdtempSync(join(tmpdir(), "ottla-"));
     try {
       const file = join(folder, "server.properties");
       writeFileSync(file, Object.entries(settings).map(([key, value]) => `${escape(key)}=${escape(value)}\n`).join(""));
       // A file never blocks the broker, even while the event loop is busy. Its name goes with the folder.
-      const running = new Process(program, ["--stop-with-stdin", `--config=${file}`, ...args], openSync(join(folder, "log"), "a+"));
+      const logFile = openSync(join(folder, "log"), "a+");
+      const running = new Process(program, ["--stop-with-stdin", `--config=${file}`, ...args], variables, logFile);
       return [running, await running.readReadyLine()];
     } finally {
       rmSync(folder, { recursive: true, force: true });
     }
   }
 
-  private constructor(program: string, args: string[], private readonly logFile: number) {
-    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(KAFKA_|OTTLA_|CLUSTER_ID$)/.test(name)));
+  private constructor(program: string, args: string[], variables: object, private readonly logFile: number) {
+    const env = { ...inheritedVariables(), ...variables };
     // In a session of its own it cleans up after its parent's group is killed.
     this.child = spawn(program, args, { env, detached: true, stdio: ["pipe", "pipe", logFile] });
     this.exit = new Promise((resolve) => {
@@ -107,6 +116,27 @@ export class Process {
 
   log(): string {
     return this.lastLog ?? this.readLog(Math.max(0, fstatSync(this.logFile).size - LOG_PART_BYTES));
+  }
+
+  /** The log from its start. The stream ends with the broker. */
+  followLog(): Readable {
+    this.checkRunning("follow the log");
+    const stream = new PassThrough({ encoding: "utf8" });
+    let position = 0;
+    const copyNewPart = () => {
+      const part = Buffer.alloc(fstatSync(this.logFile).size - position);
+      position += readSync(this.logFile, part, 0, part.length, position);
+      stream.write(part);
+    };
+    copyNewPart();
+    const timer = setInterval(copyNewPart, LOG_POLL_MS).unref();
+    // This runs before `end` closes the file, because it has waited for the exit longer.
+    void this.exit.then(() => {
+      clearInterval(timer);
+      copyNewPart();
+      stream.end();
+    });
+    return stream;
   }
 
   private readLog(start: number): string {

@@ -18,6 +18,8 @@ export interface Options {
   asKafka?: string;
   /** `user:password`, which the calls need once SASL is on. */
   login?: string;
+  /** Variables as for Kafka's image, such as KAFKA_NUM_PARTITIONS. They override `settings`. */
+  variables?: Readonly<Record<string, string>>;
 }
 
 /** The fields of the ready line. With SASL or TLS there are more, such as `caCertificate`. */

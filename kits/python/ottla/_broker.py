@@ -32,6 +32,7 @@ def start(
     from_: str | os.PathLike[str] | None = None,
     as_kafka: str | None = None,
     login: str | None = None,
+    variables: Mapping[str, str] | None = None,
 ) -> Broker:
     """Starts a broker, and returns when it serves clients. It ends with `stop()`, its `with` block, or this process.
 
@@ -43,9 +44,10 @@ def start(
         from_: The path of a snapshot to begin with.
         as_kafka: An older Kafka whose APIs it offers, such as "3.9".
         login: `user:password`, which the calls need once SASL is on.
+        variables: Variables as for Kafka's image, such as KAFKA_NUM_PARTITIONS. They override `settings`.
     """
     given = {key: _setting(value) for key, value in (settings or {}).items() if value is not None}
-    profile = _Profile(brokers, given, as_kafka, login)
+    profile = _Profile(brokers, given, as_kafka, login, dict(variables or {}))
     arguments = [f"--topic={topic}" for topic in _names("topics", topics)]
     arguments += [f"--{name}={os.fspath(path)}" for name, path in (("seed", seed), ("from", from_)) if path is not None]
     return Broker(profile, arguments)
@@ -59,6 +61,7 @@ class _Profile:
     settings: Mapping[str, str]
     as_kafka: str | None
     login: str | None
+    variables: Mapping[str, str]
 
 
 class Broker:
@@ -67,11 +70,11 @@ class Broker:
     def __init__(self, profile: _Profile, arguments: list[str]) -> None:
         shared = (("brokers", profile.brokers), ("as-kafka", profile.as_kafka))
         arguments = [*arguments, *(f"--{name}={value}" for name, value in shared if value is not None)]
-        if "listeners" not in profile.settings:
+        if "listeners" not in profile.settings and "KAFKA_LISTENERS" not in profile.variables:
             arguments.append("--port=0")
         self._profile = profile
         settings = {"ottla.http.port": "0", "ottla.registry.port": "0", **profile.settings}
-        self._process = Process(["--test", "--ephemeral", *arguments], settings)
+        self._process = Process(["--test", "--ephemeral", *arguments], settings, profile.variables)
 
     def __enter__(self) -> Broker:
         return self

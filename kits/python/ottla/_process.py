@@ -20,6 +20,7 @@ from typing import Any
 
 PATIENCE_SECONDS = 60
 LOG_PART_BYTES = 8192
+BROKER_VARIABLE = re.compile(r"KAFKA_|OTTLA_|CLUSTER_ID$")
 READY_LINE = re.compile(rb"^ottla ready (.*)\n", re.MULTILINE)
 IGNORED_SETTINGS = re.compile(rb"ignoring (unknown|lines that are no) settings.*")
 
@@ -41,6 +42,11 @@ def binary() -> str:
     raise OttlaError(f"there is no `ottla` in {', '.join(map(str, folders))}; install the wheel again, or set OTTLA_BIN")
 
 
+def inherited_variables() -> dict[str, str]:
+    """The variables of the tests, without those that the binary would take for its settings."""
+    return {name: value for name, value in os.environ.items() if not BROKER_VARIABLE.match(name)}
+
+
 def _escape(text: str) -> str:
     """Java's properties syntax, with an escape for every character that could have a meaning in it."""
     return re.sub(r"[^\w.-]", lambda found: "\\u" + found[0].encode("utf-16-be").hex(" ", 2).replace(" ", "\\u"), text, flags=re.ASCII)
@@ -49,7 +55,7 @@ def _escape(text: str) -> str:
 class Process:
     """A running `ottla`, with the fields of its ready line."""
 
-    def __init__(self, arguments: Sequence[str], settings: Mapping[str, str]) -> None:
+    def __init__(self, arguments: Sequence[str], settings: Mapping[str, str], variables: Mapping[str, str]) -> None:
         self._owner = os.getpid()
         self._last_log = ""
         self.ready: dict[str, Any] = {}
@@ -59,7 +65,7 @@ class Process:
             with tempfile.NamedTemporaryFile("w", prefix="ottla-", suffix=".properties") as file:
                 file.writelines(f"{_escape(key)}={_escape(value)}\n" for key, value in settings.items())
                 file.flush()
-                self._spawn([binary(), "--stop-with-stdin", f"--config={file.name}", *arguments])
+                self._spawn([binary(), "--stop-with-stdin", f"--config={file.name}", *arguments], variables)
                 self.ready = self._read_ready_line()
             # Nobody reads the log of a test that passes.
             for found in IGNORED_SETTINGS.finditer(os.pread(self._log.fileno(), LOG_PART_BYTES, 0)):
@@ -68,8 +74,8 @@ class Process:
             self._end(patience_seconds=1)
             raise
 
-    def _spawn(self, command: list[str]) -> None:
-        environment = {name: value for name, value in os.environ.items() if not re.match(r"KAFKA_|OTTLA_|CLUSTER_ID$", name)}
+    def _spawn(self, command: list[str], variables: Mapping[str, str]) -> None:
+        environment = {**inherited_variables(), **variables}
         with _lock:
             stdin, lifeline = os.pipe()
             try:
@@ -97,6 +103,9 @@ class Process:
                 output += more
         return json.loads(line[1])
 
+    def is_running(self) -> bool:
+        return self._child.poll() is None
+
     def check_running(self, action: str) -> None:
         """The port of a broker that has ended may be another test's by now."""
         if self._log.closed:
@@ -109,6 +118,12 @@ class Process:
             return self._last_log
         start = max(0, os.fstat(self._log.fileno()).st_size - LOG_PART_BYTES)
         return os.pread(self._log.fileno(), LOG_PART_BYTES, start).decode(errors="replace")
+
+    def whole_log(self) -> bytes:
+        if self._log.closed:
+            return self._last_log.encode()
+        size = os.fstat(self._log.fileno()).st_size
+        return os.pread(self._log.fileno(), size, 0)
 
     def failure(self, what: str) -> OttlaError:
         log = self.log() or f"(empty; is {tempfile.gettempdir()} full?)"

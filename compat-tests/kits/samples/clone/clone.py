@@ -69,7 +69,12 @@ def install(clone, word, language, source):
         assert builds(project).pop().startswith(f"{clone} build --release --locked ")
     (project.folder / "release/ottla").unlink()
     assert "/ottla-" in project.run(*HOLDERS[language])
+    if language == "go":
+        assert "kafka.go" in project.run("go", "list", "-find", "-f", "{{.GoFiles}}", "example.com/ottla/kafka")
+    if language == "node":
+        project.run("node", "-e", "new (require('ottla').KafkaContainer)().start()")
     if language == "python":
+        project.run("python", "-c", "from ottla.kafka import KafkaContainer; KafkaContainer().start()")
         assert "ottla @ " in project.run("pip", "freeze"), "a frozen list would ask a registry"
     expect(run("git", "status", "--short", cwd=clone), "", "changes of the clone")
 

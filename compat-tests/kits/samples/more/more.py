@@ -10,9 +10,11 @@ import zipfile
 from pathlib import Path
 
 import verdicts
-from projects import HERE, PYTEST, PYTEST_RESULT, TAP_RESULT, Samples, is_wanted, names_in, release, run, title
+from projects import GO_RESULT, HERE, PYTEST, PYTEST_RESULT, TAP_RESULT, TSC, Samples, is_wanted, names_in, release, run, title
 
 RUNNERS = Path("{OTTLA_CACHE}/kits-runners-{JEST}-{VITEST}-{KAFKAJS}".format(**os.environ))
+CONTAINERS = HERE / "more/containers"
+GO_AGES = ("old", "new")
 # The other processor: its number in ELF, and its names for Python, Node and Go.
 OTHER = {"x86_64": (183, "aarch64", "arm64", "arm64"), "aarch64": (62, "x86_64", "x64", "amd64")}
 ELF_MACHINE, MACHINE, NODE_ARCH, GO_ARCH = OTHER[platform.machine()]
@@ -93,6 +95,32 @@ def jest_and_vitest_pass(samples):
         project.test(f"vitest {pool}", TAP_RESULT, *command)
 
 
+def with_container_tests(project):
+    shutil.copytree(CONTAINERS, project.folder, dirs_exist_ok=True)
+    return project
+
+
+def testcontainers_room():
+    return Path(run(CONTAINERS / "setup.sh").splitlines()[-1])
+
+
+def the_python_container_passes(samples):
+    with_container_tests(samples.python()).test("python container", PYTEST_RESULT, *PYTEST, "-Werror", "test_container.py")
+
+
+def the_node_container_passes(samples):
+    project = with_container_tests(samples.node(testcontainers_room() / "node"))
+    project.run(*TSC, "container.test.mts")
+    project.test("node container", TAP_RESULT, "node", "--test", "--test-reporter=tap", "container.test.mjs")
+
+
+def the_go_container_passes(samples):
+    for age in GO_AGES:
+        project = with_container_tests(samples.go(testcontainers_room() / f"go-{age}"))
+        # Without the paths of this run's module cache, the next run can reuse the builds.
+        project.test(f"go container, {age}", GO_RESULT, "go", "test", "-v", "-vet=off", "-trimpath", "container_test.go")
+
+
 STEPS = [
     the_kits_are_packed_for_three_platforms,
     a_binary_of_no_or_of_the_same_platform_is_refused,
@@ -103,11 +131,17 @@ STEPS = [
     a_failed_test_shows_the_log_of_its_broker,
     the_check_for_a_mac_passes_here,
     jest_and_vitest_pass,
+    the_python_container_passes,
+    the_node_container_passes,
+    the_go_container_passes,
 ]
 VITEST_NAMES = [f"vitest {pool}: fork {number} sees only its own records" for pool in ("forks", "threads") for number in (1, 2, 3)]
 NAMES = {
     the_python_sample_passes_under_xdist: names_in("xdist", "python/test_kit.py", "python"),
     jest_and_vitest_pass: names_in("jest", "more/jest.test.cjs") + VITEST_NAMES,
+    the_python_container_passes: names_in("python container", CONTAINERS / "test_container.py"),
+    the_node_container_passes: names_in("node container", CONTAINERS / "container.test.mts"),
+    the_go_container_passes: [name for age in GO_AGES for name in names_in(f"go container, {age}", CONTAINERS / "container_test.go")],
 }
 
 with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:

@@ -1,5 +1,5 @@
 #!/bin/bash
-# run.sh BINARY [PATTERN] : the kits under xdist, Jest and Vitest, and a release for three platforms.
+# run.sh BINARY [PATTERN] : the kits under xdist, Jest and Vitest, their containers, and a release for all platforms.
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
 MODULES=$here/.. exec "$SUPPORT/python/launch" python3 "$here/more.py" "$@"

@@ -1,7 +1,9 @@
 #!/bin/bash
-# setup.sh : Jest and Vitest, besides what the other samples need
+# setup.sh : Jest, Vitest and Testcontainers, besides what the other samples need
 set -eu
-"$(dirname "$(readlink -f "$0")")/../setup.sh"
+here=$(dirname "$(readlink -f "$0")")
+"$here/../setup.sh"
+"$here/containers/setup.sh"
 room=$OTTLA_CACHE/kits-runners-$JEST-$VITEST-$KAFKAJS
 [ -f "$room/complete" ] && exit 0
 rm -rf "$room"

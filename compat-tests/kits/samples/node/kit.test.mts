@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import kafkajs, { type KafkaMessage } from "kafkajs";
-import { binary, type Broker, OttlaError, start } from "ottla";
+import { binary, type Broker, KafkaContainer, OttlaError, start } from "ottla";
 
 const ODD_TEXT = "a\\b\\u0041 = ü😀 #!:\nnum.partitions=x\\";
 
@@ -35,6 +35,15 @@ test("options arrive intact", async () => {
   const { resources } = await admin.describeConfigs({ resources: [resource], includeSynonyms: false });
   assert.equal(resources[0].configEntries[0].configValue, ODD_TEXT);
   assert.equal((await admin.fetchTopicOffsets("orders")).length, 3);
+});
+
+test("a container has its variables and the kit's calls", async () => {
+  await using container = await new KafkaContainer().withEnvironment({ KAFKA_NUM_PARTITIONS: "3" }).start();
+  await container.ottla.seed([{ topic: "orders" }]);
+  await using fork = await container.ottla.fork();
+  await fork.seed([{ topic: "others" }]);
+  await using admin = await connected(kafka(fork).admin());
+  for (const topic of ["orders", "others"]) assert.equal((await admin.fetchTopicOffsets(topic)).length, 3);
 });
 
 test("a misspelt setting is a warning", async () => {

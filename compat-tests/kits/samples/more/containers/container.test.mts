@@ -1,0 +1,57 @@
+// Code that was written for @testcontainers/kafka, with another import. Of Testcontainers, only a type is used.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import kafkajs from "kafkajs";
+import { KafkaContainer } from "ottla";
+import type { StartedTestContainer } from "testcontainers";
+
+async function setting(container: StartedTestContainer, key: string) {
+  const admin = new kafkajs.Kafka({ brokers: [`${container.getHost()}:${container.getMappedPort(9093)}`] }).admin();
+  await admin.connect();
+  const resource = { type: kafkajs.ConfigResourceTypes.BROKER, name: "1", configNames: [key] };
+  const { resources } = await admin.describeConfigs({ resources: [resource], includeSynonyms: false }).finally(() => admin.disconnect());
+  return resources[0].configEntries[0]?.configValue ?? "";
+}
+
+test("the release comes from the tag", async () => {
+  for (const { image, variables, release } of JSON.parse(readFileSync("releases.json", "utf8"))) {
+    await using container = await new KafkaContainer(image).withEnvironment(variables).start();
+    assert.equal(await setting(container, "ottla.test.as.kafka"), release, image);
+  }
+  await using container = await new KafkaContainer().withOttla({ asKafka: "4.2" }).start();
+  assert.equal(await setting(container, "ottla.test.as.kafka"), "4.2");
+});
+
+test("variables, scripts and log consumers take effect", async () => {
+  let log = Promise.resolve("");
+  const container = await new KafkaContainer()
+    .withKraft()
+    .withStartupTimeout(120_000)
+    .withEnvironment({ KAFKA_NUM_PARTITIONS: "3", KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka.invalid:1" })
+    .withLogConsumer((stream) => (log = text(stream)))
+    .start();
+  assert.equal(await setting(container, "num.partitions"), "3");
+  const create = "kafka-topics --create --topic orders --bootstrap-server kafka.invalid:9092";
+  assert.equal((await container.exec(create)).output, "Created topic orders.\n");
+  assert.equal((await container.exec(["/bin/sh", "-c", create])).exitCode, 1);
+  await container.stop({ timeout: 1000 });
+  assert.match(await log, /is starting.*stopping/s);
+});
+
+test("a fixed port is asked for", async () => {
+  await using holder = await new KafkaContainer().start();
+  const host = holder.getFirstMappedPort();
+  await assert.rejects(new KafkaContainer().withExposedPorts({ container: 9093, host }).start(), new RegExp(`:${host}`));
+});
+
+test("what needs Docker is refused", async () => {
+  const refusal = /needs a real container/;
+  assert.throws(() => new KafkaContainer().withNetwork({}), refusal);
+  assert.throws(() => new KafkaContainer().withCopyFilesToContainer([]), refusal);
+  await using container = await new KafkaContainer().start();
+  assert.throws(() => container.getMappedPort(2181), refusal);
+  await assert.rejects(container.exec("true"), refusal);
+  await assert.rejects(container.restart(), refusal);
+});

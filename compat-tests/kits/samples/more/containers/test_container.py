@@ -1,0 +1,74 @@
+"""Code that was written for testcontainers.kafka, with another import."""
+
+import json
+import re
+import socket
+from pathlib import Path
+
+import pytest
+from confluent_kafka.admin import AdminClient, ConfigResource
+from ottla import OttlaError
+from ottla.kafka import KafkaContainer
+
+
+def setting(container, key, **security):
+    admin = AdminClient({"bootstrap.servers": container.get_bootstrap_server(), **security})
+    [answer] = admin.describe_configs([ConfigResource("broker", "1")]).values()
+    entry = answer.result(30).get(key)
+    return entry and entry.value or ""
+
+
+def test_the_release_comes_from_the_tag():
+    for case in json.loads(Path("releases.json").read_text()):
+        with KafkaContainer(case["image"]).with_envs(**case["variables"]) as container:
+            assert setting(container, "ottla.test.as.kafka") == case["release"], case
+    with KafkaContainer().with_ottla(as_kafka="4.2") as container:
+        assert setting(container, "ottla.test.as.kafka") == "4.2"
+
+
+def test_variables_and_scripts_take_effect():
+    container = KafkaContainer().with_kraft().with_cluster_id("shop").with_env("KAFKA_NUM_PARTITIONS", 3)
+    container.with_env("KAFKA_LISTENERS", "CONTROLLER://:9094,BROKER://:9092,PLAINTEXT://:9093")
+    container.with_envs(KAFKA_ADVERTISED_LISTENERS="PLAINTEXT://kafka.invalid:1", KAFKA_CONTROLLER_QUORUM_VOTERS="1@kafka.invalid:9094")
+    with container:
+        create = "kafka-topics --create --topic orders --bootstrap-server kafka.invalid:9092"
+        assert container.exec(create) == (0, b"Created topic orders.\n")
+        assert container.exec(["/bin/sh", "-c", create]).exit_code == 1
+        admin = AdminClient({"bootstrap.servers": f"{container.get_container_host_ip()}:{container.get_exposed_port(9093)}"})
+        metadata = admin.list_topics(timeout=30)
+        assert (metadata.cluster_id, len(metadata.topics["orders"].partitions)) == ("shop", 3)
+        assert re.search(rb"(?s)is starting.*\[KafkaServer id=1\] started", container.get_logs()[0])
+    assert container.status == "exited"
+
+
+def test_a_secured_container_obeys_the_login():
+    users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_shop="secret";'
+    container = KafkaContainer(listener_name="OUTER", security_protocol="SASL_PLAINTEXT").with_ottla(login="shop:secret")
+    container.with_envs(KAFKA_SASL_ENABLED_MECHANISMS="PLAIN", KAFKA_LISTENER_NAME_OUTER_PLAIN_SASL_JAAS_CONFIG=users)
+    container.with_envs(KAFKA_AUTHORIZER_CLASS_NAME="kafka.security.authorizer.AclAuthorizer", KAFKA_SUPER_USERS="User:shop;User:ANONYMOUS")
+    security = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "shop", "sasl.password": "secret"}
+    with container:
+        assert setting(container, "authorizer.class.name", **security).endswith("StandardAuthorizer")
+        container.ottla.reset()
+
+
+def test_a_fixed_port_is_asked_for():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        with pytest.raises(OttlaError, match=f":{port}"):
+            KafkaContainer().with_bind_ports(9093, port).start()
+
+
+def test_what_needs_docker_is_refused():
+    with KafkaContainer() as container:
+        for call in (
+            lambda: KafkaContainer(network="shop"),
+            lambda: KafkaContainer().with_network("shop"),
+            lambda: KafkaContainer().with_volume_mapping("a", "/b"),
+            lambda: KafkaContainer().with_env("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a.invalid:1,2@b.invalid:1").start(),
+            lambda: container.exec("true"),
+            lambda: container.get_exposed_port(2181),
+            lambda: container.get_wrapped_container().restart(),
+        ):
+            with pytest.raises(OttlaError, match="needs a real container"):
+                call()

@@ -1,0 +1,83 @@
+package kafka
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+
+	"example.com/ottla"
+	tcexec "github.com/testcontainers/testcontainers-go/exec"
+)
+
+var (
+	clientScript = regexp.MustCompile(`(?:^|/)kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)` +
+		`|broker-api-versions|log-dirs|features)(?:\.sh)?$`)
+	plainShellLine = regexp.MustCompile(`^(\S*/)?(ba)?sh -c [\w ./:=,@-]+$`)
+	addressOption  = regexp.MustCompile(`^--(bootstrap-server|broker-list)(=|$)`)
+)
+
+// Exec runs one of Kafka's client scripts against this broker, whichever address the command names.
+func (c *child) Exec(ctx context.Context, command []string, options ...tcexec.ProcessOption) (int, io.Reader, error) {
+	if !c.IsRunning() {
+		return 0, nil, errNotRunning
+	}
+	args, err := toolArguments(command, c.broker.BootstrapServers())
+	if err != nil {
+		return 0, nil, err
+	}
+	program, err := ottla.Binary()
+	if err != nil {
+		return 0, nil, err
+	}
+	var stdout, stderr bytes.Buffer
+	tool := exec.CommandContext(ctx, program, args...)
+	tool.Env = slices.DeleteFunc(os.Environ(), brokerVariable.MatchString)
+	tool.Stdout, tool.Stderr = &stdout, &stderr
+	err = tool.Run()
+	code := tool.ProcessState.ExitCode()
+	if code < 0 {
+		return 0, nil, errors.Join(ctx.Err(), err)
+	}
+	result := tcexec.NewProcessOptions(command)
+	result.Reader = io.MultiReader(frame(1, &stdout), frame(2, &stderr))
+	for _, option := range options {
+		option.Apply(result)
+	}
+	return code, result.Reader, nil
+}
+
+// frame puts Docker's header before the output of a descriptor, because callers and tcexec.Multiplexed strip one.
+func frame(descriptor byte, output *bytes.Buffer) io.Reader {
+	if output.Len() == 0 {
+		return output
+	}
+	header := binary.BigEndian.AppendUint32([]byte{descriptor, 0, 0, 0}, uint32(output.Len()))
+	return io.MultiReader(bytes.NewReader(header), output)
+}
+
+// toolArguments refuses all but Kafka's client scripts, since anything else would act on this machine.
+func toolArguments(words []string, bootstrap string) ([]string, error) {
+	if len(words) == 3 && plainShellLine.MatchString(strings.Join(words, " ")) {
+		words = strings.Fields(words[2])
+	}
+	if len(words) == 0 || !clientScript.MatchString(words[0]) {
+		return nil, refuse(fmt.Sprintf("the command %q, which is none of Kafka's client scripts,", words))
+	}
+	args := []string{"tools", clientScript.FindStringSubmatch(words[0])[1], "--bootstrap-server", bootstrap}
+	for index := 1; index < len(words); index++ {
+		if !addressOption.MatchString(words[index]) {
+			args = append(args, words[index])
+		} else if !strings.Contains(words[index], "=") {
+			index++
+		}
+	}
+	return args, nil
+}

@@ -1,0 +1,83 @@
+"""What the name, the variables and the scripts of a Kafka image mean for a child process."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import NoReturn
+
+from ._process import BROKER_VARIABLE, OttlaError
+
+OLDEST_RELEASE = (3, 0)
+NEWEST_RELEASE = (4, 4)
+IMAGE = re.compile(r"(?:^|/)(?:(?:apache|bitnami\w*)/kafka(?:-native)?|(cp-kafka|cp-server|confluent-local)):(\d+)\.(\d+)")
+# `--as-kafka` offers only what a release has by default.
+EARLY_ACCESS = re.compile(
+    r"KAFKA_(CFG_)?((UNSTABLE_\w+|GROUP_COORDINATOR_NEW)_ENABLE=true|(GROUP_SHARE|GROUP_STREAMS|SHARE)_"
+    r"|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))",
+    re.IGNORECASE,
+)
+# Addresses, directories and the quorum hold only inside a container.
+CONTAINER_ONLY = re.compile(
+    r"KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))"
+)
+SCRIPT = re.compile(
+    r"(?:.*/)?kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)|broker-api-versions|log-dirs|features)"
+    r"(?:\.sh)?"
+)
+
+
+def refuse(what: str) -> NoReturn:
+    raise OttlaError(f"{what} needs a real container, but Ottla runs as a child process here; use Testcontainers for this test")
+
+
+def release_of(image: str, variables: Mapping[str, str]) -> str | None:
+    found = IMAGE.search(image)
+    if not found or "OTTLA_TEST_AS_KAFKA" in variables:
+        return None
+    if any(EARLY_ACCESS.match(f"{name}={value}") for name, value in variables.items()):
+        return None
+    # Confluent's 7.N is Kafka's 3.N.
+    major = int(found[2]) - (4 if found[1] else 0)
+    release = max((major, int(found[3])), OLDEST_RELEASE)
+    return f"{release[0]}.{release[1]}" if release <= NEWEST_RELEASE else None
+
+
+def local_variables(variables: Mapping[str, str], client_port: int, fixed_ports: Mapping[int, int]) -> dict[str, str]:
+    if "," in variables.get("KAFKA_CONTROLLER_QUORUM_VOTERS", ""):
+        refuse("a quorum of several voters")
+    local = {name: value for name, value in variables.items() if BROKER_VARIABLE.match(name) and not CONTAINER_ONLY.fullmatch(name)}
+    local["KAFKA_LISTENERS"] = _local_listeners(variables, client_port, fixed_ports)
+    if local.get("KAFKA_AUTHORIZER_CLASS_NAME") == "kafka.security.authorizer.AclAuthorizer":
+        local["KAFKA_AUTHORIZER_CLASS_NAME"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    return local
+
+
+def _local_listeners(variables: Mapping[str, str], client_port: int, fixed_ports: Mapping[int, int]) -> str:
+    """The clients' listener comes first, because the ready line names that one."""
+    controllers = variables.get("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER").split(",")
+    listeners = re.findall(r"([\w-]+)://[^,]*:(\d+)", variables["KAFKA_LISTENERS"])
+    ports = {name: int(port) for name, port in listeners if name not in controllers}
+    if client_port not in ports.values():
+        raise OttlaError(f"KAFKA_LISTENERS has no listener for clients on the port {client_port}")
+    names = sorted(ports, key=lambda name: ports[name] != client_port)
+    return ",".join(f"{name}://localhost:{fixed_ports.get(ports[name], 0)}" for name in names)
+
+
+def tool_arguments(command: str | Sequence[str], bootstrap: str) -> list[str]:
+    """Only Kafka's client scripts run, since anything else would act on this machine."""
+    words = shlex.split(command) if isinstance(command, str) else list(command)
+    if len(words) == 3 and re.fullmatch(r"(\S*/)?(ba)?sh -c [\w ./:=,@-]+", " ".join(words)):
+        words = words[2].split()
+    script = SCRIPT.fullmatch(words[0]) if words else None
+    if not script:
+        refuse(f"the command {words}, which is none of Kafka's client scripts,")
+    arguments = ["tools", script[1], "--bootstrap-server", bootstrap]
+    rest = iter(words[1:])
+    for word in rest:
+        if not re.match(r"--(bootstrap-server|broker-list)(=|$)", word):
+            arguments.append(word)
+        elif "=" not in word:
+            next(rest, None)
+    return arguments
