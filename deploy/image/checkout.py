@@ -11,6 +11,7 @@ CONFLUENT_TAG = "8.4.0"
 
 
 def release_binary() -> Path:
-    command = ["cargo", "build", "--release", "--locked", "-p", "ottla", f"--target-dir={TARGET}"]
-    subprocess.run(command, cwd=REPOSITORY, check=True)
-    return TARGET / "release/ottla"
+    # An image or a release holds this checkout's build, whichever binary the tests are given.
+    variables = {**os.environ, "OTTLA_BIN": "", "CARGO_TARGET_DIR": str(TARGET)}
+    path = subprocess.check_output([REPOSITORY / "kits/binary"], env=variables, text=True)
+    return Path(path.rstrip("\n"))

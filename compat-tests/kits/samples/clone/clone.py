@@ -96,6 +96,13 @@ def a_checkout_of_a_go_project_works_with_and_without_vendoring(clone):
     project.run(*HOLDERS["go"])
 
 
+def the_image_takes_the_build_of_the_checkout(clone):
+    project = make_project(clone, "python")
+    script = "import checkout; print(checkout.release_binary())"
+    path = project.run("python", "-Bc", script, PYTHONPATH=REPOSITORY / "deploy/image", OTTLA_BIN=BINARY)
+    expect(path, f"{project.folder}/release/ottla\n")
+
+
 def a_wrong_binary_is_named(clone):
     for binary in "ottla", "/bin/true", "/missing":
         assert "error: OTTLA_BIN" in make_project(clone, "python").run("pip", "install", clone, code=1, OTTLA_BIN=binary)
@@ -164,5 +171,6 @@ with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
             check(f"{word}/{source}", install, clone, word, language, source)
     check_each([maven_installs_the_kit_with_its_binary, a_checkout_of_a_go_project_works_with_and_without_vendoring], clone)
     check_each([a_wrong_binary_is_named, npm_has_the_version_of_cargo, the_kits_break_nothing_on_windows], clone)
+    check_each([the_image_takes_the_build_of_the_checkout], clone)
     check_each([pnpm_asks_no_registry_for_a_release, the_action_builds_once_and_starts_a_broker], clone)
 finish()
