@@ -10,7 +10,7 @@ from image.checkout import REPOSITORY
 from image.debian import output_of
 from ottla_wheel import write_wheel
 
-from .platforms import Platform, oldest_macos
+from .platforms import MUSL_X86_64, Platform, oldest_macos
 
 # The libraries of glibc and GCC, which every manylinux system has.
 SYSTEM_LIBRARY = re.compile(r"(lib(c|m|dl|rt|pthread|gcc_s)|ld-linux[\w-]*)\.so\.\d")
@@ -52,7 +52,9 @@ def write_tarball(release: Release, folder: Path, scratch: Path) -> None:
 def platform_tag(platform: Platform, binary: Path) -> str:
     """Promises no more than the binary keeps: its newest glibc symbol decides (PEP 600)."""
     if platform.system == "macos":
-        return f"macosx_{oldest_macos(binary)}_0_arm64"
+        return f"macosx_{oldest_macos(binary)}_0_{platform.machine.replace('aarch64', 'arm64')}"
+    if platform == MUSL_X86_64:
+        return f"musllinux_1_1_{platform.machine}"
     headers = output_of("readelf", "--dynamic", "--version-info", "--wide", binary)
     libraries = re.findall(r"Shared library: \[(.+)\]", headers)
     if others := ", ".join(name for name in libraries if not SYSTEM_LIBRARY.fullmatch(name)):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from image.checkout import REPOSITORY, TARGET
 
-from .platforms import Platform
+from .platforms import MUSL_X86_64, Platform
 
 TOOLS = ("ziglang==0.17.1", "cargo-zigbuild==0.24.1")
 # Rust's standard library and pip's tags go no lower.
@@ -31,6 +31,8 @@ def cross_binary(platform: Platform, profile: Profile = Profile.RELEASE) -> Path
     options = [f"--profile={profile.name.lower()}", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
     if platform.system == "macos":
         options += [f"--target={platform.rust_target}", f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']"]
+    elif platform == MUSL_X86_64:
+        options.append(f"--target={platform.rust_target}")
     else:
         options.append(f"--target={platform.rust_target}.{OLDEST_GLIBC}")
     run("env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", "zigbuild", *options)

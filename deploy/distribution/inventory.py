@@ -8,6 +8,7 @@ from pathlib import Path
 from image.checkout import REPOSITORY
 from image.debian import output_of
 
+from .platforms import MUSL_X86_64
 from .project import Crate, dependencies
 
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
@@ -44,6 +45,9 @@ def components(targets: list[str]) -> list[Component]:
     notice = REPOSITORY / "src/schema/protobuf/built_in/LICENSE"
     title = "Protobuf definitions of Google and Confluent"
     found = [Component(title, "BSD-3-Clause AND Apache-2.0", [notice])]
+    if MUSL_X86_64.rust_target in targets:
+        text = REPOSITORY / "deploy/distribution/musl/COPYRIGHT"
+        found.append(Component("C library musl, in the static binary", "MIT", [text]))
     for crate in dependencies("normal,build", targets):
         if library := C_LIBRARIES.get(crate["name"]):
             title = f"C library {library.name}, from {crate['name']} {crate['version']}"

@@ -11,7 +11,7 @@ from image.checkout import REPOSITORY
 from image.debian import output_of
 
 from .archives import Release, without_owner
-from .platforms import Platform
+from .platforms import LINUX_X86_64, MUSL_X86_64, Platform
 from .project import manifest
 
 KITS = REPOSITORY / "kits"
@@ -57,6 +57,8 @@ def write_npm_packages(release: Release, folder: Path, scratch: Path) -> None:
         name = f"{kit['name']}-{platform.os}-{platform.node_arch}"
         # Yarn would otherwise keep the binary in a zip file, where it cannot be run.
         fields = {"name": name, "description": f"Ottla's binary for {platform.name}", "preferUnplugged": True}
+        if platform == MUSL_X86_64:
+            fields |= {"name": f"{name}-musl", "libc": ["musl"]}
         pack({**fields, "os": [platform.os], "cpu": [platform.node_arch]}, {"ottla": binary, **documents_of(release)})
     pack(kit, {"dist": tree / "dist", "LICENSE": REPOSITORY / "LICENSE", "README.md": KITS / "node/README.md"})
 
@@ -70,6 +72,9 @@ def write_go_modules(release: Release, folder: Path, scratch: Path) -> None:
     files["LICENSE"] = (REPOSITORY / "LICENSE").read_bytes()
     kit = files["go.mod"].split()[1].decode()
     for platform, binary in release.kit_binaries.items():
+        # Go has no build constraint for the C library, so it gets the binary that runs with any.
+        if platform == LINUX_X86_64 and MUSL_X86_64 in release.kit_binaries:
+            continue
         module = f"{kit}/binary/{platform.os}-{platform.go_arch}"
         write_go_module(proxy, module, version, go_binary_module(release, module, platform, binary))
         files["go.mod"] += f"\nrequire {module} {version}\n".encode()

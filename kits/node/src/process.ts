@@ -13,6 +13,7 @@ import type { Ready } from "./types.js";
 
 export const PATIENCE_MS = 60_000;
 const LOG_PART_BYTES = 8192;
+const MUSL_LOADER = "/lib/ld-musl-x86_64.so.1";
 const LOG_POLL_MS = 100;
 export const BROKER_VARIABLE = /^(KAFKA_|OTTLA_|CLUSTER_ID$)/;
 const IGNORED_SETTINGS = /ignoring (unknown|lines that are no) settings.*/g;
@@ -30,10 +31,19 @@ export function binary(): string {
   // An installation from a clone has it beside the code.
   if (existsSync(join(__dirname, "ottla"))) return join(__dirname, "ottla");
   const name = `ottla-${process.platform}-${process.arch}`;
+  // A system with glibc may have musl besides, and npm then leaves out the package for musl.
+  const names = existsSync(MUSL_LOADER) ? [`${name}-musl`, name] : [name];
+  const path = names.map(binaryOfPackage).find(Boolean);
+  if (path) return path;
+  const remedy = "install its file from Ottla's release (never from a registry) without --omit=optional, or set OTTLA_BIN";
+  throw new OttlaError(`the package ${names.join(" or ")} is not installed: ${remedy}`);
+}
+
+function binaryOfPackage(name: string): string | undefined {
   try {
     return join(require.resolve(`${name}/package.json`), "../ottla");
   } catch {
-    throw new OttlaError(`the package ${name} is not installed: install its file from Ottla's release (never from a registry) without --omit=optional, or set OTTLA_BIN`);
+    return undefined;
   }
 }
 

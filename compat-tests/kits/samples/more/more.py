@@ -1,4 +1,4 @@
-"""The steps of --all. Their release is for three platforms, whose foreign binaries cannot be run here and are only headers."""
+"""The steps of --all. Their release is for all platforms, whose foreign binaries cannot be run here and are only headers."""
 
 import json
 import os
@@ -18,21 +18,30 @@ GO_AGES = ("old", "new")
 # The other processor: its number in ELF, and its names for Python, Node and Go.
 OTHER = {"x86_64": (183, "aarch64", "arm64", "arm64"), "aarch64": (62, "x86_64", "x64", "amd64")}
 ELF_MACHINE, MACHINE, NODE_ARCH, GO_ARCH = OTHER[platform.machine()]
-ELF = struct.pack("<16sHHI24xIHHHHHH", b"\x7fELF\x02\x01\x01", 2, ELF_MACHINE, 1, 0, 64, 56, 0, 64, 0, 0)
-# One load command, which asks for macOS 13.
+
+
+def elf_with_loader(machine):
+    header = struct.pack("<16sHHI3QI6H", b"\x7fELF\x02\x01\x01", 2, machine, 1, 0, 64, 0, 0, 64, 56, 1, 64, 0, 0)
+    return header + struct.pack("<2I6Q", 3, 4, 120, 0, 0, 4, 4, 1) + b"/ld\0"
+
+
+ELF = elf_with_loader(ELF_MACHINE)
+STATIC_ELF = struct.pack("<16sHHI24xI6H", b"\x7fELF\x02\x01\x01", 2, 62, 1, 0, 64, 56, 0, 64, 0, 0)
+# Each has one load command, which asks for macOS 13, or in the older form for 10.12.
 MACH_O = struct.pack("<8I6I", 0xFEEDFACF, 0x0100000C, 0, 2, 1, 24, 0, 0, 0x32, 24, 1, 13 << 16, 13 << 16, 0)
+INTEL_MACH_O = struct.pack("<8I4I", 0xFEEDFACF, 0x01000007, 3, 2, 1, 16, 0, 0, 0x24, 16, 0x0A0C00, 0)
 
 
 def release_options(work):
     options = ["--only=python", "--only=node", "--only=go"]
-    for name, content in (("elf", ELF), ("mach-o", MACH_O)):
+    for name, content in (("elf", ELF), ("static-elf", STATIC_ELF), ("mach-o", MACH_O), ("intel-mach-o", INTEL_MACH_O)):
         (work / name).write_bytes(content)
         options.append(f"--kit-binary={work / name}")
     return options
 
 
-def the_kits_are_packed_for_three_platforms(samples):
-    samples.packing.get()
+def the_kits_are_packed_for_all_platforms(samples):
+    assert "C library musl" in next(samples.dist.glob("*.contents.txt")).read_text()
 
 
 def a_binary_of_no_or_of_the_same_platform_is_refused(samples):
@@ -44,7 +53,8 @@ def a_binary_of_no_or_of_the_same_platform_is_refused(samples):
 
 def pip_takes_each_platforms_wheel(samples):
     pip = [samples.room / "python/bin/pip", "download", "--no-index", f"--find-links={samples.dist}", "--only-binary=:all:", "ottla"]
-    for tag, content in ((f"manylinux_2_17_{MACHINE}", ELF), ("macosx_14_0_arm64", MACH_O)):
+    linux = [(f"manylinux_2_17_{MACHINE}", ELF), ("musllinux_1_1_x86_64", STATIC_ELF)]
+    for tag, content in [*linux, ("macosx_14_0_arm64", MACH_O), ("macosx_11_0_x86_64", INTEL_MACH_O)]:
         run(*pip, f"--platform={tag}", f"--dest={samples.work / tag}")
         with zipfile.ZipFile(next((samples.work / tag).iterdir())) as wheel:
             [script] = [entry for entry in wheel.infolist() if entry.filename.endswith("/scripts/ottla")]
@@ -55,7 +65,7 @@ def pip_takes_each_platforms_wheel(samples):
 def npm_takes_each_platforms_package(samples):
     project = samples.node(RUNNERS)
     assert len(list(project.folder.glob("node_modules/ottla-*"))) == 1
-    for system, cpu, content in (("linux", NODE_ARCH, ELF), ("darwin", "arm64", MACH_O)):
+    for system, cpu, content in (("linux", NODE_ARCH, ELF), ("darwin", "x64", INTEL_MACH_O), ("darwin", "arm64", MACH_O)):
         project.run("npm", "ci", f"--os={system}", f"--cpu={cpu}")
         assert [file.read_bytes() for file in project.folder.glob("node_modules/ottla-*/ottla")] == [content], system
     assert "is not installed" in project.run("node", "holder.cjs", code=1)
@@ -63,10 +73,21 @@ def npm_takes_each_platforms_package(samples):
         assert not {"scripts", "dependencies"} & json.loads(manifest.read_text()).keys(), manifest
 
 
+def node_takes_the_static_binary_on_alpine(samples):
+    project = samples.node(RUNNERS)
+    project.run("npm", "ci", "--cpu=x64", "--libc=musl")
+    alpine = "Object.defineProperty(process, 'arch', { value: 'x64' }); fs.existsSync = (path) => path.includes('ld-musl')"
+    path = project.run("node", "-p", f"{alpine}; require('ottla').binary()")
+    assert Path(path.strip()).read_bytes() == STATIC_ELF
+
+
 def go_takes_each_platforms_module(samples):
     project = samples.go()
     embedded = ["go", "list", "-deps", "-f", "{{if .Module}}{{range .EmbedFiles}}{{$.Dir}}/{{.}}{{end}}{{end}}", "example.com/ottla"]
-    for system, arch, content in (("linux", GO_ARCH, ELF), ("darwin", "arm64", MACH_O)):
+    platforms = [("linux", "amd64", STATIC_ELF), ("darwin", "arm64", MACH_O), ("darwin", "amd64", INTEL_MACH_O)]
+    if GO_ARCH == "arm64":
+        platforms.append(("linux", "arm64", ELF))
+    for system, arch, content in platforms:
         assert Path(project.run(*embedded, GOOS=system, GOARCH=arch).strip()).read_bytes() == content, system
 
 
@@ -117,15 +138,18 @@ def the_node_container_passes(samples):
 def the_go_container_passes(samples):
     for age in GO_AGES:
         project = with_container_tests(samples.go(testcontainers_room() / f"go-{age}"))
+        # The module carries the static binary, which is only a header here.
+        project.environment["OTTLA_BIN"] = samples.binary
         # Without the paths of this run's module cache, the next run can reuse the builds.
         project.test(f"go container, {age}", GO_RESULT, "go", "test", "-v", "-vet=off", "-trimpath", "container_test.go")
 
 
 STEPS = [
-    the_kits_are_packed_for_three_platforms,
+    the_kits_are_packed_for_all_platforms,
     a_binary_of_no_or_of_the_same_platform_is_refused,
     pip_takes_each_platforms_wheel,
     npm_takes_each_platforms_package,
+    node_takes_the_static_binary_on_alpine,
     go_takes_each_platforms_module,
     the_python_sample_passes_under_xdist,
     a_failed_test_shows_the_log_of_its_broker,
