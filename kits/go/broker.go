@@ -14,19 +14,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 	"unicode/utf8"
-)
-
-var (
-	// What two brokers cannot share, or a snapshot has already.
-	parentKey = regexp.MustCompile(`^(ottla\.(brokers\.ports|cluster\.id|(http|registry)\.port|test\.seed)` +
-		`|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$`)
-	listenerPort = regexp.MustCompile(`:\d+\s*(,|$)`)
 )
 
 // A Broker is one node or a local cluster.
@@ -38,7 +30,12 @@ type Broker struct {
 // Start returns a broker that serves clients. It ends with the test, and shows its log if that has failed.
 func Start(t testing.TB, options Options) *Broker {
 	t.Helper()
-	broker, err := Launch(options)
+	return start(t, options)
+}
+
+func start(t testing.TB, options Options, args ...string) *Broker {
+	t.Helper()
+	broker, err := launch(options, args...)
 	must(t, err)
 	t.Cleanup(func() {
 		if err := broker.Stop(); err != nil {
@@ -51,12 +48,14 @@ func Start(t testing.TB, options Options) *Broker {
 }
 
 // Launch is [Start] for TestMain. The broker ends with [Broker.Stop], or with this process.
-func Launch(options Options) (*Broker, error) {
+func Launch(options Options) (*Broker, error) { return launch(options) }
+
+func launch(options Options, args ...string) (*Broker, error) {
 	settings := map[string]string{"ottla.http.port": "0", "ottla.registry.port": "0"}
 	maps.Copy(settings, options.Settings)
 	options.Settings = settings
 	options.Variables = maps.Clone(options.Variables)
-	args := []string{"--test", "--ephemeral"}
+	args = append(args, "--test", "--ephemeral")
 	if settings["listeners"] == "" && options.Variables["KAFKA_LISTENERS"] == "" {
 		args = append(args, "--port=0")
 	}
@@ -133,21 +132,13 @@ func (b *Broker) Fork(t testing.TB) *Broker {
 func (b *Broker) ForkFrom(t testing.TB, name string) *Broker {
 	t.Helper()
 	must(t, b.process.checkRunning("fork"))
-	options := b.options
-	options.Topics, options.Seed, options.From = nil, "", filepath.Join(b.Ready("data_dir"), ".ottla-test", name)
-	if _, err := os.Stat(options.From); err != nil {
+	path := filepath.Join(b.Ready("data_dir"), ".ottla-test", name)
+	if _, err := os.Stat(path); err != nil {
 		t.Fatalf("there is no snapshot named `%s`", name)
 	}
-	options.Settings = map[string]string{}
-	for key, value := range b.options.Settings {
-		if key == "listeners" || key == "advertised.listeners" {
-			value = listenerPort.ReplaceAllString(value, ":0$1")
-		}
-		if !parentKey.MatchString(key) {
-			options.Settings[key] = value
-		}
-	}
-	return Start(t, options)
+	options := b.options
+	options.Topics, options.Seed, options.From = nil, "", ""
+	return start(t, options, "--fork="+path)
 }
 
 // Seed writes the records, creating missing topics, and returns their number.
@@ -227,6 +218,30 @@ func (b *Broker) Advance(t testing.TB, duration time.Duration, options ...Advanc
 	}
 	must(t, b.post("/test/advance", &sweep, 0, fields))
 	return sweep
+}
+
+// Pause makes all nodes keep their connections and answer nothing, as docker pause would.
+func (b *Broker) Pause(t testing.TB) {
+	t.Helper()
+	must(t, b.post("/test/pause", nil, 0, object{}))
+}
+
+// Resume ends the pause of all nodes. So does a reset.
+func (b *Broker) Resume(t testing.TB) {
+	t.Helper()
+	must(t, b.post("/test/resume", nil, 0, object{}))
+}
+
+// PauseNode pauses one node.
+func (b *Broker) PauseNode(t testing.TB, id int) {
+	t.Helper()
+	must(t, b.post("/test/pause", nil, 0, object{"node": id}))
+}
+
+// ResumeNode ends the pause of one node.
+func (b *Broker) ResumeNode(t testing.TB, id int) {
+	t.Helper()
+	must(t, b.post("/test/resume", nil, 0, object{"node": id}))
 }
 
 // StopNode shuts a node down as SIGTERM would.

@@ -14,19 +14,19 @@ import { fieldsOf, parse, snakeCased, stringify } from "./json.js";
 import { OttlaError, PATIENCE_MS, Process } from "./process.js";
 import type { Fault, Match, Options, Query, Ready, Request, SeedRecord, Sweep } from "./types.js";
 
-/** What two brokers cannot share, or a snapshot has already. */
-const PARENT_KEYS =
-  /^(ottla\.(brokers\.ports|cluster\.id|(http|registry)\.port|test\.seed)|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers))$/;
-
 /** Starts a broker, and resolves when it serves clients. It ends with `stop()`, its `await using` block, or this process. */
-export async function start(options: Options = {}): Promise<Broker> {
+export function start(options: Options = {}): Promise<Broker> {
+  return launch(options);
+}
+
+async function launch(options: Options, fork?: string): Promise<Broker> {
   const fields = withoutNulls(fieldsOf("options", options));
   const { brokers, topics = [], settings: given = {}, variables = {}, seed, from, asKafka, login, ...others } = fields;
   const [unknown] = Object.keys(others);
   if (unknown) throw new OttlaError(`there is no option \`${unknown}\``);
   const settings = withoutNulls(fieldsOf("settings", given));
   const hasListeners = "listeners" in settings || "KAFKA_LISTENERS" in fieldsOf("variables", variables);
-  const values = Object.entries(withoutNulls({ brokers, seed, from, "as-kafka": asKafka, port: hasListeners ? null : 0 }));
+  const values = Object.entries(withoutNulls({ brokers, seed, from, fork, "as-kafka": asKafka, port: hasListeners ? null : 0 }));
   const args = [...values.map(([name, value]) => `--${name}=${value}`), ...[topics].flat().map((topic) => `--topic=${topic}`)];
   const ports = { "ottla.http.port": 0, "ottla.registry.port": 0 };
   const [running, ready] = await Process.start(["--test", "--ephemeral", ...args], { ...ports, ...settings }, variables);
@@ -98,9 +98,7 @@ export class Broker {
     // One name, so that the snapshots of many forks do not pile up. A fork that is starting survives its replacement.
     if (name === undefined) await this.snapshot((name = "ottla-fork"));
     else if (!readdirSync(snapshots).includes(name)) throw new OttlaError(`there is no snapshot named \`${name}\``);
-    const settings = Object.fromEntries(Object.entries(this.#profile.settings ?? {}).filter(([key]) => !PARENT_KEYS.test(key)));
-    for (const key of ["listeners", "advertised.listeners"]) settings[key] &&= String(settings[key]).replace(/:\d+\s*(?=,|$)/g, ":0");
-    return start({ ...this.#profile, settings, from: join(snapshots, name) });
+    return launch(this.#profile, join(snapshots, name));
   }
 
   /** Writes the records, creating missing topics, and gives their number. */
@@ -137,6 +135,26 @@ export class Broker {
   /** Runs retention, compaction and timeouts once, as if `ms` had passed. With `sessions`, group members expire too. */
   async advance(ms: number, options: { sessions?: boolean } = {}): Promise<Sweep> {
     return this.#post("/test/advance", stringify({ ...fieldsOf("options", options), ms }));
+  }
+
+  /** Makes all nodes keep their connections and answer nothing, as `docker pause` would. */
+  async pause(): Promise<void> {
+    await this.#post("/test/pause", "{}");
+  }
+
+  /** Ends the pause of all nodes. So does a reset. */
+  async resume(): Promise<void> {
+    await this.#post("/test/resume", "{}");
+  }
+
+  /** Pauses one node. */
+  async pauseNode(id: number): Promise<void> {
+    await this.#post("/test/pause", stringify({ node: Number(id) }));
+  }
+
+  /** Ends the pause of one node. */
+  async resumeNode(id: number): Promise<void> {
+    await this.#post("/test/resume", stringify({ node: Number(id) }));
   }
 
   /** Shuts a node down as SIGTERM would. */

@@ -7,20 +7,13 @@ import contextlib
 import http.client
 import json
 import os
-import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal
 
 from ._process import PATIENCE_SECONDS, OttlaError, Process
 from ._types import Match, Record, Request, Sweep
-
-# What two brokers cannot share, or a snapshot has already.
-PARENT_KEYS = re.compile(
-    r"ottla\.(brokers\.ports|cluster\.id|(http|registry)\.port|test\.seed)"
-    r"|metadata\.log\.dir|controller\.quorum\.(voters|bootstrap\.servers)"
-)
 
 
 def start(
@@ -127,10 +120,7 @@ class Broker:
             self.snapshot(name := "ottla-fork")
         elif name not in os.listdir(snapshots):
             raise OttlaError(f"there is no snapshot named `{name}`")
-        settings = {key: value for key, value in self._profile.settings.items() if not PARENT_KEYS.fullmatch(key)}
-        for key in settings.keys() & {"listeners", "advertised.listeners"}:
-            settings[key] = re.sub(r":\d+\s*(?=,|$)", ":0", settings[key])
-        return Broker(replace(self._profile, settings=settings), [f"--from={snapshots}/{name}"])
+        return Broker(self._profile, [f"--fork={snapshots}/{name}"])
 
     def seed(self, records: Iterable[Record]) -> int:
         """Writes the records, creating missing topics, and returns their number."""
@@ -178,6 +168,22 @@ class Broker:
     def advance(self, duration: timedelta, *, sessions: bool = False) -> Sweep:
         """Runs retention, compaction and timeouts once, as if `duration` had passed. With `sessions`, group members expire too."""
         return self._call("advance", ms=_milliseconds("duration", duration), sessions=sessions)
+
+    def pause(self) -> None:
+        """Makes all nodes keep their connections and answer nothing, as `docker pause` would."""
+        self._call("pause")
+
+    def resume(self) -> None:
+        """Ends the pause of all nodes. So does a reset."""
+        self._call("resume")
+
+    def pause_node(self, id: int) -> None:
+        """Pauses one node."""
+        self._call("pause", node=int(id))
+
+    def resume_node(self, id: int) -> None:
+        """Ends the pause of one node."""
+        self._call("resume", node=int(id))
 
     def stop_node(self, id: int) -> None:
         """Shuts a node down as SIGTERM would."""

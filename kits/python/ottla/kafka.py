@@ -169,13 +169,22 @@ class WrappedContainer:
 
     def __init__(self, container: KafkaContainer) -> None:
         self._container = container
+        self._status = "running"
 
     @property
     def status(self) -> str:
-        return "running" if self._container.ottla._process.is_running() else "exited"
+        return self._status if self._container.ottla._process.is_running() else "exited"
+
+    def pause(self) -> None:
+        self._container.ottla.pause()
+        self._status = "paused"
+
+    def unpause(self) -> None:
+        self._container.ottla.resume()
+        self._status = "running"
 
     def reload(self) -> None:
-        """The status is always current."""
+        """There is no daemon to ask."""
 
     def logs(self, **_: object) -> bytes:
         return self._container.get_logs()[0]

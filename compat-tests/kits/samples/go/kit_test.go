@@ -146,6 +146,23 @@ func TestABrokerThatDiedIsReportedAndLeavesNoData(t *testing.T) {
 	equal(t, errors.Is(err, os.ErrNotExist), true)
 }
 
+func TestAPausedBrokerAnswersOnceItIsResumed(t *testing.T) {
+	broker := ottla.Start(t, ottla.Options{})
+	client := connect(t, broker)
+	waitsFor := func(resume func()) {
+		answer := make(chan error, 1)
+		go func() { answer <- client.Ping(t.Context()) }()
+		time.Sleep(100 * time.Millisecond)
+		equal(t, len(answer), 0)
+		resume()
+		equal(t, <-answer, nil)
+	}
+	broker.Pause(t)
+	waitsFor(func() { broker.ResumeNode(t, 1) })
+	broker.PauseNode(t, 1)
+	waitsFor(func() { broker.Resume(t) })
+}
+
 func TestForksShareNoPortOrIDAndLeaveOneSnapshot(t *testing.T) {
 	broker := ottla.Start(t, ottla.Options{Settings: map[string]string{
 		"listeners":                      "PLAINTEXT://localhost:0,OTHER://localhost:0",

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import kafkajs, { type KafkaMessage } from "kafkajs";
 import { binary, type Broker, KafkaContainer, OttlaError, start } from "ottla";
 
@@ -44,6 +45,17 @@ test("a container has its variables and the kit's calls", async () => {
   await fork.seed([{ topic: "others" }]);
   await using admin = await connected(kafka(fork).admin());
   for (const topic of ["orders", "others"]) assert.equal((await admin.fetchTopicOffsets(topic)).length, 3);
+});
+
+test("a paused broker answers once it is resumed", async () => {
+  await using broker = await start({ topics: ["orders"] });
+  for (const [pause, resume] of [[() => broker.pause(), () => broker.resumeNode(1)], [() => broker.pauseNode(1), () => broker.resume()]]) {
+    await pause();
+    const sending = produce(broker);
+    assert.equal(await Promise.race([sending, setTimeout(100, "waiting")]), "waiting");
+    await resume();
+    await sending;
+  }
 });
 
 test("a misspelt setting is a warning", async () => {

@@ -119,6 +119,20 @@ def test_forks_share_no_port_or_id_and_leave_one_snapshot():
         assert sorted(path.parent.name for path in Path(broker.ready["data_dir"]).glob("*/*/snapshot.json")) == ["ottla-fork", "start"]
 
 
+@pytest.mark.ottla(topics=["orders"])
+def test_a_paused_broker_answers_once_it_is_resumed(ottla_broker):
+    broker = ottla_broker
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
+    producer.list_topics("orders", 30)
+    for pause, resume in (broker.pause, lambda: broker.resume_node(1)), (lambda: broker.pause_node(1), broker.resume):
+        pause()
+        producer.produce("orders", b"sent")
+        assert producer.flush(0.1) == 1
+        resume()
+        assert producer.flush(30) == 0
+    assert values(broker, "orders") == [b"sent"] * 2
+
+
 def test_stop_removes_the_data_and_later_calls_fail():
     with ottla.start() as broker:
         assert os.path.isdir(broker.ready["data_dir"])

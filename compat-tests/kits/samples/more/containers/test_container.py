@@ -3,11 +3,13 @@
 import json
 import re
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
-from ottla import OttlaError
+from ottla import OttlaError, binary
 from ottla.kafka import KafkaContainer
 
 
@@ -50,6 +52,32 @@ def test_a_secured_container_obeys_the_login():
     with container:
         assert setting(container, "authorizer.class.name", **security).endswith("StandardAuthorizer")
         container.ottla.reset()
+
+
+def test_the_wrapped_container_pauses():
+    with KafkaContainer().with_ottla(topics=["orders"]) as container:
+        producer = Producer({"bootstrap.servers": container.get_bootstrap_server()})
+        producer.list_topics("orders", 30)
+        container.get_wrapped_container().pause()
+        producer.produce("orders", b"sent")
+        assert (producer.flush(0.5), container.status) == (1, "paused")
+        container.get_wrapped_container().unpause()
+        assert (producer.flush(30), container.status) == (0, "running")
+        # A test that fails may leave it so, and it must still stop.
+        container.get_wrapped_container().pause()
+
+
+def test_a_fork_has_the_variables_and_quotas_but_not_the_id():
+    with KafkaContainer().with_cluster_id("shop").with_env("KAFKA_NUM_PARTITIONS", 3) as container:
+        assert container.exec("kafka-configs --alter --client shop --add-config producer_byte_rate=1234").exit_code == 0
+        with container.ottla.fork() as fork:
+            fork.seed([{"topic": "orders"}])
+            admin = AdminClient({"bootstrap.servers": fork.bootstrap_servers})
+            metadata = admin.list_topics(timeout=30)
+            assert metadata.cluster_id != "shop"
+            assert len(metadata.topics["orders"].partitions) == 3
+            describe = [binary(), "tools", "configs", "--bootstrap-server", fork.bootstrap_servers, "--describe", "--client", "shop"]
+            assert b"1234" in subprocess.check_output(describe, env={})
 
 
 def test_a_fixed_port_is_asked_for():
