@@ -54,7 +54,7 @@ public final class EmbeddedCluster implements Replacement {
 
     /** {@code listener} and {@code protocol} are what the library gives its clients unless the settings say otherwise. */
     void start(Object replaced, Ottla.Builder builder, String listener, String protocol) {
-        Replacements.announce(replaced);
+        Replacements.announce(replaced.getClass().getName());
         Map<String, String> kept = new TreeMap<>(settings);
         kept.keySet().removeIf(key -> key.matches(OWNED));
         String standard = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
@@ -66,6 +66,8 @@ public final class EmbeddedCluster implements Replacement {
         if (logins != null && kept.keySet().stream().anyMatch(key -> key.contains("sasl."))) {
             builder.variable("KAFKA_OPTS", "-Djava.security.auth.login.config=\"" + logins + "\"");
         }
+        // Every embedded broker of Kafka 4 is that of its test kit, which turns on the early features.
+        Release.ofClassPath().withEarlyFeatures().choose(kept).ifPresent(builder::asKafka);
         ottla = builder.settings(kept).start();
         String[] addresses = ottla.bootstrapServers().split(",");
         Arrays.setAll(ports, node -> ports[node] != 0 ? ports[node] : portOf(addresses[node]));

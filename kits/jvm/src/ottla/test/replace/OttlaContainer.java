@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.github.dockerjava.api.command.CreateContainerCmd;
 import com.github.dockerjava.api.command.InspectContainerResponse;
+import com.github.dockerjava.api.model.AccessMode;
 import com.github.dockerjava.api.model.ContainerConfig;
 import com.github.dockerjava.api.model.ExposedPort;
 import com.github.dockerjava.api.model.HostConfig;
@@ -15,8 +16,8 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
-import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import org.testcontainers.DockerClientFactory;
@@ -37,9 +38,6 @@ import ottla.test.OttlaException;
 public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends GenericContainer<SELF> implements Replacement {
     /** No registry has it, and it is never pulled: whatever bears this name there is somebody else's. */
     private static final String LOCAL_IMAGE = "ottla:8.4.0";
-    /** The variables of identity, place and quorum, which hold only inside a container. */
-    private static final String OWNED = "KAFKA_((ADVERTISED_)?LISTENERS|(NODE|BROKER)_ID|PROCESS_ROLES|(METADATA_)?LOG_DIRS?"
-        + "|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))";
 
     private final DockerImageName wanted;
     private final List<Consumer<CreateContainerCmd>> modifiers = new ArrayList<>();
@@ -70,7 +68,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         if (isRunning()) {
             return;
         }
-        Replacements.announce(this);
+        Replacements.announce(getClass().getName());
         if (!isInDocker) {
             configure();
         }
@@ -92,12 +90,32 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
     @SuppressWarnings("deprecation")
     private boolean needsDocker() {
         boolean isForOthers = getNetwork() != null || getNetworkMode() != null || getEnvMap().get("KAFKA_LISTENERS").contains("TC-0://");
-        boolean hasPeers = Listeners.split(getEnvMap().getOrDefault("KAFKA_CONTROLLER_QUORUM_VOTERS", "")).size() > 1;
-        return hasPeers || hasFiles || !getCopyToFileContainerPathMap().isEmpty() || !getBinds().isEmpty()
+        return hasPeers() || hasFiles || !getCopyToFileContainerPathMap().isEmpty() || !getBinds().isEmpty()
             || isForOthers && DockerClientFactory.instance().isDockerAvailable();
     }
 
+    private boolean hasPeers() {
+        return Listeners.split(getEnvMap().getOrDefault("KAFKA_CONTROLLER_QUORUM_VOTERS", "")).size() > 1;
+    }
+
+    private Optional<String> release() {
+        return Release.ofImage(wanted.asCanonicalNameString()).choose(Variables.asSettings(getEnvMap()));
+    }
+
+    /** {@code --test} is refused for a node of several processes, and for older data, which a writable mount may hold. */
+    private boolean allowsTestMode() {
+        String roles = getEnvMap().getOrDefault("KAFKA_PROCESS_ROLES", "broker,controller");
+        boolean isAlone = !hasPeers() && Listeners.split(roles).size() == 2;
+        boolean isFresh = getBinds().stream().allMatch(bind -> bind.getAccessMode() == AccessMode.ro);
+        return isAlone && isFresh && Boolean.parseBoolean(getEnvMap().getOrDefault("OTTLA_TEST", "true"));
+    }
+
     private void startImage() {
+        Optional<String> release = release();
+        if (release.isPresent() && allowsTestMode()) {
+            addEnv("OTTLA_TEST", "true");
+            addEnv("OTTLA_TEST_AS_KAFKA", release.get());
+        }
         String image = System.getProperty("ottla.image", LOCAL_IMAGE);
         isInDocker = true;
         setDockerImageName(image);
@@ -125,24 +143,9 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         Ottla.Builder builder = Ottla.builder()
             .setting("listeners", listeners.stream().map(listener -> onThisMachine(listener, bindings)).collect(Collectors.joining(",")))
             .setting("node.id", variables.getOrDefault("KAFKA_NODE_ID", variables.getOrDefault("KAFKA_BROKER_ID", "1")));
-        variables.forEach((name, value) -> {
-            if (name.equals("CLUSTER_ID")) {
-                builder.setting("ottla.cluster.id", value);
-            } else if (value != null && name.matches("(KAFKA|OTTLA)_.*") && !name.matches(OWNED)) {
-                pass(builder, name, name.equals("KAFKA_AUTHORIZER_CLASS_NAME") ? Replacements.authorizer(value) : value);
-            }
-        });
+        Variables.pass(variables, builder);
+        release().ifPresent(builder::asKafka);
         return builder;
-    }
-
-    /** Without a locale Java turns all but ASCII in a child's variables into `?`, so such a value goes under the name of its setting. */
-    private static void pass(Ottla.Builder builder, String name, String value) {
-        if (value.matches("\\p{ASCII}*") || name.endsWith("_OPTS")) {
-            builder.variable(name, value);
-        } else {
-            String words = name.replaceFirst("^KAFKA_(CFG_)?", "").toLowerCase(Locale.ROOT);
-            builder.setting(words.replace("___", "-").replace('_', '.').replace("..", "_"), value);
-        }
     }
 
     /** Tests also fix a port by changing Docker's command, so their modifiers get one that is never sent. */

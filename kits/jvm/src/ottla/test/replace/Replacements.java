@@ -70,8 +70,8 @@ public final class Replacements {
         }
     }
 
-    static void announce(Object replaced) {
-        say(replaced.getClass().getName() + " runs on Ottla instead of Apache Kafka; " + SWITCH + " turns this off");
+    static void announce(String replaced) {
+        say(replaced + " runs on Ottla instead of Apache Kafka; " + SWITCH + " turns this off");
     }
 
     /** For the members that would hand out the insides of Kafka. */

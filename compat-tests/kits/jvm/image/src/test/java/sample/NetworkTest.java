@@ -33,6 +33,10 @@ class NetworkTest {
             assertEquals(List.of("apache"), Clients.values(apache.getBootstrapServers(), "orders"));
             assertEquals(List.of("confluent"), Clients.values(confluent.getBootstrapServers(), "orders"));
             assertEquals(List.of("older"), Clients.values(older.getBootstrapServers(), "orders"));
+            try (var admin = Clients.admin(confluent.getBootstrapServers())) {
+                var features = admin.describeFeatures().featureMetadata().get().finalizedFeatures();
+                assertEquals(20, features.get("metadata.version").maxVersionLevel(), "that of 3.8");
+            }
         }
     }
 
