@@ -24,9 +24,15 @@ DOWNLOADS = CACHE / "jvm-maven"
 GRADLE = CACHE / f"jvm-gradle-{PINS['GRADLE']}"
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 # Releases whose classes have another shape than today's. They are not to be updated.
-OLDER = {"boot2": {"BOOT": "2.7.18", "TESTCONTAINERS": "1.17.6"}, "boot3.2": {"BOOT": "3.2.12", "TESTCONTAINERS": "1.19.8"}}
+OLDER = {
+    "boot2": {"BOOT": "2.7.18", "TESTCONTAINERS": "1.17.6"},
+    "boot3.2": {"BOOT": "3.2.12", "TESTCONTAINERS": "1.19.8"},
+    "quarkus3.15": {"QUARKUS": "3.15.1", "KAFKA_MODULE": "kafka"},
+}
 OLDER_PARTS = ["older", "shared/src/test/resources"]
 OLDER_PARTS += [f"shared/src/test/java/sample/{name}.java" for name in ("Clients", "NoDocker", "PublicMembersTest", "Shop")]
+QUARKUS_PARTS = ["quarkus", "shared/src/test/resources/META-INF"]
+QUARKUS_PARTS += [f"shared/src/test/java/sample/{name}.java" for name in ("Clients", "NoDocker")]
 # What each sample is put together from. Each part loses the first name of its path.
 PARTS = {
     "boot2": [*OLDER_PARTS, "boot2"],
@@ -36,6 +42,8 @@ PARTS = {
     "gradle": ["gradle", "boot4/src", "shared"],
     "image": ["image", "boot4/pom.xml", "shared/src/test/java/sample/Clients.java"],
     "kafka": ["kafka", "shared/src/test/java/sample/PublicMembersTest.java"],
+    "quarkus": QUARKUS_PARTS,
+    "quarkus3.15": QUARKUS_PARTS,
 }
 
 
@@ -48,11 +56,16 @@ class Sample:
             copy = functools.partial(shutil.copytree, dirs_exist_ok=True) if (HERE / part).is_dir() else shutil.copy
             copy(HERE / part, self.folder / part.partition("/")[2])
         self.build_file = self.folder / ("build.gradle" if name == "gradle" else "pom.xml")
-        values = {**PINS, **OLDER.get(name, {}), "VERSION": VERSION, "REPOSITORY": (work / "kit").as_uri()}
+        values = {**PINS, "KAFKA_MODULE": "testcontainers-kafka", "VERSION": VERSION, "REPOSITORY": (work / "kit").as_uri()}
+        values |= OLDER.get(name, {})
         self.build_file.write_text(re.sub(r"@(\w+)@", lambda found: values[found[1]], self.build_file.read_text()))
         self.env = {name: value for name, value in os.environ.items() if name != "OTTLA_BIN"}
         # Without a locale, as in many images for builds, Java passes only ASCII on to a child.
         self.env |= {"LC_ALL": "C", "MAVEN_OPTS": " ".join(QUICK_JVM), "XDG_CACHE_HOME": str(work / "cache")}
+        self.is_quarkus = name.startswith("quarkus")
+        if self.is_quarkus:
+            self.env["PATH"] = f"{HERE / 'no-docker'}:{self.env['PATH']}"
+            self.env.pop("DOCKER_HOST", None)
 
     def run(self, *command):
         return subprocess.run(command, cwd=self.folder, env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -95,9 +108,12 @@ def fetch(name, work):
     sample.build_file.write_text("\n".join(lines))
     shutil.rmtree(sample.folder / "src", ignore_errors=True)
     (sample.folder / "src/test/java").mkdir(parents=True)
-    (sample.folder / "src/test/java/EmptyTest.java").write_text("class EmptyTest { @org.junit.jupiter.api.Test void runs() { } }")
+    # Quarkus fetches the build steps of its extensions when a test of its own starts.
+    annotation = "@io.quarkus.test.junit.QuarkusTest" if sample.is_quarkus else ""
+    source = annotation + " class EmptyTest { @org.junit.jupiter.api.Test void runs() { } }"
+    (sample.folder / "src/test/java/EmptyTest.java").write_text(source)
     (sample.folder / "src/test/resources").mkdir()
-    (sample.folder / "src/test/resources/empty.properties").touch()
+    (sample.folder / "src/test/resources/application.properties").write_text("quarkus.devservices.enabled=false")
     if name == "gradle" and not (GRADLE / "bin/gradle").exists():
         if not shutil.which("micromamba"):
             sys.exit(f"unpack Gradle {PINS['GRADLE']} as {GRADLE}, or install micromamba, which then fetches it")

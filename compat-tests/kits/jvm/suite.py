@@ -83,6 +83,18 @@ def run_sample(name):
             report(f"{name}.{summary}", (not lines or len(set(lines)) != len(lines)) and f"lines: {lines}")
 
 
+def run_quarkus(name):
+    """Quarkus loads the kit anew for each test profile, so its lines can repeat."""
+    summary = "lines_say_where_the_dev_service_runs"
+    if classes := selected_classes(name, sample(name), summary):
+        printed = run_tests(name, sample(name), classes)
+        if is_selected(f"{name}.{summary}"):
+            missing = [line for line in (ANNOUNCEMENT, "still runs in Docker") if f"Dev Service for Kafka {line}" not in printed]
+            # Only with the shared network may Quarkus try to start its own.
+            tries = printed.count("Docker isn't working")
+            report(f"{name}.{summary}", (missing or tries != 1) and f"missing: {missing}; Quarkus tried {tries} times")
+
+
 def run_ordinary(name, is_on_ottla):
     label = f"{name}-on-{'ottla' if is_on_ottla else 'kafka'}"
     if classes := [it for it in selected_classes(label, sample(name), "broker") if it in ORDINARY[name]]:
@@ -175,6 +187,13 @@ def spring_or_one_call_triggers_the_kit_without_the_junit_platform(project):
         expect("1 run, failures: []", output(project, "sample.WithoutPlatform", trigger))
 
 
+def a_container_that_junit_4_has_loaded_stays_and_one_line_has_the_remedy(project):
+    for test in ("container", "spring-container"):
+        text = output(project, "sample.WithoutPlatform", test)
+        expect("1 run, failures: []", text)
+        assert len(re.findall("KafkaContainer still runs on Apache Kafka.*junit-vintage-engine", text)) == 1, text
+
+
 def without_a_binary_nothing_is_replaced_and_a_line_says_so(project):
     text = output(project, "-Dos.arch=ppc64le", "sample.Program", "install")
     expect("java.lang.Object", text)
@@ -219,8 +238,12 @@ def the_manuals_examples_stand_in_the_samples():
 
 PARTS = {
     **{name: functools.partial(run_sample, name) for name in ("boot2", "boot3.2", "boot3", "boot4", "kafka", "gradle", "image")},
+    **{name: functools.partial(run_quarkus, name) for name in ("quarkus", "quarkus3.15")},
     "programs": lambda: check_each(PROGRAM_TESTS, Shared(built_sample, "boot4")),
     "junit4": lambda: check_each([spring_or_one_call_triggers_the_kit_without_the_junit_platform], Shared(built_sample, "boot3")),
+    "plain-junit4": lambda: check_each(
+        [a_container_that_junit_4_has_loaded_stays_and_one_line_has_the_remedy], Shared(built_sample, "boot3")
+    ),
     "ordinary": lambda: run_ordinary("boot4", True),
     "ordinary-on-kafka": lambda: run_ordinary("boot4", False),
     "boot3-on-kafka": lambda: run_ordinary("boot3", False),

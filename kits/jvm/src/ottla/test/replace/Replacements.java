@@ -5,6 +5,8 @@ import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import java.io.IOException;
 import java.io.InputStream;
 import java.lang.invoke.MethodHandles;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import ottla.test.Ottla;
@@ -17,34 +19,39 @@ public final class Replacements {
     private static final String STREAMS = "org.apache.kafka.streams.integration.utils.";
     private static final String SWITCH = "-Dottla.enabled=false";
     private static final Set<String> SAID = ConcurrentHashMap.newKeySet();
+    private static final String TOO_LATE = "it has been loaded already. Run the tests on the JUnit Platform, "
+        + "which takes junit-vintage-engine for JUnit 4, or call Ottla.install() earlier";
+    /** The originals that were loaded before their replacements could be defined. */
+    private static final List<String> MISSED = new ArrayList<>();
 
     private static boolean isDone;
     private static OttlaException failure;
 
+    private final List<Definition> definitions = new ArrayList<>();
+
     private Replacements() { }
 
+    /** Throws if an original has been loaded already. */
     public static synchronized void install() {
-        if (!isDone && isEnabled()) {
+        defineOnce();
+        if (!MISSED.isEmpty()) {
+            throw new OttlaException(cannotReplace(MISSED.get(0), TOO_LATE));
+        }
+    }
+
+    /** For the triggers that can come too late through no fault of the test, which then runs as it would without the kit. */
+    static synchronized void installOrSay() {
+        defineOnce();
+        MISSED.forEach(name -> say(name + " still runs on Apache Kafka, because " + TOO_LATE));
+    }
+
+    private static void defineOnce() {
+        // The application's loaders have got the replacements from QuarkusTrigger.
+        boolean isInQuarkus = String.valueOf(LOADER).contains("Quarkus Base Runtime ClassLoader");
+        if (!isDone && !isInQuarkus && isActive()) {
             isDone = true;
-            if (!Ottla.isAvailable()) {
-                String machine = System.getProperty("os.name") + " on " + System.getProperty("os.arch");
-                say("there is no binary for " + machine + ", so the tests run on Apache Kafka; OTTLA_BIN can name one");
-                return;
-            }
             try {
-                // The replacement needs this class, which the first releases of the test kit do not have.
-                if (exists("org.apache.kafka.server.fault.MockFaultHandler")) {
-                    replaceTestKit("kafka3", "kafka.testkit.");
-                }
-                // Before Kafka 4, the cluster of Streams starts its brokers through this class instead of the test kit.
-                if (exists(STREAMS + "KafkaEmbedded")) {
-                    sayTooOld(STREAMS + "EmbeddedKafkaCluster");
-                }
-                replaceTestKit("kafka4", "org.apache.kafka.common.test.");
-                replaceSpring();
-                rebase("org.testcontainers.containers.KafkaContainer", "org.testcontainers.containers.GenericContainer");
-                rebase("org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
-                rebase("org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
+                definitions().forEach(Replacements::define);
             } catch (OttlaException e) {
                 failure = e;
             }
@@ -53,6 +60,35 @@ public final class Replacements {
         if (failure != null) {
             throw failure;
         }
+    }
+
+    /** The replacements for the libraries on the class path. A class comes before those nested in it. */
+    static List<Definition> definitions() {
+        Replacements all = new Replacements();
+        // The replacement needs this class, which the first releases of the test kit do not have.
+        if (exists("org.apache.kafka.server.fault.MockFaultHandler")) {
+            all.replaceTestKit("kafka3", "kafka.testkit.");
+        }
+        all.replaceTestKit("kafka4", "org.apache.kafka.common.test.");
+        all.replaceStreams();
+        all.replaceSpring();
+        all.rebase("org.testcontainers.containers.KafkaContainer", "org.testcontainers.containers.GenericContainer");
+        all.rebase("org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
+        all.rebase("org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
+        return all.definitions;
+    }
+
+    /** Whether anything is to be replaced. If only the binary is missing, a line says so. */
+    static boolean isActive() {
+        if (!isEnabled()) {
+            return false;
+        }
+        if (!Ottla.isAvailable()) {
+            String machine = System.getProperty("os.name") + " on " + System.getProperty("os.arch");
+            say("there is no binary for " + machine + ", so the tests run on Apache Kafka; OTTLA_BIN can name one");
+            return false;
+        }
+        return true;
     }
 
     private static boolean isEnabled() {
@@ -86,7 +122,7 @@ public final class Replacements {
         return isOld ? "org.apache.kafka.metadata.authorizer.StandardAuthorizer" : name;
     }
 
-    private static void replaceTestKit(String folder, String prefix) {
+    private void replaceTestKit(String folder, String prefix) {
         if (exists(prefix + "KafkaClusterTestKit")) {
             for (String nested : new String[] {"", "$Builder", "$ClientPropertiesBuilder"}) {
                 replace(folder, prefix + "KafkaClusterTestKit" + nested, prefix + "TestKitNodes");
@@ -97,7 +133,22 @@ public final class Replacements {
         }
     }
 
-    private static void replaceSpring() {
+    private void replaceStreams() {
+        String name = STREAMS + "EmbeddedKafkaCluster";
+        // Since Kafka 4 the cluster starts its brokers through the test kit instead of this class.
+        String neighbour = STREAMS + "KafkaEmbedded";
+        if (!exists(neighbour) || !exists(name)) {
+            return;
+        }
+        // Its public field `time` had another type in the first releases of Kafka 3.
+        if (classFile(name).contains("org/apache/kafka/server/util/MockTime")) {
+            replace("kafka3", name, neighbour);
+        } else {
+            sayTooOld(name);
+        }
+    }
+
+    private void replaceSpring() {
         String neighbour = SPRING + "EmbeddedKafkaBroker";
         if (exists(SPRING + "EmbeddedKafkaZKBroker")) {
             replace("kafka3", SPRING + "EmbeddedKafkaKraftBroker", neighbour);
@@ -118,19 +169,20 @@ public final class Replacements {
         return isSet ? property : null;
     }
 
-    private static void sayTooOld(String name) {
+    static void sayTooOld(String name) {
         say(name + " still runs on Apache Kafka, because this release of its library is too old");
     }
 
-    private static void replace(String folder, String name, String neighbour) {
-        define(name, neighbour, read("META-INF/ottla/" + folder + "/" + fileOf(name) + ".bytes"));
+    private void replace(String folder, String name, String neighbour) {
+        byte[] bytes = read("META-INF/ottla/" + folder + "/" + fileOf(name) + ".bytes");
+        definitions.add(new Definition(name, neighbour, bytes));
     }
 
     /**
      * Defines the library's own class, but with {@link OttlaContainer} as its superclass. A class file has that name once, as a
      * constant with its length in front, and no offsets that a constant of another length would break.
      */
-    private static void rebase(String name, String neighbour) {
+    private void rebase(String name, String neighbour) {
         if (!exists(name)) {
             return;
         }
@@ -143,7 +195,8 @@ public final class Replacements {
         if (original.contains(constant("PORT_NOT_ASSIGNED"))) {
             sayTooOld(name);
         } else {
-            define(name, neighbour, original.replace(superclass, constant("ottla/test/replace/OttlaContainer")).getBytes(ISO_8859_1));
+            String rebased = original.replace(superclass, constant("ottla/test/replace/OttlaContainer"));
+            definitions.add(new Definition(name, neighbour, rebased.getBytes(ISO_8859_1)));
         }
     }
 
@@ -155,23 +208,32 @@ public final class Replacements {
         return "\1\0" + (char) text.length() + text;
     }
 
-    /** {@code neighbour} is a class of the same package, which lends its loader. */
-    private static void define(String name, String neighbour, byte[] bytes) {
-        try {
-            MethodHandles.privateLookupIn(Class.forName(neighbour, false, LOADER), MethodHandles.lookup()).defineClass(bytes);
-        } catch (LinkageError | ReflectiveOperationException e) {
-            String reason = e.getClass() == LinkageError.class
-                ? "it has been loaded already. Run the tests on the JUnit Platform, or call Ottla.install() earlier"
-                : e.toString();
-            throw new OttlaException("Ottla cannot replace " + name + ": " + reason + ". " + SWITCH + " runs the original", e);
+    private static void define(Definition definition) {
+        // An original needs its own nested classes.
+        if (MISSED.stream().anyMatch(outer -> definition.name.startsWith(outer + "$"))) {
+            return;
         }
+        try {
+            Class<?> neighbour = Class.forName(definition.neighbour, false, LOADER);
+            MethodHandles.privateLookupIn(neighbour, MethodHandles.lookup()).defineClass(definition.bytes);
+        } catch (LinkageError | ReflectiveOperationException e) {
+            // A second definition is the one failure that has no subclass of its own.
+            if (e.getClass() != LinkageError.class) {
+                throw new OttlaException(cannotReplace(definition.name, e.toString()), e);
+            }
+            MISSED.add(definition.name);
+        }
+    }
+
+    private static String cannotReplace(String name, String reason) {
+        return "Ottla cannot replace " + name + ": " + reason + ". " + SWITCH + " runs the original";
     }
 
     private static String fileOf(String name) {
         return name.replace('.', '/') + ".class";
     }
 
-    private static boolean exists(String name) {
+    static boolean exists(String name) {
         return LOADER.getResource(fileOf(name)) != null;
     }
 
@@ -180,6 +242,20 @@ public final class Replacements {
             return input.readAllBytes();
         } catch (IOException e) {
             throw new OttlaException(resource + " could not be read", e);
+        }
+    }
+
+    /** A class file that takes the place of a library's. */
+    static final class Definition {
+        final String name;
+        /** A class of the same package, which lends its loader. */
+        final String neighbour;
+        final byte[] bytes;
+
+        private Definition(String name, String neighbour, byte[] bytes) {
+            this.name = name;
+            this.neighbour = neighbour;
+            this.bytes = bytes;
         }
     }
 }

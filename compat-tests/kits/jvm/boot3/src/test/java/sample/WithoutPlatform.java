@@ -1,6 +1,7 @@
 package sample;
 
 import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertThrows;
 
 import org.junit.ClassRule;
 import org.junit.Test;
@@ -8,6 +9,7 @@ import org.junit.runner.JUnitCore;
 import org.junit.runner.RunWith;
 import org.springframework.kafka.test.rule.EmbeddedKafkaRule;
 import org.springframework.test.context.junit4.SpringRunner;
+import org.testcontainers.kafka.KafkaContainer;
 import ottla.test.Ottla;
 
 /** Runs one of its tests on JUnit 4 alone. Like the build tools, it does not initialize the class first. */
@@ -15,7 +17,13 @@ public final class WithoutPlatform {
     private WithoutPlatform() { }
 
     public static void main(String[] arguments) {
-        var result = JUnitCore.runClasses(arguments[0].equals("spring") ? WithSpring.class : Plain.class);
+        Class<?> test = switch (arguments[0]) {
+            case "spring" -> WithSpring.class;
+            case "container" -> WithContainer.class;
+            case "spring-container" -> WithSpringAndContainer.class;
+            default -> Plain.class;
+        };
+        var result = JUnitCore.runClasses(test);
         System.out.println(result.getRunCount() + " run, failures: " + result.getFailures());
     }
 
@@ -29,6 +37,19 @@ public final class WithoutPlatform {
             assertEquals(1, Ottla.of(RULE.getEmbeddedKafka()).nodes().size());
         }
     }
+
+    /** JUnit loads the type of the field before anything of the kit runs. */
+    public static class WithContainer {
+        private final KafkaContainer kafka = new KafkaContainer("apache/kafka:3.9.0");
+
+        @Test
+        public void asksForDockerAsWithoutTheKit() {
+            assertEquals("there is no Docker", assertThrows(IllegalStateException.class, kafka::start).getMessage());
+        }
+    }
+
+    @RunWith(SpringRunner.class)
+    public static class WithSpringAndContainer extends WithContainer { }
 
     public static class Plain {
         static {

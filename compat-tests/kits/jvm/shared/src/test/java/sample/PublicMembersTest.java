@@ -23,6 +23,10 @@ class PublicMembersTest {
     static Stream<String> replaced() {
         Stream<String> kits = Stream.of("kafka.testkit.KafkaClusterTestKit", "org.apache.kafka.common.test.KafkaClusterTestKit")
             .flatMap(kit -> Stream.of(kit, kit + "$Builder", kit + "$ClientPropertiesBuilder"));
+        String streams = "org.apache.kafka.streams.integration.utils.";
+        if (LOADER.getResource(fileOf(streams + "KafkaEmbedded")) != null) {
+            kits = Stream.concat(kits, Stream.of(streams + "EmbeddedKafkaCluster"));
+        }
         Stream<String> others = Stream.of("org.springframework.kafka.test.EmbeddedKafkaKraftBroker",
             "org.springframework.kafka.test.EmbeddedKafkaZKBroker", "org.testcontainers.kafka.KafkaContainer",
             "org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.containers.KafkaContainer");

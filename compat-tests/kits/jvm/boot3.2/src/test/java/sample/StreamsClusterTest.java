@@ -1,0 +1,33 @@
+package sample;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.util.Map;
+import java.util.Set;
+import org.apache.kafka.streams.integration.utils.EmbeddedKafkaCluster;
+import org.junit.jupiter.api.Test;
+import ottla.test.Ottla;
+
+class StreamsClusterTest {
+    @Test
+    void runsOnOttlaAndManagesTopics() throws Exception {
+        var cluster = new EmbeddedKafkaCluster(2);
+        cluster.start();
+        try {
+            assertEquals(2, Ottla.of(cluster).nodes().size());
+            cluster.createTopic("orders", 2, 2, Map.of("retention.ms", "60000"));
+            cluster.createTopics("other");
+            assertEquals(Map.of("retention.ms", "60000"), cluster.getLogConfig("orders"));
+            cluster.deleteTopicsAndWait("other", "missing");
+            assertEquals(Set.of("orders"), cluster.getAllTopicsInCluster());
+            try (var admin = Clients.admin(cluster.bootstrapServers())) {
+                admin.listConsumerGroupOffsets("shop").all().get();
+            }
+            cluster.waitForRemainingTopics(60_000, "orders", "__consumer_offsets");
+            cluster.deleteAllTopicsAndWait(60_000);
+            assertEquals(Set.of(), cluster.getAllTopicsInCluster());
+        } finally {
+            cluster.stop();
+        }
+    }
+}
