@@ -21,6 +21,8 @@ var (
 	// --as-kafka offers only what a release has by default.
 	earlyAccess = regexp.MustCompile(`(?i)^KAFKA_(CFG_)?((UNSTABLE_\w+|GROUP_COORDINATOR_NEW)_ENABLE=true|(GROUP_SHARE|GROUP_STREAMS|SHARE)_` +
 		`|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))`)
+	// Before 3.6 some of these needed ZooKeeper, whose features --as-kafka does not offer.
+	storedLogins   = regexp.MustCompile(`SASL_ENABLED_MECHANISMS=.*SCRAM|_DELEGATION_TOKEN_|^OTTLA_(SASL|SCRAM)`)
 	brokerVariable = regexp.MustCompile(`^(KAFKA_|OTTLA_|CLUSTER_ID\b)`)
 	// Addresses, directories and the quorum hold only inside a container.
 	containerOnly = regexp.MustCompile(`^KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*` +
@@ -96,7 +98,11 @@ func releaseOf(image string, variables map[string]string) string {
 	if found == nil {
 		return ""
 	}
+	oldestMinor := 0
 	for name, value := range variables {
+		if storedLogins.MatchString(name + "=" + value) {
+			oldestMinor = 6
+		}
 		if name == "OTTLA_TEST_AS_KAFKA" || earlyAccess.MatchString(name+"="+value) {
 			return ""
 		}
@@ -108,8 +114,8 @@ func releaseOf(image string, variables map[string]string) string {
 		major -= 4
 	}
 	switch {
-	case major < 3:
-		return "3.0"
+	case major < 3, major == 3 && minor < oldestMinor:
+		return fmt.Sprintf("3.%d", oldestMinor)
 	case major == 3, major == 4 && minor <= 4:
 		return fmt.Sprintf("%d.%d", major, minor)
 	}

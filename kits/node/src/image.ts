@@ -13,6 +13,8 @@ const EARLY_ACCESS = new RegExp(
     "|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))",
   "i",
 );
+/** Before 3.6 some of these needed ZooKeeper, whose features `--as-kafka` does not offer. */
+const STORED_LOGINS = /SASL_ENABLED_MECHANISMS=.*SCRAM|_DELEGATION_TOKEN_|^OTTLA_(SASL|SCRAM)/;
 /** Addresses, directories and the quorum hold only inside a container. */
 const CONTAINER_ONLY =
   /^KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))$/;
@@ -27,11 +29,13 @@ export function refuse(what: string): never {
 export function releaseOf(image: string, variables: Variables): string | undefined {
   const found = IMAGE.exec(image);
   if (!found || "OTTLA_TEST_AS_KAFKA" in variables) return undefined;
-  if (Object.entries(variables).some(([name, value]) => EARLY_ACCESS.test(`${name}=${value}`))) return undefined;
+  const has = (pattern: RegExp) => Object.entries(variables).some(([name, value]) => pattern.test(`${name}=${value}`));
+  if (has(EARLY_ACCESS)) return undefined;
   // Confluent's 7.N is Kafka's 3.N.
   const major = Number(found[2]) - (found[1] ? 4 : 0);
   const minor = Number(found[3]);
-  if (major < 3) return "3.0";
+  const oldestMinor = has(STORED_LOGINS) ? 6 : 0;
+  if (major < 3 || (major === 3 && minor < oldestMinor)) return `3.${oldestMinor}`;
   return major === 3 || (major === 4 && minor <= 4) ? `${major}.${minor}` : undefined;
 }
 

@@ -18,6 +18,8 @@ EARLY_ACCESS = re.compile(
     r"|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))",
     re.IGNORECASE,
 )
+# Before 3.6 some of these needed ZooKeeper, whose features `--as-kafka` does not offer.
+STORED_LOGINS = re.compile(r"SASL_ENABLED_MECHANISMS=.*SCRAM|_DELEGATION_TOKEN_|^OTTLA_(SASL|SCRAM)")
 # Addresses, directories and the quorum hold only inside a container.
 CONTAINER_ONLY = re.compile(
     r"KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))"
@@ -36,11 +38,14 @@ def release_of(image: str, variables: Mapping[str, str]) -> str | None:
     found = IMAGE.search(image)
     if not found or "OTTLA_TEST_AS_KAFKA" in variables:
         return None
-    if any(EARLY_ACCESS.match(f"{name}={value}") for name, value in variables.items()):
+    assignments = [f"{name}={value}" for name, value in variables.items()]
+    if any(map(EARLY_ACCESS.match, assignments)):
         return None
     # Confluent's 7.N is Kafka's 3.N.
     major = int(found[2]) - (4 if found[1] else 0)
     release = max((major, int(found[3])), OLDEST_RELEASE)
+    if any(map(STORED_LOGINS.search, assignments)):
+        release = max(release, (3, 6))
     return f"{release[0]}.{release[1]}" if release <= NEWEST_RELEASE else None
 
 
