@@ -165,6 +165,12 @@ def ottla_bin_takes_the_place_of_the_jar(project):
     expect("the class path has no jar ottla-binary-linux-", run())
 
 
+def a_jvm_on_musl_does_not_take_the_binary_for_glibc(project):
+    library = WORK / "ld-musl-stand-in.so.1"
+    library.write_text("x")
+    expect("no jar ottla-binary-linux-musl-", output(project, "sample.Program", "start-with-mapped", library))
+
+
 def a_binary_without_its_checksum_is_not_run(project):
     with zipfile.ZipFile(WORK / "damaged.jar", "w") as jar:
         jar.writestr(f"META-INF/ottla/linux-{os.uname().machine}/ottla", "#!/bin/sh\n")
@@ -221,6 +227,10 @@ PROGRAM_TESTS = [
     the_property_turns_the_replacements_off,
     a_class_that_was_loaded_before_is_named,
 ]
+MORE_PROGRAM_TESTS = [
+    a_container_that_junit_4_has_loaded_stays_and_one_line_has_the_remedy,
+    a_jvm_on_musl_does_not_take_the_binary_for_glibc,
+]
 
 
 def the_manuals_examples_stand_in_the_samples():
@@ -241,9 +251,7 @@ PARTS = {
     **{name: functools.partial(run_quarkus, name) for name in ("quarkus", "quarkus3.15")},
     "programs": lambda: check_each(PROGRAM_TESTS, Shared(built_sample, "boot4")),
     "junit4": lambda: check_each([spring_or_one_call_triggers_the_kit_without_the_junit_platform], Shared(built_sample, "boot3")),
-    "plain-junit4": lambda: check_each(
-        [a_container_that_junit_4_has_loaded_stays_and_one_line_has_the_remedy], Shared(built_sample, "boot3")
-    ),
+    "more-programs": lambda: check_each(MORE_PROGRAM_TESTS, Shared(built_sample, "boot3")),
     "ordinary": lambda: run_ordinary("boot4", True),
     "ordinary-on-kafka": lambda: run_ordinary("boot4", False),
     "boot3-on-kafka": lambda: run_ordinary("boot3", False),

@@ -2,6 +2,7 @@ package ottla.test;
 
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
+import java.io.FileInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.math.BigInteger;
@@ -52,7 +53,17 @@ final class Binary {
 
     private static String platform() {
         String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "macos");
-        return system + "-" + System.getProperty("os.arch").replace("amd64", "x86_64");
+        String machine = System.getProperty("os.arch").replace("amd64", "x86_64");
+        return system + (runsOnMusl() ? "-musl-" : "-") + machine;
+    }
+
+    /** A system with glibc may have musl besides, so what counts is the library that this JVM has loaded. */
+    private static boolean runsOnMusl() {
+        try (InputStream mapped = new FileInputStream("/proc/self/maps")) {
+            return new String(mapped.readAllBytes(), US_ASCII).contains("/ld-musl-");
+        } catch (IOException notLinux) {
+            return false;
+        }
     }
 
     private static Path unpack() throws IOException, NoSuchAlgorithmException {

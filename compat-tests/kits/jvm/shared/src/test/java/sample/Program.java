@@ -1,5 +1,8 @@
 package sample;
 
+import java.lang.ref.Reference;
+import java.nio.channels.FileChannel;
+import java.nio.file.Path;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import ottla.test.Ottla;
 
@@ -17,6 +20,13 @@ public final class Program {
                 System.gc();
                 System.out.println(ProcessHandle.current().children().findFirst().orElseThrow().pid());
                 System.in.read();
+            }
+            case "start-with-mapped" -> {
+                try (FileChannel file = FileChannel.open(Path.of(arguments[1]))) {
+                    var mapped = file.map(FileChannel.MapMode.READ_ONLY, 0, 1);
+                    Ottla.start();
+                    Reference.reachabilityFence(mapped);
+                }
             }
             case "install" -> {
                 Ottla.install();
