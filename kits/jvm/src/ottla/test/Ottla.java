@@ -66,7 +66,7 @@ public final class Ottla implements AutoCloseable {
         return Binary.exists();
     }
 
-    /** Replaces the classes of Spring, Kafka and Testcontainers. The JUnit Platform, TestNG and Spring do so by themselves. */
+    /** Replaces the classes of Spring, Kafka and Testcontainers. The JUnit Platform, TestNG, Spring and Quarkus do so unasked. */
     public static void install() {
         Replacements.install();
     }
@@ -188,7 +188,25 @@ public final class Ottla implements AutoCloseable {
         return new Advance(routes.post("/test/advance", Map.of("ms", duration.toMillis(), "sessions", sessions)));
     }
 
-    /** Shuts a node down as SIGTERM would. The calls for nodes need the option {@link Builder#brokers}. */
+    /** Makes all nodes keep their connections and answer nothing, as {@code docker pause} would. A reset resumes them too. */
+    public void pause() {
+        routes.post("/test/pause", Map.of());
+    }
+
+    public void resume() {
+        routes.post("/test/resume", Map.of());
+    }
+
+    /** Pauses one node, which may be the only one. */
+    public void pauseNode(int id) {
+        routes.post("/test/pause", Map.of("node", id));
+    }
+
+    public void resumeNode(int id) {
+        routes.post("/test/resume", Map.of("node", id));
+    }
+
+    /** Shuts a node down as SIGTERM would. Stopping and starting need the option {@link Builder#brokers}. */
     public void stopNode(int id) {
         routes.post("/nodes/" + id + "/stop", Map.of());
     }
@@ -347,13 +365,11 @@ public final class Ottla implements AutoCloseable {
             return copy;
         }
 
-        /** The same without what the snapshot has already, and what two brokers cannot share. */
+        /** The same without what the snapshot has already. The binary leaves out what two brokers cannot share. */
         private Builder forFork(Path snapshot) {
-            Builder fork = copy().from(snapshot);
+            Builder fork = copy().argument("--fork", snapshot);
             fork.arguments.remove("--seed");
-            fork.settings.keySet().removeAll(
-                List.of("advertised.listeners", "ottla.brokers.ports", "ottla.http.port", "ottla.registry.port", "ottla.cluster.id"));
-            fork.settings.computeIfPresent("listeners", (key, listeners) -> listeners.toString().replaceAll(":\\d+\\s*(?=,|$)", ":0"));
+            fork.arguments.remove("--from");
             return fork;
         }
     }

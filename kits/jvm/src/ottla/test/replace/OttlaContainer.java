@@ -2,6 +2,7 @@ package ottla.test.replace;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.github.dockerjava.api.DockerClient;
 import com.github.dockerjava.api.command.CreateContainerCmd;
 import com.github.dockerjava.api.command.InspectContainerResponse;
 import com.github.dockerjava.api.model.AccessMode;
@@ -18,6 +19,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import org.testcontainers.DockerClientFactory;
@@ -41,6 +43,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
 
     private final DockerImageName wanted;
     private final List<Consumer<CreateContainerCmd>> modifiers = new ArrayList<>();
+    private final String childId = "ottla-" + UUID.randomUUID();
     private boolean hasFiles;
     private volatile boolean isInDocker;
     private volatile Ottla ottla;
@@ -82,6 +85,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         } catch (OttlaException e) {
             throw new ContainerLaunchException(e.getMessage(), e);
         }
+        PausingClient.CHILDREN.put(childId, ottla);
         getLogConsumers().forEach(this::followOutput);
         containerIsStarted(new Description(), false);
     }
@@ -171,6 +175,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         } else if (isRunning()) {
             containerIsStopping(new Description());
             ottla.stop();
+            PausingClient.CHILDREN.remove(childId);
             containerIsStopped(new Description());
         }
     }
@@ -202,6 +207,19 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
     @Override
     public String getDockerImageName() {
         return isInDocker ? super.getDockerImageName() : wanted.asCanonicalNameString();
+    }
+
+    @Override
+    public String getContainerId() {
+        if (isInDocker) {
+            return super.getContainerId();
+        }
+        return isRunning() ? childId : null;
+    }
+
+    @Override
+    public DockerClient getDockerClient() {
+        return PausingClient.around(super.getDockerClient());
     }
 
     @Override

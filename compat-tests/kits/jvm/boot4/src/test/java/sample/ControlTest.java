@@ -128,6 +128,15 @@ class ControlTest {
     }
 
     @Test
+    void aForkLeavesItsParentsPortAndSeedBehind() throws Exception {
+        Ottla.Builder parent = Ottla.builder().variable("OTTLA_HTTP_PORT", String.valueOf(Clients.freePort()))
+            .setting("listeners", "PLAINTEXT://localhost:" + Clients.freePort()).seed(Path.of("src/test/resources/orders.jsonl"));
+        try (Ottla kafka = parent.start(); Ottla fork = kafka.fork(); Ottla second = fork.fork()) {
+            assertEquals(2, values(second.bootstrapServers(), "orders").size());
+        }
+    }
+
+    @Test
     void seededRecordsKeepTheirText(Ottla kafka) {
         String text = "\"zwölf\" \\ \n 🍵";
         Instant time = Instant.now().minusSeconds(60);
