@@ -65,7 +65,8 @@ impl Suite {
             return Ok(Oracle::load_current(context, self.dir())?.tests);
         }
         let mut tests = test_list::load(self.dir())?;
-        if let ("differential", Some(word)) = (self.name(), differential::chosen_word()) {
+        let word = differential::chosen_word();
+        if let ("differential" | "differential-test", Some(word)) = (self.name(), word) {
             tests.retain(|name, _| name.contains(&word));
         }
         Ok(tests)
@@ -103,7 +104,7 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
     use Reference::{LiveKafka, OwnAssertions, Recording};
     let entry: (Reference, RunFn) = match name {
         "compaction" => (Recording, compaction::run),
-        "differential" => (LiveKafka, run_differential),
+        "differential" | "differential-test" => (LiveKafka, run_differential),
         "faults" | "faults-long" => (OwnAssertions, |context, dir, _| faults::run(context, dir)),
         "formats" => (OwnAssertions, |context, _, _| formats::run(context)),
         "from-kafka" => (Recording, from_kafka::run),
@@ -131,8 +132,9 @@ fn run_client(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> O
 
 fn run_differential(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
     let settings = suite_dir.settings()?;
-    let kafka = Broker::start(BrokerKind::Kafka, context, "differential-oracle", &settings)?;
-    let other = Broker::start(kind, context, "differential", &settings)?;
+    let name = &suite_dir.name;
+    let kafka = Broker::start(BrokerKind::Kafka, context, &format!("{name}-oracle"), &settings)?;
+    let other = Broker::start(kind, context, name, &settings)?;
     differential::run(context, &kafka, &other)
 }
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from confluent_kafka import Consumer
 from local_broker import Broker, KitBroker, binary
 from programs import KafkaTools, start_process
-from verdicts import PATIENCE_SECONDS, Shared, check, check_each, expect, finish, wait_until
+from verdicts import PATIENCE_SECONDS, Shared, check, check_each, eventually, expect, finish, wait_until
 
 # The suite `tables` compares this table with Kafka's.
 ERROR_TABLE = Path(__file__).resolve().parents[3] / "src/protocol/error.rs"
@@ -137,12 +137,37 @@ def the_consumer_joins_a_group_that_knows_only_the_cooperative_assignor():
         wait_until(lambda: member.poll(0) is None and len(member.assignment()) == 1, "the tool has a partition")
 
 
+def push_metrics(role, series):
+    with KitBroker(topics=["lines:1"]) as broker:
+        tool(broker, "client-metrics", "--alter", "--name", "all", "--metrics", "*", "--interval", "100")
+        arguments = ["--command-property", "enable.metrics.push=true", "--command-property", "client.id=pusher"]
+        type_line = None
+        if role == "producer":
+            type_line, _ = broker.enter_context(producer(broker, *arguments))
+        else:
+            job = start_ours(["console-consumer", "--bootstrap-server", broker.bootstrap, "--topic", "lines", *arguments])
+            broker.callback(job.terminate)
+        missing = {"connection_creation_total", "node_request_latency_avg", *series}
+
+        # A gauge lasts only until the next push, so the series may show in different scrapes.
+        def scrape():
+            if type_line:
+                type_line("more")
+            text = broker.request("GET", "metrics").text
+            missing.difference_update(re.findall(rf'kafka_client_{role}_(\w+){{.*client_id="pusher"', text))
+            expect(missing, set(), "missing series")
+
+        eventually(scrape)
+
+
 with Shared(lambda: contextlib.closing(KafkaTools())) as java, Shared(KitBroker) as broker:
     for role, apis in APIS.items():
         for api in apis:
             check(f"errors/{role}/{api}", check_errors, broker, java, role, api)
 for acks in "0", "1", "all":
     check(f"a_new_leader_is_followed/acks={acks}", follow_leader, acks)
+check("metrics_are_pushed/producer", push_metrics, "producer", ["request_latency_avg", "record_queue_time_max"])
+check("metrics_are_pushed/consumer", push_metrics, "consumer", ["coordinator_assigned_partitions", "fetch_manager_fetch_latency_avg"])
 check_each(
     [
         the_lines_after_a_refusal_arrive,

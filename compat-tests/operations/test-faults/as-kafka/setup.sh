@@ -1,5 +1,5 @@
 #!/bin/bash
-# setup.sh : the suite's clients, the client jar of each of KAFKA_RELEASES, and the broker of KAFKA_OLD. Prints their directory.
+# setup.sh : the suite's clients, the client jar of each of KAFKA_RELEASES, the broker of KAFKA_OLD, and member.go. Prints their directory.
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 "$here/../setup.sh" > /dev/null
@@ -18,5 +18,15 @@ if [ ! -f "$room/complete" ]; then
 POM
   mvn -q -B "$plugin:copy" -DoutputDirectory="$room/clients"
   touch complete
+fi >&2
+# The last release under sarama's first name. It commits with OffsetCommit 1, whatever the broker offers.
+sarama=github.com/Shopify/sarama@v1.38.1
+if ! cmp -s "$here/member.go" "$room/sarama/complete"; then
+  rm -rf "$room/sarama"; mkdir "$room/sarama"; cd "$room/sarama"
+  sed s,/IBM/,/Shopify/, "$here/member.go" > member.go
+  go mod init member
+  go get "$sarama"
+  go build
+  cp "$here/member.go" complete
 fi >&2
 echo "$room"
