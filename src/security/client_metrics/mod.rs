@@ -31,6 +31,7 @@ use subscription::SubscriptionCache;
 
 pub(crate) use client::ClientConnection;
 pub use client::TelemetryClient;
+pub use otlp::{Reading, ReadingKind, encode_readings};
 pub use subscription::{ClientSubscription, Subscription, SubscriptionError};
 
 /// One instance may have this fraction of all series.

@@ -1,4 +1,4 @@
-//! Reads the gauges and sums in OpenTelemetry's `MetricsData`. Other fields are skipped.
+//! Reads and writes the gauges and sums in OpenTelemetry's `MetricsData`. Other fields are skipped.
 //!
 //! Repeated messages are declared as bytes, which is the same on the wire, and decoded one by one.
 //! A whole tree of empty messages would take many times more memory.
@@ -11,6 +11,7 @@ use super::series::{Labels, Point, PushedPoints, SeriesKey};
 /// How much larger than a payload its decoded lists can be. An empty element takes two bytes.
 pub(super) const GROWTH_MAX: u64 = size_of::<Bytes>() as u64 / 2;
 pub(super) const DELTA_TEMPORALITY: i32 = 1;
+const CUMULATIVE_TEMPORALITY: i32 = 2;
 
 #[derive(Message)]
 pub(super) struct MetricsData {
@@ -61,6 +62,8 @@ pub(super) struct Sum {
 
 #[derive(Message)]
 pub(super) struct NumberDataPoint {
+    #[prost(fixed64, tag = "3")]
+    pub time_unix_nano: u64,
     #[prost(double, optional, tag = "4")]
     pub as_double: Option<f64>,
     #[prost(sfixed64, optional, tag = "6")]
@@ -151,4 +154,57 @@ fn with_attributes(mut labels: Labels, attributes: Vec<Bytes>) -> Result<Labels,
         labels.insert(&key, &text.unwrap_or_default());
     }
     Ok(labels)
+}
+
+/// One value that a tool pushes.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Reading {
+    pub name: String,
+    pub kind: ReadingKind,
+    pub node_id: Option<i32>,
+    pub value: f64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadingKind {
+    Gauge,
+    /// The growth of a counter since the last push.
+    Delta,
+    Total,
+}
+
+/// The payload of a PushTelemetry request.
+pub fn encode_readings(readings: &[Reading], time_unix_nano: u64) -> Bytes {
+    let metrics = readings.iter().map(|it| encoded(&it.to_metric(time_unix_nano))).collect();
+    let scope_metrics = vec![encoded(&ScopeMetrics { metrics })];
+    let resource = ResourceMetrics { resource: Resource::default(), scope_metrics };
+    encoded(&MetricsData { resource_metrics: vec![encoded(&resource)] })
+}
+
+fn encoded(message: &impl Message) -> Bytes {
+    message.encode_to_vec().into()
+}
+
+impl Reading {
+    fn to_metric(&self, time_unix_nano: u64) -> Metric {
+        let attributes = Vec::from_iter(self.node_id.map(|id| {
+            let value = AnyValue { integer: Some(id.into()), ..AnyValue::default() };
+            encoded(&KeyValue { key: "node.id".to_owned(), value })
+        }));
+        let point = NumberDataPoint {
+            time_unix_nano,
+            as_double: Some(self.value),
+            as_int: None,
+            attributes,
+        };
+        let gauge = Sum { data_points: vec![encoded(&point)], ..Sum::default() };
+        let name = self.name.clone();
+        let aggregation_temporality = match self.kind {
+            ReadingKind::Gauge => return Metric { name, gauge: Some(gauge), sum: None },
+            ReadingKind::Delta => DELTA_TEMPORALITY,
+            ReadingKind::Total => CUMULATIVE_TEMPORALITY,
+        };
+        let sum = Sum { aggregation_temporality, is_monotonic: true, ..gauge };
+        Metric { name, gauge: None, sum: Some(sum) }
+    }
 }

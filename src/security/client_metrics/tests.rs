@@ -27,8 +27,11 @@ fn gauge(name: &str, value: f64, labels: &[[&str; 2]]) -> Metric {
         let value = AnyValue { text: Some(text.into()), ..Default::default() };
         encoded(KeyValue { key: key.into(), value })
     });
-    let point =
-        NumberDataPoint { as_double: Some(value), as_int: None, attributes: attributes.collect() };
+    let point = NumberDataPoint {
+        as_double: Some(value),
+        attributes: attributes.collect(),
+        ..Default::default()
+    };
     let gauge = Some(Sum { data_points: vec![encoded(point)], ..Default::default() });
     Metric { name: name.into(), gauge, sum: None }
 }

@@ -47,7 +47,9 @@ pub struct NodeConnection {
 
 struct InFlightRequest {
     correlation_id: i32,
+    key: i16,
     version: i16,
+    start: Instant,
 }
 
 impl NodeConnection {
@@ -75,6 +77,7 @@ impl NodeConnection {
         let transport = connector
             .connect(address, timeout.min(connector.tuning.setup_timeout))
             .map_err(|it| AttemptError::Network(format!("Cannot connect to {address}: {it}")))?;
+        connector.tuning.metrics.update(|it| it.new_connections += 1);
         let mut connection = Self {
             connector,
             transport,
@@ -283,8 +286,13 @@ impl NodeConnection {
             log("DEBUG", format!("Sending {api} v{version} of {length} bytes to {address}"));
         }
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        self.in_flight.push_back(InFlightRequest { correlation_id: self.correlation_id, version });
         self.last_use = Instant::now();
+        self.in_flight.push_back(InFlightRequest {
+            correlation_id: self.correlation_id,
+            key,
+            version,
+            start: self.last_use,
+        });
         let stream = &mut self.transport.stream;
         stream.write_all(&frame).and_then(|()| stream.flush()).map_err(|it| self.network_error(&it))
     }
@@ -301,6 +309,8 @@ impl NodeConnection {
         self.transport.stream.read_exact(&mut frame).map_err(|it| self.network_error(&it))?;
         match self.in_flight.pop_front() {
             Some(request) if frame.starts_with(&request.correlation_id.to_be_bytes()) => {
+                let metrics = &self.connector.tuning.metrics;
+                metrics.record_request(request.key, &self.address, request.start.elapsed());
                 Ok((frame.into(), request.version))
             }
             _ => Err(self.protocol_error(&"it answers another request").into()),

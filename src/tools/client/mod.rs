@@ -3,9 +3,11 @@
 //! `properties` reads Java client properties, and `keys` lists those that have an effect. `tls`, `sasl`
 //! and `oauth` interpret the security settings, with the broker's own readers of stores, rules of trust
 //! and SASL mechanisms. `transport` opens sockets, and `response` decodes what comes from them.
+//! `metrics` has what the console tools measure on them.
 //! `registry/` is the client of a schema registry. Kafka's requests, routing and retries belong in `admin`.
 
 mod keys;
+pub mod metrics;
 mod oauth;
 pub mod properties;
 pub mod registry;

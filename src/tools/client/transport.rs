@@ -11,6 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
+use super::metrics::ClientMetrics;
 use super::properties::ClientProperties;
 use super::sasl::SaslLogin;
 use super::{ClientError, keys, tls};
@@ -34,6 +35,7 @@ pub struct ConnectionTuning {
     pub receive_buffer_bytes: Option<usize>,
     pub address_filter: fn(&SocketAddr) -> bool,
     pub logs_requests: bool,
+    pub metrics: ClientMetrics,
 }
 
 impl Default for ConnectionTuning {
@@ -45,6 +47,7 @@ impl Default for ConnectionTuning {
             receive_buffer_bytes: None,
             address_filter: |_| true,
             logs_requests: false,
+            metrics: ClientMetrics::default(),
         }
     }
 }

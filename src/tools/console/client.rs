@@ -9,9 +9,10 @@ use ottla_protocol::error::ErrorCode;
 
 use crate::admin::{Admin, AttemptError, Bootstrap, address, await_resolution};
 use crate::client::ClientError;
+use crate::client::metrics::ClientMetrics;
 use crate::client::properties::ClientProperties;
 use crate::client::transport::{ConnectionTuning, Connector};
-use crate::output::{log, warn};
+use crate::output::log;
 use crate::{Exception, ToolResult};
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,6 +21,7 @@ const SILENT_RETRIES: u32 = 5;
 
 pub struct Client {
     pub admin: Admin,
+    pub metrics: ClientMetrics,
     pub metadata_max_age: Duration,
     reconnect_backoff: Backoff,
     retry_backoff: Backoff,
@@ -60,15 +62,13 @@ impl Client {
         if properties.choice("client.dns.lookup", &lookups)? == lookups[1] {
             addresses = addresses.into_iter().flat_map(canonical_addresses).collect();
         }
-        if properties.get("enable.metrics.push").is_some_and(|value| value != "false") {
-            warn("Warning: the client property enable.metrics.push has no effect in this tool.");
-        }
         properties.reject_classes(&["interceptor.classes"])?;
         let connector = Connector::new(properties, tuning(properties)?)?;
         let recovery = properties.choice("metadata.recovery.strategy", &["rebootstrap", "none"])?;
         let seeds = if recovery == "none" { Vec::new() } else { addresses.clone() };
         let max_age = properties.millis("metadata.max.age.ms", 300_000)?;
         Ok(Self {
+            metrics: connector.tuning.metrics.clone(),
             admin: Admin::for_console(addresses, seeds, connector, request_timeout),
             metadata_max_age: max_age.max(Duration::from_millis(20)),
             reconnect_backoff: Backoff::read(properties, "reconnect")?,
@@ -80,7 +80,7 @@ impl Client {
 
     /// Creates a client with connections of its own, for another thread.
     pub fn duplicate(&self) -> Self {
-        Self { admin: self.admin.duplicate(), ..*self }
+        Self { admin: self.admin.duplicate(), metrics: self.metrics.clone(), ..*self }
     }
 
     /// Returns how long to wait before the next attempt, or the exception that rules one out.
@@ -153,6 +153,7 @@ fn tuning(properties: &ClientProperties) -> Result<ConnectionTuning, ClientError
             _ => |_| true,
         },
         logs_requests: properties.get("debug").is_some(),
+        metrics: ClientMetrics::new(properties.flag("enable.metrics.push").unwrap_or(false)),
     })
 }
 

@@ -1,12 +1,13 @@
 //! `kafka-console-producer` and `kafka-console-consumer`. They share `client`, which is the admin
-//! client with the patience of a producer or consumer, and `shutdown`. `schemas/` makes Confluent's
-//! tools of them.
+//! client with the patience of a producer or consumer, `shutdown` and `telemetry`. `schemas/` makes
+//! Confluent's tools of them.
 
 mod client;
 pub mod consumer;
 pub mod producer;
 mod schemas;
 mod shutdown;
+mod telemetry;
 
 use std::fmt::Display;
 use std::time::Duration;

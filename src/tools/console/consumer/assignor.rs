@@ -107,6 +107,7 @@ impl Assignor {
         }
         if self == Self::CooperativeSticky {
             balance(members, orphans, &mut shares);
+            bring_home(members, &mut shares);
             // A partition that changes hands waits for the next rebalance, after it was given up.
             for (member, share) in members.iter().zip(&mut shares) {
                 let is_free = |it: &_| !members.iter().any(|m| m.owned_partitions.contains(it));
@@ -169,6 +170,39 @@ fn balance(
     }
 }
 
+/// Gives each partition to a member in one of its racks where the shares stay as even: in exchange
+/// for one that is not local to that member either, or if its share is the smaller.
+fn bring_home(members: &[Subscription], shares: &mut [BTreeSet<TopicPartition>]) {
+    let is_local = |member: usize, it: &TopicPartition| {
+        members[member].covers(it) && members[member].local_partitions.contains(it)
+    };
+    let find_trade = |giver: usize, taker: usize, shares: &[BTreeSet<TopicPartition>]| {
+        let given = shares[giver].iter().find(|it| is_local(taker, it) && !is_local(giver, it))?;
+        if shares[taker].len() < shares[giver].len() {
+            return Some((given.clone(), None));
+        }
+        let is_no_loss = |it: &&TopicPartition| {
+            is_local(giver, it) || !is_local(taker, it) && members[giver].covers(it)
+        };
+        Some((given.clone(), Some(shares[taker].iter().find(is_no_loss)?.clone())))
+    };
+    // Each trade makes one more partition local, so this ends.
+    let mut has_traded = members.iter().any(|it| !it.local_partitions.is_empty());
+    while std::mem::take(&mut has_traded) {
+        for giver in 0..members.len() {
+            for taker in 0..members.len() {
+                while let Some((given, returned)) = find_trade(giver, taker, shares) {
+                    shares[giver].remove(&given);
+                    shares[taker].insert(given);
+                    let returned = returned.and_then(|it| shares[taker].take(&it));
+                    shares[giver].extend(returned);
+                    has_traded = true;
+                }
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -209,6 +243,25 @@ mod tests {
             (["a2 b0", "a0 b2"], ["a0 a1 b0 b1", "a2 b2"]),
         ] {
             assert_eq!(assign(Assignor::Range, &local.map(in_rack)), shares);
+        }
+    }
+
+    #[test]
+    fn a_cooperative_group_settles_on_its_racks_but_stays_even() {
+        for (local, expected) in [
+            (["a0 a1 a2", "b0 b1 b2"], ["a0 a1 a2", "b0 b1 b2"]),
+            (["", "a0 a2 b1"], ["a1 b0 b2", "a0 a2 b1"]),
+            (["a0 a1 a2 b0 b1 b2", ""], ["a0 a1 a2", "b0 b1 b2"]),
+        ] {
+            let mut owned = vec!["a0 a1 a2 b0 b1 b2".to_owned(), String::new()];
+            for _ in 0..2 {
+                let members = [0, 1].map(|it| Subscription {
+                    local_partitions: member("", local[it]).owned_partitions,
+                    ..member("ab", &owned[it])
+                });
+                owned = assign(Assignor::CooperativeSticky, &members);
+            }
+            assert_eq!(owned, expected);
         }
     }
 

@@ -15,6 +15,7 @@ use super::Consumer;
 use super::assignment::{Claim, Start};
 use super::options::ConsumerSource;
 use crate::admin::{AttemptError, Positions, str_bytes};
+use crate::client::metrics::Timing;
 use crate::console::IDLE_TICK;
 use crate::console::client::Client;
 use crate::output::log;
@@ -37,6 +38,8 @@ pub struct Member<'a> {
     pub next_heartbeat: Instant,
     next_metadata: Instant,
     next_commit: Instant,
+    /// The start of the last step that began with a settled assignment.
+    settled_at: Instant,
     /// Whether a member of a classic group must join again.
     pub needs_join: bool,
     /// The partition counts that the leader of a classic group has assigned.
@@ -59,6 +62,7 @@ impl<'a> Member<'a> {
             next_heartbeat: now,
             next_metadata: now,
             next_commit: now + consumer.settings.commit_interval.unwrap_or_default(),
+            settled_at: now,
             needs_join: true,
             assigned_counts: BTreeMap::new(),
             assigned_topics: Vec::new(),
@@ -96,6 +100,12 @@ impl<'a> Member<'a> {
 
     fn step(&mut self) -> Result<(), AttemptError> {
         let Consumer { assignment, settings, source, .. } = self.consumer;
+        self.client
+            .metrics
+            .update(|it| it.assigned_partitions = Some(assignment.lock().claims.len()));
+        if self.target.is_none() {
+            self.settled_at = Instant::now();
+        }
         if std::mem::take(&mut assignment.lock().has_new_topic) {
             self.next_metadata = Instant::now();
         }
@@ -228,6 +238,7 @@ impl<'a> Member<'a> {
             additions.into_iter().zip(starts).for_each(|(it, start)| state.add(it, start));
         });
         self.target = None;
+        self.client.metrics.record(Timing::Rebalance, self.settled_at.elapsed());
         self.report_change();
         Ok(())
     }

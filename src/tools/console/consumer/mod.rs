@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use ottla_schema::SchemaType;
 
 use super::shutdown::ShutdownSignal;
+use super::telemetry::Telemetry;
 use super::{IDLE_TICK, spawn, timeout_exception};
 use crate::admin::Position;
 use crate::output::{log, room_bytes};
@@ -73,6 +74,7 @@ fn run(options: ConsumerOptions, out: &mut Output) -> ToolResult {
     out.exit_on_broken_pipe();
     let ConsumerOptions { source, settings, client, printing } = options;
     let shutdown = ShutdownSignal::watch()?;
+    let _telemetry = Telemetry::start(&client, "consumer")?;
     let (deliveries, inbox) = sync_channel(1);
     let assignment = Assignment::default();
     let consumer = Arc::new(Consumer { settings, source, assignment, deliveries });

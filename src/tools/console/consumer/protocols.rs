@@ -161,7 +161,7 @@ impl Member<'_> {
         }
         let name = response.protocol_name.as_deref();
         let assignor = single_result(assignors.iter().filter(|it| Some(it.name()) == name))?;
-        if *assignor == Assignor::Range && subscriptions.iter().any(|it| it.rack.is_some()) {
+        if *assignor != Assignor::RoundRobin && subscriptions.iter().any(|it| it.rack.is_some()) {
             self.find_local_partitions(&mut subscriptions)?;
         }
         let shares = assignor.assign(&subscriptions, &self.assigned_counts);

@@ -19,6 +19,7 @@ use ottla_schema::SchemaType;
 
 use super::schemas::{RecordEncoder, Side};
 use super::shutdown::ShutdownSignal;
+use super::telemetry::Telemetry;
 use super::{IDLE_TICK, timeout_exception};
 use crate::client::transport::is_readable;
 use crate::output::log;
@@ -50,6 +51,7 @@ pub fn schema_main(schema_type: SchemaType, arguments: &[String], out: &mut Outp
 fn run(options: ProducerOptions, out: &mut Output) -> ToolResult {
     let ProducerOptions { mut parser, encoder, partitioner, sender, is_sync } = options;
     let shutdown = &ShutdownSignal::watch()?;
+    let _telemetry = Telemetry::start(&sender.client, "producer")?;
     let mut producer =
         Producer { encoder, partitioner, sender, is_sync, shutdown, unsent_bytes: 0 };
     let result = producer.send_lines(&mut parser, out);

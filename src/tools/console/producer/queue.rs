@@ -91,6 +91,10 @@ impl PartitionQueue {
         self.batches.len().min(if self.is_last_batch_acknowledged { in_flight_max } else { 1 })
     }
 
+    pub fn ready_batch_age(&self, index: usize) -> Duration {
+        self.batches[index].creation.elapsed()
+    }
+
     /// Returns a ready batch as it is sent. The batches must be asked for in their order.
     pub fn ready_batch(&mut self, index: usize) -> Bytes {
         let batch = &mut self.batches[index];

@@ -19,12 +19,13 @@ use super::queue::{PartitionQueue, Rejection};
 use super::reader::ParsedRecord;
 use crate::Exception;
 use crate::admin::{AttemptError, NodeConnection, RequestTarget, single_result, str_bytes};
+use crate::client::metrics::Timing;
 use crate::console::client::Client;
 use crate::console::timeout_exception;
 
-/// After this many failures in a row, a record no longer waits for an attempt of its own. A long
+/// After this many refusals in a row, a record no longer waits for an attempt of its own. A long
 /// input would otherwise take hours to fail.
-const PATIENT_FAILURES_MAX: u32 = 6;
+const PATIENT_REFUSALS_MAX: u32 = 6;
 
 pub struct Sender {
     pub client: Client,
@@ -44,6 +45,7 @@ pub struct Sender {
     failure: Option<Exception>,
     /// The last such error, until the topic's metadata arrives again.
     pub refusal: Option<Exception>,
+    refusal_count: u32,
     producer: Option<BatchProducer>,
     /// A failure moves this forward to the end of its backoff.
     next_metadata: Instant,
@@ -70,6 +72,7 @@ impl Sender {
             rejections: Vec::new(),
             failure: None,
             refusal: None,
+            refusal_count: 0,
             producer: None,
             next_metadata: Instant::now(),
         }
@@ -104,7 +107,7 @@ impl Sender {
 
     /// The error for a record that is waiting for the metadata or for room, if it should give up.
     pub fn take_failure(&mut self) -> Option<Exception> {
-        let is_lasting = self.client.failures > PATIENT_FAILURES_MAX;
+        let is_lasting = self.refusal_count > PATIENT_REFUSALS_MAX;
         self.failure.take().or_else(|| self.refusal.clone().filter(|_| is_lasting))
     }
 
@@ -128,6 +131,7 @@ impl Sender {
     fn back_off(&mut self, error: AttemptError) {
         let pause = self.client.recover(error).unwrap_or_else(|exception| {
             self.refusal = Some(exception.clone());
+            self.refusal_count += 1;
             self.failure = Some(exception);
             self.available_partitions.clear();
             self.client.next_backoff()
@@ -169,6 +173,7 @@ impl Sender {
         let count = leaders.len();
         self.partition_count = count;
         self.refusal = None;
+        self.refusal_count = 0;
         self.queues.resize_with(self.queues.len().max(count), PartitionQueue::default);
         for (index, queue) in self.queues.iter_mut().enumerate() {
             queue.leader = leaders.get(index).copied().filter(|id| *id >= 0);
@@ -268,6 +273,7 @@ impl Sender {
                     break;
                 }
                 *size_bytes += batch.len();
+                self.client.metrics.record(Timing::Queue, queue.ready_batch_age(index));
                 let requests = plan.entry(leader).or_default();
                 requests.resize_with(requests.len().max(index + 1), request);
                 let data = PartitionProduceData { index: partition as i32, records: Some(batch) };
@@ -291,6 +297,7 @@ impl Sender {
             }
             // The leader reads no further request for this long (KIP-219).
             let throttle_ms = response.as_ref().map_or(0, |it| it.throttle_time_ms);
+            self.client.metrics.record(Timing::Throttle, millis(throttle_ms));
             std::thread::sleep(millis(throttle_ms));
             for data in &request.topic_data[0].partition_data {
                 let result = match (&outcome, &response) {
@@ -321,12 +328,24 @@ mod tests {
     use super::*;
     use crate::client::properties::ClientProperties;
 
-    #[test]
-    fn a_topic_may_come_back_with_fewer_partitions() {
+    fn sender() -> Sender {
         let properties = ClientProperties::default();
         let client = Client::new("127.0.0.1:0", &properties, Duration::ZERO).unwrap();
-        let settings = ProducerSettings::new(&properties).unwrap();
-        let mut sender = Sender::new(client, settings, "t".to_owned());
+        Sender::new(client, ProducerSettings::new(&properties).unwrap(), "t".to_owned())
+    }
+
+    #[test]
+    fn one_refusal_after_an_outage_fails_one_record() {
+        let mut sender = sender();
+        sender.client.failures = 100;
+        sender.back_off(Exception::from_code(ErrorCode::TopicAuthorizationFailed, None).into());
+        assert!(sender.take_failure().is_some());
+        assert!(sender.take_failure().is_none());
+    }
+
+    #[test]
+    fn a_topic_may_come_back_with_fewer_partitions() {
+        let mut sender = sender();
         assert!(sender.set_leaders(&[1, 1, 1]).is_ok());
         sender.append(1, &ParsedRecord { headers: Vec::new(), key: None, value: Some(b"v") }, 3);
 

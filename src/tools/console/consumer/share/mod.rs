@@ -20,6 +20,7 @@ use super::{CLOSE_TIMEOUT, PrintError, Printer};
 use crate::console::client::Client;
 use crate::console::shutdown::ShutdownSignal;
 use crate::console::spawn;
+use crate::console::telemetry::Telemetry;
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::output::log;
 use crate::{Exception, Output, ToolResult};
@@ -82,6 +83,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let client = Client::new(bootstrap, &properties, settings.request_timeout)?;
     let mode = properties.choice("share.acquire.mode", &["batch_optimized", "record_limit"])?;
     let shutdown = ShutdownSignal::watch()?;
+    let _telemetry = Telemetry::start(&client, "consumer")?;
     let (jobs, inbox) = channel();
     let consumer = Arc::new(ShareConsumer {
         settings,
