@@ -475,6 +475,14 @@ pub fn move_code(error: &ReplicaError) -> ErrorCode {
     }
 }
 
+/// Fetch has KAFKA_STORAGE_ERROR only since v6.
+pub fn fetch_code(error: &ReplicaError, version: i16) -> ErrorCode {
+    match replica_code(error) {
+        ErrorCode::KafkaStorageError if version < 6 => ErrorCode::NotLeaderOrFollower,
+        code => code,
+    }
+}
+
 /// ListOffsets has OFFSET_NOT_AVAILABLE only since v5.
 pub fn list_offsets_code(error: &ReplicaError, version: i16) -> ErrorCode {
     match replica_code(error) {

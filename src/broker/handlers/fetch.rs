@@ -352,7 +352,7 @@ fn failed_partition(
     call: &Call<FetchRequest>,
     leaders: &mut LeaderHints<'_>,
 ) -> PartitionData {
-    let code = error_mapping::replica_code(error);
+    let code = error_mapping::fetch_code(error, call.header.version);
     // Kafka sends null aborted transactions for a failed read, and an empty list for a partition
     // that it did not try to read.
     let mut response = partition_error(partition, code, is_unread(code as i16).then(Vec::new));

@@ -380,6 +380,12 @@ fn partition_response(
     let Err(error) = &outcome.result else { return response };
     let rejection = error_mapping::produce_error(error, &format_args!("{}-{index}", topic()));
     let mut response = with_error(response, &rejection);
+    // Only Ottla has this error. Its usual code came with v4, and older clients would not retry.
+    if version < 4
+        && matches!(error, ReplicaError::Retriable(RetriableReplicaError::ResourceExhausted))
+    {
+        response.error_code = ErrorCode::NotLeaderOrFollower as i16;
+    }
     if version >= 10
         && let Some((leader_id, leader_epoch)) = leaders.record_leader(error)
     {
