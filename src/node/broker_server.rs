@@ -103,8 +103,7 @@ impl BrokerServer {
         let cleaner_config = budget.cleaner_config(&live_config.load());
         let cleaner = LogCleaner::start(env, metrics, &replicas, cleaner_config);
         let (peers, applied) = (&security.to_brokers, &link.applied_metadata);
-        let is_test = context.config.ottla.test;
-        let fetchers = ReplicaFetchers::new(peers, live_config, applied, &replicas, epoch, is_test);
+        let fetchers = ReplicaFetchers::new(peers, live_config, applied, &replicas, epoch);
         let fetchers = Arc::new(fetchers);
         let subscriber = BrokerMetadataPublisher::new(
             context,

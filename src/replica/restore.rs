@@ -3,6 +3,7 @@
 //! Replicas whose logs differ would copy or cut each other's records. So all brokers begin a
 //! [`LogRestore`] before the first replaces a log, and none ends it before the last has done so.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::log_dirs::DeletedFiles;
@@ -177,7 +178,15 @@ impl Replicas {
         Ok(())
     }
 
-    pub fn write_checkpoints(&self) -> Result<(), RestoreError> {
+    /// Writes the checkpoints of the directories of `partitions`, and touches no other disk. After a
+    /// failure, housekeeping makes up for it.
+    pub fn store_starts(&self, partitions: &[Arc<Partition>]) {
+        for dir_index in BTreeSet::from_iter(partitions.iter().map(|it| it.dir_index())) {
+            self.log_dirs.write_checkpoints_in(dir_index);
+        }
+    }
+
+    fn write_checkpoints(&self) -> Result<(), RestoreError> {
         self.log_dirs.write_checkpoints().then_some(()).ok_or(RestoreError::Checkpoints)
     }
 }

@@ -50,9 +50,9 @@ pub(super) struct Fetcher {
     /// The partitions that are left out after an error, and when each of them resumes.
     paused: BTreeMap<PartitionKey, Instant>,
     truncations: Vec<PendingTruncation>,
-    /// Under `--test`, a log has taken a new start from its leader. That may be a reset which this
-    /// node has missed, whose records must not return after a crash.
-    needs_checkpoint: bool,
+    /// The replicas outside the ISR that have taken a new start from their leader. It is stored
+    /// before they join, so that a crash brings back no records of a deletion that they had missed.
+    raised_starts: Vec<Arc<Partition>>,
 }
 
 struct FollowedPartition {
@@ -88,7 +88,7 @@ impl Fetcher {
             stale: BTreeSet::new(),
             paused: BTreeMap::new(),
             truncations: Vec::new(),
-            needs_checkpoint: false,
+            raised_starts: Vec::new(),
         }
     }
 
@@ -244,10 +244,10 @@ impl Fetcher {
         if !keys.is_empty() && !follower.truncate(truncations).await {
             keys.into_iter().for_each(|key| self.pause(key));
         }
-        if self.needs_checkpoint {
+        if !self.raised_starts.is_empty() {
             let replicas = context.replicas.clone();
-            let writing = context.env.tasks.spawn_blocking(move || replicas.write_checkpoints());
-            self.needs_checkpoint = !matches!(writing.await, Ok(Ok(())));
+            let raised = std::mem::take(&mut self.raised_starts);
+            drop(context.env.tasks.spawn_blocking(move || replicas.store_starts(&raised)).await);
         }
         let mut unflushed = Vec::new();
         for key in std::mem::take(&mut self.stale) {
@@ -400,8 +400,11 @@ impl Fetcher {
             Ok(()) => {
                 let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
                 let records = LeaderRecords { batches, high_watermark, start_offset };
-                self.needs_checkpoint |= self.context.is_test
-                    && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false);
+                if matches!(self.id.lane, FetcherLane::CatchingUp(_) | FetcherLane::Throttled)
+                    && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false)
+                {
+                    self.raised_starts.push(partition.clone());
+                }
                 let is_appended = follower.append(&partition, position, &records);
                 if is_appended {
                     followed.backoff = RetryBackoff::default();

@@ -73,7 +73,6 @@ struct FetcherContext {
     replicas: Arc<Replicas>,
     /// By this broker's directory.
     pacers: Mutex<BTreeMap<Uuid, CatchUpPacer>>,
-    is_test: bool,
 }
 
 impl FetcherContext {
@@ -122,7 +121,6 @@ impl ReplicaFetchers {
         publisher: &Arc<Publisher>,
         replicas: &Arc<Replicas>,
         broker_epoch: i64,
-        is_test: bool,
     ) -> Self {
         let env = connector.env();
         let context = FetcherContext {
@@ -134,7 +132,6 @@ impl ReplicaFetchers {
             publisher: publisher.clone(),
             replicas: replicas.clone(),
             pacers: Mutex::default(),
-            is_test,
         };
         Self { context: Arc::new(context), assignments: Mutex::default() }
     }
