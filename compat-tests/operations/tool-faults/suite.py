@@ -112,6 +112,11 @@ def a_topic_that_was_created_anew_gets_the_next_line():
         expect(end_offsets(broker, "lines"), [1])
 
 
+def last_line(broker):
+    offset = end_offsets(broker, "lines")[0] - 1
+    return tool(broker, "console-consumer", "--topic", "lines", "--partition", "0", "--offset", str(offset), "--max-messages", "1").strip()
+
+
 def follow_leader(acks):
     with Broker("--brokers=2") as broker, tempfile.NamedTemporaryFile("w") as plan:
         tool(broker, "topics", "--create", "--topic", "lines", "--replica-assignment", "1")
@@ -124,7 +129,7 @@ def follow_leader(acks):
             if acks == "0":
                 wait_until(lambda: type_line("at risk") or "may be lost" in log.read_text(), "the loss is reported")
             type_line("after")
-        wait_until(lambda: end_offsets(broker, "lines")[0] > 1, "the new leader has a line")
+        wait_until(lambda: last_line(broker) == "after", "the new leader has the last line")
 
 
 def the_consumer_joins_a_group_that_knows_only_the_cooperative_assignor():

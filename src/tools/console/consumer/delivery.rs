@@ -203,6 +203,15 @@ mod tests {
     }
 
     #[test]
+    fn an_old_message_that_is_shorter_than_a_batch_header_is_read() {
+        let mut message = vec![0; 26];
+        message[11] = 14;
+        let mut delivery = Delivery::new(TopicPartition::new("t", 0), 0, 0.into());
+        delivery.add_batches(&message.into(), Vec::new(), false).unwrap();
+        assert_eq!((offsets(&delivery), delivery.end.offset), (vec![0], 1));
+    }
+
+    #[test]
     fn the_records_before_a_corrupt_batch_are_delivered() {
         let mut bytes = [batch(0, 1, 1).build(), batch(1, 1, 1).build()].concat();
         *bytes.last_mut().unwrap() ^= 1;
