@@ -27,7 +27,7 @@ jobs:
       script: |
         tuned=$(deploy/tuned-build)
         OTTLA_BINARY=$tuned compat-tests/run
-        for platform in linux-x86_64 linux-aarch64 macos-aarch64; do
+        for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64; do
           kit_binaries+=("--kit-binary=$(deploy/cross-build "$platform")")
         done
         deploy/release "${GITHUB_REF_NAME#v}" --binary "$tuned" "${kit_binaries[@]}" --output target/assets
