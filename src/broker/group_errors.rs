@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::Broker;
 use crate::error_mapping::group_code;
 use ottla_base::common::truncate_chars;
 use ottla_coordinator::group::GroupError;
@@ -28,14 +27,4 @@ pub fn error_message(error: &GroupError) -> Option<Arc<str>> {
 pub fn group_error(error: &GroupError) -> ErrorFields {
     let (code, default_message) = default_error(group_code(error) as i16);
     (code, error_message(error).or(default_message))
-}
-
-/// A test's calls delete a group before its expired members have noticed (D32). Clients take
-/// GROUP_ID_NOT_FOUND as fatal, and join again after UNKNOWN_MEMBER_ID.
-pub fn heartbeat_code(broker: &Broker, error: &GroupError, member_epoch: i32) -> ErrorCode {
-    let may_rejoin = broker.test_hooks.is_some() && member_epoch > 0;
-    match group_code(error) {
-        ErrorCode::GroupIdNotFound if may_rejoin => ErrorCode::UnknownMemberId,
-        code => code,
-    }
 }

@@ -41,7 +41,7 @@ pub(super) struct Arguments {
     data_dir: Option<String>,
     /// Keep data in a new directory that a clean shutdown removes
     #[arg(long, conflicts_with = "data_dir", help_heading = "Broker")]
-    pub ephemeral: bool,
+    ephemeral: bool,
     /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
     #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
     #[arg(help_heading = "Broker")]
@@ -93,6 +93,9 @@ pub(super) struct Arguments {
     /// With --test, start from this snapshot of another broker (OTTLA_TEST_FROM)
     #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = "Testing")]
     from: Option<String>,
+    /// Like --from, with that broker's own settings: takes free ports and implies --ephemeral
+    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = "Testing")]
+    pub fork: Option<String>,
     /// With --test, offer the APIs and features of an older Kafka, such as 3.9 (OTTLA_TEST_AS_KAFKA)
     #[arg(long, value_name = "VERSION", help_heading = "Testing")]
     as_kafka: Option<String>,
@@ -202,6 +205,10 @@ pub(super) fn parse(words: &[OsString]) -> Result<Invocation, Failure> {
 }
 
 impl Arguments {
+    pub fn is_ephemeral(&self) -> bool {
+        self.ephemeral || self.fork.is_some()
+    }
+
     /// The arguments that are settings, each as its original text without any secret, its key and
     /// its value.
     pub fn settings(&self) -> Vec<(String, String, String)> {
@@ -219,6 +226,7 @@ impl Arguments {
             ("--test", "ottla.test", self.test.then(|| "true".to_owned())),
             ("--seed", "ottla.test.seed", self.seed.clone()),
             ("--from", "ottla.test.from", self.from.clone()),
+            ("--fork", "ottla.test.from", self.fork.clone()),
             ("--as-kafka", "ottla.test.as.kafka", self.as_kafka.clone()),
             ("--sasl", "ottla.sasl", self.sasl.clone()),
             ("--tls", "ottla.tls", self.tls.clone()),

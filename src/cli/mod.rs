@@ -123,8 +123,11 @@ pub fn parse(
     let (config, notices) = config::load(&sources)?;
     let mut options = Box::new(NodeOptions::new(config, notices));
     let redpanda_ports = apply_vendors(&mut options, &mut sources, redpanda, daemon.is_none())?;
+    options.is_ephemeral = arguments.is_ephemeral();
     options.topics = initial_topics(&sources, TopicList(options.topics), arguments.topic)?;
-    options.is_ephemeral = arguments.ephemeral;
+    for topic in &options.topics {
+        topic.check_configs(&options.config).map_err(Failure::usage)?;
+    }
     let warnings = || format_warnings(&options.notices);
     if let Some(path) = arguments.write_config {
         let text = Secret::new(warnings() + &options.config.static_properties());
@@ -189,6 +192,7 @@ fn add_arguments(
 ) -> Result<(), Failure> {
     sources.arguments.extend(arguments.settings());
     sources.port = arguments.port;
+    sources.is_fork = arguments.fork.is_some();
     let path = match arguments.config.clone() {
         None if sources.is_image() => image::settings_file(sources)?,
         path => path,
@@ -202,7 +206,7 @@ fn add_arguments(
             })?;
         sources.file = Some((path, bytes));
     }
-    if arguments.ephemeral {
+    if arguments.is_ephemeral() {
         let dir = context.ephemeral_dir.clone();
         sources.arguments.push(("--ephemeral".to_owned(), "log.dirs".to_owned(), dir));
     }
@@ -215,6 +219,10 @@ fn initial_topics(
     vendor_topics: TopicList,
     arguments: Vec<TopicList>,
 ) -> Result<Vec<TopicSpec>, Failure> {
+    // The snapshot has the parent's topics, unless a test has deleted them.
+    if sources.is_fork {
+        return Ok(Vec::new());
+    }
     let variable = sources.variable(TOPICS_VARIABLE).unwrap_or_default().parse::<TopicList>();
     let origin = ConfigOrigin::Variable(TOPICS_VARIABLE.to_owned());
     let variable = variable.map_err(|reason| Failure::usage(reason).at(origin))?;

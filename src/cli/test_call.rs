@@ -66,6 +66,10 @@ enum Action {
         #[arg(long)]
         sessions: bool,
     },
+    /// Freeze one node, or all, as docker pause would
+    Pause { id: Option<i32> },
+    /// Let one paused node, or all, go on
+    Resume { id: Option<i32> },
     /// Shut a node of --brokers down
     StopNode { id: i32 },
     /// End a node of --brokers as kill -9 would
@@ -179,6 +183,8 @@ impl Action {
             Self::Advance { ms, sessions } => {
                 test("advance", json!({ "ms": ms, "sessions": sessions }).to_string())
             }
+            Self::Pause { id } => test("pause", json!({ "node": id }).to_string()),
+            Self::Resume { id } => test("resume", json!({ "node": id }).to_string()),
             Self::StopNode { id } => node(id, "stop"),
             Self::KillNode { id } => node(id, "kill"),
             Self::StartNode { id } => node(id, "start"),

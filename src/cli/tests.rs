@@ -332,3 +332,10 @@ fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
         assert!(matches!(help, Ok(Command::Show(text)) if text.contains("[-daemon]")), "{script}");
     }
 }
+
+#[test]
+fn a_topic_may_have_the_settings_of_kafka_3_only_if_the_broker_poses_as_that() {
+    let line = "--test --topic a:segment.bytes=100";
+    assert!(failure_text(line).ends_with("(exit code 2)"));
+    assert_eq!(parse_options(&format!("{line} --as-kafka 3.9")).topics.len(), 1);
+}

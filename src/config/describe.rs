@@ -103,11 +103,14 @@ impl BrokerConfig {
     /// As in Kafka, an invalid value is returned as stored, so that it can be corrected, and an
     /// unknown key is omitted.
     pub fn describe_topic(&self, overrides: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
-        let visible = TopicConfig::KEYS.iter().filter(|key| {
+        let dialect = self.topic_defaults.dialect;
+        let visible = TopicConfig::KEYS.iter().chain(dialect.own_keys()).filter(|key| {
             let is_requested = names.is_empty() || names.contains(&key.name);
             is_requested && (!key.is_internal || overrides.contains_key(key.name))
         });
-        in_order(visible, TOPIC_BUCKETS).map(|key| self.topic_entry(key, overrides)).collect()
+        in_order(visible, TOPIC_BUCKETS)
+            .map(|key| self.topic_entry(&dialect.adapt(key), overrides))
+            .collect()
     }
 
     fn topic_entry(&self, key: &ConfigKey, overrides: &ConfigMap) -> ConfigEntry {
@@ -196,10 +199,14 @@ impl BrokerConfig {
         });
         visible.dedup();
         let entry = |name| {
-            let default = known::described_key(name).and_then(ConfigKey::default_text);
+            let default = known::described_key(name).and_then(|key| self.default_text(key));
             broker_entry(name, layers.raw_value(name).or(default), self.synonyms(name))
         };
         visible.into_iter().map(entry).collect()
+    }
+
+    fn default_text(&self, key: &ConfigKey) -> Option<&'static str> {
+        self.topic_defaults.dialect.adapt(key).default_text()
     }
 
     /// The values of `name` and its synonyms, ordered by source. The list starts at the first value
@@ -211,7 +218,9 @@ impl BrokerConfig {
         // A listener-prefixed key has no default of its own; the unprefixed key supplies it.
         let default = |name: &str| {
             let key = known::described_key(name).filter(|key| key.name == name)?;
-            key.default_text().filter(|_| !known::THROTTLE_KEYS.contains(&name)).map(str::to_owned)
+            self.default_text(key)
+                .filter(|_| !known::THROTTLE_KEYS.contains(&name))
+                .map(str::to_owned)
         };
         let mut add = |source: ConfigSource, values: &dyn Fn(&str) -> Option<String>| {
             for name in &chain {

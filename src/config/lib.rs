@@ -63,6 +63,7 @@ pub use keys::broker::{
 };
 #[cfg(any(test, feature = "testing"))]
 pub use keys::broker::{honoured_keys, key_fields};
+pub use keys::dialect::KeyDialect;
 pub use keys::duration::parse as parse_iso_duration;
 pub use keys::group::{ignored_group_settings, validate_group_setting};
 pub use keys::group_settings::{GroupSettings, GroupType};

@@ -7,8 +7,8 @@ use super::config::{ConfigRules, ProposedConfigs};
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
 use ottla_base::common::{BrokerId, lock};
 use ottla_config::{
-    BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
-    broker_key, topic, validate_group_setting,
+    BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, KeyDialect,
+    TopicConfig, broker_key, topic, validate_group_setting,
 };
 use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 use ottla_security::client_metrics::{Subscription, SubscriptionError};
@@ -38,11 +38,16 @@ fn dynamic_scope(broker: &ConfigResource) -> DynamicScope {
 }
 
 /// Whether a stored setting is valid in isolation.
-fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool {
+fn is_valid_setting(
+    resource: &ConfigResource,
+    name: &str,
+    value: &str,
+    dialect: KeyDialect,
+) -> bool {
     match resource.kind {
         ConfigResourceType::Topic => TopicConfig::default().with_overrides([(name, value)]).is_ok(),
         ConfigResourceType::Broker => {
-            dynamic_scope(resource).check_stored_value(name, value).is_ok()
+            dynamic_scope(resource).check_stored_value(name, value, dialect).is_ok()
         }
         ConfigResourceType::Group => validate_group_setting(name, value).is_ok(),
         ConfigResourceType::ClientMetrics => {
@@ -95,8 +100,8 @@ impl KafkaConfigRules {
     }
 
     fn validate_topic(&self, image: &Image, settings: &ConfigMap) -> Result<(), ConfigError> {
-        for name in settings.keys().filter(|name| topic::key(name).is_none()) {
-            topic::validate(name, "")?;
+        for name in settings.keys() {
+            self.static_config.topic_defaults.dialect.topic_key(name)?;
         }
         TopicConfig::resolve(&self.effective_config(image).topic_defaults, settings).map(|_| ())
     }
@@ -145,9 +150,10 @@ impl ConfigRules for KafkaConfigRules {
     ) -> Result<(), ControllerError> {
         // A request may have 100 000 keys. Searching their list for each would take minutes.
         let set_keys: BTreeSet<_> = proposed.set_keys.iter().collect();
+        let dialect = self.static_config.topic_defaults.dialect;
         // An invalid setting written by another version must not block unrelated changes.
         let is_checked = |(name, value): &(&String, &String)| {
-            set_keys.contains(name) || is_valid_setting(resource, name, value)
+            set_keys.contains(name) || is_valid_setting(resource, name, value, dialect)
         };
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =
@@ -161,7 +167,7 @@ impl ConfigRules for KafkaConfigRules {
                 let checked = if proposed.is_for_other_node {
                     settings
                         .iter()
-                        .try_for_each(|(key, value)| scope.check_stored_value(key, value))
+                        .try_for_each(|(key, value)| scope.check_stored_value(key, value, dialect))
                 } else {
                     self.effective_config(proposed.image).check_dynamic(scope, &settings)
                 };

@@ -47,8 +47,8 @@ pub struct Builder {
     settings: ConfigMap,
     java_options: String,
     topics: Vec<TopicSpec>,
-    /// Whether the port of `listeners` is taken, as it is for a fork.
-    has_free_port: bool,
+    /// See [`StartupSources::is_fork`].
+    is_fork: bool,
 }
 
 /// Shows only the names of the settings, because their values include passwords.
@@ -165,14 +165,15 @@ impl Builder {
     }
 
     fn into_options(self) -> Result<NodeOptions, Error> {
-        let Self { mut settings, java_options, topics, has_free_port } = self;
+        let Self { mut settings, java_options, topics, is_fork } = self;
         if settings.contains_key("advertised.listeners") && !settings.contains_key("listeners") {
             return Err(Error::new(
                 "`advertised.listeners` cannot refer to a free port; set `listeners` too",
             ));
         }
-        let port = (has_free_port || !settings.contains_key("listeners")).then_some(0);
-        let is_ephemeral = !settings.contains_key("log.dirs") && !settings.contains_key("log.dir");
+        let port = (!settings.contains_key("listeners")).then_some(0);
+        let has_dir = settings.contains_key("log.dirs") || settings.contains_key("log.dir");
+        let is_ephemeral = is_fork || !has_dir;
         if is_ephemeral {
             settings.insert("log.dirs".to_owned(), cli::ephemeral_dir(&Random::Os));
         }
@@ -184,6 +185,7 @@ impl Builder {
             arguments,
             variables: vec![("KAFKA_OPTS".to_owned(), java_options)],
             port,
+            is_fork,
             files: Files::Real,
             ..StartupSources::default()
         };

@@ -8,21 +8,9 @@ use std::time::Duration;
 use super::{Builder, Error, block_on};
 use ottla_base::env::Tasks;
 use ottla_node::{
-    AdvanceParams, AdvanceResult, ClearFaultsParams, Fault, JournalEntry, JournalQuery, Record,
-    ResetParams, SnapshotParams, TestControl, TestError,
+    AdvanceParams, AdvanceResult, ClearFaultsParams, Fault, JournalEntry, JournalQuery,
+    PauseParams, Record, ResetParams, SnapshotParams, TestControl, TestError,
 };
-
-/// The settings that a fork must not share with its parent, besides the port.
-const PARENT_KEYS: [&str; 8] = [
-    "log.dirs",
-    "log.dir",
-    "metadata.log.dir",
-    "ottla.brokers.ports",
-    "ottla.cluster.id",
-    "ottla.http.port",
-    "ottla.registry.port",
-    "ottla.test.seed",
-];
 
 /// What a test can do to an [`EmbeddedBroker`](crate::EmbeddedBroker) or an
 /// [`EmbeddedCluster`](crate::EmbeddedCluster), which both have these methods.
@@ -113,6 +101,16 @@ impl TestCalls {
         self.call(async move |control| control.advance(AdvanceParams { ms, sessions }).await)
     }
 
+    /// Freezes one node, or all. It keeps its connections and answers nothing, until it is resumed.
+    pub fn pause(&self, node: Option<i32>) -> Result<(), Error> {
+        self.call(async move |control| control.pause(PauseParams { node }).await)
+    }
+
+    /// Lets one paused node, or all, go on.
+    pub fn resume(&self, node: Option<i32>) -> Result<(), Error> {
+        self.control()?.resume(PauseParams { node }).map_err(Error::new)
+    }
+
     /// The settings of a fork from the snapshot `name`, or from a new one.
     pub(super) fn fork_builder(&self, name: Option<&str>) -> Result<Builder, Error> {
         let path = match name {
@@ -120,9 +118,7 @@ impl TestCalls {
             // One name keeps them from piling up. A fork that is starting survives a replacement.
             None => self.snapshot("ottla-fork")?,
         };
-        let mut builder =
-            Builder { topics: Vec::new(), has_free_port: true, ..self.builder.clone() };
-        builder.settings.retain(|key, _| !PARENT_KEYS.contains(&key.as_str()));
+        let builder = Builder { topics: Vec::new(), is_fork: true, ..self.builder.clone() };
         Ok(builder.start_from(path))
     }
 

@@ -1,7 +1,9 @@
 //! Telemetry events of the network layer, each with its counters and its log line.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
@@ -9,6 +11,7 @@ use tracing::{debug, error, info, warn};
 use super::connection::{DisconnectReason, NetworkContext};
 use super::limits::LimitKind;
 use super::validation::InvalidFrameError;
+use ottla_base::common::lock;
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_protocol::api::ApiKey;
 
@@ -16,6 +19,8 @@ use ottla_protocol::api::ApiKey;
 const WARN_INTERVAL: Duration = Duration::from_secs(5);
 /// Failed logins are what an operator searches the log for, so more of them are let through.
 const LOGIN_INTERVAL: Duration = Duration::from_millis(100);
+/// Beyond this many different refusals of versions, the rate limit applies to new ones too.
+const REFUSALS_MAX: usize = 1000;
 
 /// The rate limits of this crate's warnings.
 pub struct WarningRateLimits {
@@ -23,13 +28,30 @@ pub struct WarningRateLimits {
     pub accepts: RateLimit,
     pub connections: RateLimit,
     pub logins: RateLimit,
+    /// The client id and the reason of each refused version that has been logged.
+    refusals: Mutex<BTreeSet<(String, String)>>,
 }
 
 impl Default for WarningRateLimits {
     fn default() -> Self {
         let limit = || RateLimit::once_per(WARN_INTERVAL);
         let logins = RateLimit::once_per(LOGIN_INTERVAL);
-        Self { frames: limit(), accepts: limit(), connections: limit(), logins }
+        Self {
+            frames: limit(),
+            accepts: limit(),
+            connections: limit(),
+            logins,
+            refusals: Mutex::default(),
+        }
+    }
+}
+
+impl WarningRateLimits {
+    fn is_new_refusal(&self, invalid: &InvalidFrameError) -> bool {
+        let Some(refusal) = &invalid.refusal else { return false };
+        let mut logged = lock(&self.refusals);
+        logged.len() < REFUSALS_MAX
+            && logged.insert((refusal.client_id.clone(), invalid.reason.clone()))
     }
 }
 
@@ -121,13 +143,19 @@ impl NetworkContext {
     /// A frame was malformed or over its budget, and its connection is closed.
     pub(super) fn frame_rejected(&self, peer: SocketAddr, invalid: &InvalidFrameError) {
         self.metrics.frames_refused.inc();
-        if let Some(suppressed) = self.warn_limits.frames.try_acquire(self.env.clock.now().0) {
+        let limits = &self.warn_limits;
+        let permit = limits.is_new_refusal(invalid).then_some(0);
+        if let Some(suppressed) =
+            permit.or_else(|| limits.frames.try_acquire(self.env.clock.now().0))
+        {
             let api_key = invalid.api_key.and_then(|key| ApiKey::try_from(key).ok());
             warn!(
                 %peer,
                 api_key = api_key.map(ApiKey::name),
                 version = invalid.version,
                 reason = invalid.reason,
+                client_id = invalid.refusal.as_ref().map(|it| it.client_id.as_str()),
+                remedy = invalid.refusal.as_ref().map(|it| it.remedy),
                 suppressed,
                 "request frame rejected, closing the connection"
             );

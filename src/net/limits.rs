@@ -83,6 +83,8 @@ pub struct ConnectionSettings {
     pub sendfile_connections_max: Option<usize>,
     /// `connections.max.idle.ms`.
     pub idle_timeout: Duration,
+    /// `ottla.removed.api.versions`.
+    pub serves_removed_versions: bool,
 }
 
 /// `max.connections` and `max.connection.creation.rate`, of the broker or of one listener.

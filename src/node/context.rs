@@ -1,7 +1,7 @@
 //! The resources that all components of a node share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use uuid::Uuid;
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::security::NodeSecurity;
 use super::{MemoryBudget, NodeError, TestControl, client_quotas, descriptors, settings};
 use ottla_base::common::BrokerId;
-use ottla_base::env::{Env, Headroom};
+use ottla_base::env::{Env, Headroom, PauseSwitch};
 use ottla_base::telemetry::Metrics;
 use ottla_broker::RequestCounters;
 use ottla_config::BrokerConfig;
@@ -49,6 +49,8 @@ impl NodeContext {
         is_embedded: bool,
         test_control: Option<Arc<TestControl>>,
     ) -> Result<Arc<Self>, NodeError> {
+        let switch = test_control.as_ref().map(|_| PauseSwitch::default());
+        let env = Env { tasks: env.tasks.with_pause_switch(switch), ..env };
         let security = NodeSecurity::load(&config, &env)?;
         let metrics = Arc::new(Metrics::new());
         security.certificates.register_metrics(&metrics);
@@ -79,6 +81,12 @@ impl NodeContext {
             config,
             env,
         }))
+    }
+
+    /// Marks the node as shutting down, for which a paused one has to run again.
+    pub fn begin_draining(&self) {
+        self.draining.store(true, Ordering::Relaxed);
+        self.env.tasks.pause_switch().into_iter().for_each(PauseSwitch::resume);
     }
 
     /// Applies the live settings to the connection limits. This may look up host names.

@@ -55,7 +55,6 @@ mod topic_spec;
 mod topics;
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -83,8 +82,8 @@ pub use ottla_broker::{
 };
 pub use recovery::{RecoveryReport, recover_quorum};
 pub use test_control::{
-    AdvanceParams, AdvanceResult, ClearFaultsParams, Record, ResetParams, SnapshotParams,
-    SnapshotResult, TestControl, TestError,
+    AdvanceParams, AdvanceResult, ClearFaultsParams, PauseParams, Record, ResetParams,
+    SnapshotParams, SnapshotResult, TestControl, TestError,
 };
 pub use topic_spec::{TopicList, TopicSpec};
 
@@ -104,8 +103,8 @@ pub struct Node {
     servers: Servers,
     http: Option<http::HttpServer>,
     address: SocketAddr,
-    /// The first endpoint that is advertised to clients. A node that is no broker has none.
-    advertised: Option<Endpoint>,
+    /// The endpoints that are advertised to clients. A node that is no broker has none.
+    advertised: Vec<Endpoint>,
     http_address: Option<SocketAddr>,
     registry: Option<http::HttpServer>,
     registry_url: Option<String>,
@@ -151,7 +150,7 @@ impl Node {
         let (log_dirs, controller_dirs) = dirs::inspect(config, env)?;
 
         let endpoints = listeners::advertised_endpoints(config, &bound_listeners, env);
-        let advertised = endpoints.broker.first().cloned();
+        let advertised = endpoints.broker.clone();
         let (controller_listeners, client_listeners) =
             bound_listeners.into_iter().partition(|listener| listener.info.is_controller);
         let startup = Startup {
@@ -164,7 +163,7 @@ impl Node {
         };
         let view = Arc::new(OnceLock::new());
         let mut open_http = || http_port.take().map(|port| port.open(&context, &view)).transpose();
-        let mut running = Box::pin(startup.run(controller_dirs));
+        let mut running = env.tasks.govern(startup.run(controller_dirs));
         // A node that is locked out never gets ready, and `/health` must be able to say why.
         let (early_http, mut servers) = tokio::select! {
             biased;
@@ -209,6 +208,11 @@ impl Node {
             "node_id": self.context.id.0,
             "data_dir": self.context.config.log.directories()[0],
         });
+        let inter_broker = &self.context.config.listeners.inter_broker;
+        if let Some(endpoint) = self.advertised.iter().skip(1).find(|it| *it.name == **inter_broker)
+        {
+            ready["inter_broker"] = endpoint.address().into();
+        }
         switches::add_ready_fields(&mut ready, &self.context.config, self.registry_url());
         format!("ottla ready {ready}")
     }
@@ -224,7 +228,7 @@ impl Node {
 
     /// The `host:port` that clients are told, unless this node is no broker.
     pub fn advertised_address(&self) -> Option<String> {
-        self.advertised.as_ref().map(Endpoint::address)
+        self.advertised.first().map(Endpoint::address)
     }
 
     pub fn cluster_id(&self) -> &str {
@@ -277,7 +281,7 @@ impl Node {
     /// # Errors
     /// Something could not be made durable. The next startup then recovers as after a crash.
     pub async fn shut_down(self, grace: Duration) -> Result<(), NodeError> {
-        self.context.draining.store(true, Ordering::Relaxed);
+        self.context.begin_draining();
         let clock = &self.context.env.clock;
         let deadline = clock.deadline_in(grace);
         if let Some(server) = &self.servers.broker
@@ -291,12 +295,12 @@ impl Node {
 
     /// Like [`Node::shut_down`], but without a handover, because all other nodes stop too.
     pub async fn shut_down_with_cluster(mut self, grace: Duration) -> Result<(), NodeError> {
-        let NodeContext { env, draining, .. } = &*self.context;
+        let env = &self.context.env;
         let deadline = env.clock.deadline_in(grace);
-        draining.store(true, Ordering::Relaxed);
         if let Some(attachment) = &self.attachment {
             attachment.detach();
         }
+        self.context.begin_draining();
         if let Some(registry) = self.registry {
             registry.close(REGISTRY_GRACE.min(grace)).await;
         }

@@ -30,6 +30,7 @@ pub fn per_connection_limits(
         sendfile_connections_max: budget.sendfile_connections(),
         crowded_threshold: budget.crowding_threshold(),
         decoded_bytes_max: budget.decoded_request_bytes(),
+        serves_removed_versions: config.ottla.removed_api_versions,
         idle_timeout: match u64::try_from(config.network.connections_max_idle_ms) {
             Ok(idle_ms) => Duration::from_millis(idle_ms),
             Err(_) => NO_IDLE_TIMEOUT,
@@ -146,6 +147,7 @@ pub fn housekeeping_intervals(config: &BrokerConfig) -> HousekeepingIntervals {
     HousekeepingIntervals {
         initial_delay: interval(config.log.initial_task_delay_ms),
         retention: interval(config.log.retention_check_interval_ms),
+        retains_from_startup: config.ottla.log_retention_from_startup,
         checkpoints: interval(checkpoints),
         producer_expiration: interval(i64::from(
             config.log.producer_id_expiration_check_interval_ms,

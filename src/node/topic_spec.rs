@@ -4,7 +4,7 @@
 use std::str::FromStr;
 
 use crate::directories::membership;
-use ottla_config::{BrokerConfig, ConfigMap, strip_quotes, topic};
+use ottla_config::{BrokerConfig, ConfigMap, KeyDialect, strip_quotes, topic};
 use ottla_controller::{PARTITIONS_MAX, check_topic_name};
 use ottla_metadata::METADATA_TOPIC;
 
@@ -20,6 +20,18 @@ pub struct TopicSpec {
     /// The default is `default.replication.factor`.
     pub replicas: Option<i16>,
     pub configs: ConfigMap,
+}
+
+impl TopicSpec {
+    /// Parsing accepts the settings of every release that the broker may pose as.
+    ///
+    /// # Errors
+    /// The release that it does pose as refuses one.
+    pub fn check_configs(&self, config: &BrokerConfig) -> Result<(), String> {
+        let dialect = config.topic_defaults.dialect;
+        let checked = self.configs.iter().try_for_each(|(key, value)| dialect.validate(key, value));
+        checked.map_err(|error| format!("topic `{}`: {error}", self.name))
+    }
 }
 
 /// Topics separated by `;`, line ends or commas. After the first setting, a comma belongs to the
@@ -64,7 +76,7 @@ impl TopicList {
         let mut topics = Vec::new();
         for entry in entries.filter(|entry| !entry.is_empty()) {
             let mut warn = |text: String| warnings.push(format!("KAFKA_CREATE_TOPICS: {text}"));
-            match parse_wurstmeister_entry(entry) {
+            match parse_wurstmeister_entry(entry, config) {
                 Ok(mut topic) => {
                     let default = config.topics.default_replication_factor;
                     if topic.replicas.map_or(default, i32::from) > replicas_max.into() {
@@ -82,12 +94,13 @@ impl TopicList {
     }
 }
 
-fn parse_wurstmeister_entry(entry: &str) -> Result<TopicSpec, String> {
+fn parse_wurstmeister_entry(entry: &str, config: &BrokerConfig) -> Result<TopicSpec, String> {
     let mut fields: Vec<_> = entry.trim_end_matches(':').split(':').map(str::to_owned).collect();
     if let Some(policy) = fields.get_mut(3).filter(|field| !field.contains('=')) {
         *policy = format!("cleanup.policy={}", policy.replace('+', ","));
     }
     let topic: TopicSpec = fields.join(":").parse()?;
+    topic.check_configs(config)?;
     check_topic_name(&topic.name).map_err(|error| error.to_string())?;
     if topic.name == METADATA_TOPIC {
         return Err("the name is reserved".to_owned());
@@ -131,7 +144,9 @@ fn parse_configs(fields: &[&str]) -> Result<ConfigMap, String> {
         let (key, value) = setting.split_once('=').unwrap_or_default();
         let key = key.trim();
         let value = value.trim();
-        topic::validate(key, value).map_err(|error| match value.contains(',') {
+        let checked =
+            KeyDialect::Kafka3.validate(key, value).or_else(|_| topic::validate(key, value));
+        checked.map_err(|error| match value.contains(',') {
             true => format!("{error}; write `:` before another setting, `;` before another topic"),
             false => error.to_string(),
         })?;
@@ -189,6 +204,7 @@ mod tests {
             ("a:1:3",                          ",",       "[a 1 1]", "`a:1:3` gets only 1"),
             ("a:x:1,b:1:1",                    ",",       "[b 1 1]", "skipping `a:x:1`"),
             ("a:1:1:tidy;b:1:1",               ";",       "[b 1 1]", "skipping `a:1:1:tidy`"),
+            ("a:1:1:segment.bytes=99",         ",",       "",        "at least 1048576"),
             ("a/b:1:1",                        ",",       "",        "skipping `a/b:1:1`"),
             ("a:1000000:1,b:1:1",              ",",       "[b 1 1]", "skipping `a:1000000:1`"),
             ("__cluster_metadata:1:1",         ",",       "",        "reserved"),

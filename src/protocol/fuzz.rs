@@ -8,6 +8,7 @@ use super::batch::{
 };
 use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
+use super::removed_versions::RemovedVersion;
 use super::{guard, messages};
 
 /// Parses `data` as a request header. Then uses its first two bytes to pick an API key and version,
@@ -19,6 +20,9 @@ pub fn requests(data: &[u8]) {
     let [key, version, ..] = data else { return };
     let specs: Vec<&ApiSpec> = supported_apis().collect();
     let spec = specs[usize::from(*key) % specs.len()];
+    if let Some(removed) = RemovedVersion::new(spec.key, i16::from(*version % 2)) {
+        let _ = removed.upgrade_request(data);
+    }
     let version_offset = i16::from(*version) % (spec.max_version - spec.min_version + 1);
     check_and_decode(spec.key, spec.min_version + version_offset, frame.slice(2..));
 }

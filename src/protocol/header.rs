@@ -32,7 +32,12 @@ pub enum HeaderError {
         spec.min_version,
         spec.max_version
     )]
-    UnsupportedVersion { key: ApiKey, version: i16, spec: &'static ApiSpec },
+    UnsupportedVersion {
+        key: ApiKey,
+        version: i16,
+        spec: &'static ApiSpec,
+        client_id: Option<StrBytes>,
+    },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),
 }
@@ -54,7 +59,8 @@ impl RequestHeader {
         let key = ApiKey::try_from(key)?;
         let spec = key.spec().ok_or(HeaderError::UnsupportedKey(key))?;
         if !spec.supports_version(version) && key != ApiKey::ApiVersions {
-            return Err(HeaderError::UnsupportedVersion { key, version, spec });
+            let client_id = read_client_id(frame);
+            return Err(HeaderError::UnsupportedVersion { key, version, spec, client_id });
         }
         let correlation_id =
             i32::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("correlation_id"))?;
@@ -66,6 +72,13 @@ impl RequestHeader {
         }
         Ok(Self { key, version, correlation_id, client_id })
     }
+}
+
+/// Every version of the header has the correlation id and the client id at the same place.
+#[cold]
+fn read_client_id(frame: &mut Bytes) -> Option<StrBytes> {
+    i32::read(frame, HEADER_FORMAT).ok()?;
+    StrBytes::read_nullable(frame, HEADER_FORMAT).ok()?
 }
 
 /// Appends a response header to `out`. The ApiVersions header never has tagged fields, because the

@@ -7,6 +7,7 @@
 //!
 //! - [`api`], [`error`]: the tables of API keys and error codes.
 //! - [`feature_levels`], [`releases`]: Kafka's features, and what its older releases offer.
+//! - [`removed_versions`]: rewrites the messages of the versions that Kafka 4 has removed.
 //! - [`schema`]: the schema table, which describes every message as data. It is declared with the
 //!   macros of `dsl.rs` in `messages/`, `schemas/` and `records/`.
 //! - `codec.rs`, [`text`]: the encoding of primitive types, and the handling of invalid UTF-8.
@@ -45,6 +46,7 @@ pub mod messages;
 pub mod peer;
 pub mod records;
 pub mod releases;
+pub mod removed_versions;
 #[cfg(test)]
 mod sample;
 pub mod schema;

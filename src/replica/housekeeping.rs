@@ -11,6 +11,7 @@ use super::log_dirs::{DeletedFiles, LogDirectories};
 use super::partition::{FlushRound, FlushScope, Partition};
 use super::replication::BrokerClocks;
 use super::topics::{ReplicaLifecycle, TopicTable};
+use ottla_base::common::millis;
 use ottla_base::env::{Env, Instant};
 
 /// How often each housekeeping task runs.
@@ -20,6 +21,8 @@ pub struct HousekeepingIntervals {
     pub initial_delay: Duration,
     /// `log.retention.check.interval.ms`
     pub retention: Duration,
+    /// `ottla.log.retention.from.startup`
+    pub retains_from_startup: bool,
     /// `replica.high.watermark.checkpoint.interval.ms`
     pub checkpoints: Duration,
     /// `producer.id.expiration.check.interval.ms`
@@ -32,6 +35,8 @@ pub struct HousekeepingIntervals {
 #[derive(Clone, Copy)]
 struct DueTasks {
     retention: bool,
+    /// No record counts as older than this.
+    record_age_max: Duration,
     checkpoints: bool,
     producer_expiration: bool,
     flush: Option<FlushRound>,
@@ -40,6 +45,7 @@ struct DueTasks {
 /// When each housekeeping task is next due.
 struct HousekeepingSchedule {
     intervals: HousekeepingIntervals,
+    start: Instant,
     retention: Instant,
     checkpoints: Instant,
     producer_expiration: Instant,
@@ -52,6 +58,7 @@ impl HousekeepingSchedule {
         let after_delay = start + intervals.initial_delay;
         Self {
             intervals,
+            start,
             retention: after_delay,
             checkpoints: start + intervals.checkpoints,
             producer_expiration: start + intervals.producer_expiration,
@@ -78,6 +85,11 @@ impl HousekeepingSchedule {
         let flush = self.flush.as_mut().zip(intervals.flush);
         DueTasks {
             retention: due(&mut self.retention, intervals.retention),
+            record_age_max: if intervals.retains_from_startup {
+                now - self.start
+            } else {
+                Duration::MAX
+            },
             checkpoints: due(&mut self.checkpoints, intervals.checkpoints),
             producer_expiration: due(&mut self.producer_expiration, intervals.producer_expiration),
             flush: flush.is_some_and(|(deadline, interval)| due(deadline, interval)).then(|| {
@@ -144,7 +156,7 @@ impl Housekeeper {
     fn run_tasks(&self, dir_index: usize, due: DueTasks) {
         let now_ms = self.env.clock.wall_ms();
         if due.retention {
-            self.delete_old_segments(dir_index, now_ms);
+            self.delete_old_segments(dir_index, now_ms, due.record_age_max);
         }
         if due.producer_expiration {
             for partition in self.topics.partitions_in(dir_index) {
@@ -186,9 +198,11 @@ impl Housekeeper {
     }
 
     /// Applies retention to the replicas of one directory.
-    pub(super) fn delete_old_segments(&self, dir_index: usize, now_ms: i64) {
+    pub(super) fn delete_old_segments(&self, dir_index: usize, now_ms: i64, age_max: Duration) {
         for partition in self.topics.partitions_in(dir_index) {
-            self.apply_retention(&partition, now_ms, self.expiry_time_ms(&partition, now_ms));
+            let may_expire = millis(partition.config().retention_ms) <= age_max;
+            let expiry_ms = if may_expire { self.expiry_time_ms(&partition, now_ms) } else { 0 };
+            self.apply_retention(&partition, now_ms, expiry_ms);
         }
     }
 

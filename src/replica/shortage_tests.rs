@@ -136,7 +136,7 @@ fn housekeeping_recovers_from_a_shortage_at_any_call() {
             }
             let keep_house = async || {
                 node.replicas.log_dirs.write_checkpoints();
-                node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
+                node.replicas.housekeeper.delete_old_segments(0, NOW_MS, Duration::MAX);
                 node.env.clock.sleep(Duration::from_secs(61)).await;
                 node.replicas.log_dirs.remove_due_files(0);
             };
@@ -231,7 +231,7 @@ async fn retention_deletes_although_a_roll_finds_no_space() {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
         sim_disk(&node).inject_fault(FileOp::Write, 0, ENOSPC);
-        node.replicas.housekeeper.delete_old_segments(0, NOW_MS + 2);
+        node.replicas.housekeeper.delete_old_segments(0, NOW_MS + 2, Duration::MAX);
         assert_eq!(node.partition(0).offsets().unwrap().log_start, log_start);
     }
 }

@@ -62,3 +62,38 @@ fn the_calls_for_tests_need_their_switch() {
     let error = EmbeddedBroker::builder().start().unwrap().reset(&[]).unwrap_err();
     assert!(error.to_string().contains("`.test()`"), "{error}");
 }
+
+#[test]
+fn a_fork_has_the_users_acls_and_group_settings_that_a_restore_leaves_alone() {
+    let builder = EmbeddedBroker::builder()
+        .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .set("super.users", "User:ANONYMOUS");
+    let parent = builder.test().start().unwrap();
+    for change in [
+        "configs --entity-type groups --entity-name g --alter --add-config share.auto.offset.reset=earliest",
+        "configs --user ann --alter --add-config SCRAM-SHA-256=[password=secret]",
+        "acls --add --allow-principal User:ann --operation Read --topic orders",
+    ] {
+        run_tool(parent.address(), change, "");
+    }
+    let fork = parent.fork().unwrap();
+    parent.restore("start").unwrap();
+    for address in [parent.address(), fork.address()] {
+        for (query, expected) in [
+            ("configs --entity-type groups --entity-name g --describe", "reset=earliest"),
+            ("configs --user ann --describe", "SCRAM-SHA-256"),
+            ("acls --list", "User:ann"),
+        ] {
+            assert!(run_tool(address, query, "").contains(expected), "{query}");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_with_settings_of_kafka_3_says_that_it_needs_that_release() {
+    let parent = EmbeddedBroker::builder().test().as_kafka("3.9").start().unwrap();
+    run_tool(parent.address(), "topics --create --topic tiny --config segment.bytes=100", "");
+    let snapshot = parent.snapshot("tiny").unwrap();
+    let error = EmbeddedBroker::builder().test().start_from(snapshot).start().err().unwrap();
+    assert!(error.to_string().contains("needs `--as-kafka 3.9`"), "{error}");
+}

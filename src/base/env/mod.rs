@@ -47,6 +47,7 @@ mod net_links;
 mod net_sim;
 mod net_tls;
 mod net_wakeups;
+mod pause;
 pub mod platform;
 pub mod process;
 mod random;
@@ -80,6 +81,7 @@ pub use net_links::{LinkState, SimNetwork, Traffic};
 #[cfg(any(test, feature = "testing"))]
 pub use net_sim::SimNet;
 pub use net_tls::TlsStream;
+pub use pause::PauseSwitch;
 pub use random::Random;
 #[cfg(any(test, feature = "testing"))]
 pub use scheduler::{Scheduler, SimProcess};

@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::pause::{PauseSwitch, govern};
 #[cfg(any(test, feature = "testing"))]
 use super::random::Random;
 #[cfg(any(test, feature = "testing"))]
@@ -40,6 +41,7 @@ pub struct Tasks {
     /// Keeps blocking work running when the system cannot spawn threads. `None` in tests and tools.
     standby: Option<Arc<StandbyThread>>,
     workers: Option<Arc<Workers>>,
+    pause_switch: Option<PauseSwitch>,
     /// The owner of the tasks, if several simulated nodes share the runtime.
     #[cfg(any(test, feature = "testing"))]
     owner: Option<SimProcess>,
@@ -60,7 +62,7 @@ enum ProcessMode {
 }
 
 /// With the type of its work erased, the code of a task is compiled once for each type of result.
-type BoxedWork<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
+pub(super) type BoxedWork<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 
 struct RunningTaskGuard(Arc<TaskCounts>);
 
@@ -85,6 +87,24 @@ impl Tasks {
         Self { workers, ..self }
     }
 
+    /// The switch applies to the tasks that are spawned from now on.
+    #[must_use]
+    pub fn with_pause_switch(self, pause_switch: Option<PauseSwitch>) -> Self {
+        Self { pause_switch, ..self }
+    }
+
+    pub fn pause_switch(&self) -> Option<&PauseSwitch> {
+        self.pause_switch.as_ref()
+    }
+
+    /// Boxes `work`, which is then paused with these tasks, as are those that libraries spawn in it.
+    pub fn govern<F>(&self, work: F) -> BoxedWork<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        govern(self.pause_switch(), Box::pin(work))
+    }
+
     /// Present if the node goes on serving while a disk hangs.
     #[inline]
     pub fn workers(&self) -> Option<&Workers> {
@@ -104,6 +124,7 @@ impl Tasks {
             process: ProcessMode::Real,
             standby: None,
             workers: None,
+            pause_switch: None,
             #[cfg(any(test, feature = "testing"))]
             owner: None,
         }
@@ -174,9 +195,9 @@ impl Tasks {
     {
         #[cfg(any(test, feature = "testing"))]
         if let Some(owner) = &self.owner {
-            return owner.spawn(SimThread::Pool, Box::pin(work));
+            return owner.spawn(SimThread::Pool, self.govern(work));
         }
-        let mut work: BoxedWork<F::Output> = Box::pin(work);
+        let mut work = self.govern(work);
         if let Some(workers) = &self.workers {
             work = Box::pin(workers.clone().track(socket, work));
         }
@@ -189,9 +210,9 @@ impl Tasks {
     {
         #[cfg(any(test, feature = "testing"))]
         if let Some(owner) = &self.owner {
-            return owner.spawn(SimThread::Control, Box::pin(work));
+            return owner.spawn(SimThread::Control, self.govern(work));
         }
-        self.spawn_on(&self.control, Box::pin(work))
+        self.spawn_on(&self.control, self.govern(work))
     }
 
     /// Spawns a control task without which the node would look alive but be of no use. If it
@@ -303,11 +324,12 @@ pub fn spawn_from_library<F>(work: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
+    let work = govern(PauseSwitch::current().as_ref(), Box::pin(work));
     #[cfg(any(test, feature = "testing"))]
     if let Some((process, thread)) = SimProcess::current() {
-        return process.spawn(thread, Box::pin(work));
+        return process.spawn(thread, work);
     }
-    tokio::spawn(Box::pin(work) as BoxedWork<F::Output>)
+    tokio::spawn(work)
 }
 
 /// Maps `items` on up to `threads` threads, including the calling one, and returns the results in

@@ -32,7 +32,12 @@ impl<S: Role> Handler<S> for ApiVersionsRequest {
             false => spec.scope.has_broker() && is_advertised(spec.key, &image),
         });
         let release = imitated_release(role).filter(|_| !call.listener.is_controller);
-        let api_keys = served.filter_map(|spec| version_range(spec, release));
+        let serves_removed = role.config().ottla.removed_api_versions;
+        let api_keys = served.filter_map(|spec| {
+            let range = version_range(spec, release)?;
+            let is_from_first = serves_removed && spec.has_removed_versions();
+            Some(if is_from_first { range.with_min_version(0) } else { range })
+        });
         let mut response = with_features(&image, version).with_api_keys(api_keys.collect());
         if let Some(release) = release {
             limit_features(&mut response, release);
@@ -61,7 +66,11 @@ fn version_range(spec: &ApiSpec, release: Option<KafkaRelease>) -> Option<ApiVer
 
 /// Leaves out the features and levels that the `release` does not know, and so Ottla's own.
 fn limit_features(response: &mut ApiVersionsResponse, release: KafkaRelease) {
-    response.finalized_features.retain(|feature| release.max_level(&feature.name) > 0);
+    response.finalized_features.retain_mut(|feature| {
+        feature.max_version_level = feature.max_version_level.min(release.max_level(&feature.name));
+        feature.min_version_level = feature.max_version_level;
+        feature.max_version_level > 0
+    });
     response.supported_features.retain_mut(|feature| {
         feature.max_version = feature.max_version.min(release.max_level(&feature.name));
         feature.max_version > 0

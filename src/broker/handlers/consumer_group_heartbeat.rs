@@ -6,7 +6,6 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{arc_str, optional_arc_str, wire_str};
 use crate::error_mapping;
-use crate::group_errors::heartbeat_code;
 use ottla_base::common::TopicId;
 use ottla_coordinator::group::consumer::{ConsumerHeartbeatParams, ConsumerHeartbeatResult};
 use ottla_coordinator::group::{Assignment, GroupError, RetriableGroupError};
@@ -28,7 +27,8 @@ impl Handler for ConsumerGroupHeartbeatRequest {
                 .with_error_code(error_mapping::group_code(&error) as i16)
                 .with_error_message(None),
             Err(error) => {
-                let code = heartbeat_code(broker, &error, call.request.member_epoch);
+                let Self { group_id, member_epoch, .. } = &call.request;
+                let code = broker.heartbeat_code(&error, group_id, *member_epoch);
                 response
                     .with_error_code(code as i16)
                     .with_error_message(Some(wire_str(&error.to_string())))

@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::arc_str;
-use crate::group_errors::{error_message, heartbeat_code};
+use crate::group_errors::error_message;
 use ottla_coordinator::group::share::ShareHeartbeatParams;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::error::ErrorCode;
@@ -45,7 +45,8 @@ impl Handler for ShareGroupHeartbeatRequest {
         let result = match broker.groups.share_heartbeat(params).await {
             Ok(result) => result,
             Err(error) => {
-                let code = heartbeat_code(broker, &error, request.member_epoch) as i16;
+                let code =
+                    broker.heartbeat_code(&error, &request.group_id, request.member_epoch) as i16;
                 return response.with_error_code(code).with_error_message(error_message(&error));
             }
         };

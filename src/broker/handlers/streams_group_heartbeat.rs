@@ -9,7 +9,7 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::auto_create::create_once;
 use crate::convert::arc_str;
-use crate::group_errors::{error_message, heartbeat_code};
+use crate::group_errors::error_message;
 use ottla_base::common::TopicName;
 use ottla_controller::{NewTopic, check_topic_name};
 use ottla_coordinator::group::streams::{
@@ -64,7 +64,8 @@ impl Handler for StreamsHeartbeat {
         match heartbeat(broker, call).await {
             Ok(result) => to_response(&call.request.request, result),
             Err(error) => {
-                failure(heartbeat_code(broker, &error, call.request.request.member_epoch))
+                let request = &call.request.request;
+                failure(broker.heartbeat_code(&error, &request.group_id, request.member_epoch))
                     .with_error_message(error_message(&error))
             }
         }

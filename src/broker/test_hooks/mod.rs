@@ -6,10 +6,13 @@
 //! - `rules.rs`: the faults. `held_batches.rs` keeps a producer's batches in order around one.
 //! - `journal.rs`: the requests that have ended.
 //! - `gate.rs` holds requests during a reset, a snapshot or a restore, and `restored_ends.rs` lowers
-//!   the commits that come late after a restore.
+//!   the commits that come late after a restore. `aborted_txns.rs` and `emptied_groups.rs` tell
+//!   clients what such a call has taken from them.
 //!
 //! Invariant: the requests of other nodes meet no rule, have no entry, and may have any version.
 
+mod aborted_txns;
+mod emptied_groups;
 mod gate;
 mod held_batches;
 mod journal;
@@ -21,6 +24,8 @@ mod selection;
 mod serving;
 mod share_fetch;
 
+use aborted_txns::AbortedTxns;
+use emptied_groups::EmptiedGroups;
 use gate::RequestGate;
 use held_batches::HeldBatches;
 use journal::RequestJournal;
@@ -47,6 +52,8 @@ pub struct TestHooks {
     held_batches: HeldBatches,
     journal: RequestJournal,
     pub gate: RequestGate,
+    pub aborted_txns: AbortedTxns,
+    pub emptied_groups: EmptiedGroups,
     pub restored_ends: RestoredEnds,
 }
 

@@ -76,6 +76,11 @@ impl ObservedCall {
             && self.reset_count != self.hooks.rules.reset_count()
     }
 
+    /// Streams names its producers and consumers after their threads.
+    pub fn is_from_streams(&self) -> bool {
+        self.request.client_id.contains("-StreamThread-")
+    }
+
     /// An incremental Fetch is also for the partitions that only its session names.
     fn add_session_partitions(&mut self, broker: &Broker, fetch: &FetchRequest) {
         self.fetch_session_id = Some(fetch.session_id);

@@ -57,7 +57,11 @@ impl Dispatcher {
         }
         let (client_id, reason) =
             (&header.client_id, format!("Kafka {release} has no {key} v{version}"));
-        tracing::warn!(?client_id, reason, "request refused because of `--as-kafka`");
+        tracing::warn!(
+            ?client_id,
+            reason,
+            "request refused because of `--as-kafka`; name a newer release"
+        );
         Some(refuse(reason))
     }
 
@@ -76,6 +80,11 @@ impl Dispatcher {
         // The gate comes first, so that a request that waits for a reset meets no rule of before.
         let pass = hooks.gate.admit(key).await;
         let mut call = ObservedCall::new(hooks, &self.role, &incoming);
+        // Once fenced, Streams leaves its group only if it is still connected to the coordinator.
+        // Otherwise it joins as a new member, and waits for the old one's session to end.
+        if matches!(key, ApiKey::JoinGroup | ApiKey::Heartbeat) && call.is_from_streams() {
+            hooks.gate.spare_connection(self.role.id, incoming.peer);
+        }
         call.rule = hooks.rules.meet(key, &call.request);
         // A Fetch that waits must not outlast a new rule, or it would return records in spite of it.
         while key == ApiKey::Fetch && call.rule.is_none() {
@@ -140,7 +149,8 @@ impl Dispatcher {
                 Ok(())
             }));
         }
-        match injected_error(hooks, call, code) {
+        let error = injected_error(hooks, call, code);
+        match error.or_else(|| abort_error(hooks, call, &incoming)) {
             Some(error) => {
                 let dispatcher = self.with_injected_error(error);
                 call.supervise(&self.role, hooks, dispatcher.serve_admitted(incoming)).await
@@ -260,6 +270,24 @@ fn injected_error(
     if call.header.key == ApiKey::Produce {
         hooks.held_batches.hold_back(&mut call.request.items);
     }
+    partition_errors(call)
+}
+
+/// Fails a request of a transaction that a test's call has aborted.
+fn abort_error(
+    hooks: &TestHooks,
+    call: &mut ObservedCall,
+    incoming: &IncomingRequest,
+) -> Option<InjectedError> {
+    let code = hooks.aborted_txns.check(call, &incoming.body)? as i16;
+    if ErrorScope::of(call.header.key) != ErrorScope::Partition {
+        return Some(InjectedError::Resources { code, target: ErrorTarget::Everything });
+    }
+    call.request.items.iter_mut().for_each(|item| item.error_code = code);
+    partition_errors(call)
+}
+
+fn partition_errors(call: &ObservedCall) -> Option<InjectedError> {
     let failing = call.request.items.iter().filter(|item| item.error_code != 0);
     let mut codes = failing
         .filter_map(|item| Some((item.topic.clone().zip(item.partition)?, item.error_code)))

@@ -2,12 +2,14 @@
 //!
 //! - `broker/`, `topic` and `group` declare the keys that have an effect. `known/` declares the
 //!   remaining broker keys, grouped by why they have none. `group_settings` resolves a group's values.
-//! - `subscription` declares the keys of a subscription to clients' metrics.
+//! - `subscription` declares the keys of a subscription to clients' metrics, and `dialect` those
+//!   in which Kafka 3 differs.
 //! - `table` has the macros, `key` and `duration` parse values, and `value` converts them to field
 //!   types.
 //! - `reference` generates the reference in `docs/settings.md`.
 
 pub(crate) mod broker;
+pub(crate) mod dialect;
 pub(crate) mod duration;
 pub(crate) mod group;
 pub(crate) mod group_settings;

@@ -4,6 +4,7 @@
 //! The doc comment of a key is sent to clients by DescribeConfigs.
 
 use super::broker::LogKeys;
+use super::dialect::{KeyDialect, TIMESTAMP_DIFFERENCE};
 use super::key::ConfigKey;
 use super::table::{RawConfig, read_typed, row};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
@@ -45,6 +46,9 @@ macro_rules! topic_keys {
             $($(#[doc = $doc])+ pub $field: $type,)+
             /// The stored settings that could not be applied.
             pub ignored_settings: Vec<IgnoredSetting>,
+            pub dialect: KeyDialect,
+            /// Only Kafka 3 has this key.
+            pub message_timestamp_difference_max_ms: i64,
         }
 
         impl TopicConfig {
@@ -78,6 +82,8 @@ macro_rules! topic_keys {
                         $($by)?
                     ),)+
                     ignored_settings: Vec::new(),
+                    dialect: KeyDialect::of(raw),
+                    message_timestamp_difference_max_ms: i64::MAX,
                 })
             }
 
@@ -107,9 +113,9 @@ macro_rules! topic_keys {
                         const KEY: ConfigKey = row!(
                             $type, $name, $default, $validator, ReadOnly, None, [], $($doc),+
                         );
-                        self.$field = read_typed(&KEY, &SingleValue(text))?;
+                        self.$field = read_typed(&self.dialect.adapt(&KEY), &SingleValue(text))?;
                     })+
-                    _ => return Err(unknown_key_error(name)),
+                    _ => self.set_removed_key(name, text)?,
                 }
                 self.ignored_settings.retain(|ignored| ignored.name != name);
                 Ok(())
@@ -126,7 +132,7 @@ macro_rules! topic_keys {
     (@name $name:literal $same:literal) => { $same };
     (@default $raw:ident, $log:ident, [$type:ty, $name:expr, $default:tt, $validator:expr]) => {{
         const KEY: ConfigKey = row!($type, $name, $default, $validator, ReadOnly, None, [], "");
-        read_typed(&KEY, $raw)?
+        read_typed(&KeyDialect::of($raw).adapt(&KEY), $raw)?
     }};
     (@default $raw:ident, $log:ident, [$($row:tt)+] $by:expr) => { $by($log) };
 }
@@ -266,7 +272,21 @@ pub(crate) fn key_for_broker_synonym(name: &str) -> Option<&'static str> {
 
 /// Validates a single value for CreateTopics and AlterConfigs. Errors have Kafka's messages.
 pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
-    key(name).ok_or_else(|| unknown_key_error(name))?.parse(value).map(|_| ())
+    KeyDialect::Kafka4.validate(name, value)
+}
+
+impl KeyDialect {
+    /// Like [`validate`], by this dialect's rules.
+    pub fn validate(self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.topic_key(name)?.parse(value).map(drop)
+    }
+
+    /// # Errors
+    /// There is no such key.
+    pub fn topic_key(self, name: &str) -> Result<ConfigKey, ConfigError> {
+        let key = key(name).or_else(|| self.own_keys().iter().find(|key| key.name == name));
+        key.map(|key| self.adapt(key)).ok_or_else(|| unknown_key_error(name))
+    }
 }
 
 fn unknown_key_error(name: &str) -> ConfigError {
@@ -334,6 +354,39 @@ impl TopicConfig {
             true => self.segment_ms.min(self.max_compaction_lag_ms),
             false => self.segment_ms,
         }
+    }
+
+    /// Applies the broker's defaults of the keys that only this dialect has.
+    pub(crate) fn with_removed_keys(mut self, broker: &dyn RawConfig) -> Result<Self, ConfigError> {
+        for key in self.dialect.own_keys() {
+            if let Some(text) = key.broker_synonym.and_then(|name| broker.raw_value(name)) {
+                self.set_removed_key(key.name, text)?;
+            }
+        }
+        Ok(self)
+    }
+
+    fn set_removed_key(&mut self, name: &str, text: &str) -> Result<(), ConfigError> {
+        let key = self.dialect.topic_key(name)?;
+        if name != TIMESTAMP_DIFFERENCE.name {
+            return key.parse(text).map(drop);
+        }
+        self.message_timestamp_difference_max_ms = read_typed(&key, &SingleValue(text))?;
+        Ok(())
+    }
+
+    /// How far a record's timestamp may be behind the broker's clock.
+    pub fn timestamp_before_max_ms(&self) -> i64 {
+        self.or_timestamp_difference(self.message_timestamp_before_max_ms)
+    }
+
+    /// How far a record's timestamp may be ahead of the broker's clock.
+    pub fn timestamp_after_max_ms(&self) -> i64 {
+        self.or_timestamp_difference(self.message_timestamp_after_max_ms)
+    }
+
+    fn or_timestamp_difference(&self, limit_ms: i64) -> i64 {
+        if limit_ms == i64::MAX { self.message_timestamp_difference_max_ms } else { limit_ms }
     }
 
     fn check(&self) -> Result<(), ConfigError> {

@@ -1,11 +1,12 @@
 //! Turns the sources into a validated configuration at startup.
 
 use super::sources::StartupSources;
-use super::{legacy, local_cluster, providers, switches, test_mode, variables};
+use super::{fork, legacy, local_cluster, providers, switches, test_mode, variables};
 use crate::access;
 use crate::error::ConfigError;
 use crate::image::{ImageConventions, aliases};
 use crate::keys::broker::BrokerConfig;
+use crate::keys::dialect::KeyDialect;
 use crate::keys::key::KeySupport;
 use crate::keys::known::{self, PROVIDERS_KEY};
 use crate::static_config::{ConfigOrigin, StaticConfig};
@@ -23,6 +24,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     let sources = in_image.as_ref().unwrap_or(sources);
     let mut statics = sources.merge()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
+    let variables_in_file = remove_variables_in_file(&mut statics);
     let stray_lines = remove_stray_lines(&mut statics);
     normalize_authorizer_flag(&mut statics);
     let (mut image, mut legacy_overrides) = (None, Vec::new());
@@ -42,6 +44,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         non_utf8_variables: sources.non_utf8_variables.clone(),
         ..check_key_support(&statics)?
     };
+    warnings.unknown.extend(variables_in_file);
     if let Some(image) = image {
         image.complete(&mut statics, sources)?;
     } else {
@@ -49,6 +52,9 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
             variables::derive_listeners(&mut statics);
         }
         sources.apply_port_and_defaults(&mut statics)?;
+    }
+    if sources.is_fork {
+        fork::separate_from_parent(&mut statics);
     }
     switches::expand(&mut statics)?;
     test_mode::apply_defaults(&mut statics);
@@ -69,6 +75,23 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     warnings.cluster.extend(roles::warnings(&config));
     warnings.add_undefined_listeners(&config);
     Ok((config, warnings))
+}
+
+/// Removes the file's lines that have the name of a container's variable, which Kafka does not read
+/// there either. Returns each name with the key that was meant.
+fn remove_variables_in_file(statics: &mut StaticConfig) -> Vec<(String, Option<&'static str>)> {
+    let in_file = statics.iter().filter(|(name, _, origin)| {
+        matches!(origin, ConfigOrigin::File { .. }) && !name.contains('.')
+    });
+    let found = Vec::from_iter(in_file.filter_map(|(name, ..)| {
+        let key = variables::key_for_variable(name)?;
+        let meant = known::broker_key(&key).map(|it| it.name);
+        Some((name.to_owned(), meant.or_else(|| known::nearest_broker_key(&key))))
+    }));
+    for (name, _) in &found {
+        statics.remove(name);
+    }
+    found
 }
 
 /// Removes the lines of the file that cannot be settings, and returns their places. If a key in PEM
@@ -166,6 +189,9 @@ fn check_key_support(statics: &StaticConfig) -> Result<ConfigWarnings, ConfigErr
     for (name, value, origin) in
         statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
+        if KeyDialect::of(statics).own_keys().iter().any(|key| key.broker_synonym == Some(name)) {
+            continue;
+        }
         let Some(key) = known::broker_key(name) else {
             // An unknown key on the command line or under `ottla.` is a mistake, but one in a file
             // or the environment may be meant for something else. `--override` is exempt, because

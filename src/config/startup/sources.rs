@@ -27,6 +27,8 @@ pub struct StartupSources {
     pub arguments: Vec<(String, String, String)>,
     /// The `--port` flag, which overrides the port of the only client listener from any source.
     pub port: Option<u16>,
+    /// The sources are those of another broker, and what the two cannot share is to be left out.
+    pub is_fork: bool,
     /// Set once `zookeeper.connect` has led to a controller. A broker without an id derives one from
     /// this random number.
     pub zookeeper_seed: Option<u64>,
@@ -45,6 +47,7 @@ impl Default for StartupSources {
             is_kafka_script: false,
             arguments: Vec::new(),
             port: None,
+            is_fork: false,
             zookeeper_seed: None,
             files,
         }

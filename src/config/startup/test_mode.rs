@@ -2,6 +2,7 @@
 
 use crate::error::ConfigError;
 use crate::keys::broker::BrokerConfig;
+use crate::keys::dialect::KeyDialect;
 use crate::keys::table::RawConfig;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 
@@ -11,6 +12,8 @@ const TEST_KEY: &str = "ottla.test";
 #[rustfmt::skip]
 const DEFAULTS: &[(&str, &str, Option<&str>)] = &[
     ("ottla.registry",                           "true", None),
+    ("ottla.log.cleaner.from.startup",           "true", Some("log.cleaner.backoff.ms")),
+    ("ottla.log.retention.from.startup",         "true", Some("log.retention.check.interval.ms")),
     ("group.initial.rebalance.delay.ms",         "0",    None),
     ("group.consumer.assignment.interval.ms",    "0",    Some("group.consumer.min.assignment.interval.ms")),
     ("group.consumer.heartbeat.interval.ms",     "100",  Some("group.consumer.min.heartbeat.interval.ms")),
@@ -40,6 +43,9 @@ pub(crate) fn apply_defaults(statics: &mut StaticConfig) {
     }
     if !statics.raw_value(TEST_KEY).is_some_and(|text| text.eq_ignore_ascii_case("true")) {
         return;
+    }
+    if KeyDialect::of(statics) == KeyDialect::Kafka3 {
+        statics.set_if_absent("ottla.removed.api.versions", "true", ConfigOrigin::OttlaDefault);
     }
     for (name, value, related) in DEFAULTS {
         if !related.is_some_and(|related| statics.is_explicit(related)) {

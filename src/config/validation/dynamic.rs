@@ -3,7 +3,8 @@
 use super::changes::INVALID_CHANGE;
 use super::rules::NO_CLEANER_THREAD;
 use crate::error::ConfigError;
-use crate::keys::key::{ConfigKey, ConfigValue, KeySupport, UpdateMode};
+use crate::keys::dialect::KeyDialect;
+use crate::keys::key::{ConfigKey, ConfigType, ConfigValue, KeySupport, UpdateMode};
 use crate::keys::known;
 use crate::per_listener::is_store_key;
 use crate::{ConfigMap, access};
@@ -19,7 +20,11 @@ pub enum DynamicScope {
 
 /// Validates all dynamic values of one scope, with Kafka's messages and order of checks. As in
 /// Kafka, unknown keys are accepted, because a plug-in might read them.
-pub(crate) fn check(scope: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
+pub(crate) fn check(
+    scope: DynamicScope,
+    values: &ConfigMap,
+    dialect: KeyDialect,
+) -> Result<(), ConfigError> {
     let known = || {
         let look_up = |name: &'_ String| known::broker_key(name);
         values.iter().filter_map(move |(name, value)| Some((name, value, look_up(name)?)))
@@ -49,7 +54,7 @@ pub(crate) fn check(scope: DynamicScope, values: &ConfigMap) -> Result<(), Confi
     )?;
     for (name, value, key) in known() {
         access::check_resolved(name, value)?;
-        key.parse(value)?;
+        dialect.adapt(key).parse(value)?;
         if let KeySupport::Rejected(reason) = key.support
             && Some(value.trim()) != key.default_text()
         {
@@ -79,7 +84,7 @@ fn is_per_broker(name: &str) -> bool {
 /// Kafka tolerates duplicate list entries when parsing, but rejects them in a dynamic change.
 pub(crate) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<(), ConfigError> {
     for (name, text) in after.iter().filter(|(name, text)| before.get(*name) != Some(*text)) {
-        if let Some(key) = known::broker_key(name)
+        if let Some(key) = known::broker_key(name).filter(|key| key.config_type == ConfigType::List)
             && let ConfigValue::List(distinct) = key.parse(text)?
             && (1..text.split(',').count()).contains(&distinct.len())
         {
@@ -92,7 +97,12 @@ pub(crate) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<
 
 impl DynamicScope {
     /// Validates a single stored value, regardless of other keys.
-    pub fn check_stored_value(self, name: &str, value: &str) -> Result<(), ConfigError> {
+    pub fn check_stored_value(
+        self,
+        name: &str,
+        value: &str,
+        dialect: KeyDialect,
+    ) -> Result<(), ConfigError> {
         // An earlier release could store a limit of 0, which would keep the operator from
         // connecting to remove it.
         if known::LISTENER_KEYS.contains(&known::strip_listener_prefix(name))
@@ -108,7 +118,7 @@ impl DynamicScope {
         if is_trust_store && self == Self::Broker {
             return Ok(());
         }
-        check(self, &ConfigMap::from([(name.to_owned(), value.to_owned())]))
+        check(self, &ConfigMap::from([(name.to_owned(), value.to_owned())]), dialect)
     }
 }
 

@@ -16,7 +16,9 @@ pub use scram::{
     AlterCredentialsParams, CredentialAlteration, NewCredential, SCRAM_METADATA_VERSION,
 };
 pub(super) use tokens::TokenSoftState;
-pub use tokens::{CreateTokenParams, ExpireTokenParams, RenewTokenParams, TokenConfig};
+pub use tokens::{
+    CreateTokenParams, ExpireTokenParams, RenewTokenParams, TOKENS_METADATA_VERSION, TokenConfig,
+};
 
 use super::brokers::ControllerSoftState;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
@@ -46,7 +48,25 @@ pub trait SecurityRequest {
     ) -> Result<ControllerResult<Self::Response>, SecurityError>;
 }
 
+/// Gives a test's fork the records of its parent, whose controller has checked them.
+#[derive(Clone)]
+pub struct CopyRecordsParams(pub Vec<MetadataRecord>);
+
+impl SecurityRequest for CopyRecordsParams {
+    type Response = ();
+
+    fn plan(
+        &self,
+        _image: &Image,
+        _soft: &ControllerSoftState,
+        _cx: &ControllerContext<'_>,
+    ) -> Result<ControllerResult<()>, SecurityError> {
+        Ok(ControllerResult { records: self.0.clone(), response: () })
+    }
+}
+
 /// A [`SecurityRequest`] as it is submitted to the controller.
+#[derive(Clone)]
 pub struct SecurityChange<R> {
     pub request: R,
     /// Without it, a request may only change or remove what exists (decision D12).

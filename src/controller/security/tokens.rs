@@ -20,7 +20,7 @@ use ottla_security::Principal;
 use ottla_security::sasl::{DelegationToken, token_hmac};
 
 /// The metadata version 3.6-IV2, which added the records of delegation tokens.
-const TOKENS_METADATA_VERSION: i16 = 14;
+pub const TOKENS_METADATA_VERSION: i16 = 14;
 
 // Every user may create tokens without any right, and every node keeps them in memory. A typical
 // token takes half a kilobyte, and none more than about twelve.

@@ -23,18 +23,9 @@ impl TxnRequest for EndTxnParams {
     type Response = Result<TxnAttempt<Option<ProducerIdAndEpoch>>, TxnError>;
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
-        let result = match self.client_version.supports_epoch_bump() {
+        match self.client_version.supports_epoch_bump() {
             true => decider.end_with_epoch_bump(&self),
             false => decider.end_without_epoch_bump(&self).map(|()| TxnAttempt::Done(None)),
-        };
-        match result {
-            // Clients take the first error as fatal, and abort after the second.
-            Err(TxnError::InvalidTxnState)
-                if self.commit && decider.soft.aborted_by_test.contains(&self.transactional_id) =>
-            {
-                Err(TxnError::TransactionAbortable)
-            }
-            result => result,
         }
     }
 }
@@ -128,7 +119,6 @@ impl TxnDecider<'_> {
         };
         let position = self.write(id, Some(record.clone()))?;
         self.schedule_markers(id, &record, position);
-        self.soft.aborted_by_test.remove(id);
         if client_version.supports_epoch_bump() {
             self.soft.last_epochs.insert(id.clone(), request.producer.epoch);
         }
@@ -177,9 +167,7 @@ impl TxnDecider<'_> {
             client_version: txn.client_version,
             new_producer_id: None,
         };
-        self.prepare(&request, txn, txn.client_version, ProducerId::NONE, txn.start_ms)?;
-        self.soft.aborted_by_test.insert(id.clone());
-        Ok(())
+        self.prepare(&request, txn, txn.client_version, ProducerId::NONE, txn.start_ms).map(drop)
     }
 
     /// Completes the transaction prepared at `prepare_position`, so that the next one can start. A

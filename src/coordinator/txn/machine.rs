@@ -1,7 +1,7 @@
 //! The transaction state as a [`Machine`], the [`TxnRequest`] trait, and the [`TxnDecider`] with
 //! which requests build their decisions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
 
@@ -95,8 +95,6 @@ pub struct TxnSoftState {
     /// Each producer's epoch before its latest bump, if the producer may still continue from it.
     /// InitProducerId uses it to recognize a retry (KIP-360).
     pub(super) last_epochs: BTreeMap<TransactionalId, ProducerEpoch>,
-    /// The ids whose latest transaction a test's call has aborted, unknown to its producer.
-    pub(super) aborted_by_test: BTreeSet<TransactionalId>,
     pub(super) sweeps: [Sweep; 2],
 }
 
@@ -113,8 +111,7 @@ impl Machine for TxnMachine {
     fn on_elected(&self, cx: &TxnContext<'_>) -> (TxnSoftState, Decision<Self>) {
         let config = cx.inputs.config.load();
         let sweeps = SweepKind::ALL.map(|kind| Sweep::new(kind, &config, cx.now));
-        let mut soft =
-            TxnSoftState { last_epochs: BTreeMap::new(), aborted_by_test: BTreeSet::new(), sweeps };
+        let mut soft = TxnSoftState { last_epochs: BTreeMap::new(), sweeps };
         let mut decider = TxnDecider::new(self, &mut soft, cx);
         for (id, (txn, position)) in self.iter() {
             decider.schedule_markers(id, txn, *position);

@@ -6,17 +6,25 @@ use super::machine::{TxnDecider, TxnRequest};
 use super::types::TxnState;
 use ottla_base::common::TransactionalId;
 
+/// Transactions whose markers are not all written.
+#[derive(Default)]
+pub struct UnsettledTxns {
+    /// Those that were open. Their producers do not know of the abort.
+    pub aborted: Vec<TransactionalId>,
+    /// One of those that had ended before.
+    pub completing: Option<TransactionalId>,
+}
+
 impl TxnCoordinator {
-    /// Names a transaction of one partition of `__transaction_state` whose markers are not all
-    /// written. With `aborts_open`, the open ones are aborted and count as such.
+    /// Searches one partition of `__transaction_state`. With `aborts_open`, open ones are aborted.
     pub async fn find_unsettled(
         &self,
         shard: i32,
         aborts_open: bool,
-    ) -> Result<Option<TransactionalId>, TxnCoordinatorError> {
+    ) -> Result<UnsettledTxns, TxnCoordinatorError> {
         let shard = self.inner.shards.get(shard).ok_or(RetriableTxnError::NotCoordinator)?;
         let response = shard.submit(FindUnsettled { aborts_open }).await;
-        response.map(|(id, _)| id).map_err(|error| map_submit_error(&error))
+        response.map(|(unsettled, _)| unsettled).map_err(|error| map_submit_error(&error))
     }
 }
 
@@ -25,18 +33,17 @@ struct FindUnsettled {
 }
 
 impl TxnRequest for FindUnsettled {
-    type Response = Option<TransactionalId>;
+    type Response = UnsettledTxns;
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
-        let mut unsettled = None;
+        let mut unsettled = UnsettledTxns::default();
         for (id, (txn, _)) in decider.state.iter() {
-            let aborts = self.aborts_open && txn.state == TxnState::Ongoing;
-            if aborts {
+            if self.aborts_open && txn.state == TxnState::Ongoing {
                 // What does not fit into this batch is left to the next call.
                 let _ = decider.abort_as_client(id, txn);
-            }
-            if aborts || txn.state.prepared_result().is_some() {
-                unsettled = Some(id.clone());
+                unsettled.aborted.push(id.clone());
+            } else if txn.state.prepared_result().is_some() {
+                unsettled.completing = Some(id.clone());
             }
         }
         unsettled

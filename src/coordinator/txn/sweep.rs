@@ -91,7 +91,6 @@ impl TxnDecider<'_> {
             SweepKind::Abort if Self::is_timed_out(txn, time_ms) => self.fence_and_abort(id, txn),
             SweepKind::Expire if self.is_expired(txn, time_ms) => {
                 self.soft.last_epochs.remove(id);
-                self.soft.aborted_by_test.remove(id);
                 self.write(id, None).map(drop)
             }
             _ => Ok(()),

@@ -4,11 +4,13 @@
 //! This file starts the requests, and `polling.rs` waits for the socket and for acknowledgements.
 //! On a secured listener `login.rs` comes first. `runtime.rs` chooses the runtime, `charges.rs`
 //! accounts for the memory of a request, and `alarm.rs` watches for rare events.
+//! `removed_versions.rs` rewrites the messages of old clients.
 
 mod alarm;
 mod charges;
 mod login;
 mod polling;
+mod removed_versions;
 mod runtime;
 
 use std::collections::VecDeque;
@@ -43,6 +45,7 @@ use charges::RequestCharges;
 use ottla_base::env::{Env, Instant, Stream};
 use ottla_base::telemetry::Metrics;
 use ottla_protocol::api::ApiKey;
+use ottla_protocol::removed_versions::RemovedVersion;
 use ottla_protocol::wire::ResponseChunk;
 use ottla_security::{Authorizer, Session};
 use polling::{ConnectionEvent, FrameReservation, timer_at};
@@ -149,6 +152,8 @@ pub struct Connection<S> {
     disconnect_reason: DisconnectReason,
     is_first_request: bool,
     has_sent_share_fetch: bool,
+    /// The version in which the client has sent the current request, if that was rewritten.
+    removed_version: Option<RemovedVersion>,
     /// Moves the connection from the control runtime to the data runtime.
     control_exit: Option<oneshot::Sender<()>>,
     /// Declared after `stream`, so that the descriptor is free before another connection is let in.
@@ -166,7 +171,7 @@ impl<S: Service> Connection<S> {
         let now = context.env.clock.now();
         let shutdown = context.shutdown.clone();
         let shutdown = async move { shutdown.triggered().await };
-        let shutdown_signal = match service.disconnection(&listener) {
+        let shutdown_signal = match service.disconnection(&listener, peer) {
             Some(other) => Alarm::new(select(Box::pin(shutdown), other).map(drop)),
             None => Alarm::new(shutdown),
         };
@@ -194,6 +199,7 @@ impl<S: Service> Connection<S> {
             disconnect_reason: DisconnectReason::PeerClosed,
             is_first_request: true,
             has_sent_share_fetch: false,
+            removed_version: None,
             control_exit: None,
             slot: None,
             context,
@@ -321,17 +327,22 @@ impl<S: Service> Connection<S> {
             {
                 return Ok(true);
             }
-            let frame = match self.inbound.next_frame(self.context.limits.frame_bytes_max) {
+            let mut frame = match self.inbound.next_frame(self.context.limits.frame_bytes_max) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return Ok(false),
                 Err(error) => return self.handle_invalid_size(error).map(|()| false),
             };
             started_bytes += frame.len();
             let reserved = self.reservation.take().and_then(FrameReservation::into_charge);
-            let charges = RequestCharges::new(frame.len(), reserved);
+            let mut charges = RequestCharges::new(frame.len(), reserved);
             if self.authenticator.is_some() && self.is_reauthentication(&frame)? {
                 Box::pin(self.reauthenticate(frame)).await?;
                 continue;
+            }
+            if self.context.limits.serves_removed_versions
+                && let Some(removed) = RemovedVersion::of_frame(&frame)
+            {
+                frame = Box::pin(self.upgrade_request(removed, frame, &mut charges)).await?;
             }
             let request = validate_frame(frame, self.context.limits.decoded_bytes_max)
                 .map_err(|invalid| self.reject_frame(&invalid))?;
@@ -351,7 +362,7 @@ impl<S: Service> Connection<S> {
                 }
                 _ => error.to_string(),
             };
-            let invalid = InvalidFrameError { api_key: None, version: None, reason };
+            let invalid = InvalidFrameError::new(reason);
             return Err(self.reject_frame(&invalid));
         };
         (self.inbound, self.input) = (FrameBuffer::default(), InputState::Closed);
@@ -493,9 +504,12 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    fn enqueue_reply(&mut self, reply: Reply) -> Result<(), DisconnectReason> {
+    fn enqueue_reply(&mut self, mut reply: Reply) -> Result<(), DisconnectReason> {
         if let Some(observer) = &mut self.observer {
             observer.note_reply(&reply);
+        }
+        if let Some(removed) = self.removed_version.take() {
+            reply = removed_versions::downgrade_reply(removed, reply);
         }
         match reply {
             Reply::Frame { .. } if self.discards_responses => Ok(()),

@@ -323,8 +323,7 @@ impl<S: Service> Connection<S> {
     /// Drops the partial frame and stops reading. Earlier requests are still processed.
     fn drop_slow_frame(&mut self) {
         let reason = "the frame arrives too slowly while others wait for memory".to_owned();
-        self.disconnect_reason =
-            self.reject_frame(&InvalidFrameError { api_key: None, version: None, reason });
+        self.disconnect_reason = self.reject_frame(&InvalidFrameError::new(reason));
         (self.reservation, self.inbound) = (None, FrameBuffer::default());
         self.input = InputState::Closed;
     }

@@ -38,6 +38,8 @@ pub(super) fn router(control: Arc<TestControl>, tasks: &Tasks) -> Router {
         ("faults/clear", routes.json(async |control, params| control.clear_faults(params))),
         ("requests", routes.requests()),
         ("records", routes.raw(seed_lines)),
+        ("pause", routes.json(async |control, params| control.pause(params).await)),
+        ("resume", routes.json(async |control, params| control.resume(params))),
         ("advance", routes.json(async |control, params| control.advance(params).await)),
     ];
     let names = Vec::from_iter(table.iter().map(|(name, _)| *name)).join(", ");

@@ -142,7 +142,9 @@ impl HttpPort {
             test_control: context.test_control.clone(),
         };
         let images = Arc::new(move || Some(read.get()?.committed_metadata.image()));
-        self.serve(config, env, routes, images)
+        // A paused node must still hear the call that resumes it.
+        let env = Env { tasks: env.tasks.clone().with_pause_switch(None), ..env.clone() };
+        self.serve(config, &env, routes, images)
     }
 
     pub fn serve(

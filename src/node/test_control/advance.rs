@@ -52,6 +52,7 @@ impl TestControl {
             async move { broker.txns.sweep_ahead(ahead_ms, &unwritable).await }
         };
         let aborted_transactions = sweep(&running, "abort transactions", abort).await?;
+        running.note_empty_groups().await.map_err(TestError::Failure)?;
         // Members expire last, so that the living ones find their offsets when they rejoin.
         let expire = |broker: Arc<Broker>| async move {
             let count = broker.groups.expire_offsets_ahead(ahead_ms).await?;

@@ -36,6 +36,9 @@ impl TestControl {
             let reason = format!("broker {} runs in another process; use `--brokers`", other.id);
             return Err(TestError::Conflict(reason));
         }
+        if let Some(id) = self.config.process_node_ids().find(|id| self.is_paused(*id)) {
+            return Err(TestError::Conflict(format!("node {id} is paused; resume it first")));
+        }
         let running = RunningBrokers { control: self, brokers, _turn };
         if running.has_majority() {
             running.catch_up().await.map_err(TestError::Conflict)?;

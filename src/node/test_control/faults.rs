@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{TestControl, TestError};
-use ottla_broker::{Fault, InvalidParams, JournalQuery, JournalResult, RequestMatch};
+use ottla_broker::{Fault, InvalidParams, JournalQuery, JournalResult};
 
 /// Names a rule that was injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ impl From<InvalidParams> for TestError {
 impl TestControl {
     /// Adds a rule, which every later request on every node may meet.
     pub fn inject(&self, fault: &Fault) -> Result<InjectedFault, TestError> {
-        self.check_node(&fault.matching)?;
+        self.check_node(fault.matching.node)?;
         Ok(InjectedFault { id: self.hooks.inject(fault)? })
     }
 
@@ -38,13 +38,13 @@ impl TestControl {
 
     /// Searches the journal. Unlike other calls, this one may be dropped at any time.
     pub async fn requests(&self, query: &JournalQuery) -> Result<JournalResult, TestError> {
-        self.check_node(&query.matching)?;
+        self.check_node(query.matching.node)?;
         Ok(self.hooks.requests(query, &self.env.clock).await?)
     }
 
-    fn check_node(&self, matching: &RequestMatch) -> Result<(), TestError> {
+    pub(super) fn check_node(&self, node: Option<i32>) -> Result<(), TestError> {
         let ids = self.config.process_node_ids();
-        match matching.node.filter(|id| !ids.contains(id)) {
+        match node.filter(|id| !ids.contains(id)) {
             Some(id) => Err(TestError::Invalid(format!(
                 "there is no node {id}; the ids are {:?}",
                 Vec::from_iter(ids)

@@ -5,16 +5,17 @@
 //! a call to its end, because half of one may leave the brokers between two states.
 //!
 //! `brokers.rs` has what all calls do with the brokers.
-//! `faults.rs` has the faults and the journal, and `release.rs` has `--as-kafka`.
+//! `faults.rs` has the faults and the journal, `outage.rs` pauses nodes, and `release.rs` has `--as-kafka`.
 //! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
 //! `reset.rs`, `snapshot.rs` and `restore.rs` work in a `pause.rs`; `snapshot_store.rs` has the files.
-//! `share_groups.rs` has what those three do with share groups.
+//! `share_groups.rs` has what those three do with share groups, and `setup.rs` what only a fork takes.
 //!
 //! HTTP and the library's interface only translate, and do not belong here.
 
 mod advance;
 mod brokers;
 mod faults;
+mod outage;
 mod pause;
 mod records;
 mod release;
@@ -22,6 +23,7 @@ mod reset;
 mod restore;
 #[cfg(test)]
 mod seeded_tests;
+mod setup;
 mod share_groups;
 mod snapshot;
 mod snapshot_store;
@@ -42,6 +44,7 @@ use ottla_controller::DeletedTopics;
 
 pub use advance::{AdvanceParams, AdvanceResult};
 pub use faults::ClearFaultsParams;
+pub use outage::PauseParams;
 pub use records::{Record, SeedResult};
 pub(crate) use release::release_feature_levels;
 pub use reset::ResetParams;

@@ -11,7 +11,7 @@ use super::TestError;
 use super::brokers::RunningBrokers;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_broker::{Broker, GateHold};
-use ottla_coordinator::group::GroupOffset;
+use ottla_coordinator::group::{GroupOffset, ListGroupsParams};
 use ottla_metadata::{GROUP_TOPIC, Image, PartitionRegistration, TXN_TOPIC};
 use ottla_replica::Partition;
 
@@ -89,11 +89,15 @@ impl RunningBrokers<'_> {
         &self,
         aborts_open_txns: bool,
     ) -> Result<(Arc<Image>, Vec<SettledPartition>), String> {
-        let end_txns = move |broker: Arc<Broker>, shard| async move {
-            match broker.txns.find_unsettled(shard, aborts_open_txns).await {
-                Ok(None) => Ok(()),
-                Ok(Some(id)) => Err(format!("the transaction of `{id}` does not end")),
-                Err(error) => Err(error.to_string()),
+        let end_txns = move |broker: Arc<Broker>, shard| {
+            let hooks = self.control.hooks();
+            async move {
+                let found = broker.txns.find_unsettled(shard, aborts_open_txns).await;
+                let found = found.map_err(|error| error.to_string())?;
+                let unsettled = found.aborted.first().cloned().or(found.completing);
+                hooks.aborted_txns.extend(found.aborted);
+                unsettled
+                    .map_or(Ok(()), |id| Err(format!("the transaction of `{id}` does not end")))
             }
         };
         self.retry(|| self.ask_shards(TXN_TOPIC, end_txns)).await?;
@@ -111,6 +115,19 @@ impl RunningBrokers<'_> {
             Ok((image.clone(), settled.collect::<Result<_, String>>()?))
         })
         .await
+    }
+
+    /// Call this before groups without members may be deleted.
+    pub async fn note_empty_groups(&self) -> Result<(), String> {
+        let list = |broker: &Arc<Broker>| {
+            let groups = broker.groups.clone();
+            let states = vec!["Empty".to_owned()];
+            let params = ListGroupsParams { states, ..ListGroupsParams::default() };
+            broker.env.tasks.spawn_data(async move { groups.list_groups(&params).await })
+        };
+        let lists = self.retry(|| self.on_each_broker(list)).await?;
+        self.control.hooks.emptied_groups.extend(lists.into_iter().flatten().map(|it| it.group_id));
+        Ok(())
     }
 
     /// All committed offsets, each with whether its group has members.

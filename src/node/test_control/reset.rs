@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::brokers::RunningBrokers;
 use super::pause::ReplicaScope;
-use super::{TestControl, TestError};
+use super::{PauseParams, TestControl, TestError};
 use ottla_coordinator::group::GroupOffset;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -24,6 +24,8 @@ impl TestControl {
     /// # Errors
     /// A topic to keep does not exist, or a partition needs a node that is stopped.
     pub async fn reset(&self, mut params: ResetParams) -> Result<(), TestError> {
+        // A test that has failed during its outage must not fail the next one.
+        self.resume(PauseParams::default())?;
         let running = self.running_brokers().await?;
         if let Some(name) = params.keep.iter().find(|name| running.image().topic(name).is_none()) {
             return Err(TestError::Invalid(format!("`keep`: there is no topic `{name}`")));

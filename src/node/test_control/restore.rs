@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::brokers::RunningBrokers;
 use super::pause::ReplicaScope;
+use super::setup::SetupRecord;
 use super::share_groups::GroupShare;
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
@@ -16,16 +17,19 @@ use super::{START_SNAPSHOT, TestControl, TestError};
 use ottla_base::common::{LeaderEpoch, TopicPartition, lock};
 use ottla_base::env::Env;
 use ottla_broker::Broker;
+use ottla_controller::security::{CopyRecordsParams, SecurityChange};
 use ottla_controller::{
     ControllerRequest, NewTopic, ReadImageParams, RestoreTopicsParams, RestoredTopic,
 };
 use ottla_coordinator::group::GroupOffset;
 use ottla_metadata::{GROUP_TOPIC, Image, SCHEMAS_TOPIC, SHARE_TOPIC};
+use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_replica::{LogRestore, RestoredLog};
 use ottla_storage::LogSnapshot;
 
 /// The error for an unknown snapshot names this many others.
 const NAMES_SHOWN_MAX: usize = 20;
+const SETUP_RECORDS_PER_BATCH: usize = 500;
 
 /// What each partition is to have, with the first leader epoch after the restore.
 type RestoredLogs = BTreeMap<TopicPartition, (Arc<LogSnapshot>, LeaderEpoch)>;
@@ -63,6 +67,8 @@ impl TestControl {
         let import = move |env: &Env| Snapshot::import(env, &from, &to, &defaults).map_err(explain);
         let mut snapshot = self.run_blocking(import).await?;
         self.restore_snapshot(&running, &snapshot, true).await?;
+        let copied = copy_setup(&running, &snapshot.manifest.setup).await;
+        copied.map_err(|reason| TestError::Failure(format!("`--from`: {reason}")))?;
         if is_start {
             self.run_blocking(move |_| snapshot.commit().map_err(TestError::Failure)).await?;
         }
@@ -206,6 +212,25 @@ impl TestControl {
             leader_epoch: epochs.fold(epoch, Ord::max),
         }
     }
+}
+
+async fn copy_setup(running: &RunningBrokers<'_>, setup: &[SetupRecord]) -> Result<(), String> {
+    // A stored password would override the one that this broker was given.
+    let accounts = running.control.config.scram_accounts();
+    let mut records = Vec::from_iter(setup.iter().map(|it| it.0.clone()));
+    records.retain(|record| match record {
+        MetadataRecord::UserScramCredential(user) => {
+            accounts.iter().all(|it| *it.name != *user.name)
+        }
+        _ => true,
+    });
+    for batch in records.chunks(SETUP_RECORDS_PER_BATCH) {
+        let request = CopyRecordsParams(batch.to_vec());
+        let result = submit(running, SecurityChange { request, has_free_memory: true }).await?;
+        result.map_err(|error| error.to_string())?;
+        running.retry(|| read_applied_image(running, &[])).await?;
+    }
+    Ok(())
 }
 
 /// Has the active controller decide `request`, which must be harmless to repeat.

@@ -8,7 +8,7 @@ use futures_util::stream;
 
 use super::advance::AdvanceParams;
 use super::records::Record;
-use super::{TestControl, TestError};
+use super::{PauseParams, ResetParams, SnapshotParams, TestControl, TestError};
 use crate::testing::{Settings, node_options};
 use crate::{Node, NodeError, TopicList};
 use ottla_base::env::{Env, Files, Random, Tasks};
@@ -262,4 +262,47 @@ async fn a_little_dirt_is_compacted_too_unless_the_cleaner_is_off() {
         }
         assert_eq!(read(&node, "t", 0).len(), count);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dated_records_stay_until_time_is_advanced_or_the_check_is_configured() {
+    let interval = [("log.retention.check.interval.ms", "1000")];
+    for (settings, left) in [(&[][..], "-=old"), (&interval, "")] {
+        let topics = "t:1; brief:1:retention.ms=9000";
+        let node = try_start(Files::with_contents(&[]), topics, settings).await.unwrap();
+        let records = ["t", "brief"].map(|topic| Record::new(topic, "old").timestamp(5));
+        control(&node).seed(records.to_vec()).await.unwrap();
+        node.broker().env.clock.sleep(Duration::from_secs(60)).await;
+        assert_eq!([summary(&node, "t", 0), summary(&node, "brief", 0)], [left, ""]);
+        advance(&node, 0).await;
+        assert_eq!(summary(&node, "t", 0), "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_gets_only_a_topic_compacted_whose_segments_are_due() {
+    let node =
+        start("t:1:cleanup.policy=compact; due:1:cleanup.policy=compact:segment.ms=9000").await;
+    for topic in ["t", "due"] {
+        let records = ["1", "2"].map(|value| Record::new(topic, value).key("k"));
+        control(&node).seed(records.to_vec()).await.unwrap();
+    }
+    control(&node).snapshot(SnapshotParams { name: "s".to_owned() }).await.unwrap();
+    node.broker().env.clock.sleep(Duration::from_secs(90)).await;
+    assert_eq!([summary(&node, "t", 0), summary(&node, "due", 0)], ["k=1 k=2", "k=2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_node_refuses_calls_until_a_reset_and_can_be_shut_down() {
+    let node = start("t:1").await;
+    let control = control(&node);
+    let unknown = control.pause(PauseParams { node: Some(2) }).await;
+    assert!(matches!(unknown, Err(TestError::Invalid(_))));
+    control.pause(PauseParams::default()).await.unwrap();
+    let error = control.seed(vec![Record::new("t", "v")]).await.unwrap_err();
+    assert_eq!(error.to_string(), "node 1 is paused; resume it first");
+    control.reset(ResetParams::default()).await.unwrap();
+    control.seed(vec![Record::new("t", "v")]).await.unwrap();
+    control.pause(PauseParams { node: Some(1) }).await.unwrap();
+    node.shut_down(Duration::from_secs(5)).await.unwrap();
 }

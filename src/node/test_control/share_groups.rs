@@ -66,6 +66,7 @@ impl RunningBrokers<'_> {
             let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition };
             wanted.entry(group_id).or_default().insert(key, state);
         }
+        self.note_empty_groups().await?;
         let others = self.list_share_groups().await?.into_keys();
         let others = others.filter(|id| !wanted.contains_key(id)).map(|id| (id, BTreeMap::new()));
         // An id may be needed for a group of another type, so those that go do that first.

@@ -10,6 +10,7 @@ use super::TestControl;
 use super::TestError::{self, Failure};
 use super::brokers::RunningBrokers;
 use super::pause::{ReplicaScope, SettledPartition};
+use super::setup::setup_records;
 use super::snapshot_store::{
     self, FORMAT, Manifest, OffsetEntry, PartitionEntry, ShareEntry, Snapshot, TopicEntry,
 };
@@ -108,6 +109,7 @@ impl TestControl {
             node_count: self.config.process_node_count(),
             next_producer_id: image.next_producer_id(),
             topics: describe_topics(&image, entries, offsets),
+            setup: setup_records(&image),
         };
         self.run_blocking(move |_| Snapshot { manifest, logs }.commit().map_err(Failure)).await
     }

@@ -11,11 +11,13 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::TestError;
+use super::setup::SetupRecord;
 use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 use ottla_base::env::{Env, Files, OpenMode, try_map_parallel};
-use ottla_config::TopicConfig;
+use ottla_config::{KeyDialect, TopicConfig};
 use ottla_controller::check_topic_name;
 use ottla_metadata::{Configs, METADATA_TOPIC, is_internal_topic};
+use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_protocol::records::share_state::{ShareState, StateBatch};
 use ottla_storage::{LogSnapshot, SnapshotDir};
 
@@ -35,6 +37,8 @@ pub(super) struct Manifest {
     pub node_count: usize,
     pub next_producer_id: i64,
     pub topics: Vec<TopicEntry>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub setup: Vec<SetupRecord>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -180,7 +184,11 @@ impl Snapshot {
         }
         let logs = SnapshotDir { files: files.clone(), path: dir.join(&manifest.folder) };
         let snapshot = Self { manifest, logs };
-        snapshot.check(defaults).map_err(damaged)?;
+        let kafka_3 = TopicConfig { dialect: KeyDialect::Kafka3, ..defaults.clone() };
+        snapshot.check(defaults).map_err(|reason| match snapshot.check(&kafka_3) {
+            Ok(()) => format!("the snapshot `{shown}` needs `--as-kafka 3.9` or older: {reason}"),
+            Err(_) => damaged(reason),
+        })?;
         Ok(snapshot)
     }
 
@@ -224,7 +232,13 @@ impl Snapshot {
         }
         let path = folder.with_file_name(MANIFEST_NAME);
         let content = serde_json::to_vec(&self.manifest).map_err(|error| error.to_string())?;
-        files.write_atomic(&path, &content).map_err(explain("write", &path))
+        let is_credential =
+            |it: &SetupRecord| matches!(it.0, MetadataRecord::UserScramCredential(_));
+        let written = match self.manifest.setup.iter().any(is_credential) {
+            true => files.write_private(&path, &content),
+            false => files.write_atomic(&path, &content),
+        };
+        written.map_err(explain("write", &path))
     }
 
     /// Links the files of the snapshot in `from` into `to`, which gets no manifest.

@@ -44,6 +44,7 @@ pub struct LogCleaner {
     log_dirs: Arc<LogDirectories>,
     clocks: Arc<BrokerClocks>,
     settings: watch::Sender<CleanerKeys>,
+    started_at: Instant,
     state: Mutex<CleanerState>,
     /// The time at which the I/O of all workers so far is back within the configured rate.
     throttled_until: Mutex<Instant>,
@@ -107,6 +108,7 @@ impl LogCleaner {
         let state = CleanerState { last_run: env.clock.now(), ..CleanerState::default() };
         let cleaner = Arc::new(Self {
             settings: watch::Sender::new(settings),
+            started_at: env.clock.now(),
             state: Mutex::new(state),
             throttled_until: Mutex::default(),
             warnings: RateLimit::once_per(WARN_INTERVAL),
@@ -254,7 +256,10 @@ impl LogCleaner {
             if !config.is_compacted() || is_offline || !self.is_eligible(&partition) {
                 continue;
             }
-            if partition.disk().is_stalled() || !partition.is_responsive() {
+            if partition.disk().is_stalled()
+                || !partition.is_responsive()
+                || self.is_fresh(&partition)
+            {
                 continue;
             }
             // Without its leader's time, a follower does only what depends on no clock.
@@ -283,6 +288,17 @@ impl LogCleaner {
         }
         state.workers.entry(worker_id).or_default().partition = Some(selected.partition.clone());
         Some(selected)
+    }
+
+    /// Whether the log would still be one active segment if it had been written since the startup.
+    /// Sealed ones then come from a test's snapshot or its dated records.
+    fn is_fresh(&self, partition: &Partition) -> bool {
+        let config = partition.config();
+        let counts_from_startup = self.settings.borrow().counts_from_startup;
+        let segment_bytes = config.segment_size_bytes() as u64;
+        counts_from_startup
+            && self.env.clock.now() - self.started_at < millis(config.segment_age_ms())
+            && partition.with_log(|log| log.size_bytes() <= segment_bytes).unwrap_or(false)
     }
 
     fn is_eligible(&self, partition: &Partition) -> bool {

@@ -323,8 +323,8 @@ fn batch_rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) 
             TimestampType::CreateTime => batch::TimestampType::CreateTime,
             TimestampType::LogAppendTime => batch::TimestampType::LogAppendTime,
         },
-        timestamp_before_max_ms: config.message_timestamp_before_max_ms,
-        timestamp_after_max_ms: config.message_timestamp_after_max_ms,
+        timestamp_before_max_ms: config.timestamp_before_max_ms(),
+        timestamp_after_max_ms: config.timestamp_after_max_ms(),
         now_ms,
         codec: target_codec(config, memory),
     }

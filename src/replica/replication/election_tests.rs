@@ -70,7 +70,7 @@ async fn the_log_of_a_partition_that_its_topic_has_lost_becomes_a_stray() {
 #[tokio::test(start_paused = true)]
 async fn an_emptied_log_keeps_its_last_epoch_across_restarts() {
     let mut node = emptied_follower();
-    node.replicas.housekeeper.delete_old_segments(0, 0);
+    node.replicas.housekeeper.delete_old_segments(0, 0, std::time::Duration::MAX);
     for is_clean in [true, false, true] {
         assert_eq!(position(&node).last_epoch, Some(LeaderEpoch(2)));
         if is_clean {

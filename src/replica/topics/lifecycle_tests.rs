@@ -122,7 +122,7 @@ async fn retention_by_time_and_size_follows_the_config() {
         for _ in 0..6 {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
-        node.replicas.housekeeper.delete_old_segments(0, NOW_MS + later_ms);
+        node.replicas.housekeeper.delete_old_segments(0, NOW_MS + later_ms, Duration::MAX);
         let offsets = node.partition(0).offsets().unwrap();
         assert_eq!((offsets.log_start, offsets.log_end), (start, 6), "{name}");
     }
@@ -137,13 +137,13 @@ async fn a_segment_without_timestamps_is_as_old_as_its_file() {
     }
     let ottla_base::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
     let start = || node.partition(0).offsets().unwrap().log_start;
-    node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
+    node.replicas.housekeeper.delete_old_segments(0, NOW_MS, Duration::MAX);
     assert_eq!(start(), 0, "the segments' age is unknown");
     for (base, written_ms) in [(0, NOW_MS - 2000), (2, NOW_MS - 500), (4, NOW_MS - 9000)] {
         let path = format!("/data/t-0/{base:020}.log");
         sim.set_modified(std::path::Path::new(&path), written_ms).unwrap();
     }
-    node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
+    node.replicas.housekeeper.delete_old_segments(0, NOW_MS, Duration::MAX);
     assert_eq!(start(), 2, "deletion stops at the first young segment");
 }
 
@@ -159,6 +159,7 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         node.append(batch(&[&"v".repeat(500)])).await;
     }
     let intervals = HousekeepingIntervals {
+        retains_from_startup: false,
         initial_delay: Duration::from_secs(10),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(60),
@@ -197,7 +198,7 @@ async fn segments_below_the_log_start_are_deleted_under_every_policy() {
             node.append(batch(&[&"v".repeat(500)])).await;
         }
         node.partition(0).delete_records(5).unwrap();
-        node.replicas.housekeeper.delete_old_segments(0, NOW_MS);
+        node.replicas.housekeeper.delete_old_segments(0, NOW_MS, Duration::MAX);
         let segments = node.partition(0).with_log(|log| log.segment_count()).unwrap();
         assert_eq!(segments, 1, "`{policy}`");
         assert_eq!(node.partition(0).offsets().unwrap().log_start, 5);
@@ -209,6 +210,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
     let mut node = TestNode::with_topic(&[("file.delete.delay.ms", "60000")]);
     node.append(batch(&["a"])).await;
     let intervals = HousekeepingIntervals {
+        retains_from_startup: false,
         initial_delay: Duration::from_secs(30),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(5),
@@ -277,6 +279,7 @@ async fn a_partition_that_comes_during_a_stall_gets_its_log_when_that_ends() {
     let mut node = TestNode::new();
     let minute = 60 * SECOND;
     let intervals = HousekeepingIntervals {
+        retains_from_startup: false,
         initial_delay: minute,
         retention: minute,
         checkpoints: minute,

@@ -1,9 +1,11 @@
 //! Tests of faults, the journal and `--as-kafka` on a simulated node with the topic `t`, which has
 //! four partitions. Their effect on real clients is the subject of the compat suite `test-faults`.
 
+mod after_reset;
 mod every_api;
 mod fetch;
 mod journal;
+mod old_codes;
 mod older_kafka;
 mod produce;
 mod rules;

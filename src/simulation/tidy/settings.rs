@@ -29,6 +29,8 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("segment_jitter_ms",        &["log.roll.jitter.ms", "log.roll.jitter.hours"]),
     ("local_client_ports",           &["ottla.brokers.ports"]),
     ("segment_size_bytes",           &["internal.segment.bytes"]),
+    ("timestamp_after_max_ms",   &["message.timestamp.after.max.ms"]),
+    ("timestamp_before_max_ms",  &["message.timestamp.before.max.ms"]),
     ("standby_replicas",         &["group.streams.num.standby.replicas"]),
     ("rack_tags",                &["group.streams.rack.aware.assignment.tags"]),
     ("size_max",                 &["group.consumer.max.size", "group.share.max.size", "group.streams.max.size"]),

@@ -19,7 +19,8 @@ use crate::admin::{
 use crate::options::Options;
 use crate::reassign::{command_failure, duplicates, operation_failure};
 use crate::{Exception, Output, ToolError, ToolResult, java};
-use ottla_config::{self as config, ConfigError};
+use ottla_config::{self as config, ConfigError, KeyDialect};
+use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 
 pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
@@ -29,7 +30,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
     let assignments = replica_assignment(options)?.into_iter().zip(0..).map(|(brokers, index)| {
         CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers)
     });
-    let configs = parse_configs(options)?;
+    let configs = parse_configs(options, admin)?;
     if name.contains(['.', '_']) {
         writeln!(
             out,
@@ -132,8 +133,20 @@ fn replica_assignment(options: &Options) -> ToolResult<Vec<Vec<BrokerId>>> {
     Ok(assignment)
 }
 
+/// What only Kafka 3 takes is left to a broker that still has that release's oldest versions.
+fn validate_config(key: &str, value: &str, admin: &mut Admin) -> Result<(), ConfigError> {
+    let result = config::topic::validate(key, value);
+    if result.is_ok() || KeyDialect::Kafka3.validate(key, value).is_err() {
+        return result;
+    }
+    let apis = admin.api_versions(RequestTarget::Any).unwrap_or_default().api_keys;
+    let is_old =
+        apis.iter().any(|it| it.api_key == ApiKey::CreateTopics as i16 && it.min_version == 0);
+    if is_old { Ok(()) } else { result }
+}
+
 /// Parses and validates `--config`, so that `--if-not-exists` cannot hide an invalid value.
-fn parse_configs(options: &Options) -> ToolResult<Vec<CreatableTopicConfig>> {
+fn parse_configs(options: &Options, admin: &mut Admin) -> ToolResult<Vec<CreatableTopicConfig>> {
     let mut values = BTreeMap::new();
     for config in options.values("config") {
         let [key, value] = java::split(config.trim_end(), '=')[..] else {
@@ -144,15 +157,14 @@ fn parse_configs(options: &Options) -> ToolResult<Vec<CreatableTopicConfig>> {
         };
         values.insert(key.trim(), value.trim());
     }
-    let configs =
-        values.into_iter().map(|(key, value)| match config::topic::validate(key, value) {
-            Ok(()) => Ok(CreatableTopicConfig::default()
-                .with_name(str_bytes(key))
-                .with_value(Some(str_bytes(value)))),
-            Err(error @ ConfigError::UnknownName { .. }) => {
-                Err(Exception::from_code(ErrorCode::InvalidConfig, Some(&error.to_string())).into())
-            }
-            Err(error) => Err(config_exception(error).into()),
-        });
+    let configs = values.into_iter().map(|(key, value)| match validate_config(key, value, admin) {
+        Ok(()) => Ok(CreatableTopicConfig::default()
+            .with_name(str_bytes(key))
+            .with_value(Some(str_bytes(value)))),
+        Err(error @ ConfigError::UnknownName { .. }) => {
+            Err(Exception::from_code(ErrorCode::InvalidConfig, Some(&error.to_string())).into())
+        }
+        Err(error) => Err(config_exception(error).into()),
+    });
     configs.collect()
 }

@@ -27,4 +27,9 @@ config_keys! {
     /// How long a cleaner pauses when no log needs cleaning, in milliseconds.
     backoff_ms: i64 = "15000", AtLeast(0);
         key "log.cleaner.backoff.ms", dynamic ClusterWide;
+    /// Whether a log within `segment.bytes` is compacted only once the broker has run for its
+    /// `segment.ms` or `max.compaction.lag.ms`. `ottla.test` turns it on, unless
+    /// `log.cleaner.backoff.ms` is set.
+    counts_from_startup: bool = "false", Any;
+        key "ottla.log.cleaner.from.startup", dynamic ReadOnly;
 }

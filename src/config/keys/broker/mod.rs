@@ -250,7 +250,7 @@ impl BrokerConfig {
             security: SecurityKeys::read(&*layers.statics)?,
             quota: QuotaKeys::read(&layers)?,
             ottla: OttlaKeys::read(&layers)?,
-            topic_defaults: TopicConfig::from_broker(&layers, &log)?,
+            topic_defaults: TopicConfig::from_broker(&layers, &log)?.with_removed_keys(&layers)?,
             log,
             layers,
         };
@@ -282,7 +282,7 @@ impl BrokerConfig {
         for (scope, values) in scopes {
             for (name, value) in values {
                 let setting = DynamicValue { scope, name, value };
-                match scope.check_stored_value(name, value) {
+                match scope.check_stored_value(name, value, self.topic_defaults.dialect) {
                     Ok(()) => valid.push(setting),
                     Err(error) => rejected.push((setting, error)),
                 }
@@ -429,7 +429,7 @@ impl BrokerConfig {
         scope: DynamicScope,
         values: &ConfigMap,
     ) -> Result<(), ConfigError> {
-        dynamic::check(scope, values)?;
+        dynamic::check(scope, values, self.topic_defaults.dialect)?;
         let mut layers = self.layers.clone();
         let before = std::mem::replace(layers.dynamic_mut(scope), Arc::new(values.clone()));
         dynamic::check_duplicates(&before, values)?;

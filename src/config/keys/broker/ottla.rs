@@ -94,6 +94,14 @@ config_keys! {
     /// stalled. Its partitions then refuse requests, and other replicas take over.
     disk_stall_timeout_ms: i32 = "6000", AtLeast(1000);
         key "ottla.disk.stall.timeout.ms", dynamic ReadOnly;
+    /// Whether records expire only once the broker has run for their topic's `retention.ms`.
+    /// `ottla.test` turns it on, unless `log.retention.check.interval.ms` is set.
+    log_retention_from_startup: bool = "false", Any;
+        key "ottla.log.retention.from.startup", dynamic ReadOnly;
+    /// Whether to serve the API versions that Kafka 4 has removed, except those of Produce and
+    /// Fetch. `ottla.test.as.kafka` with a release before 4.0 turns it on.
+    removed_api_versions: bool = "false", Any;
+        key "ottla.removed.api.versions", dynamic ReadOnly;
     /// Rate at which the background scan checks the logs for corruption. 0 disables the scan.
     log_scan_bytes_per_second: i64 = "4194304", AtLeast(0);
         key "ottla.log.scan.bytes.per.second", dynamic ReadOnly;

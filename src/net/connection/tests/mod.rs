@@ -131,6 +131,7 @@ fn test_context() -> Arc<NetworkContext> {
             sendfile_connections_max: None,
             frame_bytes_max: 100 << 20,
             decoded_bytes_max: usize::MAX,
+            serves_removed_versions: false,
             idle_timeout: Duration::from_secs(600),
         },
         frame_memory: MemoryPool::new(256 << 20),

@@ -212,7 +212,8 @@ impl LocalNodes {
                 state: run.state,
                 bootstrap: node.advertised_address.get().cloned(),
                 controller: controller.map(|it| format!("{}:{}", it.host, it.port)),
-                active_controller: node.running().as_ref().is_some_and(Node::is_active_controller),
+                active_controller: !self.is_paused(node)
+                    && node.running().as_ref().is_some_and(Node::is_active_controller),
                 data_dir: node.config.log.directories()[0].clone(),
                 error: run.error.clone(),
             }
@@ -239,13 +240,13 @@ impl LocalNodes {
 
     /// The metadata as the first node that runs knows it.
     pub(super) fn image(&self) -> Option<Arc<Image>> {
-        let mut nodes = self.nodes.iter();
-        nodes.find_map(|node| Some(node.running().as_ref()?.servers.committed_metadata().image()))
+        self.first(|servers| Some(servers.committed_metadata().image()))
     }
 
-    /// A part of the first node that runs.
+    /// A part of the first node that runs, and of a paused one only if all are.
     pub(super) fn first<T>(&self, part: fn(&Servers) -> Option<T>) -> Option<T> {
-        self.nodes.iter().find_map(|node| part(&node.running().as_ref()?.servers))
+        let unpaused = self.nodes.iter().filter(|node| !self.is_paused(node));
+        unpaused.chain(&self.nodes).find_map(|node| part(&node.running().as_ref()?.servers))
     }
 
     /// Why the first node that is locked out of the quorum is. All have the same principal.
@@ -326,10 +327,16 @@ impl LocalNodes {
         });
     }
 
+    fn is_paused(&self, node: &LocalNode) -> bool {
+        self.test_control.as_ref().is_some_and(|it| it.is_paused(node.config.node.node_id))
+    }
+
     fn has_majority(&self, status: &ClusterStatus) -> bool {
         let voters = &status.runs[..self.nodes[0].config.local_voter_count()];
-        let is_up = |run: &&NodeRun| matches!(run.state, NodeState::Starting | NodeState::Running);
-        voters.iter().filter(is_up).count() > voters.len() / 2
+        let up = self.nodes.iter().zip(voters).filter(|(node, run)| {
+            matches!(run.state, NodeState::Starting | NodeState::Running) && !self.is_paused(node)
+        });
+        up.count() > voters.len() / 2
     }
 
     fn outcome(&self, id: i32, index: usize) -> Result<(), NodeActionError> {

@@ -122,6 +122,7 @@ impl Staging {
         self.close_batches()?;
         for TargetTopic { name, config, oldest_ms, .. } in self.topics.values() {
             if config.cleanup_policy.delete
+                && !self.config.ottla.log_retention_from_startup
                 && (0..self.now_ms - oldest_ms).contains(&config.retention_ms)
             {
                 tracing::warn!(
@@ -244,9 +245,9 @@ impl TargetTopic {
             "it is negative"
         } else if config.message_timestamp_type == TimestampType::LogAppendTime {
             "its message.timestamp.type is LogAppendTime"
-        } else if timestamp - now_ms > config.message_timestamp_after_max_ms {
+        } else if timestamp - now_ms > config.timestamp_after_max_ms() {
             "in milliseconds, it is further ahead than message.timestamp.after.max.ms"
-        } else if now_ms - timestamp > config.message_timestamp_before_max_ms {
+        } else if now_ms - timestamp > config.timestamp_before_max_ms() {
             "in milliseconds, it is further back than message.timestamp.before.max.ms"
         } else {
             return Ok(());

@@ -1,0 +1,39 @@
+//! The groups that a test's call has found without members, and so deleted or replaced (D32). A
+//! member that had expired may not have noticed yet.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use crate::Broker;
+use crate::error_mapping::group_code;
+use ottla_base::common::lock;
+use ottla_coordinator::group::{GroupError, GroupId};
+use ottla_protocol::error::ErrorCode;
+
+#[derive(Default)]
+pub struct EmptiedGroups(Mutex<BTreeSet<GroupId>>);
+
+impl EmptiedGroups {
+    pub fn extend(&self, ids: impl Iterator<Item = GroupId>) {
+        lock(&self.0).extend(ids);
+    }
+}
+
+impl Broker {
+    /// Clients take GROUP_ID_NOT_FOUND as fatal, and join again after UNKNOWN_MEMBER_ID.
+    pub(crate) fn heartbeat_code(
+        &self,
+        error: &GroupError,
+        group_id: &str,
+        epoch: i32,
+    ) -> ErrorCode {
+        match (group_code(error), &self.test_hooks) {
+            (ErrorCode::GroupIdNotFound, Some(hooks))
+                if epoch > 0 && lock(&hooks.emptied_groups.0).contains(group_id) =>
+            {
+                ErrorCode::UnknownMemberId
+            }
+            (code, _) => code,
+        }
+    }
+}
