@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -26,6 +27,9 @@ type child struct {
 	options   ottla.Options
 	broker    *ottla.Broker
 	log       logFollower
+	files     []file
+	// folder has the copies of the files, and is "" if there are none.
+	folder string
 }
 
 func create(ctx context.Context, request testcontainers.GenericContainerRequest, given ottla.Options) (*child, error) {
@@ -36,11 +40,16 @@ func create(ctx context.Context, request testcontainers.GenericContainerRequest,
 			}
 		}
 	}
-	options, err := optionsOf(request, given)
+	var config dockerConfig
+	err := errors.Join(applyModifier(request.ConfigModifier, &config), applyModifier(request.HostConfigModifier, &config))
 	if err != nil {
 		return nil, err
 	}
-	c := &child{request: request, options: options}
+	options, err := optionsOf(request, config, given)
+	if err != nil {
+		return nil, err
+	}
+	c := &child{request: request, options: options, files: filesOf(request, config)}
 	c.container = asContainer(c)
 	if request.LogConsumerCfg != nil {
 		c.log.consumers = request.LogConsumerCfg.Consumers
@@ -59,7 +68,7 @@ func (c *child) runHooks(ctx context.Context, stage func(lifecycle) hooks) error
 	return nil
 }
 
-func (c *child) Start(ctx context.Context) (err error) {
+func (c *child) Start(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -71,8 +80,8 @@ func (c *child) Start(ctx context.Context) (err error) {
 	if err := c.runHooks(ctx, func(l lifecycle) hooks { return l.PreStarts }); err != nil {
 		return err
 	}
-	if c.broker, err = ottla.Launch(c.options); err != nil {
-		return err
+	if err := c.launch(); err != nil {
+		return errors.Join(err, os.RemoveAll(c.folder))
 	}
 	if len(c.log.consumers) > 0 {
 		c.log.start(c.broker.LogReader())
@@ -83,13 +92,27 @@ func (c *child) Start(ctx context.Context) (err error) {
 	return c.runHooks(ctx, func(l lifecycle) hooks { return l.PostReadies })
 }
 
+func (c *child) launch() (err error) {
+	options := c.options
+	if len(c.files) > 0 {
+		if c.folder, err = os.MkdirTemp("", "ottla-files-"); err != nil {
+			return err
+		}
+		if options.Variables, err = placeFiles(c.files, options.Variables, c.folder); err != nil {
+			return err
+		}
+	}
+	c.broker, err = ottla.Launch(options)
+	return err
+}
+
 func (c *child) Stop(ctx context.Context, _ *time.Duration) error {
 	if c.broker == nil {
 		return nil
 	}
 	before := c.runHooks(ctx, func(l lifecycle) hooks { return l.PreStops })
 	c.log.stop()
-	stopped := c.broker.Stop()
+	stopped := errors.Join(c.broker.Stop(), os.RemoveAll(c.folder))
 	after := c.runHooks(ctx, func(l lifecycle) hooks { return l.PostStops })
 	return errors.Join(before, stopped, after)
 }
@@ -139,14 +162,8 @@ func (*child) NetworkAliases(context.Context) (map[string][]string, error) {
 	return nil, refuse("a network")
 }
 
-func (*child) CopyToContainer(context.Context, []byte, string, int64) error { return refuse("a file") }
-
 func (*child) CopyDirToContainer(context.Context, string, string, int64) error {
-	return refuse("a file")
-}
-
-func (*child) CopyFileToContainer(context.Context, string, string, int64) error {
-	return refuse("a file")
+	return refuse("a folder")
 }
 
 func (*child) CopyFileFromContainer(context.Context, string) (io.ReadCloser, error) {

@@ -21,15 +21,15 @@ var (
 	clientScript = regexp.MustCompile(`(?:^|/)kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)` +
 		`|broker-api-versions|log-dirs|features)(?:\.sh)?$`)
 	plainShellLine = regexp.MustCompile(`^(\S*/)?(ba)?sh -c [\w ./:=,@-]+$`)
-	addressOption  = regexp.MustCompile(`^--(bootstrap-server|broker-list)(=|$)`)
+	addressOption  = regexp.MustCompile(`^--(bootstrap-server|broker-list|zookeeper|authorizer-properties)(=|$)`)
 )
 
-// Exec runs one of Kafka's client scripts against this broker, whichever address the command names.
+// Exec runs one of Kafka's client scripts against this broker, whichever host the command names.
 func (c *child) Exec(ctx context.Context, command []string, options ...tcexec.ProcessOption) (int, io.Reader, error) {
 	if !c.IsRunning() {
 		return 0, nil, errNotRunning
 	}
-	args, err := toolArguments(command, c.broker.BootstrapServers())
+	args, err := c.toolArguments(command)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -64,14 +64,14 @@ func frame(descriptor byte, output *bytes.Buffer) io.Reader {
 }
 
 // toolArguments refuses all but Kafka's client scripts, since anything else would act on this machine.
-func toolArguments(words []string, bootstrap string) ([]string, error) {
+func (c *child) toolArguments(words []string) ([]string, error) {
 	if len(words) == 3 && plainShellLine.MatchString(strings.Join(words, " ")) {
 		words = strings.Fields(words[2])
 	}
 	if len(words) == 0 || !clientScript.MatchString(words[0]) {
 		return nil, refuse(fmt.Sprintf("the command %q, which is none of Kafka's client scripts,", words))
 	}
-	args := []string{"tools", clientScript.FindStringSubmatch(words[0])[1], "--bootstrap-server", bootstrap}
+	args := []string{"tools", clientScript.FindStringSubmatch(words[0])[1], "--bootstrap-server", c.addressFor(strings.Join(words, " "))}
 	for index := 1; index < len(words); index++ {
 		if !addressOption.MatchString(words[index]) {
 			args = append(args, words[index])
@@ -80,4 +80,18 @@ func toolArguments(words []string, bootstrap string) ([]string, error) {
 		}
 	}
 	return args, nil
+}
+
+// addressFor chooses the listener. ZooKeeper asks for no login, and as a rule neither does the inter-broker listener.
+func (c *child) addressFor(line string) string {
+	internal := ` --(zookeeper|authorizer-properties)\b`
+	for _, found := range listener.FindAllStringSubmatch(c.request.Env["KAFKA_LISTENERS"], -1) {
+		if name, port := found[1], found[2]; name == c.request.Env["KAFKA_INTER_BROKER_LISTENER_NAME"] {
+			internal += `| --(bootstrap-server|broker-list)[ =]\S*:` + port + `\b`
+		}
+	}
+	if address := c.broker.Ready("inter_broker"); address != "" && regexp.MustCompile(internal).MatchString(line) {
+		return address
+	}
+	return c.broker.BootstrapServers()
 }

@@ -21,8 +21,6 @@ var (
 	// --as-kafka offers only what a release has by default.
 	earlyAccess = regexp.MustCompile(`(?i)^KAFKA_(CFG_)?((UNSTABLE_\w+|GROUP_COORDINATOR_NEW)_ENABLE=true|(GROUP_SHARE|GROUP_STREAMS|SHARE)_` +
 		`|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))`)
-	// Before 3.6 some of these needed ZooKeeper, whose features --as-kafka does not offer.
-	storedLogins   = regexp.MustCompile(`SASL_ENABLED_MECHANISMS=.*SCRAM|_DELEGATION_TOKEN_|^OTTLA_(SASL|SCRAM)`)
 	brokerVariable = regexp.MustCompile(`^(KAFKA_|OTTLA_|CLUSTER_ID\b)`)
 	// Addresses, directories and the quorum hold only inside a container.
 	containerOnly = regexp.MustCompile(`^KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*` +
@@ -35,7 +33,7 @@ var (
 // dockerConfig has the fields of Docker's Config and HostConfig that matter here.
 type dockerConfig struct {
 	Env, Cmd, Entrypoint, Binds []string
-	Mounts                      []any
+	Mounts                      []struct{ Source, Target string }
 	NetworkMode                 string
 	PortBindings                map[string][]struct{ HostPort string }
 }
@@ -53,12 +51,7 @@ func applyModifier[Config any](modifier func(*Config), result *dockerConfig) err
 	return convert(config, result)
 }
 
-func optionsOf(request testcontainers.GenericContainerRequest, options ottla.Options) (ottla.Options, error) {
-	var config dockerConfig
-	err := errors.Join(applyModifier(request.ConfigModifier, &config), applyModifier(request.HostConfigModifier, &config))
-	if err != nil {
-		return options, err
-	}
+func optionsOf(request testcontainers.GenericContainerRequest, config dockerConfig, options ottla.Options) (ottla.Options, error) {
 	for _, variable := range config.Env {
 		name, value, _ := strings.Cut(variable, "=")
 		request.Env[name] = value
@@ -70,6 +63,7 @@ func optionsOf(request testcontainers.GenericContainerRequest, options ottla.Opt
 		options.AsKafka = releaseOf(request.Image, request.Env)
 	}
 	options.Variables = localVariables(request.Env)
+	var err error
 	options.Variables["KAFKA_LISTENERS"], err = localListeners(request.Env, fixedPorts(request.ExposedPorts, config))
 	return options, err
 }
@@ -78,8 +72,6 @@ func checkSupported(request testcontainers.GenericContainerRequest, config docke
 	switch {
 	case len(request.Networks)+len(request.NetworkMode)+len(request.HostAccessPorts)+len(config.NetworkMode) > 0:
 		return refuse("a network")
-	case len(request.Files)+len(request.Mounts)+len(request.Binds)+len(config.Mounts)+len(config.Binds) > 0:
-		return refuse("a file")
 	case len(request.Cmd)+len(request.Entrypoint)+len(config.Cmd)+len(config.Entrypoint) > 0:
 		return refuse("a command for the start")
 	case request.ShouldBuildImage():
@@ -98,11 +90,7 @@ func releaseOf(image string, variables map[string]string) string {
 	if found == nil {
 		return ""
 	}
-	oldestMinor := 0
 	for name, value := range variables {
-		if storedLogins.MatchString(name + "=" + value) {
-			oldestMinor = 6
-		}
 		if name == "OTTLA_TEST_AS_KAFKA" || earlyAccess.MatchString(name+"="+value) {
 			return ""
 		}
@@ -114,8 +102,8 @@ func releaseOf(image string, variables map[string]string) string {
 		major -= 4
 	}
 	switch {
-	case major < 3, major == 3 && minor < oldestMinor:
-		return fmt.Sprintf("3.%d", oldestMinor)
+	case major < 3:
+		return "3.0"
 	case major == 3, major == 4 && minor <= 4:
 		return fmt.Sprintf("%d.%d", major, minor)
 	}

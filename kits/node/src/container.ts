@@ -2,10 +2,13 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { basename } from "node:path";
+import { mkdtemp } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
 import { text } from "node:stream/consumers";
 
 import { type Broker, start } from "./broker.js";
+import { type ContainerFile, placeFiles, removeFiles } from "./files.js";
 import { CLIENT_PORT, localVariables, refuse, releaseOf, toolArguments, type Variables } from "./image.js";
 import { binary, inheritedVariables } from "./process.js";
 import type { Options } from "./types.js";
@@ -44,6 +47,7 @@ export class KafkaContainer {
   };
   readonly #image: string;
   readonly #fixedPorts = new Map<number, number>();
+  readonly #files: ContainerFile[] = [];
   readonly #options: Options = {};
   readonly #labels: Variables = {};
   #name = "ottla";
@@ -72,6 +76,15 @@ export class KafkaContainer {
     return this;
   }
 
+  /** The start refuses a file whose path is in no KAFKA_* variable. */
+  withCopyFilesToContainer(files: readonly ContainerFile[]): this {
+    this.#files.push(...files);
+    return this;
+  }
+
+  withCopyContentToContainer = this.withCopyFilesToContainer;
+  withBindMounts = this.withCopyFilesToContainer;
+
   withName(name: string): this {
     this.#name = name;
     return this;
@@ -91,9 +104,16 @@ export class KafkaContainer {
   async start(): Promise<StartedKafkaContainer> {
     const asKafka = releaseOf(this.#image, this.environment);
     const variables = localVariables(this.environment, this.#fixedPorts);
-    const broker = await start({ asKafka, ...this.#options, variables });
-    this.#logConsumer?.(broker.followLog());
-    return new StartedKafkaContainer(broker, this.#name, { ...this.#labels });
+    const folder = this.#files.length > 0 ? await mkdtemp(join(tmpdir(), "ottla-files-")) : undefined;
+    try {
+      if (folder) Object.assign(variables, await placeFiles(this.#files, variables, folder));
+      const broker = await start({ asKafka, ...this.#options, variables });
+      this.#logConsumer?.(broker.followLog());
+      return new StartedKafkaContainer(broker, this.#name, { ...this.#labels }, folder);
+    } catch (error) {
+      await removeFiles(folder);
+      throw error;
+    }
   }
 
   // No client can see the effect of these.
@@ -125,11 +145,8 @@ export class KafkaContainer {
   withExtraHosts = refused<this>("a network");
   withZooKeeper = refused<this>("a ZooKeeper");
   withSaslSslListener = refused<this>("a listener with a key store's file");
-  withBindMounts = refused<this>("a file");
-  withCopyFilesToContainer = refused<this>("a file");
-  withCopyDirectoriesToContainer = refused<this>("a file");
-  withCopyContentToContainer = refused<this>("a file");
-  withCopyArchivesToContainer = refused<this>("a file");
+  withCopyDirectoriesToContainer = refused<this>("a folder");
+  withCopyArchivesToContainer = refused<this>("an archive");
   withCopyToContainerOptions = refused<this>("a file");
   withCommand = refused<this>("a command for the start");
   withEntrypoint = refused<this>("a command for the start");
@@ -141,12 +158,14 @@ export class StartedKafkaContainer {
   readonly ottla: Broker;
   readonly #name: string;
   readonly #labels: Variables;
+  readonly #folder?: string;
 
   /** @internal */
-  constructor(broker: Broker, name: string, labels: Variables) {
+  constructor(broker: Broker, name: string, labels: Variables, folder?: string) {
     this.ottla = broker;
     this.#name = name;
     this.#labels = labels;
+    this.#folder = folder;
   }
 
   getHost(): string {
@@ -190,11 +209,11 @@ export class StartedKafkaContainer {
     return this.ottla.followLog();
   }
 
-  /** Runs one of Kafka's client scripts against this broker, whichever address the command names. */
+  /** Runs one of Kafka's client scripts against this broker, whichever host the command names. */
   exec(command: string | readonly string[], options?: object): Promise<ExecResult>;
   async exec(command: string | readonly string[]): Promise<ExecResult> {
     this.ottla.checkRunning("run a script");
-    const args = toolArguments(command, this.ottla.bootstrapServers);
+    const args = toolArguments(command, this.ottla.ready);
     const tool = spawn(binary(), args, { env: inheritedVariables(), stdio: ["ignore", "pipe", "pipe"] });
     const [stdout, stderr] = await Promise.all([text(tool.stdout), text(tool.stderr), once(tool, "exit")]);
     return { output: stdout + stderr, stdout, stderr, exitCode: tool.exitCode ?? 1 };
@@ -202,12 +221,12 @@ export class StartedKafkaContainer {
 
   stop(options?: object): Promise<StoppedContainer>;
   async stop(): Promise<StoppedContainer> {
-    await this.ottla.stop();
+    await this.ottla.stop().finally(() => removeFiles(this.#folder));
     return this;
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.ottla.stop();
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.stop();
   }
 
   getNetworkId = refused<string>("a network");

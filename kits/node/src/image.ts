@@ -1,6 +1,7 @@
 /** What the name, the variables and the scripts of a Kafka image mean for a child process. */
 
 import { BROKER_VARIABLE, OttlaError } from "./process.js";
+import type { Ready } from "./types.js";
 
 export type Variables = Record<string, string>;
 
@@ -13,11 +14,11 @@ const EARLY_ACCESS = new RegExp(
     "|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))",
   "i",
 );
-/** Before 3.6 some of these needed ZooKeeper, whose features `--as-kafka` does not offer. */
-const STORED_LOGINS = /SASL_ENABLED_MECHANISMS=.*SCRAM|_DELEGATION_TOKEN_|^OTTLA_(SASL|SCRAM)/;
 /** Addresses, directories and the quorum hold only inside a container. */
 const CONTAINER_ONLY =
   /^KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))$/;
+/** ZooKeeper asks for no login, and as a rule neither does the inter-broker listener. */
+const INTERNAL_ADDRESS = new RegExp(` --(zookeeper|authorizer-properties|(bootstrap-server|broker-list)[ =]\\S*:${BROKER_PORT})\\b`);
 const SCRIPT =
   /(?:^|\/)kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)|broker-api-versions|log-dirs|features)(?:\.sh)?$/;
 
@@ -29,13 +30,11 @@ export function refuse(what: string): never {
 export function releaseOf(image: string, variables: Variables): string | undefined {
   const found = IMAGE.exec(image);
   if (!found || "OTTLA_TEST_AS_KAFKA" in variables) return undefined;
-  const has = (pattern: RegExp) => Object.entries(variables).some(([name, value]) => pattern.test(`${name}=${value}`));
-  if (has(EARLY_ACCESS)) return undefined;
+  if (Object.entries(variables).some(([name, value]) => EARLY_ACCESS.test(`${name}=${value}`))) return undefined;
   // Confluent's 7.N is Kafka's 3.N.
   const major = Number(found[2]) - (found[1] ? 4 : 0);
   const minor = Number(found[3]);
-  const oldestMinor = has(STORED_LOGINS) ? 6 : 0;
-  if (major < 3 || (major === 3 && minor < oldestMinor)) return `3.${oldestMinor}`;
+  if (major < 3) return "3.0";
   return major === 3 || (major === 4 && minor <= 4) ? `${major}.${minor}` : undefined;
 }
 
@@ -52,14 +51,14 @@ export function localVariables(variables: Variables, fixedPorts: ReadonlyMap<num
 }
 
 /** Only Kafka's client scripts run, since anything else would act on this machine. */
-export function toolArguments(command: string | readonly string[], bootstrap: string): string[] {
+export function toolArguments(command: string | readonly string[], { bootstrap, interBroker = bootstrap }: Ready): string[] {
   let words = typeof command === "string" ? command.trim().split(/\s+/) : command;
   if (words.length === 3 && /^(\S*\/)?(ba)?sh -c [\w ./:=,@-]+$/.test(words.join(" "))) words = words[2].trim().split(/ +/);
   const script = SCRIPT.exec(words[0] ?? "");
   if (!script) refuse(`the command ${JSON.stringify(words)}, which is none of Kafka's client scripts,`);
-  const args = ["tools", script[1], "--bootstrap-server", bootstrap];
+  const args = ["tools", script[1], "--bootstrap-server", INTERNAL_ADDRESS.test(words.join(" ")) ? interBroker : bootstrap];
   for (let index = 1; index < words.length; index++) {
-    if (!/^--(bootstrap-server|broker-list)(=|$)/.test(words[index])) args.push(words[index]);
+    if (!/^--(bootstrap-server|broker-list|zookeeper|authorizer-properties)(=|$)/.test(words[index])) args.push(words[index]);
     else if (!words[index].includes("=")) index++;
   }
   return args;

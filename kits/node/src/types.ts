@@ -25,6 +25,8 @@ export interface Options {
 /** The fields of the ready line. With SASL or TLS there are more, such as `caCertificate`. */
 export interface Ready {
   bootstrap: string;
+  /** The inter-broker listener of a single node, unless that is the one of `bootstrap`. */
+  interBroker?: string;
   http: string;
   registry?: string;
   dataDir: string;

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from ._process import BROKER_VARIABLE, OttlaError
 
@@ -18,12 +18,11 @@ EARLY_ACCESS = re.compile(
     r"|GROUP_COORDINATOR_REBALANCE_PROTOCOLS=.*(consumer|share|streams))",
     re.IGNORECASE,
 )
-# Before 3.6 some of these needed ZooKeeper, whose features `--as-kafka` does not offer.
-STORED_LOGINS = re.compile(r"SASL_ENABLED_MECHANISMS=.*SCRAM|_DELEGATION_TOKEN_|^OTTLA_(SASL|SCRAM)")
 # Addresses, directories and the quorum hold only inside a container.
 CONTAINER_ONLY = re.compile(
     r"KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|(METADATA_)?LOG_DIRS?|ZOOKEEPER_.*|CONTROLLER_(QUORUM_.*|LISTENER_NAMES))"
 )
+LISTENER = re.compile(r"([\w-]+)://[^,]*:(\d+)")
 SCRIPT = re.compile(
     r"(?:.*/)?kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)|broker-api-versions|log-dirs|features)"
     r"(?:\.sh)?"
@@ -38,14 +37,11 @@ def release_of(image: str, variables: Mapping[str, str]) -> str | None:
     found = IMAGE.search(image)
     if not found or "OTTLA_TEST_AS_KAFKA" in variables:
         return None
-    assignments = [f"{name}={value}" for name, value in variables.items()]
-    if any(map(EARLY_ACCESS.match, assignments)):
+    if any(EARLY_ACCESS.match(f"{name}={value}") for name, value in variables.items()):
         return None
     # Confluent's 7.N is Kafka's 3.N.
     major = int(found[2]) - (4 if found[1] else 0)
     release = max((major, int(found[3])), OLDEST_RELEASE)
-    if any(map(STORED_LOGINS.search, assignments)):
-        release = max(release, (3, 6))
     return f"{release[0]}.{release[1]}" if release <= NEWEST_RELEASE else None
 
 
@@ -62,7 +58,7 @@ def local_variables(variables: Mapping[str, str], client_port: int, fixed_ports:
 def _local_listeners(variables: Mapping[str, str], client_port: int, fixed_ports: Mapping[int, int]) -> str:
     """The clients' listener comes first, because the ready line names that one."""
     controllers = variables.get("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER").split(",")
-    listeners = re.findall(r"([\w-]+)://[^,]*:(\d+)", variables["KAFKA_LISTENERS"])
+    listeners = LISTENER.findall(variables["KAFKA_LISTENERS"])
     ports = {name: int(port) for name, port in listeners if name not in controllers}
     if client_port not in ports.values():
         raise OttlaError(f"KAFKA_LISTENERS has no listener for clients on the port {client_port}")
@@ -70,7 +66,15 @@ def _local_listeners(variables: Mapping[str, str], client_port: int, fixed_ports
     return ",".join(f"{name}://localhost:{fixed_ports.get(ports[name], 0)}" for name in names)
 
 
-def tool_arguments(command: str | Sequence[str], bootstrap: str) -> list[str]:
+def _address_for(line: str, variables: Mapping[str, object], ready: Mapping[str, Any]) -> str:
+    """ZooKeeper asks for no login, and as a rule neither does the inter-broker listener."""
+    ports = dict(LISTENER.findall(str(variables["KAFKA_LISTENERS"])))
+    port = ports.get(variables.get("KAFKA_INTER_BROKER_LISTENER_NAME"))
+    is_internal = re.search(rf" --(zookeeper|authorizer-properties|(bootstrap-server|broker-list)[ =]\S*:{port})\b", line)
+    return ready["inter_broker" if is_internal and "inter_broker" in ready else "bootstrap"]
+
+
+def tool_arguments(command: str | Sequence[str], variables: Mapping[str, object], ready: Mapping[str, Any]) -> list[str]:
     """Only Kafka's client scripts run, since anything else would act on this machine."""
     words = shlex.split(command) if isinstance(command, str) else list(command)
     if len(words) == 3 and re.fullmatch(r"(\S*/)?(ba)?sh -c [\w ./:=,@-]+", " ".join(words)):
@@ -78,10 +82,10 @@ def tool_arguments(command: str | Sequence[str], bootstrap: str) -> list[str]:
     script = SCRIPT.fullmatch(words[0]) if words else None
     if not script:
         refuse(f"the command {words}, which is none of Kafka's client scripts,")
-    arguments = ["tools", script[1], "--bootstrap-server", bootstrap]
+    arguments = ["tools", script[1], "--bootstrap-server", _address_for(" ".join(words), variables, ready)]
     rest = iter(words[1:])
     for word in rest:
-        if not re.match(r"--(bootstrap-server|broker-list)(=|$)", word):
+        if not re.match(r"--(bootstrap-server|broker-list|zookeeper|authorizer-properties)(=|$)", word):
             arguments.append(word)
         elif "=" not in word:
             next(rest, None)

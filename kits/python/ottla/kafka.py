@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
 from ._broker import Broker, start
+from ._files import place_files
 from ._image import local_variables, refuse, release_of, tool_arguments
 from ._process import OttlaError, binary, inherited_variables
 
@@ -42,6 +47,8 @@ class KafkaContainer:
         *,
         env: Mapping[str, object] | None = None,
         ports: Iterable[int] | None = None,
+        volumes: Iterable[Sequence[Any]] | None = None,
+        transferables: Iterable[Sequence[Any]] | None = None,
         **kwargs: object,
     ) -> None:
         self.image = image
@@ -51,6 +58,8 @@ class KafkaContainer:
         self.security_protocol_map = f"BROKER:PLAINTEXT,{listener_name}:{security_protocol}"
         self.env = dict(env or {})
         self._fixed_ports: dict[int, int] = {}
+        self._files: dict[str, bytes | Path] = {}
+        self._cleanup = ExitStack()
         self._options: dict[str, Any] = {}
         self._broker: Broker | None = None
         self._wrapped = WrappedContainer(self)
@@ -58,6 +67,10 @@ class KafkaContainer:
         self.with_env("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", self.security_protocol_map)
         self.with_env("KAFKA_INTER_BROKER_LISTENER_NAME", "BROKER")
         self.with_kwargs(**kwargs)
+        for volume in volumes or ():
+            self.with_volume_mapping(*volume)
+        for transferable in transferables or ():
+            self.with_copy_into_container(*transferable)
 
     def __enter__(self) -> KafkaContainer:
         return self.start()
@@ -103,6 +116,14 @@ class KafkaContainer:
         self._fixed_ports[_port_number(container)] = _port_number(host or 0)
         return self
 
+    def with_copy_into_container(self, transferable: bytes | Path, destination_in_container: str, mode: int = 0o644) -> KafkaContainer:
+        """The start refuses a file whose path is in no KAFKA_* variable."""
+        self._files[destination_in_container] = transferable
+        return self
+
+    def with_volume_mapping(self, host: str | Path, container: str, mode: str = "ro") -> KafkaContainer:
+        return self.with_copy_into_container(Path(host), container)
+
     def with_kwargs(self, **kwargs: object) -> KafkaContainer:
         for name, value in kwargs.items():
             if value and name not in _IGNORED_ARGUMENTS:
@@ -117,13 +138,23 @@ class KafkaContainer:
         if self.cluster_id:
             given["CLUSTER_ID"] = self.cluster_id
         options: dict[str, Any] = {"as_kafka": release_of(self.image, given), **self._options}
-        self._broker = start(variables=local_variables(given, self.port, self._fixed_ports), **options)
+        variables = local_variables(given, self.port, self._fixed_ports)
+        try:
+            if self._files:
+                folder = Path(tempfile.mkdtemp(prefix="ottla-files-"))
+                self._cleanup.callback(shutil.rmtree, folder, ignore_errors=True)
+                variables.update(place_files(self._files, variables, folder))
+            self._broker = start(variables=variables, **options)
+        except BaseException:
+            self._cleanup.close()
+            raise
         self._wrapped = WrappedContainer(self)
         return self
 
     def stop(self, force: bool = True, delete_volume: bool = True) -> None:
         if self._broker:
-            self._broker.stop()
+            with self._cleanup:
+                self._broker.stop()
 
     def get_bootstrap_server(self) -> str:
         return self.ottla.bootstrap_servers
@@ -146,9 +177,9 @@ class KafkaContainer:
         return self._wrapped
 
     def exec(self, command: str | Sequence[str]) -> ExecResult:
-        """Runs one of Kafka's client scripts against this broker, whichever address the command names."""
+        """Runs one of Kafka's client scripts against this broker, whichever host the command names."""
         self.ottla._process.check_running("run a script")
-        words = [binary(), *tool_arguments(getattr(command, "command", command), self.ottla.bootstrap_servers)]
+        words = [binary(), *tool_arguments(getattr(command, "command", command), self.env, self.ottla.ready)]
         done = subprocess.run(words, env=inherited_variables(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         return ExecResult(done.returncode, done.stdout)
 
@@ -159,7 +190,7 @@ class KafkaContainer:
     with_kraft = with_exposed_ports = with_name = with_tmpfs_mount = maybe_emulate_amd64 = waiting_for = reload = _unchanged
 
     with_network = with_network_aliases = _refused("a network")
-    with_volume_mapping = with_copy_into_container = copy_into_container = copy_from_container = create_file = _refused("a file")
+    copy_into_container = copy_from_container = create_file = _refused("a file")
     with_command = tc_start = _refused("a command for the start")
     get_docker_client = get_container_id = get_container_info = wait = _refused("Docker's API")
 

@@ -144,6 +144,17 @@ def the_go_container_passes(samples):
         project.test(f"go container, {age}", GO_RESULT, "go", "test", "-v", "-vet=off", "-trimpath", "container_test.go")
 
 
+def the_go_installer_names_a_testcontainers_that_is_too_old(samples):
+    module, folder = "github.com/testcontainers/testcontainers-go", samples.work / "installed"
+    (folder / "stub").mkdir(parents=True)
+    (folder / "stub/go.mod").write_text(f"module {module}\n")
+    environment = {**os.environ, "OTTLA_BIN": samples.binary, "GOPROXY": "off"}
+    for requirement, is_too_old in (("", False), (f"require {module} v0.34.0", True), (f"require {module} v0.35.0", False)):
+        (folder / "go.mod").write_text(f"module shop\n{requirement}\nreplace {module} => ./stub\n")
+        printed = run(Path(os.environ["REPOSITORY"], "kits/go/install"), cwd=folder, env=environment)
+        assert (f"go get {module}@v0.35.0" in printed) == is_too_old, requirement
+
+
 STEPS = [
     the_kits_are_packed_for_all_platforms,
     a_binary_of_no_or_of_the_same_platform_is_refused,
@@ -158,6 +169,7 @@ STEPS = [
     the_python_container_passes,
     the_node_container_passes,
     the_go_container_passes,
+    the_go_installer_names_a_testcontainers_that_is_too_old,
 ]
 VITEST_NAMES = [f"vitest {pool}: fork {number} sees only its own records" for pool in ("forks", "threads") for number in (1, 2, 3)]
 NAMES = {

@@ -1,6 +1,7 @@
 // Code that was written for @testcontainers/kafka, with another import. Of Testcontainers, only a type is used.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { createReadStream, readdirSync, readFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
@@ -40,6 +41,37 @@ test("variables, scripts and log consumers take effect", async () => {
   assert.match(await log, /is starting.*stopping/s);
 });
 
+test("a script reaches the listener that it names", async () => {
+  await using container = await new KafkaContainer().start();
+  const { bootstrap, interBroker } = container.ottla.ready;
+  for (const [option, field] of Object.entries(JSON.parse(readFileSync("addresses.json", "utf8")))) {
+    const { output } = await container.exec(`kafka-broker-api-versions ${option}`);
+    assert.equal(output.split(" ")[0], field === "bootstrap" ? bootstrap : interBroker, option);
+  }
+});
+
+test("a file that a variable names is there until the stop", async () => {
+  const [source, target] = ["jaas.conf", "/../jaas.conf"];
+  const before = readdirSync(tmpdir());
+  const secured = () =>
+    new KafkaContainer().withOttla({ login: "shop:secret" }).withEnvironment({
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: "PLAINTEXT:SASL_PLAINTEXT,BROKER:PLAINTEXT",
+      KAFKA_SASL_ENABLED_MECHANISMS: "PLAIN",
+      KAFKA_OPTS: `-Djava.security.auth.login.config=${target} -Xmx1g`,
+    });
+  for (const given of [
+    secured().withCopyContentToContainer([{ content: createReadStream(source), target, mode: 0o644 }]),
+    secured().withBindMounts([{ source, target, mode: "ro" }]),
+  ]) {
+    await using container = await given.start();
+    await container.ottla.reset();
+  }
+  await assert.rejects(secured().withCopyFilesToContainer([{ source, target: "/jaas.conf" }]).start(), /needs a real container/);
+  await assert.rejects(secured().withBindMounts([{ source: ".", target }]).start(), /needs a real container/);
+  await assert.rejects(secured().withCopyContentToContainer([{ content: "{", target }]).start(), /before it was ready/);
+  assert.deepEqual(readdirSync(tmpdir()), before);
+});
+
 test("a fixed port is asked for", async () => {
   await using holder = await new KafkaContainer().start();
   const host = holder.getFirstMappedPort();
@@ -49,7 +81,7 @@ test("a fixed port is asked for", async () => {
 test("what needs Docker is refused", async () => {
   const refusal = /needs a real container/;
   assert.throws(() => new KafkaContainer().withNetwork({}), refusal);
-  assert.throws(() => new KafkaContainer().withCopyFilesToContainer([]), refusal);
+  assert.throws(() => new KafkaContainer().withCopyDirectoriesToContainer([]), refusal);
   await using container = await new KafkaContainer().start();
   assert.throws(() => container.getMappedPort(2181), refusal);
   await assert.rejects(container.exec("true"), refusal);

@@ -2,6 +2,7 @@
 package orders
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -98,6 +99,57 @@ func TestVariablesScriptsAndLogConsumersTakeEffect(t *testing.T) {
 	expect(t, testcontainers.TerminateContainer(container), nil)
 	expect(t, must(container.State(t.Context())).Running, false)
 	expect(t, strings.Count(log.String(), "is starting"), 1)
+}
+
+func TestAScriptReachesTheListenerThatItNames(t *testing.T) {
+	var cases map[string]string
+	expect(t, json.Unmarshal(must(os.ReadFile("addresses.json")), &cases), nil)
+	container := run(t, image)
+	for option, field := range cases {
+		_, output, err := container.Exec(t.Context(), strings.Fields("kafka-broker-api-versions "+option), tcexec.Multiplexed())
+		address, _, _ := strings.Cut(string(must(io.ReadAll(must(output, err)))), " ")
+		expect(t, address, container.Ottla().Ready(field))
+	}
+}
+
+func TestAFileThatAVariableNamesIsThereUntilTheStop(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	const source, target = "./jaas.conf", "/../jaas.conf"
+	secured := kafka.WithOttla(ottla.Options{Login: "shop:secret", Variables: map[string]string{
+		"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:SASL_PLAINTEXT,BROKER:PLAINTEXT",
+		"KAFKA_SASL_ENABLED_MECHANISMS":        "PLAIN",
+		"KAFKA_OPTS":                           "-Djava.security.auth.login.config=" + target + " -Xmx1g",
+	}})
+	type file = testcontainers.ContainerFile
+	copying := func(given file) testcontainers.ContainerCustomizer {
+		return with(testcontainers.ContainerRequest{Files: []file{given}})
+	}
+	for _, option := range []testcontainers.ContainerCustomizer{
+		copying(file{HostFilePath: source, ContainerFilePath: target}),
+		with(testcontainers.ContainerRequest{Mounts: testcontainers.Mounts(testcontainers.BindMount(source, target))}),
+		modifying(testcontainers.WithHostConfigModifier, `{"Binds":["`+source+`:`+target+`:ro"]}`),
+		modifying(testcontainers.WithHostConfigModifier, `{"Mounts":[{"Type":"bind","Source":"`+source+`","Target":"`+target+`"}]}`),
+		with(testcontainers.ContainerRequest{LifecycleHooks: []testcontainers.ContainerLifecycleHooks{{
+			PreStarts: []testcontainers.ContainerHook{func(ctx context.Context, container testcontainers.Container) error {
+				return container.CopyToContainer(ctx, must(os.ReadFile(source)), target, 0o644)
+			}},
+		}}}),
+	} {
+		container, err := kafka.Run(t.Context(), image, secured, option)
+		expect(t, err, nil)
+		container.Ottla().Reset(t)
+		expect(t, errors.Is(container.CopyFileToContainer(t.Context(), source, target, 0o644), errors.ErrUnsupported), true)
+		expect(t, container.Terminate(t.Context()), nil)
+	}
+	for problem, given := range map[string]file{
+		"no KAFKA_* variable": {HostFilePath: source, ContainerFilePath: "/jaas.conf"},
+		"the folder":          {HostFilePath: ".", ContainerFilePath: target},
+		"ottla was not ready": {Reader: strings.NewReader("{"), ContainerFilePath: target},
+	} {
+		_, err := kafka.Run(t.Context(), image, secured, copying(given))
+		expect(t, err != nil && strings.Contains(err.Error(), problem), true)
+	}
+	expect(t, len(must(os.ReadDir(os.TempDir()))), 0)
 }
 
 func TestAFixedPortIsAskedFor(t *testing.T) {

@@ -54,6 +54,36 @@ def test_a_secured_container_obeys_the_login():
         container.ottla.reset()
 
 
+def test_a_script_reaches_the_listener_that_it_names():
+    with KafkaContainer() as container:
+        for option, field in json.loads(Path("addresses.json").read_text()).items():
+            assert container.exec(f"kafka-broker-api-versions {option}").output.decode().split()[0] == container.ottla.ready[field], option
+    with KafkaContainer().with_env("KAFKA_INTER_BROKER_LISTENER_NAME", "PLAINTEXT") as container:
+        assert container.exec("kafka-topics --list --zookeeper kafka.invalid:2181").exit_code == 0
+
+
+def test_a_file_that_a_variable_names_is_there_until_the_stop(tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    source, target = Path("jaas.conf"), "/../jaas.conf"
+
+    def secured(**arguments):
+        variables = {"KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN", "KAFKA_OPTS": f"-Djava.security.auth.login.config={target} -Xmx1g"}
+        return KafkaContainer(security_protocol="SASL_PLAINTEXT", env=variables, **arguments).with_ottla(login="shop:secret")
+
+    for container in (secured(transferables=[(source.read_bytes(), target)]), secured(volumes=[(source, target, "ro")])):
+        with container:
+            container.ottla.reset()
+            assert [folder.stat().st_mode & 0o777 for folder in tmp_path.iterdir()] == [0o700]
+    for container, problem in (
+        (secured().with_copy_into_container(source, "/jaas.conf"), "needs a real container"),
+        (secured().with_volume_mapping(".", target), "needs a real container"),
+        (secured().with_copy_into_container(b"{", target), "before it was ready"),
+    ):
+        with pytest.raises(OttlaError, match=problem):
+            container.start()
+    assert not list(tmp_path.iterdir())
+
+
 def test_the_wrapped_container_pauses():
     with KafkaContainer().with_ottla(topics=["orders"]) as container:
         producer = Producer({"bootstrap.servers": container.get_bootstrap_server()})
@@ -92,7 +122,7 @@ def test_what_needs_docker_is_refused():
         for call in (
             lambda: KafkaContainer(network="shop"),
             lambda: KafkaContainer().with_network("shop"),
-            lambda: KafkaContainer().with_volume_mapping("a", "/b"),
+            lambda: KafkaContainer().with_volume_mapping("a", "/b").start(),
             lambda: KafkaContainer().with_env("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a.invalid:1,2@b.invalid:1").start(),
             lambda: container.exec("true"),
             lambda: container.get_exposed_port(2181),

@@ -11,6 +11,7 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
@@ -74,6 +75,11 @@ public final class Ottla implements AutoCloseable {
     /** The value for a client's {@code bootstrap.servers}. */
     public String bootstrapServers() {
         return (String) ready.get("bootstrap");
+    }
+
+    /** A field of the ready line as text, such as {@code http} or {@code data_dir}. */
+    public Optional<String> ready(String field) {
+        return Optional.ofNullable(ready.get(field)).map(Object::toString);
     }
 
     /** The value for a serializer's {@code schema.registry.url}. */

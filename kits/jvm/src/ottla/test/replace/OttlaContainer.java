@@ -109,7 +109,8 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
     /** {@code --test} is refused for a node of several processes, and for older data, which a writable mount may hold. */
     private boolean allowsTestMode() {
         String roles = getEnvMap().getOrDefault("KAFKA_PROCESS_ROLES", "broker,controller");
-        boolean isAlone = !hasPeers() && Listeners.split(roles).size() == 2;
+        String zooKeeper = getEnvMap().getOrDefault("KAFKA_ZOOKEEPER_CONNECT", "localhost");
+        boolean isAlone = !hasPeers() && zooKeeper.startsWith("localhost") && Listeners.split(roles).size() == 2;
         boolean isFresh = getBinds().stream().allMatch(bind -> bind.getAccessMode() == AccessMode.ro);
         return isAlone && isFresh && Boolean.parseBoolean(getEnvMap().getOrDefault("OTTLA_TEST", "true"));
     }
@@ -271,7 +272,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
 
     @Override
     public ExecResult execInContainer(Charset charset, String... command) throws IOException, InterruptedException {
-        return isInDocker ? super.execInContainer(charset, command) : Scripts.run(ottla(), charset, command);
+        return isInDocker ? super.execInContainer(charset, command) : Scripts.run(ottla(), getEnvMap(), charset, command);
     }
 
     /** What the hooks of a subclass get to know of a child process. */

@@ -66,7 +66,7 @@ final class Release {
         return chosen.equals(LATEST.name) ? Optional.empty() : Optional.of(chosen);
     }
 
-    /** {@code --as-kafka} offers only what was stable without ZooKeeper, so a test that turns on more needs a later release. */
+    /** {@code --as-kafka} offers only what was stable, so a test that turns on more needs a later release. */
     private Release fitting(Map<String, String> settings) {
         if (has(settings, "unstable\\.\\w+\\.versions\\.enable", "true")) {
             return LATEST;
@@ -81,12 +81,6 @@ final class Release {
         }
         if (has(settings, protocols, "consumer") || has(settings, "group\\.coordinator\\.new\\.enable", "true")) {
             return atLeast("4.0");
-        }
-        if (has(settings, "delegation\\.token\\.\\w+\\.key", ".")) {
-            return atLeast("3.6");
-        }
-        if (has(settings, ".*sasl\\.enabled\\.mechanisms", "scram") || has(settings, "ottla\\.(sasl|scram\\.users)", ".")) {
-            return atLeast("3.5");
         }
         return this;
     }

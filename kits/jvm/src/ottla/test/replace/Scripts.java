@@ -7,6 +7,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.testcontainers.containers.Container.ExecResult;
@@ -17,10 +18,12 @@ import ottla.test.OttlaException;
 final class Scripts {
     private static final Pattern SCRIPT = Pattern.compile("(?:.*/)?kafka-(topics|configs|acls|consumer-groups|groups|get-offsets"
         + "|console-consumer|console-producer|broker-api-versions|log-dirs)(?:\\.sh)?");
+    private static final String ADDRESS_OPTION = "--(bootstrap-server|broker-list|zookeeper|authorizer-properties)";
 
     private Scripts() { }
 
-    static ExecResult run(Ottla ottla, Charset charset, String[] command) throws IOException, InterruptedException {
+    static ExecResult run(Ottla ottla, Map<String, String> variables, Charset charset, String[] command)
+        throws IOException, InterruptedException {
         boolean isPlainShellLine = command.length == 3 && command[0].matches("(.*/)?(ba)?sh") && command[1].equals("-c")
             && command[2].matches("[\\w ./:=,@-]+");
         List<String> words = List.of(isPlainShellLine ? command[2].strip().split(" +") : command);
@@ -35,13 +38,29 @@ final class Scripts {
         }
         List<String> arguments = new ArrayList<>();
         for (int index = 1; index < words.size(); index++) {
-            if (words.get(index).matches("--(bootstrap-server|broker-list)")) {
+            if (words.get(index).matches(ADDRESS_OPTION)) {
                 index++;
-            } else if (!words.get(index).matches("--(bootstrap-server|broker-list)=.*")) {
+            } else if (!words.get(index).matches(ADDRESS_OPTION + "=.*")) {
                 arguments.add(words.get(index));
             }
         }
-        return execute(ottla.tool(script.group(1), arguments.toArray(String[]::new)), charset);
+        ProcessBuilder tool = ottla.tool(script.group(1), arguments.toArray(String[]::new));
+        if (isInternal(String.join(" ", words), variables)) {
+            int position = tool.command().indexOf(ottla.bootstrapServers());
+            ottla.ready("inter_broker").ifPresent(address -> tool.command().set(position, address));
+        }
+        return execute(tool, charset);
+    }
+
+    /** ZooKeeper asks for no login, and as a rule neither does the inter-broker listener. */
+    private static boolean isInternal(String line, Map<String, String> variables) {
+        String internal = " --(zookeeper|authorizer-properties)\\b";
+        for (String listener : Listeners.split(variables.get("KAFKA_LISTENERS"))) {
+            if (Listeners.nameOf(listener).equals(variables.get("KAFKA_INTER_BROKER_LISTENER_NAME"))) {
+                internal += "| --(bootstrap-server|broker-list)[ =]\\S*:" + Listeners.portOf(listener) + "\\b";
+            }
+        }
+        return Pattern.compile(internal).matcher(line).find();
     }
 
     private static ExecResult execute(ProcessBuilder tool, Charset charset) throws IOException, InterruptedException {

@@ -9,6 +9,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.function.Function;
 import java.util.function.Predicate;
+import kafka.zk.EmbeddedZookeeper;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListTopicsOptions;
@@ -26,6 +27,7 @@ public abstract class StreamsCluster implements Replacement {
     private final EmbeddedCluster cluster;
     private final Properties settings;
     private final List<Properties> overrides;
+    private EmbeddedZookeeper zooKeeper;
 
     protected StreamsCluster(int count, Properties settings, List<Properties> overrides) {
         cluster = new EmbeddedCluster(count);
@@ -52,7 +54,11 @@ public abstract class StreamsCluster implements Replacement {
         cluster.start(this, Ottla.builder(), "PLAINTEXT", "PLAINTEXT");
     }
 
-    public void stop() {
+    public synchronized void stop() {
+        if (zooKeeper != null) {
+            zooKeeper.shutdown();
+            zooKeeper = null;
+        }
         cluster.stop();
     }
 
@@ -61,9 +67,12 @@ public abstract class StreamsCluster implements Replacement {
         return cluster.ottla();
     }
 
-    /** Nothing listens there. */
-    public String zKConnectString() {
-        return "127.0.0.1:0";
+    /** Some applications keep data of their own there, so the first call starts one. It knows nothing of the brokers. */
+    public synchronized String zKConnectString() {
+        if (zooKeeper == null) {
+            zooKeeper = new EmbeddedZookeeper();
+        }
+        return "127.0.0.1:" + zooKeeper.port();
     }
 
     public String bootstrapServers() {

@@ -27,7 +27,7 @@ public abstract class ZooKeeperBroker extends SpringBroker {
     @Override
     public void afterPropertiesSet() {
         super.afterPropertiesSet();
-        System.setProperty(SPRING_EMBEDDED_ZOOKEEPER_CONNECT, getZookeeperConnectionString());
+        System.setProperty(SPRING_EMBEDDED_ZOOKEEPER_CONNECT, LOOPBACK + ":" + zkPort);
     }
 
     public BrokerAddress getBrokerAddress(int index) {
@@ -61,6 +61,7 @@ public abstract class ZooKeeperBroker extends SpringBroker {
     }
 
     public String getZookeeperConnectionString() {
+        Replacements.say("no ZooKeeper runs at getZookeeperConnectionString(); a test that uses it needs -Dottla.enabled=false");
         return LOOPBACK + ":" + zkPort;
     }
 

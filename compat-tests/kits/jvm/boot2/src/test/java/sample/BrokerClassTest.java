@@ -5,11 +5,21 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 
 import kafka.server.KafkaServer;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import ottla.test.Ottla;
 
 /** Before spring-kafka-test 3.1 the broker is a class. */
 class BrokerClassTest {
+    @Test
+    @ExtendWith(OutputCaptureExtension.class)
+    void aLineSaysThatNoZooKeeperRuns(CapturedOutput output) {
+        new EmbeddedKafkaBroker(1).getZookeeperConnectionString();
+        assertEquals(1, output.getErr().lines().filter(line -> line.contains("no ZooKeeper runs")).count());
+    }
+
     @Test
     void itStartsAgainAndLeavesBootsPropertyAlone() throws Exception {
         var broker = new EmbeddedKafkaBroker(1, true, 1, "orders").kafkaPorts(0).zkPort(0);

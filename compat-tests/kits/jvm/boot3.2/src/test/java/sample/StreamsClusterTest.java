@@ -1,7 +1,9 @@
 package sample;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 
+import java.net.Socket;
 import java.util.Map;
 import java.util.Set;
 import org.apache.kafka.streams.integration.utils.EmbeddedKafkaCluster;
@@ -9,6 +11,21 @@ import org.junit.jupiter.api.Test;
 import ottla.test.Ottla;
 
 class StreamsClusterTest {
+    @Test
+    void aZooKeeperRunsForATestThatAsksForIt() throws Exception {
+        var cluster = new EmbeddedKafkaCluster(1);
+        cluster.start();
+        int port = Integer.parseInt(cluster.zKConnectString().split(":")[1]);
+        assertNotEquals(0, port);
+        try (var socket = new Socket("127.0.0.1", port)) {
+            assertEquals("127.0.0.1:" + port, cluster.zKConnectString());
+            socket.getOutputStream().write("srvr".getBytes());
+            assertEquals("Zookeeper", new String(socket.getInputStream().readNBytes(9)));
+        } finally {
+            cluster.stop();
+        }
+    }
+
     @Test
     void runsOnOttlaAndManagesTopics() throws Exception {
         var cluster = new EmbeddedKafkaCluster(2);

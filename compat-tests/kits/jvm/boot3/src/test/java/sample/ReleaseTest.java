@@ -42,7 +42,6 @@ class ReleaseTest {
         assertEquals("4.2", inDocker("apache/kafka:4.0.0", PROTOCOLS + "=classic,consumer,share"));
         assertEquals("4.2", inDocker("apache/kafka:4.1.0", "KAFKA_SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR=1"));
         assertEquals("4.3", inDocker("apache/kafka:4.3.0", PROTOCOLS + "=classic,streams"));
-        assertEquals("3.6", inDocker("confluentinc/cp-kafka:7.1.0", "KAFKA_DELEGATION_TOKEN_SECRET_KEY=hush"));
         assertNull(inDocker("apache/kafka:4.1.0", "KAFKA_UNSTABLE_API_VERSIONS_ENABLE=true"));
     }
 
@@ -63,14 +62,15 @@ class ReleaseTest {
     void aNodeThatRefusesTestModeGetsNone() {
         assertNull(inDocker("apache/kafka:3.9.0", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@one:9094,2@two:9094"));
         assertNull(inDocker("apache/kafka:3.9.0", "KAFKA_PROCESS_ROLES=broker"));
+        assertNull(inDocker("confluentinc/cp-kafka:7.4.0", "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181"));
         assertNull(inDocker("apache/kafka:3.9.0", "OTTLA_TEST=false"));
     }
 
     @Test
     void anOldContainerStillTakesScramUsers() throws Exception {
-        try (var kafka = container("confluentinc/cp-kafka:6.2.1", "KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256")) {
+        try (var kafka = container("confluentinc/cp-kafka:7.4.0")) {
             kafka.start();
-            assertEquals(11, metadataLevel(kafka.getBootstrapServers()), "that of 3.5");
+            assertEquals(8, metadataLevel(kafka.getBootstrapServers()), "that of 3.4");
             var user = new UserScramCredentialUpsertion("shop", new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), "hush");
             try (var admin = Clients.admin(kafka.getBootstrapServers())) {
                 admin.alterUserScramCredentials(List.of(user)).all().get();
