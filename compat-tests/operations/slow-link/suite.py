@@ -3,17 +3,20 @@
 import contextlib
 import itertools
 import logging.handlers
+import os
 import queue
 import socket
 import subprocess
+import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from confluent_kafka import Consumer, ShareConsumer
 from local_broker import Broker, binary
 from programs import KafkaTools
-from verdicts import Shared, check, expect, finish, wait_until
+from verdicts import PATIENCE_SECONDS, Shared, check, expect, finish, wait_until
 
 
 class Link(contextlib.ExitStack):
@@ -91,14 +94,31 @@ def read_with_java(link, protocol, java):
     assert "tea" in outcome.stdout.split(), outcome
 
 
+def read_with_program(*command):
+    assert "tea" in subprocess.check_output(command, text=True, timeout=3 * PATIENCE_SECONDS).split()
+
+
+def read_with_franz_go(link, protocol):
+    read_with_program(os.environ["GO_MEMBER"], link.address, protocol)
+
+
+def read_with_streams(link):
+    libs = "{OTTLA_CACHE}/streams-{KAFKA_STREAMS}/libs/*".format(**os.environ)
+    state = link.enter_context(tempfile.TemporaryDirectory())
+    read_with_program("java", "-XX:TieredStopAtLevel=1", "-cp", libs, Path(__file__).with_name("Application.java"), link.address, state)
+
+
 def check_member(mode, delay_ms, read, *arguments):
     with Link(["--test"] if mode == "test" else [], delay_ms / 1000) as link:
         read(link, *arguments)
 
 
 with Shared(lambda: contextlib.closing(KafkaTools())) as java, ThreadPoolExecutor(8) as pool:
-    for mode, delay_ms, protocol in itertools.product(["production", "test"], [300, 1200], ["classic", "consumer", "share"]):
-        name = f"{mode}/{delay_ms}-ms/{protocol}"
-        pool.submit(check, f"{name}/librdkafka", check_member, mode, delay_ms, read_with_librdkafka, protocol)
-        pool.submit(check, f"{name}/java", check_member, mode, delay_ms, read_with_java, protocol, java)
+    for mode, delay_ms in itertools.product(["production", "test"], [300, 1200]):
+        pool.submit(check, f"{mode}/{delay_ms}-ms/streams/java", check_member, mode, delay_ms, read_with_streams)
+        for protocol in "classic", "consumer", "share":
+            name = f"{mode}/{delay_ms}-ms/{protocol}"
+            pool.submit(check, f"{name}/librdkafka", check_member, mode, delay_ms, read_with_librdkafka, protocol)
+            pool.submit(check, f"{name}/java", check_member, mode, delay_ms, read_with_java, protocol, java)
+            pool.submit(check, f"{name}/franz-go", check_member, mode, delay_ms, read_with_franz_go, protocol)
 finish()
