@@ -1,4 +1,4 @@
-"""The binaries that the kits carry, and the code that macOS gets. A build is optimized only if other suites run on it."""
+"""The binaries that the kits carry, and the code that macOS gets. A build is optimized only if many suites run on it."""
 
 import os
 import re
@@ -16,6 +16,8 @@ WORK = Path(os.environ["WORK"])
 ARM64_SUITES = ["differential", "kcat", "franz-go", "formats", "compaction", "security", "test-restore"]
 # These add what differs in docs/platforms.md: sockets, files after a crash, the fetches of replicas, and the ports of stopped nodes.
 PORTABLE_SUITES = [*ARM64_SUITES, "probes", "restart", "torture", "cluster", "kits"]
+# What depends on the C library: sockets, files, threads, signals and the codecs in C.
+MUSL_SUITES = ["kcat", "franz-go", "formats", "kits"]
 
 
 def cross_build(*arguments):
@@ -64,9 +66,12 @@ def check_portable_code():
 
 
 arm64_binary = Shared(cross_build, "linux-aarch64")
+musl_binary = Shared(cross_build, "linux-musl-x86_64", "--debug")
 check("kits: the wheel for x86-64 needs glibc 2.17 and passes its tests", check_x86_64_kits)
 check("kits: the binary for macOS links and is packed", check_macos_kits)
 check("arm64: the binary needs glibc 2.17 and is packed", release_kits, arm64_binary, "manylinux_2_17_aarch64")
 check("arm64: the suites pass under qemu", check_under_qemu, arm64_binary)
+check("musl: the binary is static and is packed", release_kits, musl_binary, "musllinux_1_?_x86_64")
+check("musl: the suites pass", run_suites, musl_binary, MUSL_SUITES)
 check("portable: the suites pass on the code for macOS", check_portable_code)
 finish()
