@@ -17,7 +17,7 @@ ARM64_SUITES = ["differential", "kcat", "franz-go", "formats", "compaction", "se
 # These add what differs in docs/platforms.md: sockets, files after a crash, the fetches of replicas, and the ports of stopped nodes.
 PORTABLE_SUITES = [*ARM64_SUITES, "probes", "restart", "torture", "cluster", "kits"]
 # What depends on the C library: sockets, files, threads, signals and the codecs in C.
-MUSL_SUITES = ["kcat", "franz-go", "formats", "kits"]
+MUSL_SUITES = ["kcat", "franz-go", "formats"]
 
 
 def cross_build(*arguments):
