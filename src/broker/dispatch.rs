@@ -326,7 +326,6 @@ impl Service for Dispatcher {
     fn disconnection(
         &self,
         listener: &ListenerInfo,
-        peer: SocketAddr,
     ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
         let hooks = self.role.test_hooks.as_ref()?;
         // The nodes of a local cluster have a listener to themselves.
@@ -334,7 +333,7 @@ impl Service for Dispatcher {
         if config.ottla.brokers.is_some() && *listener.name == *config.listeners.inter_broker {
             return None;
         }
-        Some(Box::pin(hooks.gate.disconnection(self.role.id, peer)))
+        Some(Box::pin(hooks.gate.disconnection()))
     }
 }
 

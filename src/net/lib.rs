@@ -168,7 +168,6 @@ pub trait Service: Send + Sync + 'static {
     fn disconnection(
         &self,
         _listener: &ListenerInfo,
-        _peer: SocketAddr,
     ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
         None
     }

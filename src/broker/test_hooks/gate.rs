@@ -1,19 +1,15 @@
 //! Holds the requests of clients while a test resets, snapshots or restores the brokers (D32).
 
-use std::collections::BTreeSet;
 use std::future::Future;
-use std::net::SocketAddr;
 
 use tokio::sync::watch;
 
-use ottla_base::common::BrokerId;
 use ottla_protocol::api::ApiKey;
 
 #[derive(Default)]
 pub struct RequestGate {
     state: watch::Sender<GateState>,
-    /// Signals each disconnection, and holds the connections that it spares.
-    disconnections: watch::Sender<BTreeSet<(BrokerId, SocketAddr)>>,
+    disconnections: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -41,28 +37,13 @@ impl RequestGate {
 
     /// Has all connections of clients close, once their received requests are answered.
     pub fn disconnect_clients(&self) {
-        self.disconnections.send_modify(|_| {});
+        self.disconnections.send_replace(());
     }
 
-    pub(crate) fn spare_connection(&self, node: BrokerId, peer: SocketAddr) {
-        self.disconnections.send_if_modified(|spared| {
-            spared.insert((node, peer));
-            false
-        });
-    }
-
-    /// Completes at the next [`Self::disconnect_clients`] that does not spare this new connection.
-    pub(crate) fn disconnection(
-        &self,
-        node: BrokerId,
-        peer: SocketAddr,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        self.disconnections.send_if_modified(|spared| {
-            spared.remove(&(node, peer));
-            false
-        });
-        let mut spared = self.disconnections.subscribe();
-        async move { while spared.changed().await.is_ok() && spared.borrow().contains(&(node, peer)) {} }
+    /// Completes at the next [`Self::disconnect_clients`].
+    pub(crate) fn disconnection(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut receiver = self.disconnections.subscribe();
+        async move { drop(receiver.changed().await) }
     }
 
     /// Waits until the gate is open. A request that waits for other clients gets no pass, because
@@ -135,13 +116,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_disconnection_spares_the_connections_that_come_later_or_are_named() {
+    async fn a_disconnection_spares_the_connections_that_come_later() {
         let gate = RequestGate::default();
-        let peer = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let connect = |port| gate.disconnection(BrokerId(1), peer(port));
-        let [before, named] = [1, 2].map(connect);
-        gate.spare_connection(BrokerId(1), peer(2));
+        let before = gate.disconnection();
         gate.disconnect_clients();
-        assert!(is_ready(pin!(before)) && !is_ready(pin!(connect(3))) && !is_ready(pin!(named)));
+        assert!(is_ready(pin!(before)) && !is_ready(pin!(gate.disconnection())));
     }
 }

@@ -80,11 +80,6 @@ impl Dispatcher {
         // The gate comes first, so that a request that waits for a reset meets no rule of before.
         let pass = hooks.gate.admit(key).await;
         let mut call = ObservedCall::new(hooks, &self.role, &incoming);
-        // Once fenced, Streams leaves its group only if it is still connected to the coordinator.
-        // Otherwise it joins as a new member, and waits for the old one's session to end.
-        if matches!(key, ApiKey::JoinGroup | ApiKey::Heartbeat) && call.is_from_streams() {
-            hooks.gate.spare_connection(self.role.id, incoming.peer);
-        }
         call.rule = hooks.rules.meet(key, &call.request);
         // A Fetch that waits must not outlast a new rule, or it would return records in spite of it.
         while key == ApiKey::Fetch && call.rule.is_none() {

@@ -75,8 +75,6 @@ public class Steps {
             "bootstrap.servers", bootstrap, "application.id", "app", "processing.guarantee", "exactly_once_v2", "state.dir", "state",
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class,
             "transaction.timeout.ms", 600_000, "fetch.max.wait.ms", 50, "retry.backoff.ms", 20, "poll.ms", 20));
-        // A thread that starts over must not have to wait for the session of the member that it was.
-        settings.put("session.timeout.ms", 600_000);
         streams = new KafkaStreams(builder.build(), settings);
         streams.start();
     }

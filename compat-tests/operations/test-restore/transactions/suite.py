@@ -52,6 +52,16 @@ def is_input_committed(broker: Broker) -> bool:
     return commits.topics[0].partitions[0].committed_offset == ends.topics[0].partitions[0].offset
 
 
+def members(broker: Broker) -> list[str]:
+    return [member.member_id for member in wire.call(broker.address, "DescribeGroups", 0, groups=["app"]).groups[0].members]
+
+
+def remove_abandoned_member(broker: Broker, member: str) -> None:
+    """A restore closes the connection on which Streams would leave its group, so it would wait for its own session to expire."""
+    wait_until(lambda: set(members(broker)) - {member}, "Streams joins again")
+    wire.call(broker.address, "LeaveGroup", 0, group_id="app", member_id=member)
+
+
 def go_back(broker: Broker, call: str) -> list[int]:
     """Returns the values that are left. The snapshot was taken after the value 1."""
     broker.call(call, **({"name": "first"} if call == "restore" else {}))
@@ -102,8 +112,11 @@ def streams_survives(java: Java, call: str, topology: str, hold: str) -> None:
             seed(3)
             assert broker.call("requests", fault=fault, min=1, wait_ms=PATIENCE_SECONDS * 1000)["requests"], "the transaction is not held"
             wait_until(lambda: has_transaction(broker, "Ongoing"), "the transaction is open")
+        [member] = members(broker)
         values = go_back(broker, call)
         broker.kit.clear_faults()
+        if call == "restore" and HOLDS[hold]:
+            remove_abandoned_member(broker, member)
         copy(4)
         expect(outputs(broker), [[*values, 4]] * 2, "the records")
 
