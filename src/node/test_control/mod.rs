@@ -7,7 +7,7 @@
 //! `brokers.rs` has what all calls do with the brokers.
 //! `faults.rs` has the faults and the journal, `outage.rs` pauses nodes, and `release.rs` has `--as-kafka`.
 //! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
-//! `reset.rs`, `snapshot.rs` and `restore.rs` work in a `pause.rs`; `snapshot_store.rs` has the files.
+//! `reset.rs`, `snapshot.rs` and `restore.rs` work while `hold.rs` holds the clients; `snapshot_store.rs` has the files.
 //! `share_groups.rs` has what those three do with share groups, and `setup.rs` what only a fork takes.
 //!
 //! HTTP and the library's interface only translate, and do not belong here.
@@ -15,8 +15,8 @@
 mod advance;
 mod brokers;
 mod faults;
+mod hold;
 mod outage;
-mod pause;
 mod records;
 mod release;
 mod reset;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::brokers::RunningBrokers;
-use super::pause::ReplicaScope;
+use super::hold::ReplicaScope;
 use super::{PauseParams, TestControl, TestError};
 use ottla_coordinator::group::GroupOffset;
 
@@ -34,7 +34,7 @@ impl TestControl {
         params
             .keep
             .extend(self.config.ottla.registry.then(|| ottla_metadata::SCHEMAS_TOPIC.to_owned()));
-        let _hold = running.pause(ReplicaScope::Electable).await?;
+        let _hold = running.hold(ReplicaScope::Electable).await?;
         let result = discard_records_and_offsets(&running, &params.keep).await;
         self.hooks.clear_faults_and_journal();
         result.map_err(|reason| TestError::Failure(format!("the reset is incomplete: {reason}")))

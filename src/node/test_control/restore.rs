@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::brokers::RunningBrokers;
-use super::pause::ReplicaScope;
+use super::hold::ReplicaScope;
 use super::setup::SetupRecord;
 use super::share_groups::GroupShare;
 use super::snapshot::SnapshotParams;
@@ -88,7 +88,7 @@ impl TestControl {
         }));
         let reservation = running.brokers[0].reserve_topics(&new_topics);
         let _reservation = reservation.map_err(|error| TestError::Conflict(error.to_string()))?;
-        let _hold = running.pause(ReplicaScope::All).await?;
+        let _hold = running.hold(ReplicaScope::All).await?;
         let restoring = async {
             running.unload_shares();
             running.settle(true).await?;

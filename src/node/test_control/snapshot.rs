@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::TestControl;
 use super::TestError::{self, Failure};
 use super::brokers::RunningBrokers;
-use super::pause::{ReplicaScope, SettledPartition};
+use super::hold::{ReplicaScope, SettledPartition};
 use super::setup::setup_records;
 use super::snapshot_store::{
     self, FORMAT, Manifest, OffsetEntry, PartitionEntry, ShareEntry, Snapshot, TopicEntry,
@@ -45,7 +45,7 @@ impl TestControl {
     pub async fn snapshot(&self, params: SnapshotParams) -> Result<SnapshotResult, TestError> {
         let path = self.snapshot_path(&params.name)?;
         let running = self.running_brokers().await?;
-        let hold = running.pause(ReplicaScope::Electable).await?;
+        let hold = running.hold(ReplicaScope::Electable).await?;
         let taken = self.take_snapshot(&running, hold, &path).await;
         self.remove_leftovers(path.clone(), taken.is_ok()).await;
         taken.map_err(|reason| Failure(format!("no snapshot was taken: {reason}")))?;

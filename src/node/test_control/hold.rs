@@ -1,4 +1,4 @@
-//! The pause in which a reset, a snapshot or a restore does its work: clients' requests are held,
+//! While a reset, a snapshot or a restore does its work, clients' requests are held,
 //! and what they had begun comes to rest. Each wait here ends with a reason that a user can act on.
 
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ impl RunningBrokers<'_> {
     ///
     /// # Errors
     /// [`TestError::Conflict`], at once if a stopped node is needed.
-    pub async fn pause(&self, scope: ReplicaScope) -> Result<GateHold, TestError> {
+    pub async fn hold(&self, scope: ReplicaScope) -> Result<GateHold, TestError> {
         let mut ids = self.control.config.process_node_ids().map(BrokerId);
         if let Some(id) = ids.find(|id| scope == ReplicaScope::All && self.broker(*id).is_none()) {
             return Err(TestError::Conflict(format!("node {id} is stopped; start it first")));
