@@ -41,9 +41,9 @@ pub(super) fn downgrade_reply(removed: RemovedVersion, reply: Reply) -> Reply {
     let Reply::Frame { head, rest, throttle, has_error } = reply else { return reply };
     let mut frame = Vec::from(head);
     for chunk in rest {
-        // Only records are sent from files.
-        if let ResponseChunk::Bytes(bytes) = chunk {
-            frame.extend_from_slice(&bytes);
+        match chunk {
+            ResponseChunk::Bytes(bytes) => frame.extend_from_slice(&bytes),
+            ResponseChunk::File(_) => unreachable!("no removed version that is served has records"),
         }
     }
     match removed.downgrade_response(&frame) {
