@@ -3,12 +3,12 @@
 //! Until its producer gives such a transaction up, no rest of it may commit. The error must be one
 //! that the client survives: Streams recovers only from being fenced, which ends any other producer.
 
-use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use bytes::Bytes;
 
 use super::observed::ObservedCall;
+use super::recent_ids::RecentIds;
 use ottla_base::common::{TransactionalId, lock};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -16,11 +16,11 @@ use ottla_protocol::messages::EndTxnRequest;
 use ottla_protocol::wire::WireRequest;
 
 #[derive(Default)]
-pub struct AbortedTxns(Mutex<BTreeSet<TransactionalId>>);
+pub struct AbortedTxns(Mutex<RecentIds>);
 
 impl AbortedTxns {
     pub fn extend(&self, ids: Vec<TransactionalId>) {
-        lock(&self.0).extend(ids);
+        lock(&self.0).extend(ids.iter().map(|id| id.to_string().into()));
     }
 
     /// The error for a request that continues one of them. An abort or a new epoch ends that.

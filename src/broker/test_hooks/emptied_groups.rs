@@ -1,9 +1,9 @@
 //! The groups that a test's call has found without members, and so deleted or replaced (D32). A
 //! member that had expired may not have noticed yet.
 
-use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use super::recent_ids::RecentIds;
 use crate::Broker;
 use crate::error_mapping::group_code;
 use ottla_base::common::lock;
@@ -11,11 +11,11 @@ use ottla_coordinator::group::{GroupError, GroupId};
 use ottla_protocol::error::ErrorCode;
 
 #[derive(Default)]
-pub struct EmptiedGroups(Mutex<BTreeSet<GroupId>>);
+pub struct EmptiedGroups(Mutex<RecentIds>);
 
 impl EmptiedGroups {
     pub fn extend(&self, ids: impl Iterator<Item = GroupId>) {
-        lock(&self.0).extend(ids);
+        lock(&self.0).extend(ids.map(|id| id.to_string().into()));
     }
 }
 

@@ -18,6 +18,7 @@ mod held_batches;
 mod journal;
 mod observed;
 mod params;
+mod recent_ids;
 mod restored_ends;
 mod rules;
 mod selection;
