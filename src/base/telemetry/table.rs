@@ -252,6 +252,8 @@ scraped! {
     gauge RequestMemory: "kafka_network_socketserver_memorypoolused";
     /// 1 while the memory ceiling makes the broker refuse new producers.
     gauge MemoryCeilingReached: "ottla_memory_ceiling_reached";
+    /// 1 while this broker leads `_schemas` and cannot load the schema registry from it.
+    gauge RegistryLoadFailed: "ottla_registry_load_failed";
     /// Recent idle ratio of one thread that serves clients, from 0 to 1.
     gauge ThreadIdle["networkProcessor"]: "kafka_network_processor_idlepercent";
     /// Recent average idle ratio of the threads that serve clients, from 0 to 1.
