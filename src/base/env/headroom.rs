@@ -1,7 +1,8 @@
 //! Decides whether there is memory for more long-lived state: partitions, groups and producers.
 //!
 //! There are too many kinds of state to account for individually, so this measures the process's
-//! memory instead. Code that adds such state checks [`Headroom`] first (decision D12).
+//! memory instead. Code that adds such state checks [`Headroom`] first (decision D12). Short work
+//! can borrow what state has left free, with a [`Reservation`].
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -14,6 +15,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 /// Trimming is rate-limited because it blocks other threads' allocations for milliseconds.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Large reservations leave one part in this many to those that are smaller than such a part.
+const SMALL_SHARE_DIVISOR: u64 = 16;
 
 /// The part of the memory ceiling that is available to long-lived state. The default is unlimited.
 /// Clones share one meter.
@@ -30,6 +33,7 @@ struct MemoryMeter {
 #[derive(Default)]
 struct MemorySample {
     state_bytes: u64,
+    reserved_bytes: u64,
     last_reading: Option<Instant>,
     last_trim: Option<Instant>,
     last_warning: Option<Instant>,
@@ -61,17 +65,104 @@ impl Headroom {
 
     /// Whether adding `bytes` would make memory use critical.
     pub fn is_critical_with(&self, bytes: u64) -> bool {
-        self.0.as_ref().is_some_and(|meter| !meter.fits(bytes, meter.limit_bytes / 4 * 5))
+        self.0.as_ref().is_some_and(|meter| !meter.fits(bytes, meter.critical_bytes()))
+    }
+
+    /// An empty reservation. Each of the process's `node_count` nodes has a meter of its own, and
+    /// so lends at most its part of what the ceiling leaves.
+    pub fn reservation(&self, node_count: usize) -> Reservation {
+        Reservation { meter: self.0.clone(), node_count: node_count.max(1) as u64, bytes: 0 }
+    }
+}
+
+/// Memory that is set aside until this is dropped. Its use does not count as state.
+pub struct Reservation {
+    meter: Option<Arc<MemoryMeter>>,
+    node_count: u64,
+    bytes: u64,
+}
+
+/// Why a reservation cannot grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    /// There is room once other reservations have ended.
+    Contention,
+    /// There is no room even without them.
+    Ceiling,
+}
+
+impl Reservation {
+    pub fn bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
+    /// Sets the size, without waiting and without a warning.
+    ///
+    /// # Errors
+    /// Only growth can fail, which leaves the size as it was.
+    pub fn resize(&mut self, bytes: usize) -> Result<(), Shortage> {
+        let bytes = bytes as u64;
+        if let Some(meter) = &self.meter
+            && bytes > self.bytes
+        {
+            let mut sample = meter.sample();
+            let other_bytes = sample.reserved_bytes - self.bytes;
+            let admit = |sample: &MemorySample| {
+                let free_bytes = meter.critical_bytes().saturating_sub(sample.state_bytes);
+                let ceiling_bytes = meter.limit_bytes.saturating_mul(2);
+                let part_bytes = ceiling_bytes.saturating_sub(sample.state_bytes) / self.node_count;
+                admit_reservation(bytes, other_bytes, free_bytes.min(part_bytes))
+            };
+            if admit(&sample).is_err() {
+                meter.trim(&mut sample);
+            }
+            admit(&sample)?;
+            sample.reserved_bytes = other_bytes + bytes;
+        } else {
+            self.shrink_to(bytes as usize);
+        }
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// Gives back what exceeds `bytes`.
+    pub fn shrink_to(&mut self, bytes: usize) {
+        let excess_bytes = self.bytes.saturating_sub(bytes as u64);
+        self.bytes -= excess_bytes;
+        if let Some(meter) = &self.meter {
+            lock(&meter.sample).reserved_bytes -= excess_bytes;
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+fn admit_reservation(bytes: u64, other_bytes: u64, free_bytes: u64) -> Result<(), Shortage> {
+    let small_share = free_bytes / SMALL_SHARE_DIVISOR;
+    let room_bytes = if bytes > small_share { free_bytes - small_share } else { free_bytes };
+    if bytes > room_bytes {
+        Err(Shortage::Ceiling)
+    } else if bytes + other_bytes > room_bytes {
+        Err(Shortage::Contention)
+    } else {
+        Ok(())
     }
 }
 
 impl MemoryMeter {
+    fn critical_bytes(&self) -> u64 {
+        self.limit_bytes / 4 * 5
+    }
+
     fn fits(&self, bytes: u64, limit_bytes: u64) -> bool {
         let mut sample = self.sample();
         let fits = |sample: &MemorySample| sample.state_bytes.saturating_add(bytes) <= limit_bytes;
-        if !fits(&sample) && self.is_due(&mut sample.last_trim, TRIM_INTERVAL) {
-            heap::trim();
-            sample.state_bytes = self.measure();
+        if !fits(&sample) {
+            self.trim(&mut sample);
         }
         if fits(&sample) {
             return true;
@@ -90,13 +181,24 @@ impl MemoryMeter {
     fn sample(&self) -> MutexGuard<'_, MemorySample> {
         let mut sample = lock(&self.sample);
         if self.is_due(&mut sample.last_reading, SAMPLE_INTERVAL) {
-            sample.state_bytes = self.measure();
+            self.measure(&mut sample);
         }
         sample
     }
 
-    fn measure(&self) -> u64 {
-        heap::anonymous_bytes(&self.env.files).saturating_sub((self.in_flight_bytes)() as u64)
+    fn trim(&self, sample: &mut MemorySample) {
+        if self.is_due(&mut sample.last_trim, TRIM_INTERVAL) {
+            heap::trim();
+            self.measure(sample);
+        }
+    }
+
+    fn measure(&self, sample: &mut MemorySample) {
+        let used_bytes =
+            heap::anonymous_bytes(&self.env.files).saturating_sub((self.in_flight_bytes)() as u64);
+        // Any part of the reservations may be in use, so the last value stays while it can be true.
+        let least_bytes = used_bytes.saturating_sub(sample.reserved_bytes);
+        sample.state_bytes = sample.state_bytes.clamp(least_bytes, used_bytes);
     }
 
     /// Whether `interval` has passed since `last`. If so, `last` is set to the current time.

@@ -73,7 +73,7 @@ pub use file_cache::{DiskReaders, FileSlice, SliceSource};
 pub use files::{DirEntry, DiskSpace, File, Files, OpenMode, if_found};
 pub use files_dir::Dir;
 pub use files_sim::SimFiles;
-pub use headroom::Headroom;
+pub use headroom::{Headroom, Reservation, Shortage};
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};
 #[cfg(any(test, feature = "testing"))]

@@ -70,6 +70,34 @@ pub fn decompress(
     Ok(Some(output.into()))
 }
 
+/// The largest block that decompressing `payload` holds at once. zstd also has a window, which
+/// takes at most as much as has been decompressed.
+pub fn block_bytes_max(compression: Compression, payload: &[u8]) -> usize {
+    match compression {
+        Compression::None => 0,
+        Compression::Gzip | Compression::Zstd => OUTPUT_BLOCK_BYTES,
+        Compression::Lz4 => {
+            let mut descriptor = Bytes::copy_from_slice(&payload[..payload.len().min(32)]);
+            Lz4Frame::open(&mut descriptor).map_or(0, |frame| frame.block_bytes_max)
+        }
+        Compression::Snappy if has_xerial_header(payload) => largest_xerial_block(payload),
+        Compression::Snappy => snap::raw::decompress_len(payload).unwrap_or(0),
+    }
+}
+
+fn largest_xerial_block(mut payload: &[u8]) -> usize {
+    let mut largest = 0;
+    loop {
+        while has_xerial_header(payload) {
+            payload.advance(XERIAL_HEADER_BYTES);
+        }
+        let Ok(length) = payload.try_get_u32() else { return largest };
+        let Some((block, rest)) = payload.split_at_checked(length as usize) else { return largest };
+        largest = largest.max(snap::raw::decompress_len(block).unwrap_or(0));
+        payload = rest;
+    }
+}
+
 /// Yields the decompressed payload of a batch one block at a time.
 pub(super) struct Decompressor {
     /// The input that the decoder has not consumed yet.

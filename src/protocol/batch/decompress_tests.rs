@@ -208,3 +208,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_largest_block_is_known_before_decompressing() {
+    let data = vec![7; 300_000];
+    let framed = CODECS.map(|compression| (compression, compress(compression, &data)));
+    for (compression, payload) in framed.into_iter().chain([(Snappy, raw_snappy(&data))]) {
+        let bound = block_bytes_max(compression, &payload);
+        let mut stream = Decompressor::new(compression, payload.into()).expect("a stream");
+        let mut largest = 0;
+        while stream.advance().expect("a block") {
+            largest = largest.max(stream.block().len());
+        }
+        assert!((largest..=4 * largest).contains(&bound), "{compression:?}: {largest}, {bound}");
+    }
+}

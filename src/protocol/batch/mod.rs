@@ -40,7 +40,7 @@ pub use check::{
     find_framing_error,
 };
 pub use codec::{Codec, Compression};
-pub use decompress::decompress;
+pub use decompress::{block_bytes_max, decompress};
 pub use error::{BatchError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, compute_crc};
 pub use legacy::LegacyMessage;
