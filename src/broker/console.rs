@@ -29,10 +29,18 @@ pub struct QueryMessage {
 pub(crate) type QueryHandler =
     Box<dyn Fn(Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
 
+impl Broker {
+    /// Whether another broker can have sent a request on `listener`. The private APIs trust their
+    /// sender to name the user or to have checked the rights, so nobody else may use them.
+    pub(crate) fn expects_brokers_on(&self, listener: &ListenerInfo) -> bool {
+        *listener.name == *self.config.load().listeners.inter_broker
+            && self.image().has_several_brokers()
+    }
+}
+
 impl Handler for OttlaConsoleRequest {
-    /// Like an Envelope, a query may name any user. So it is taken only where brokers connect.
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
-        let is_from_broker = *call.listener.name == *broker.config.load().listeners.inter_broker;
+        let is_from_broker = broker.expects_brokers_on(&call.listener);
         let message = match broker.console_queries.get().filter(|_| is_from_broker) {
             Some(answer) => answer(call.request.message.clone()).await,
             None => None,
@@ -42,7 +50,7 @@ impl Handler for OttlaConsoleRequest {
 }
 
 impl Dispatcher {
-    /// Serves a frame as if `client` had sent it, and returns once its throttle time is over.
+    /// Serves a frame as if `client` had sent it. The caller enforces the throttle time.
     pub fn call_as(&self, client: ClientIdentity, frame: Bytes) -> BoxFuture<'_, Reply> {
         Box::pin(async move {
             let ValidatedRequest { header, body, is_version_supported, .. } =
@@ -70,16 +78,10 @@ impl Dispatcher {
                 })
                 .await;
             drop(pass);
-            let reply = match progress {
+            match progress {
                 RequestProgress::Done(reply) => reply,
                 RequestProgress::Deferred { reply, .. } => reply.await,
-            };
-            if let Reply::Frame { throttle, .. } = &reply
-                && !throttle.is_zero()
-            {
-                self.role.env.clock.sleep(*throttle).await;
             }
-            reply
         })
     }
 }

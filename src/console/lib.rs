@@ -4,7 +4,8 @@
 //! path of one segment and all its state in the query, so every link is relative.
 //!
 //! # Files
-//! - `node.rs`: runs pages, and the queries of other nodes. `visit.rs`: the user's rights and requests.
+//! - `node.rs`: runs pages. `query.rs`: answers other nodes. `audit.rs`: logs the changes of both.
+//! - `visit.rs`: the user's rights and requests. `throttles.rs`: the user's quotas.
 //! - `page.rs`: routes, replies and the layout. `params.rs`: queries, forms and paging.
 //! - `text.rs`: escaping and the formats of numbers. `parts.rs`: findings and charts.
 //! - `topics/`, `records/`, `groups/`, `clients/`, `cluster/`, `transactions/`, `schemas.rs`, `access.rs`,
@@ -14,12 +15,14 @@
 //! # Invariants
 //! - The console has no rights of its own. A change is a request of the user to the dispatcher, and
 //!   state is shown only where the broker's authorizer allows the user the request that reads it.
+//! - Only a route or a query that is declared as a change can make one, and that is logged.
 //! - Only templates make HTML, and they escape every value.
 //! - Nothing runs, and nothing is kept, before the first visit.
 //!
 //! HTTP and logins do not belong here.
 
 mod access;
+mod audit;
 mod clients;
 mod cluster;
 mod groups;
@@ -27,15 +30,18 @@ mod node;
 mod page;
 mod params;
 mod parts;
+mod query;
 mod records;
 mod schemas;
 mod survey;
 mod testing;
 mod text;
+mod throttles;
 mod topics;
 mod transactions;
 mod visit;
 
+pub use audit::{AuditEntry, Target};
 pub use node::{ConsoleNode, PageRequest};
 pub use page::{Frame, LocalNode, PageError, Reply, asset, has_path};
 pub use params::Params;

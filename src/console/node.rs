@@ -1,31 +1,21 @@
-//! The console of one broker. It runs pages, and answers the queries of other brokers' pages.
+//! The console of one broker. It runs the pages.
 
 use std::sync::{Arc, OnceLock};
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use crate::page::{PageResult, Route};
-use crate::visit::Visit;
-use crate::{Frame, PageError, Params, Reply};
-use crate::{clients, cluster, groups, records, survey, transactions, visit};
-use ottla_broker::{Broker, Dispatcher, QueryMessage};
+use crate::page::{PageResult, Route, RouteKind};
+pub(crate) use crate::query::{Query, QueryRoute};
+use crate::throttles::Throttles;
+use crate::visit::{Purpose, Visit};
+use crate::{AuditEntry, Frame, PageError, Params, Reply, Target};
+use crate::{records, survey};
+use ottla_broker::{Broker, Dispatcher};
 use ottla_cluster::BrokerPeers;
-use ottla_security::{Authorizer, ClientIdentity, Principal};
+use ottla_security::{Authorizer, ClientIdentity};
 
 /// How many pages run at once.
 const TURNS: usize = 8;
-
-const QUERIES: [&[QueryRoute]; 7] = [
-    visit::QUERIES,
-    clients::QUERIES,
-    cluster::QUERIES,
-    groups::QUERIES,
-    records::QUERIES,
-    survey::QUERIES,
-    transactions::QUERIES,
-];
 
 /// Returns the days that each TLS listener's certificate has left.
 type CertificateSource = Box<dyn Fn() -> Vec<(String, f64)> + Send + Sync>;
@@ -38,6 +28,7 @@ pub struct ConsoleNode {
     pub(crate) peers: Arc<BrokerPeers>,
     pub(crate) survey: survey::Surveyor,
     pub(crate) records: records::RecordsState,
+    pub(crate) throttles: Throttles,
     page_turns: Arc<Semaphore>,
 }
 
@@ -46,25 +37,6 @@ pub struct PageRequest {
     pub params: Params,
     pub client: ClientIdentity,
     pub frame: Frame,
-}
-
-/// A question that a page can put to any broker, which answers it with the user's rights and asks
-/// nobody else. List it in its screen's `QUERIES`.
-pub(crate) trait Query: Serialize + DeserializeOwned {
-    const NAME: &'static str;
-    type Answer: Serialize + DeserializeOwned;
-
-    fn answer(&self, visit: &Visit) -> PageResult<Self::Answer>;
-}
-
-pub(crate) struct QueryRoute(&'static str, fn(&Visit, &str) -> Option<Vec<u8>>);
-
-impl QueryRoute {
-    pub const fn of<Q: Query>() -> Self {
-        Self(Q::NAME, |visit, json| {
-            serde_json::to_vec(&serde_json::from_str::<Q>(json).ok()?.answer(visit)).ok()
-        })
-    }
 }
 
 impl ConsoleNode {
@@ -81,6 +53,7 @@ impl ConsoleNode {
             certificates: OnceLock::new(),
             survey: Default::default(),
             records: Default::default(),
+            throttles: Throttles::default(),
             page_turns: Arc::new(Semaphore::new(TURNS)),
         })
     }
@@ -92,30 +65,43 @@ impl ConsoleNode {
         frame.section = Some(found.map_or("", |(section, _)| section));
         let turn = self.page_turns.clone().acquire_owned().await;
         let tasks = self.broker.env.tasks.clone();
-        let visit = Visit { client: Some(client), params, frame, ..Visit::of_node(self) };
+        let mut visit = Visit { client: Some(client), params, frame, ..Visit::of_node(self) };
         let serving = tasks.spawn_blocking(move || {
             let _turn = turn;
             let result = match found {
                 None => Err(PageError::not_found("There is no page at this address.")),
-                Some((_, route)) if route.is_change && visit.frame.is_read_only => {
-                    Err(PageError::denied("This console is read-only, because of ottla.console."))
-                }
-                Some((_, route)) => (route.handler)(&visit),
+                Some((_, route)) => run_route(route, &mut visit),
             };
             result.unwrap_or_else(|error| visit.frame.error_page(&error))
         });
         serving.await.ok()
     }
 
-    /// Answers the query of another broker's page, unless the console is off. It blocks.
-    pub fn answer_query(self: Arc<Self>, message: QueryMessage) -> Option<Vec<u8>> {
-        let QueryMessage { user, name, json } = message;
-        if !self.broker.config.load().console_access().is_on() {
-            return None;
+    pub(crate) fn refuse_if_read_only(&self) -> PageResult<()> {
+        if self.broker.config.load().is_console_read_only() {
+            return Err(PageError::denied(format!(
+                "The console is read-only on node {}, because of ottla.console.",
+                self.broker.id
+            )));
         }
-        let route = QUERIES.into_iter().flatten().find(|route| route.0 == name)?;
-        let client =
-            user.map(|(name, host)| ClientIdentity { principal: Principal::user(name), host });
-        route.1(&Visit { client, ..Visit::of_node(self) }, &json)
+        Ok(())
+    }
+}
+
+fn run_route(route: &Route, visit: &mut Visit) -> PageResult {
+    let run_unless_read_only =
+        |visit: &Visit| visit.node.refuse_if_read_only().and_then(|()| (route.handler)(visit));
+    visit.purpose = Purpose::View;
+    match route.kind {
+        RouteKind::Page | RouteKind::ReadByPost => (route.handler)(visit),
+        RouteKind::Form => run_unless_read_only(visit),
+        RouteKind::Change { target_fields } => {
+            visit.purpose = Purpose::Change;
+            let target = Target::of_form(&visit.params, target_fields);
+            let entry = AuditEntry { client: visit.user()?, action: route.path, target };
+            let reply = run_unless_read_only(visit);
+            entry.log_reply(&reply);
+            reply
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::filters::Safe;
 use askama::{DynTemplate, Template};
@@ -39,27 +40,55 @@ const SCREENS: [(&str, &[Route]); 9] = [
 
 pub(crate) type PageResult<T = Reply> = Result<T, PageError>;
 
+type Handler = fn(&Visit) -> PageResult;
+
 pub(crate) struct Route {
     pub path: &'static str,
-    pub is_post: bool,
-    pub is_change: bool,
-    pub handler: fn(&Visit) -> PageResult,
+    pub kind: RouteKind,
+    pub handler: Handler,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum RouteKind {
+    Page,
+    Form,
+    ReadByPost,
+    Change { target_fields: &'static [&'static str] },
 }
 
 impl Route {
-    pub const fn get(path: &'static str, handler: fn(&Visit) -> PageResult) -> Self {
-        Self { path, is_post: false, is_change: false, handler }
+    pub const fn get(path: &'static str, handler: Handler) -> Self {
+        Self { path, kind: RouteKind::Page, handler }
     }
 
-    /// A read-only console refuses it.
-    pub const fn post(path: &'static str, handler: fn(&Visit) -> PageResult) -> Self {
-        Self { path, is_post: true, is_change: true, handler }
+    /// The page with the form of a change. A read-only console refuses it.
+    pub const fn form(path: &'static str, handler: Handler) -> Self {
+        Self { path, kind: RouteKind::Form, handler }
+    }
+
+    /// A POST that changes nothing.
+    pub const fn read_by_post(path: &'static str, handler: Handler) -> Self {
+        Self { path, kind: RouteKind::ReadByPost, handler }
+    }
+
+    /// A POST that a read-only console refuses. It is logged with the values of `target_fields`.
+    pub const fn change(
+        path: &'static str,
+        target_fields: &'static [&'static str],
+        handler: Handler,
+    ) -> Self {
+        assert!(!target_fields.is_empty(), "the log must say what was changed");
+        Self { path, kind: RouteKind::Change { target_fields }, handler }
+    }
+
+    fn is_post(&self) -> bool {
+        matches!(self.kind, RouteKind::ReadByPost | RouteKind::Change { .. })
     }
 
     /// Returns the route with its section.
     pub fn find(path: &str, is_post: bool) -> Option<(&'static str, &'static Self)> {
         SCREENS.iter().find_map(|(section, routes)| {
-            Some((*section, routes.iter().find(|it| it.path == path && it.is_post == is_post)?))
+            Some((*section, routes.iter().find(|it| it.path == path && it.is_post() == is_post)?))
         })
     }
 }
@@ -142,6 +171,20 @@ impl PageError {
         Self { status: 503, message: message.to_string() }
     }
 
+    pub(crate) fn throttled(remainder: Duration) -> Self {
+        let seconds = remainder.as_millis().div_ceil(1000);
+        Self { status: 429, message: format!("Your quota is used up. Try again in {seconds} s.") }
+    }
+
+    pub(crate) fn is_throttle(&self) -> bool {
+        self.status == 429
+    }
+
+    /// Whether the same request may work a little later.
+    fn is_temporary(&self) -> bool {
+        self.is_throttle() || self.status == 503
+    }
+
     /// Turns the error code of a response, and its message if it has one, into an error.
     pub(crate) fn check(code: i16, message: Option<&str>) -> PageResult<()> {
         let Err(code) = ErrorCode::check(code) else { return Ok(()) };
@@ -161,7 +204,7 @@ impl PageError {
         match self.status {
             403 => "Not allowed",
             404 => "Not found",
-            503 => "Not available right now",
+            _ if self.is_temporary() => "Not available right now",
             _ => "That did not work",
         }
     }
@@ -236,7 +279,7 @@ impl Frame {
     }
 
     pub fn error_page(&self, error: &PageError) -> Reply {
-        self.render(error.status, error.title(), error.status == 503, error)
+        self.render(error.status, error.title(), error.is_temporary(), error)
     }
 
     /// With `is_exposed`, the password would cross a network without TLS.

@@ -22,11 +22,8 @@ const DIFF_TIME: Duration = Duration::from_millis(200);
 const LINES_MAX: usize = 5000;
 const LINKS_MAX: usize = 50;
 
-pub const ROUTES: &[Route] = &[
-    Route::get("schemas", list),
-    Route::get("schema", show),
-    Route { is_change: false, ..Route::post("schema", show) },
-];
+pub const ROUTES: &[Route] =
+    &[Route::get("schemas", list), Route::get("schema", show), Route::read_by_post("schema", show)];
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

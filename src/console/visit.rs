@@ -10,13 +10,16 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::node::{Query, QueryRoute};
 use crate::page::PageResult;
+use crate::query::{Query, QueryRoute};
+use crate::throttles::Throttle;
 use crate::{ConsoleNode, Frame, PageError, Params};
 use ottla_base::common::{BrokerId, quoted};
+use ottla_base::env::Instant;
 use ottla_broker::{Broker, QueryMessage};
 use ottla_metadata::{Image, SCHEMAS_TOPIC};
 use ottla_net::{PeerPurpose, Reply};
+use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::OttlaConsoleRequest;
 use ottla_protocol::peer::{PeerRequest, read_response, write_request};
 use ottla_protocol::wire::ResponseChunk;
@@ -30,10 +33,31 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<KafkaRequest>()];
 
+/// The requests that a visit may send without being a change.
+const READ_APIS: &[ApiKey] = &[
+    ApiKey::DescribeClientQuotas,
+    ApiKey::DescribeConfigs,
+    ApiKey::DescribeQuorum,
+    ApiKey::DescribeUserScramCredentials,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+];
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    /// Background work, which needs no user.
+    Sampling,
+    View,
+    /// Whoever sets this refuses it on a read-only node, and logs it.
+    Change,
+}
+
 pub struct Visit {
     pub node: Arc<ConsoleNode>,
     /// `None` in background work, which sees everything and can send no request.
     pub client: Option<ClientIdentity>,
+    pub purpose: Purpose,
+    pub start: Instant,
     pub params: Params,
     pub frame: Frame,
     /// The brokers that have let this page wait in vain, and are not asked again.
@@ -51,8 +75,10 @@ pub struct Answers<T> {
 impl Visit {
     pub fn of_node(node: Arc<ConsoleNode>) -> Self {
         Self {
+            start: node.broker.env.clock.now(),
             node,
             client: None,
+            purpose: Purpose::Sampling,
             params: Params::default(),
             frame: Frame::default(),
             frozen_nodes: RefCell::default(),
@@ -79,6 +105,19 @@ impl Visit {
     /// A page that keeps itself current.
     pub fn live_page(&self, title: &str, body: &dyn DynTemplate) -> PageResult {
         Ok(self.frame.render(200, title, true, body))
+    }
+
+    pub fn user(&self) -> PageResult<&ClientIdentity> {
+        self.client.as_ref().ok_or_else(|| PageError::denied("This needs a user."))
+    }
+
+    fn require_declared_change(&self) -> PageResult<()> {
+        if self.purpose != Purpose::Change {
+            return Err(PageError::denied(
+                "This page is not declared as a change, which is a bug.",
+            ));
+        }
+        Ok(())
     }
 
     pub fn allows(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
@@ -130,7 +169,34 @@ impl Visit {
 
     /// Sends a request to this broker as the user, under the user's ACLs and quotas.
     pub fn send<R: PeerRequest>(&self, request: &R, version: i16) -> PageResult<R::Response> {
-        self.send_to(self.broker().id, request, version)
+        let mut frame = BytesMut::new();
+        write_request(request, version, 0, PeerPurpose::Console.client_id(), &mut frame)
+            .map_err(PageError::invalid)?;
+        if !READ_APIS.contains(&R::KEY) {
+            self.require_declared_change()?;
+        }
+        let response = self.dispatch(R::KEY, frame.freeze())?;
+        Ok(read_response::<R>(response.into(), version).map_err(PageError::unavailable)?.1)
+    }
+
+    /// Returns the response's frame. Neither frame has its size in front.
+    fn dispatch(&self, api: ApiKey, frame: Bytes) -> PageResult<Vec<u8>> {
+        let client = self.user()?.clone();
+        let user = client.principal.name.clone();
+        self.node.throttles.check(&user, api, self.start)?;
+        let node = self.node.clone();
+        match self.wait(|_| async move { node.dispatcher.call_as(client, frame).await })? {
+            Reply::Frame { mut head, rest, throttle, .. } => {
+                if !throttle.is_zero() {
+                    let start = self.broker().env.clock.now();
+                    self.node.throttles.add(Throttle { user, api, start, end: start + throttle });
+                }
+                head.advance(size_of::<i32>());
+                append_chunks(head.into(), &rest)
+            }
+            Reply::Close(reason) => Err(PageError::unavailable(reason)),
+            Reply::NoResponse | Reply::Throttle(_) => Ok(Vec::new()),
+        }
     }
 
     /// Like [`Self::send`], for a response that a page can do without.
@@ -161,16 +227,20 @@ impl Visit {
     }
 
     pub fn ask<Q: Query>(&self, id: BrokerId, query: &Q) -> PageResult<Q::Answer> {
+        if QueryRoute::is_change(Q::NAME) {
+            self.require_declared_change()?;
+        }
         if id == self.broker().id {
             return query.answer(self);
         }
-        let answer = self
-            .ask_peers(vec![id], Q::NAME, serde_json::to_string(query), TIMEOUT)
-            .pop()
-            .flatten();
-        answer.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_else(|| {
+        let mut answers = self.ask_peers(vec![id], Q::NAME, serde_json::to_string(query), TIMEOUT);
+        let json = answers.pop().flatten().ok_or_else(|| {
+            PageError::unavailable(format!("Node {id} did not answer. Check that it runs."))
+        })?;
+        // Release 0.3 answers with nothing in both cases.
+        serde_json::from_slice(&json).unwrap_or_else(|_| {
             Err(PageError::unavailable(format!(
-                "Node {id} did not answer. Check that it runs, and that its console is on."
+                "Node {id} cannot do this: it runs another release, or its console is off. Use its own console, or finish the upgrade."
             )))
         })
     }
@@ -257,6 +327,24 @@ impl Visit {
     }
 }
 
+fn append_chunks(mut response: Vec<u8>, chunks: &[ResponseChunk]) -> PageResult<Vec<u8>> {
+    response.reserve_exact(chunks.iter().map(ResponseChunk::size_bytes).sum());
+    for chunk in chunks {
+        match chunk {
+            ResponseChunk::Bytes(bytes) => response.extend_from_slice(bytes),
+            ResponseChunk::File(slice) => {
+                let start = response.len();
+                response.resize(start + slice.size_bytes, 0);
+                slice
+                    .file
+                    .read_exact_at(&mut response[start..], slice.position)
+                    .map_err(PageError::unavailable)?;
+            }
+        }
+    }
+    Ok(response)
+}
+
 /// A request's frame. The answer is the response's, and neither has its size in front.
 #[derive(Serialize, Deserialize)]
 struct KafkaRequest(Vec<u8>);
@@ -266,31 +354,6 @@ impl Query for KafkaRequest {
     type Answer = Vec<u8>;
 
     fn answer(&self, visit: &Visit) -> PageResult<Vec<u8>> {
-        let client =
-            visit.client.clone().ok_or_else(|| PageError::denied("A request needs a user."))?;
-        let (node, frame) = (visit.node.clone(), Bytes::copy_from_slice(&self.0));
-        let (mut head, rest) =
-            match visit.wait(|_| async move { node.dispatcher.call_as(client, frame).await })? {
-                Reply::Frame { head, rest, .. } => (head, rest),
-                Reply::Close(reason) => return Err(PageError::unavailable(reason)),
-                Reply::NoResponse | Reply::Throttle(_) => return Ok(Vec::new()),
-            };
-        head.advance(size_of::<i32>());
-        let mut response = Vec::from(head);
-        response.reserve_exact(rest.iter().map(ResponseChunk::size_bytes).sum());
-        for chunk in rest {
-            match chunk {
-                ResponseChunk::Bytes(bytes) => response.extend_from_slice(&bytes),
-                ResponseChunk::File(slice) => {
-                    let start = response.len();
-                    response.resize(start + slice.size_bytes, 0);
-                    slice
-                        .file
-                        .read_exact_at(&mut response[start..], slice.position)
-                        .map_err(PageError::unavailable)?;
-                }
-            }
-        }
-        Ok(response)
+        visit.dispatch(ApiKey::OttlaConsole, Bytes::copy_from_slice(&self.0))
     }
 }

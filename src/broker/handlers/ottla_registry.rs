@@ -7,12 +7,17 @@ use bytes::Bytes;
 use super::{Call, Handler};
 use crate::Broker;
 use ottla_protocol::messages::OttlaRegistryRequest;
-use ottla_registry::{RegistryRequest, RegistryResponse};
+use ottla_registry::{Code, RegistryRequest, RegistryResponse};
 
 impl Handler for OttlaRegistryRequest {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
         let Self { is_group_check, method, target, body } = &call.request;
         let answer = async {
+            if !broker.expects_brokers_on(&call.listener) {
+                // A broker that has only just registered tries again after this code.
+                return Err(Code::NoLeader
+                    .with("Only other brokers may send this, on the inter-broker listener"));
+            }
             if *is_group_check {
                 return broker.check_local_registry_group().await.map(|()| Bytes::new());
             }

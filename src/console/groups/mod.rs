@@ -33,7 +33,7 @@ pub const ROUTES: &[Route] = &[
     Route::get("groups", list::all_groups),
     Route::get("group", detail::show),
     Route::get("reset-offsets", reset::preview),
-    Route::post("reset-offsets", reset::apply),
+    Route::change("reset-offsets", &["id"], reset::apply),
 ];
 pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<TransactionNames>()];
 

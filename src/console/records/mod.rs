@@ -44,11 +44,11 @@ const PARALLEL_READS_BYTES: u64 = 160 << 20;
 pub const ROUTES: &[Route] = &[
     Route::get("records", list::show),
     // The offsets of many partitions do not fit a URL.
-    Route { is_change: false, ..Route::post("records", list::show) },
+    Route::read_by_post("records", list::show),
     Route::get("record", detail::show),
     Route::get("download", detail::download),
-    Route { is_change: true, ..Route::get("send", send::show) },
-    Route::post("send", send::send),
+    Route::form("send", send::show),
+    Route::change("send", &["topic"], send::send),
 ];
 pub const QUERIES: &[QueryRoute] =
     &[QueryRoute::of::<step::StepQuery>(), QueryRoute::of::<detail::RecordQuery>()];

@@ -25,7 +25,7 @@ pub use groups::{GroupSurvey, GroupsQuery, TypedGroup};
 pub use sampling::Surveyor;
 
 /// Another broker's [`LogsQuery`] does not come to the console: the crate `lag` answers it.
-pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<GroupsQuery>()];
+pub const QUERIES: &[QueryRoute] = &[QueryRoute::for_sampling::<GroupsQuery>()];
 
 impl Query for LogsQuery {
     const NAME: &'static str = LogsQuery::NAME;

@@ -12,13 +12,15 @@ use kafka_protocol::messages::delete_records_request::{
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use serde::{Deserialize, Serialize};
 
 use super::{find_topic, is_internal};
 use crate::page::PageResult;
+use crate::query::{Change, Query};
 use crate::text::{NumberText, link, wire};
 use crate::visit::Visit;
-use crate::{PageError, Reply};
-use ottla_base::common::{BrokerId, NO_OFFSET, quoted};
+use crate::{PageError, Reply, Target};
+use ottla_base::common::{NO_OFFSET, quoted};
 use ottla_metadata::{ConfigResourceType, TopicImage};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{
@@ -146,33 +148,61 @@ pub fn empty(visit: &Visit) -> PageResult {
         let leader = partition.leader.ok_or_else(|| {
             PageError::unavailable(format!("Partition {index} has no leader, so nothing was deleted. See Cluster for what is wrong."))
         })?;
-        let all =
-            DeleteRecordsPartition::default().with_partition_index(*index).with_offset(NO_OFFSET);
-        by_leader.entry(leader).or_default().push(all);
+        by_leader.entry(leader).or_default().push(*index);
     }
+    let mut emptied_count = 0;
     for (leader, partitions) in by_leader {
-        let request = DeleteRecordsTopic::default().with_name(wire(&topic.name).into());
-        delete_records(visit, leader, request.with_partitions(partitions))?;
+        let query = EmptyingQuery { topic: topic.name.to_string(), partitions };
+        visit.ask(leader, &query).map_err(|mut error| {
+            if emptied_count > 0 {
+                let total = topic.partition_count().count_of("partition");
+                error.message += &format!(" Other nodes have emptied {emptied_count} of {total}.");
+            }
+            error
+        })?;
+        emptied_count += query.partitions.len();
     }
     let notice = "The topic is emptied. Its disk space is freed at the next check of retention.";
     Reply::done(link("partitions", &[("topic", &topic.name)]), notice)
 }
 
-fn delete_records(visit: &Visit, leader: BrokerId, topic: DeleteRecordsTopic) -> PageResult<()> {
-    let unfinished = "Only some partitions may have been emptied. Try again when all are in sync.";
-    let request =
-        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = visit
-        .send_to(leader, &request, 2)
-        .map_err(|error| PageError::unavailable(format!("{} {unfinished}", error.message)))?;
-    response.topics.iter().flat_map(|it| &it.partitions).try_for_each(|result| {
-        let message = if result.error_code == ErrorCode::PolicyViolation as i16 {
-            "A compacted topic cannot be emptied. Set its cleanup.policy to compact,delete first."
-        } else {
-            unfinished
-        };
-        PageError::check(result.error_code, Some(message))
-    })
+/// Has a leader delete all records of these partitions.
+#[derive(Serialize, Deserialize)]
+pub struct EmptyingQuery {
+    topic: String,
+    partitions: Vec<i32>,
+}
+
+impl Change for EmptyingQuery {
+    fn target(&self) -> Target {
+        Target::of(&[("topic", &self.topic)])
+    }
+}
+
+impl Query for EmptyingQuery {
+    const NAME: &'static str = "empty-partitions";
+    type Answer = ();
+
+    fn answer(&self, visit: &Visit) -> PageResult<()> {
+        refuse_internal(&self.topic)?;
+        let partitions = self.partitions.iter().map(|index| {
+            DeleteRecordsPartition::default().with_partition_index(*index).with_offset(NO_OFFSET)
+        });
+        let topic = DeleteRecordsTopic::default()
+            .with_name(wire(&self.topic).into())
+            .with_partitions(partitions.collect());
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let response = visit.send(&request, 2)?;
+        response.topics.iter().flat_map(|it| &it.partitions).try_for_each(|result| {
+            let message = if result.error_code == ErrorCode::PolicyViolation as i16 {
+                "A compacted topic cannot be emptied. Set its cleanup.policy to compact,delete first."
+            } else {
+                "Only some partitions may have been emptied. Try again when all are in sync."
+            };
+            PageError::check(result.error_code, Some(message))
+        })
+    }
 }
 
 pub fn delete(visit: &Visit) -> PageResult {

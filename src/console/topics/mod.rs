@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use crate::PageError;
 use crate::page::{PageResult, Route};
+use crate::query::QueryRoute;
 use crate::visit::Visit;
 pub use changes::refuse_internal;
 pub use list::Example;
@@ -24,14 +25,15 @@ pub const ROUTES: &[Route] = &[
     Route::get("consumers", crate::groups::groups_of_topic),
     Route::get("", list::show),
     Route::get("partitions", partitions::show),
-    Route::post("partitions", changes::add_partitions),
+    Route::change("partitions", &["topic"], changes::add_partitions),
     Route::get("settings", settings::show),
-    Route::post("settings", changes::alter),
-    Route { is_change: true, ..Route::get("create-topic", changes::show_creation) },
-    Route::post("create-topic", changes::create),
-    Route::post("empty-topic", changes::empty),
-    Route::post("delete-topic", changes::delete),
+    Route::change("settings", &["topic", "name"], changes::alter),
+    Route::form("create-topic", changes::show_creation),
+    Route::change("create-topic", &["topic"], changes::create),
+    Route::change("empty-topic", &["topic"], changes::empty),
+    Route::change("delete-topic", &["topic"], changes::delete),
 ];
+pub const QUERIES: &[QueryRoute] = &[QueryRoute::change::<changes::EmptyingQuery>()];
 
 /// The topic that the request names, if the user has this right on it.
 pub fn find_topic(visit: &Visit, operation: AclOperation) -> PageResult<Arc<TopicImage>> {

@@ -10,20 +10,18 @@ use std::time::Duration;
 
 use askama::Template;
 
-use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::params::Pager;
 use crate::parts::{Finding, Severity};
+use crate::query::QueryRoute;
 use crate::text::NumberText;
 use crate::topics::find_topic;
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{BrokerId, quoted};
-use ottla_protocol::messages::WriteTxnMarkersRequest;
-use ottla_protocol::messages::transactions::{WritableTxnMarker, WritableTxnMarkerTopic};
 use ottla_security::{AclOperation, Resource};
 use overview::{Overview, list_holds};
-use queries::{Hold, HoldsQuery, ShardsQuery, Transaction};
+use queries::{AbortQuery, Hold, HoldsQuery, ShardsQuery, Transaction};
 
 /// Half of the default timeout of clients, so that a dead producer shows before its transaction ends.
 const LONG_TRANSACTION_MS: i64 = 30_000;
@@ -32,10 +30,15 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const FINDINGS_MAX: usize = 3;
 const ORPHAN_ROWS_MAX: usize = 50;
 
-pub const ROUTES: &[Route] =
-    &[Route::get("transactions", show), Route::post("abort-transaction", abort)];
-pub const QUERIES: &[QueryRoute] =
-    &[QueryRoute::of::<HoldsQuery>(), QueryRoute::of::<ShardsQuery>()];
+pub const ROUTES: &[Route] = &[
+    Route::get("transactions", show),
+    Route::change("abort-transaction", &["topic", "partition", "producer"], abort),
+];
+pub const QUERIES: &[QueryRoute] = &[
+    QueryRoute::of::<HoldsQuery>(),
+    QueryRoute::of::<ShardsQuery>(),
+    QueryRoute::change::<AbortQuery>(),
+];
 
 #[derive(Template)]
 #[template(path = "transactions/list.html")]
@@ -157,24 +160,9 @@ impl Transaction {
 
 fn abort(visit: &Visit) -> PageResult {
     visit.require(AclOperation::Alter, Resource::Cluster)?;
-    let hold = find_hanging(visit)?;
-    let topic = WritableTxnMarkerTopic::default()
-        .with_name(hold.topic.clone().into())
-        .with_partition_indexes(vec![hold.partition]);
-    let marker = WritableTxnMarker::default()
-        .with_transaction_result(false)
-        .with_producer_id(hold.producer_id)
-        .with_producer_epoch(hold.producer_epoch)
-        // The coordinator epoch is -1 until the producer's first transaction has ended.
-        .with_coordinator_epoch(hold.coordinator_epoch.max(0))
-        .with_topics(vec![topic]);
-    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-    let response = visit.send_to(BrokerId(hold.leader), &request, 1)?;
-    for result in response.markers.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions) {
-        let message =
-            "The leader did not confirm the abort. Try again when the partition is in sync.";
-        PageError::check(result.error_code, Some(message))?;
-    }
+    let query = AbortQuery { hold: find_hanging(visit)? };
+    let hold = &query.hold;
+    visit.ask(BrokerId(hold.leader), &query)?;
     Reply::done(
         "transactions",
         format!("The transaction in partition {} of {} is aborted.", hold.partition, hold.topic),

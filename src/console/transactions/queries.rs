@@ -5,11 +5,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::node::Query;
 use crate::page::PageResult;
+use crate::query::{Change, Query};
 use crate::visit::Visit;
+use crate::{PageError, Target};
 use ottla_coordinator::txn::TxnDescription;
 use ottla_metadata::TXN_TOPIC;
+use ottla_protocol::messages::WriteTxnMarkersRequest;
+use ottla_protocol::messages::transactions::{WritableTxnMarker, WritableTxnMarkerTopic};
 use ottla_security::{AclOperation, Resource};
 
 const HOLDS_MAX: usize = 10_000;
@@ -77,6 +80,52 @@ impl Query for HoldsQuery {
         holds.sort_by_key(|it| std::cmp::Reverse(it.idle_ms));
         holds.truncate(HOLDS_MAX);
         Ok(holds)
+    }
+}
+
+/// Has a leader end a hold with an abort marker.
+#[derive(Serialize, Deserialize)]
+pub struct AbortQuery {
+    pub hold: Hold,
+}
+
+impl Change for AbortQuery {
+    fn target(&self) -> Target {
+        Target::of(&[
+            ("topic", &self.hold.topic),
+            ("partition", &self.hold.partition.to_string()),
+            ("producer", &self.hold.producer_id.to_string()),
+        ])
+    }
+}
+
+impl Query for AbortQuery {
+    const NAME: &'static str = "abort-transaction";
+    type Answer = ();
+
+    fn answer(&self, visit: &Visit) -> PageResult<()> {
+        visit.require(AclOperation::Alter, Resource::Cluster)?;
+        let hold = &self.hold;
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(hold.topic.clone().into())
+            .with_partition_indexes(vec![hold.partition]);
+        let marker = WritableTxnMarker::default()
+            .with_transaction_result(false)
+            .with_producer_id(hold.producer_id)
+            .with_producer_epoch(hold.producer_epoch)
+            // The coordinator epoch is -1 until the producer's first transaction has ended.
+            .with_coordinator_epoch(hold.coordinator_epoch.max(0))
+            .with_topics(vec![topic]);
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let response = visit.send(&request, 1)?;
+        for result in
+            response.markers.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions)
+        {
+            let message =
+                "The leader did not confirm the abort. Try again when the partition is in sync.";
+            PageError::check(result.error_code, Some(message))?;
+        }
+        Ok(())
     }
 }
 

@@ -7,8 +7,11 @@ use crate::http::{ActionOutcome, NodeAction, NodeControl};
 use crate::test_control::{ClearFaultsParams, SnapshotParams, TestControl};
 use ottla_broker::{Fault, FaultCount, RequestMatch};
 use ottla_config::BrokerConfig;
-use ottla_console::{PageError, Params, Reply};
+use ottla_console::{AuditEntry, PageError, PageRequest, Params, Reply, Target};
 use ottla_security::{AclOperation, ClientIdentity};
+
+const TARGET_FIELDS: &[&str] =
+    &["call", "node", "name", "id", "api", "client_id", "topic", "partition", "group"];
 
 impl Console {
     pub(super) fn control_refusal(
@@ -37,16 +40,23 @@ impl Console {
     }
 
     /// The call is a task of its own, so that it ends even if its tab is closed.
-    pub(super) async fn control(&self, params: Params) -> Result<Reply, PageError> {
-        let (nodes, test_control) = (self.nodes.clone(), self.test_control.clone());
+    pub(super) async fn control(&self, request: PageRequest) -> Result<Reply, PageError> {
+        let PageRequest { params, client, frame, .. } = request;
+        let nodes = self.nodes.clone();
+        let test_control = self.test_control.clone();
         let call = self.env.tasks.spawn_control(async move {
-            match (params.get("call").parse(), nodes, test_control) {
-                (Ok(action), Some(nodes), _) => control_node(nodes, action, &params).await,
-                (Err(()), _, Some(control)) => {
-                    Reply::done("testing", control_test(&control, &params).await?)
-                }
-                _ => Err(unknown_call()),
-            }
+            let reply =
+                match (frame.control_refusal, params.get("call").parse(), nodes, test_control) {
+                    (Some(reason), ..) => Err(PageError::denied(reason)),
+                    (None, Ok(action), Some(nodes), _) => {
+                        control_node(nodes, action, &params).await
+                    }
+                    (None, Err(()), _, Some(control)) => control_test(&control, &params).await,
+                    _ => Err(unknown_call()),
+                };
+            let target = Target::of_form(&params, TARGET_FIELDS);
+            AuditEntry { client: &client, action: &params.path, target }.log_reply(&reply);
+            reply
         });
         call.await.map_err(PageError::unavailable)?
     }
@@ -74,8 +84,7 @@ async fn control_node(
     Reply::done("cluster", format!("Node {id} {outcome}."))
 }
 
-/// Returns the notice.
-async fn control_test(control: &TestControl, params: &Params) -> Result<String, PageError> {
+async fn control_test(control: &TestControl, params: &Params) -> Result<Reply, PageError> {
     let name = params.get("name").trim();
     let snapshot = SnapshotParams { name: name.to_owned() };
     let result = match params.get("call") {
@@ -91,7 +100,7 @@ async fn control_test(control: &TestControl, params: &Params) -> Result<String, 
             .map(|()| "The fault is cleared.".to_owned()),
         _ => return Err(unknown_call()),
     };
-    result.map_err(PageError::invalid)
+    Reply::done("testing", result.map_err(PageError::invalid)?)
 }
 
 fn read_fault(params: &Params) -> Result<Fault, PageError> {

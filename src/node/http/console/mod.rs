@@ -211,19 +211,13 @@ impl Console {
             user: needs_login.then(|| client.principal.name.to_string()),
             ..self.frame(&config, &client, &params)
         };
-        let reply =
-            self.serve(PageRequest { is_post, params, client: client.clone(), frame }).await?;
-        if let (true, Reply::Redirect { notice, .. }) = (is_post, &reply) {
-            tracing::info!(user = &*client.principal.name, peer = %host, notice, "a change was made in the console");
-        }
-        Ok(reply)
+        self.serve(PageRequest { is_post, params, client, frame }).await
     }
 
     async fn serve(&self, request: PageRequest) -> Result<Reply, PageError> {
         let frame = request.frame.clone();
         if request.is_post && request.params.path == "control" {
-            frame.control_refusal.map_or(Ok(()), |reason| Err(PageError::denied(reason)))?;
-            return self.control(request.params).await;
+            return self.control(request).await;
         }
         let stopped =
             PageError::unavailable("The node that served this page has stopped. Try again.");
