@@ -97,15 +97,14 @@ impl Broker {
     }
 
     /// Creates the internal topic `name` unless it exists. Clients only learn that their coordinator is
-    /// not available, so the reason for a rejection is logged.
-    pub async fn ensure_internal_topic(&self, name: &str) {
+    /// not available, so the reason for a rejection is logged and returned.
+    pub async fn ensure_internal_topic(&self, name: &str) -> Option<String> {
         if self.image().topic(name).is_some() {
-            return;
+            return None;
         }
         let rejections = create_once(self, None, vec![new_topic(self, name)]).await;
-        if let Some(rejection) = rejections.first()
-            && self.auto_creations.warnings.try_acquire(self.env.clock.now().0).is_some()
-        {
+        let rejection = rejections.first()?;
+        if self.auto_creations.warnings.try_acquire(self.env.clock.now().0).is_some() {
             tracing::warn!(
                 topic = name,
                 reason = rejection.error_message.as_deref(),
@@ -114,6 +113,8 @@ impl Broker {
                  share.coordinator.state.topic.replication.factor"
             );
         }
+        let reason = rejection.error_message.as_deref().unwrap_or_default();
+        Some(format!("{name} cannot be created. {reason}"))
     }
 
     /// Like [`Self::create_topics`]. With a `client`, its permissions and its quota apply.

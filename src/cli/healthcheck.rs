@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, sink};
 use ottla_base::common::Failure;
 use ottla_base::env::{Env, Stream};
 use ottla_config::{SecurityProtocol, SslKeys};
+use ottla_node::HEALTH_CHECK_CLIENT_ID;
 use ottla_security::tls;
 
 /// The limit for connecting and receiving both responses.
@@ -138,14 +139,15 @@ async fn probe(stream: &mut Stream) -> io::Result<String> {
     read_metadata(&metadata).ok_or_else(|| invalid_response("the Metadata response is malformed"))
 }
 
-/// Sends one request with header version 1 and an empty client id, and returns the response body.
+/// Sends one request with header version 1, and returns the response body.
 async fn call(stream: &mut Stream, key: i16, version: i16, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut frame = Vec::new();
-    frame.put_i32(10 + body.len() as i32);
+    frame.put_i32((10 + HEALTH_CHECK_CLIENT_ID.len() + body.len()) as i32);
     frame.put_i16(key);
     frame.put_i16(version);
     frame.put_i32(i32::from(key));
-    frame.put_i16(0);
+    frame.put_i16(HEALTH_CHECK_CLIENT_ID.len() as i16);
+    frame.put_slice(HEALTH_CHECK_CLIENT_ID.as_bytes());
     frame.put_slice(body);
     stream.write_all(&frame).await?;
     let size = usize::try_from(stream.read_i32().await?).unwrap_or(usize::MAX);

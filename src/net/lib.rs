@@ -73,16 +73,16 @@ pub use limits::{
 };
 pub use listener::{Acceptor, ShutdownSignal, serve};
 pub use memory::MemoryPool;
-pub use observer::{ConnectionFailure, ConnectionObserver};
+pub use observer::{ConnectionFailure, ConnectionObserver, HEALTH_CHECK_CLIENT_ID};
 pub use peers::{PeerError, PeerPool};
 pub use pending_logins::PendingLogins;
 pub use purpose::PeerPurpose;
 pub use sasl::SaslSettings;
 pub use validation::{ValidatedRequest, validate_frame};
 
-/// Why a listener without TLS closes a connection that has it. Other nodes get a failure's reason
-/// only as text, and their consoles recognize this one.
-pub const UNEXPECTED_TLS: &str = "the client speaks TLS, but this listener does not";
+/// Why a listener without TLS closes a connection that has it. The console of release 0.3.0
+/// recognizes these words.
+const UNEXPECTED_TLS: &str = "the client speaks TLS, but this listener does not";
 
 /// The listener that received a request. Its name selects the endpoints in responses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,6 +145,8 @@ impl Reply {
 pub enum CloseReason {
     #[error("request rejected: {0}")]
     BadRequest(String),
+    #[error("request rejected: {}", UNEXPECTED_TLS)]
+    UnexpectedTls,
     #[error("a Produce with acks=0 failed: {0}")]
     FailedWithoutAcks(String),
     #[error("request handling panicked")]

@@ -256,6 +256,16 @@ impl ConnectionQuotas {
         }
     }
 
+    /// The limit for which [`Self::acquire`] would wait or fail now.
+    pub(crate) fn limit_reached(
+        &self,
+        listener: &ListenerInfo,
+        ip: IpAddr,
+        is_local: bool,
+    ) -> Option<LimitKind> {
+        self.lock_state().limit_reached(listener, ip, is_local)
+    }
+
     fn lock_state(&self) -> MutexGuard<'_, ConnectionQuotaState> {
         lock(&self.state)
     }

@@ -17,6 +17,8 @@ use ottla_security::quota::ConnectionRates;
 
 /// The pause after a failed accept. `EMFILE` clears when a connection closes.
 const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// While a connection waits at a limit, its observer hears of that so often.
+const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(2);
 /// How many connections over their address's rate are held open. Further ones are closed at once.
 const HELD_CONNECTIONS_MAX: usize = 16;
 
@@ -109,12 +111,15 @@ impl Acceptor {
         let clock = &context.env.clock;
         // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
         let (stream, peer) = self.listener.accept().await?;
-        let reject = |stream: &Stream, limit| {
-            context.connection_rejected(&info.name, peer, limit);
+        let note_limit = |stream: &Stream, limit| {
             if let Some(mut observer) = service.observer(info, peer, stream) {
                 let reason = DisconnectReason::OverLimit(limit).to_string();
                 observer.note_failure(ConnectionFailure::Limit, &reason);
             }
+        };
+        let reject = |stream: &Stream, limit| {
+            context.connection_rejected(&info.name, peer, limit);
+            note_limit(stream, limit);
         };
         // A quota for all addresses must not slow down the quorum.
         if !info.is_controller
@@ -125,11 +130,20 @@ impl Acceptor {
             return Ok(None);
         }
         let is_local = stream.local_ip() == Some(peer.ip());
-        let slot = match quotas.acquire(info, peer.ip(), is_local, clock).await {
-            Ok(slot) => slot,
-            Err(limit) => {
-                reject(&stream, limit);
-                return Ok(None);
+        let mut acquisition = std::pin::pin!(quotas.acquire(info, peer.ip(), is_local, clock));
+        let slot = loop {
+            match clock.timeout_at(clock.deadline_in(WAIT_NOTICE_INTERVAL), &mut acquisition).await
+            {
+                Some(Ok(slot)) => break slot,
+                Some(Err(limit)) => {
+                    reject(&stream, limit);
+                    return Ok(None);
+                }
+                None => {
+                    if let Some(limit) = quotas.limit_reached(info, peer.ip(), is_local) {
+                        note_limit(&stream, limit);
+                    }
+                }
             }
         };
         let login = match context.security {

@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::error_response::write_error_response;
 use super::events::LoginKind;
+use super::observer::is_health_check;
 use super::validation::{ValidatedRequest, validate_frame};
 use crate::{ConnectionFailure, UNEXPECTED_TLS};
 use ottla_base::common::quoted;
@@ -68,7 +69,8 @@ pub enum LoginStep {
 
 /// Why a login has failed. The connection is closed.
 pub struct LoginRejection {
-    pub failure: ConnectionFailure,
+    /// `None` for a health check, which is neither logged nor counted.
+    pub failure: Option<ConnectionFailure>,
     /// The text for the log, in which whatever the client wrote is escaped.
     pub reason: String,
     pub response: Option<Bytes>,
@@ -78,16 +80,16 @@ pub struct LoginRejection {
 
 impl LoginRejection {
     pub fn at_once(reason: String) -> Self {
-        Self { failure: ConnectionFailure::Login, reason, response: None, is_delayed: false }
+        Self { failure: Some(ConnectionFailure::Login), reason, response: None, is_delayed: false }
     }
 
-    /// `reason` begins with "TLS", by which the consoles of other brokers recognize the failure.
+    /// `reason` begins with "TLS", by which the console of release 0.3.0 recognizes the failure.
     pub fn of_tls(reason: String) -> Self {
-        Self { failure: ConnectionFailure::Tls, ..Self::at_once(reason) }
+        Self { failure: Some(ConnectionFailure::Tls), ..Self::at_once(reason) }
     }
 
     pub fn delayed(reason: String, response: Option<Bytes>) -> Self {
-        Self { failure: ConnectionFailure::Login, reason, response, is_delayed: true }
+        Self { failure: Some(ConnectionFailure::Login), reason, response, is_delayed: true }
     }
 }
 
@@ -176,6 +178,9 @@ impl SaslAuthenticator {
             return Err(oversized(frame.len() as i64));
         }
         match self.state {
+            LoginState::Handshake { has_versions } if is_health_check(&frame) => self
+                .handshake(frame, has_versions)
+                .map_err(|it| LoginRejection { failure: None, ..it }),
             LoginState::Handshake { has_versions } => self.handshake(frame, has_versions),
             LoginState::Exchange { is_raw: true, .. } => self.evaluate(&frame, None, clock),
             LoginState::Exchange { .. } => {
@@ -201,7 +206,8 @@ impl SaslAuthenticator {
             ApiKey::SaslHandshake => {}
             key => {
                 let reason = format!("{key} was sent instead of SaslHandshake");
-                return Err(LoginRejection::at_once(reason));
+                let failure = Some(ConnectionFailure::MissingLogin);
+                return Err(LoginRejection { failure, ..LoginRejection::at_once(reason) });
             }
         }
         let name = decode::<SaslHandshakeRequest>(&mut request)?.mechanism;
@@ -285,13 +291,13 @@ impl SaslAuthenticator {
 
 /// The rejection of a frame whose `size` is not positive or over the limit.
 pub fn oversized(size: i64) -> LoginRejection {
-    let hint = match size >> 16 {
-        0x1603 => UNEXPECTED_TLS,
-        _ => "does the client use another security protocol?",
+    let (failure, hint) = match size >> 16 {
+        0x1603 => (ConnectionFailure::UnexpectedTls, UNEXPECTED_TLS),
+        _ => (ConnectionFailure::Login, "does the client use another security protocol?"),
     };
     let reason =
         format!("a frame of {size} bytes is not within sasl.server.max.receive.size; {hint}");
-    LoginRejection::delayed(reason, None)
+    LoginRejection { failure: Some(failure), ..LoginRejection::delayed(reason, None) }
 }
 
 fn no_exchange() -> LoginRejection {

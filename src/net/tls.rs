@@ -28,6 +28,8 @@ const ALERT_PREFIX: [u8; 6] = [ALERT_RECORD, 3, 3, 0, 2, 2];
 pub enum HandshakeError {
     #[error("the peer does not speak TLS")]
     NotTls,
+    #[error("a health check has tried it without TLS")]
+    HealthCheck,
     #[error("the peer speaks neither TLS 1.2 nor TLS 1.3")]
     OldVersion,
     #[error(
@@ -57,6 +59,9 @@ pub async fn accept(
     if input[0] != HANDSHAKE_RECORD {
         let description = u8::from(AlertDescription::InternalError);
         stream.write_all(&[&ALERT_PREFIX[..], &[description]].concat()).await?;
+        if input.get(size_of::<i32>()..).is_some_and(crate::observer::is_health_check) {
+            return Err(HandshakeError::HealthCheck);
+        }
         return Err(HandshakeError::NotTls);
     }
     let mut session = Box::new(Connection::from(ServerConnection::new(tls.server_config())?));

@@ -80,6 +80,7 @@ pub use options::NodeOptions;
 pub use ottla_broker::{
     Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, JournalResult, RequestMatch,
 };
+pub use ottla_net::HEALTH_CHECK_CLIENT_ID;
 pub use recovery::{RecoveryReport, recover_quorum};
 pub use test_control::{
     AdvanceParams, AdvanceResult, ClearFaultsParams, PauseParams, Record, ResetParams,

@@ -1,15 +1,24 @@
 //! Something that went wrong for a client, with the cause that its error code does not tell.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::{Subject, shorten};
 use crate::error_mapping::replica_code;
 use crate::items::Item;
+use ottla_net::ConnectionFailure;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::batch::BatchError;
 use ottla_protocol::error::ErrorCode;
 use ottla_replica::{ReplicaClientError, ReplicaError};
 use ottla_security::{AclOperation, Resource};
+
+const GROUP_QUESTIONS: [ApiKey; 5] = [
+    ApiKey::DescribeGroups,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::StreamsGroupDescribe,
+    ApiKey::OffsetFetch,
+];
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
@@ -17,15 +26,36 @@ pub struct Failure {
     pub subject: Option<Subject>,
     pub partition: Option<i32>,
     pub cause: Cause,
+    /// This is no part of `kind`, because release 0.3.0 refuses a report with a kind that it does not know.
+    pub security_fault: Option<SecurityFault>,
+}
+
+/// How a client and its listener disagree before any password is tried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SecurityFault {
+    TlsHandshake,
+    UnexpectedTls,
+    MissingLogin,
+}
+
+/// What one error means for the client that gets it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorClass {
+    /// It is the answer to a question, and nothing has failed.
+    Answer,
+    /// Healthy clients get it all the time, and soon succeed.
+    Routine,
+    /// Clients try again, or recover in another way.
+    Retriable,
+    /// The client may give up at once.
+    Final,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FailureKind {
     Code(i16),
     Throttle,
-    /// Release 0.3.0 would refuse a whole report for a kind that it does not know.
-    #[serde(rename(serialize = "Login"))]
-    Tls,
+
     Login,
     ConnectionLimit,
     Idleness,
@@ -56,17 +86,24 @@ pub enum Cause {
 
 impl Failure {
     pub(super) fn new(kind: FailureKind, cause: Cause) -> Self {
-        Self { kind, subject: None, partition: None, cause }
+        Self { kind, subject: None, partition: None, cause, security_fault: None }
     }
 
-    /// Reads another broker's failure, in which only the text tells TLS from a login.
-    pub(super) fn from_report<'de, D: Deserializer<'de>>(report: D) -> Result<Self, D::Error> {
-        let mut failure = Self::deserialize(report)?;
-        let names_tls = matches!(&failure.cause, Cause::Text(text) if text.starts_with("TLS"));
-        if failure.kind == FailureKind::Login && names_tls {
-            failure.kind = FailureKind::Tls;
-        }
-        Ok(failure)
+    pub(super) fn of_connection(failure: ConnectionFailure, reason: &str) -> Self {
+        let (kind, security_fault) = match failure {
+            ConnectionFailure::Tls => (FailureKind::Login, Some(SecurityFault::TlsHandshake)),
+            ConnectionFailure::UnexpectedTls => {
+                (FailureKind::Login, Some(SecurityFault::UnexpectedTls))
+            }
+            ConnectionFailure::MissingLogin => {
+                (FailureKind::Login, Some(SecurityFault::MissingLogin))
+            }
+            ConnectionFailure::Login => (FailureKind::Login, None),
+            ConnectionFailure::Limit => (FailureKind::ConnectionLimit, None),
+            ConnectionFailure::Idleness => (FailureKind::Idleness, None),
+            ConnectionFailure::Request => (FailureKind::Disconnection, None),
+        };
+        Self { security_fault, ..Self::new(kind, Cause::Text(shorten(reason))) }
     }
 
     pub(crate) fn of_denial(
@@ -97,7 +134,7 @@ impl Failure {
         };
         let kind = FailureKind::Code(replica_code(error) as i16);
         let subject = (!topic.is_empty()).then(|| Subject::Topic(shorten(topic)));
-        Self { kind, subject, partition: Some(partition), cause }
+        Self { subject, partition: Some(partition), ..Self::new(kind, cause) }
     }
 
     /// `owner` is the group or transactional id of the request, which few responses repeat.
@@ -112,7 +149,7 @@ impl Failure {
         let message = item.error_message.as_deref().filter(|it| !it.is_empty() && !is_secret);
         let cause = message.map(shorten).map_or(Cause::Unknown, Cause::Text);
         let partition = item.partition.filter(|_| matches!(subject, Some(Subject::Topic(_))));
-        Self { kind: FailureKind::Code(item.error_code), subject, partition, cause }
+        Self { subject, partition, ..Self::new(FailureKind::Code(item.error_code), cause) }
     }
 
     pub fn code(&self) -> Option<ErrorCode> {
@@ -128,27 +165,45 @@ impl Failure {
 impl super::ErrorEntry {
     /// Whether healthy clients get this too, and deal with it by themselves.
     pub fn is_routine(&self) -> bool {
+        matches!(self.class(), ErrorClass::Answer | ErrorClass::Routine)
+    }
+
+    pub fn class(&self) -> ErrorClass {
+        use ErrorClass::{Answer, Final, Retriable, Routine};
         use ErrorCode as E;
         let is_in = |key: ApiKey| self.api_key == Some(key as i16);
         let Some(code) = self.failure.code() else {
-            return self.failure.kind == FailureKind::Idleness;
+            return match self.failure.kind {
+                FailureKind::Idleness => Answer,
+                FailureKind::Login | FailureKind::Code(_) => Final,
+                FailureKind::Throttle
+                | FailureKind::ConnectionLimit
+                | FailureKind::Disconnection => Retriable,
+            };
         };
         match code {
-            E::UnsupportedVersion => is_in(ApiKey::ApiVersions),
-            E::UnknownMemberId => is_in(ApiKey::LeaveGroup),
+            E::UnsupportedVersion if is_in(ApiKey::ApiVersions) => Answer,
+            E::UnknownMemberId if is_in(ApiKey::LeaveGroup) => Answer,
             // Tools try one kind of group after the other, and a new group has no offsets.
-            E::GroupIdNotFound => {
-                is_in(ApiKey::ConsumerGroupDescribe) || is_in(ApiKey::OffsetFetch)
+            E::GroupIdNotFound if GROUP_QUESTIONS.into_iter().any(is_in) => Answer,
+            E::SecurityDisabled if is_in(ApiKey::DescribeAcls) => Answer,
+            E::TopicAlreadyExists | E::ElectionNotNeeded => Answer,
+            E::MemberIdRequired | E::RebalanceInProgress | E::StaleMemberEpoch => Routine,
+            E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
+                Routine
             }
-            E::MemberIdRequired | E::RebalanceInProgress | E::StaleMemberEpoch => true,
-            E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => true,
-            E::LeaderNotAvailable | E::NotLeaderOrFollower | E::NotController => true,
-            E::FencedLeaderEpoch | E::UnknownLeaderEpoch | E::OffsetNotAvailable => true,
-            E::FetchSessionIdNotFound | E::InvalidFetchSessionEpoch => true,
-            E::ShareSessionNotFound | E::InvalidShareSessionEpoch => true,
-            E::ConcurrentTransactions | E::UnstableOffsetCommit => true,
-            E::TopicAlreadyExists | E::ElectionNotNeeded | E::UnknownSubscriptionId => true,
-            _ => false,
+            E::LeaderNotAvailable | E::NotLeaderOrFollower | E::NotController => Routine,
+            E::FencedLeaderEpoch | E::UnknownLeaderEpoch | E::OffsetNotAvailable => Routine,
+            E::FetchSessionIdNotFound | E::InvalidFetchSessionEpoch => Routine,
+            E::ShareSessionNotFound | E::InvalidShareSessionEpoch => Routine,
+            E::ConcurrentTransactions | E::UnstableOffsetCommit | E::UnknownSubscriptionId => {
+                Routine
+            }
+            // A member joins again, a producer sends its batches again in order, and a queue delivers again.
+            E::UnknownMemberId | E::IllegalGeneration | E::FencedMemberEpoch => Retriable,
+            E::OutOfOrderSequenceNumber | E::InvalidRecordState => Retriable,
+            _ if code.is_retriable() => Retriable,
+            _ => Final,
         }
     }
 }

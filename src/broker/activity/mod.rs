@@ -1,16 +1,18 @@
 //! What clients have done on this broker, and why it failed. It exists only if the console is on.
 //!
 //! - `observer.rs` follows one connection, and writes to the bounded `rings.rs`.
-//! - `failure.rs`: an error with its cause. `report.rs`: what the console reads.
+//! - `failure.rs`: an error with its cause. `streak.rs`: whether it keeps coming.
+//! - `report.rs`: what the console reads.
 //!
 //! Invariants: no record and no credential is kept, and nothing here changes a response. A Produce or
-//! Fetch that succeeds takes no lock and reads no clock, unless it is its connection's first or
-//! somebody watches its client.
+//! Fetch that succeeds takes no lock and reads no clock, unless it is its connection's first, or
+//! the first after an error, or somebody watches its client.
 
 mod failure;
 mod observer;
 mod report;
 mod rings;
+mod streak;
 #[cfg(test)]
 mod tests;
 
@@ -23,14 +25,16 @@ use crate::Broker;
 use crate::handlers::AnyCall;
 use ottla_base::common::{java_hash, lock};
 use ottla_base::env::{Clock, Instant};
+use ottla_protocol::error::ErrorCode;
 use ottla_replica::ReplicaError;
 use rings::Rings;
 
-pub use failure::{Cause, Failure, FailureKind};
+pub use failure::{Cause, ErrorClass, Failure, FailureKind, SecurityFault};
 pub(crate) use observer::ClientObserver;
 pub use report::{
     ActivityReport, Address, ClientKey, ClientReport, ErrorEntry, RequestEntry, Subject,
 };
+pub use streak::Streak;
 
 /// How long requests are recorded after a look at their client. It covers a change of windows.
 const WATCH_MS: i64 = 60_000;
@@ -120,6 +124,15 @@ impl Activity {
 }
 
 impl Broker {
+    #[cold]
+    pub(crate) fn explain_code(&self, call: &AnyCall, code: ErrorCode, reason: &str) {
+        if let Some(activity) = &self.activity {
+            let failure =
+                || Failure::new(FailureKind::Code(code as i16), Cause::Text(shorten(reason)));
+            activity.explain(RequestId::of(call), &failure);
+        }
+    }
+
     #[cold]
     pub(crate) fn explain_error(
         &self,

@@ -38,6 +38,8 @@ pub(crate) struct ClientObserver {
     watch_slot: usize,
     /// Has the [`key_bit`] of each API whose further requests tell nothing new.
     known_keys: u128,
+    /// Has the bit of each API that has succeeded, and not failed since.
+    working_keys: u128,
     /// The header of the last request. Only Produces overlap, so it also fits every reply.
     header: RequestHeader,
     /// The body of the running request, in case its reply is an error that does not name the group.
@@ -75,27 +77,25 @@ impl ConnectionObserver for ClientObserver {
             reply,
             Reply::Frame { has_error: false, throttle: Duration::ZERO, .. } | Reply::NoResponse
         );
-        if !is_plain || !self.watched.is_empty() {
+        if !is_plain
+            || !self.watched.is_empty()
+            || self.working_keys & key_bit(self.header.key) == 0
+        {
             self.enter_reply(reply);
         }
         self.body = None;
     }
 
     fn note_failure(&mut self, failure: ConnectionFailure, reason: &str) {
-        let kind = match failure {
-            _ if self.is_node => return,
-            // A probe of the port is no client.
-            ConnectionFailure::Idleness if !self.member.has_entered() => return,
-            ConnectionFailure::Idleness => FailureKind::Idleness,
-            ConnectionFailure::Tls => FailureKind::Tls,
-            ConnectionFailure::Login => FailureKind::Login,
-            ConnectionFailure::Limit => FailureKind::ConnectionLimit,
-            ConnectionFailure::Request => FailureKind::Disconnection,
-        };
+        // A probe of the port is no client.
+        let is_probe = failure == ConnectionFailure::Idleness && !self.member.has_entered();
+        if self.is_node || is_probe {
+            return;
+        }
         // A Produce with acks=0 has its causes, but no response.
         let causes = self.take_explanation(self.header.correlation_id);
         match causes.is_empty() {
-            true => self.enter_failures(None, &[Failure::new(kind, Cause::Text(shorten(reason)))]),
+            true => self.enter_failures(None, &[Failure::of_connection(failure, reason)]),
             false => self.enter_failures(Some(self.header.key), &causes),
         }
     }
@@ -122,6 +122,7 @@ impl ClientObserver {
             is_node: false,
             watch_slot: 0,
             known_keys: 0,
+            working_keys: 0,
             header: RequestHeader {
                 key: ApiKey::ApiVersions,
                 version: 0,
@@ -222,6 +223,11 @@ impl ClientObserver {
             Reply::Close(_) => return self.watched.clear(),
             _ => Vec::new(),
         };
+        if failures.is_empty() {
+            self.enter_success();
+        } else {
+            self.working_keys &= !key_bit(self.header.key);
+        }
         if let Reply::Frame { throttle, .. } | Reply::Throttle(throttle) = reply
             && !throttle.is_zero()
         {
@@ -250,6 +256,18 @@ impl ClientObserver {
         (entry.longest_us, entry.last_ms) = (entry.total_us, self.activity.now_ms());
         entry.subjects.sort();
         lock(&self.activity.rings).add_request(&mut self.member, entry);
+    }
+
+    fn enter_success(&mut self) {
+        let key = self.header.key;
+        if self.working_keys & key_bit(key) != 0 {
+            return;
+        }
+        // Lookups ask for other names each time, so each of them counts.
+        self.working_keys |= self.known_keys & key_bit(key);
+        let subjects = self.body.as_ref().map(|body| subjects_of(&self.items_of_request(body)));
+        let subjects = subjects.as_deref().filter(|it| it.len() < REQUEST_ITEMS_MAX);
+        lock(&self.activity.rings).add_success(&self.member, key as i16, subjects);
     }
 
     fn failures_in(&self, head: &[u8], rest: &[ResponseChunk]) -> Vec<Failure> {

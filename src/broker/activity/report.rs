@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Failure, shorten};
+use super::{Failure, Streak, shorten};
 use crate::items::Item;
 use ottla_security::Resource;
 
@@ -70,11 +70,15 @@ pub enum Subject {
 pub struct ErrorEntry {
     pub api_key: Option<i16>,
     /// The last of them.
-    #[serde(deserialize_with = "Failure::from_report")]
     pub failure: Failure,
     pub count: u64,
     pub first_ms: i64,
     pub last_ms: i64,
+    /// Release 0.3.0 reports none.
+    pub streak: Option<Streak>,
+    /// Whether a like request has succeeded since the last of them.
+    #[serde(default)]
+    pub is_overcome: bool,
 }
 
 /// A request, or a run of like ones.

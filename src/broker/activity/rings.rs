@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{
-    ActivityReport, Address, ClientKey, ClientReport, ErrorEntry, Failure, RequestEntry, Subject,
+    ActivityReport, Address, ClientKey, ClientReport, ErrorEntry, Failure, RequestEntry, Streak,
+    Subject,
 };
 
 pub const CLIENTS_MAX: usize = 500;
@@ -155,8 +156,15 @@ impl Rings {
         failure: Failure,
         now_ms: i64,
     ) {
-        let mut error =
-            ErrorEntry { api_key, failure, count: 1, first_ms: now_ms, last_ms: now_ms };
+        let mut error = ErrorEntry {
+            api_key,
+            failure,
+            count: 1,
+            first_ms: now_ms,
+            last_ms: now_ms,
+            streak: Some(Streak::new(now_ms)),
+            is_overcome: false,
+        };
         self.entry(member, now_ms).has_error |= !error.is_routine();
         // Only their reasons tell the failures of connections apart.
         let is_like = |it: &ErrorEntry| {
@@ -167,19 +175,38 @@ impl Rings {
         let position = self.errors.iter().rposition(|it| it.0 == member.number && is_like(&it.1));
         match position.and_then(|at| self.errors.remove(at)) {
             Some((_, earlier)) => {
-                (error.count, error.first_ms) = (earlier.count + 1, earlier.first_ms)
+                error.count += earlier.count;
+                error.first_ms = earlier.first_ms;
+                // Any other error does harm each time, also between successes.
+                if !(earlier.is_overcome && earlier.is_routine()) {
+                    error.streak = earlier.streak.map(|it| it.with_error(now_ms));
+                }
             }
-            None => self.make_room_for_error(member.number),
+            None => self.make_room_for_error(member.number, now_ms),
         }
         self.errors.push_back((member.number, error));
     }
 
-    fn make_room_for_error(&mut self, number: u64) {
+    /// Notes the success of a request that names `subjects`. If they are unknown, it counts for all.
+    pub fn add_success(&mut self, member: &Membership, api_key: i16, subjects: Option<&[Subject]>) {
+        for (number, error) in &mut self.errors {
+            if *number == member.number && error.api_key == Some(api_key) {
+                let names = subjects.zip(error.failure.subject.as_ref());
+                error.is_overcome |= names.is_none_or(|(all, subject)| all.contains(subject));
+            }
+        }
+    }
+
+    fn make_room_for_error(&mut self, number: u64, now_ms: i64) {
         let has_share = self.errors.iter().filter(|it| it.0 == number).count() >= CLIENT_ERRORS_MAX;
         if has_share || self.errors.len() >= ERRORS_MAX {
             let candidates =
                 self.errors.iter().enumerate().filter(|(_, it)| !has_share || it.0 == number);
-            let position = candidates.min_by_key(|(_, it)| !it.1.is_routine()).map_or(0, |it| it.0);
+            let matters = |it: &ErrorEntry| {
+                !it.is_routine()
+                    || it.streak.is_some_and(|streak| streak.lasting_ms(now_ms).is_some())
+            };
+            let position = candidates.min_by_key(|(_, it)| matters(&it.1)).map_or(0, |it| it.0);
             self.errors.remove(position);
         }
     }

@@ -111,15 +111,38 @@ async fn a_watch_is_for_one_client_and_ends_by_itself() {
 
 #[test]
 fn a_tls_failure_travels_as_the_failed_login_that_release_0_3_knows() {
-    let table =
-        [(FailureKind::Tls, "TLS handshake: no certificate"), (FailureKind::Login, "no user")];
-    for (kind, reason) in table {
-        let failure = Failure::new(kind, Cause::Text(reason.to_owned()));
-        let entry = ErrorEntry { api_key: None, failure, count: 1, first_ms: 0, last_ms: 0 };
-        let json = serde_json::to_value(&entry).unwrap();
-        assert_eq!(json["failure"]["kind"], "Login");
-        assert_eq!(serde_json::from_value::<ErrorEntry>(json).unwrap().failure, entry.failure);
+    let failure = Failure::of_connection(ottla_net::ConnectionFailure::Tls, "no certificate");
+    let json = serde_json::to_value(&failure).unwrap();
+    assert_eq!(json["kind"], "Login");
+    assert_eq!(serde_json::from_value::<Failure>(json).unwrap(), failure);
+}
+
+/// Whether an error at these seconds, each followed by a success for `topic`, lasts at second `now`.
+fn lasts(code: ErrorCode, seconds: &[i64], topic: &str, now: i64) -> bool {
+    let mut rings = Rings::default();
+    let mut member = connection("app");
+    for second in seconds {
+        rings.add_error(&mut member, Some(0), failure(code, 0), second * 1000);
+        rings.add_success(&member, 0, Some(&[Subject::Topic(topic.into())]));
     }
+    report_of(&rings, "app").errors[0].streak.unwrap().lasting_ms(now * 1000).is_some()
+}
+
+#[test]
+fn an_error_lasts_while_it_keeps_coming() {
+    let lasts = |seconds: &[i64], now| lasts(ErrorCode::NotCoordinator, seconds, "other", now);
+    assert!(lasts(&[0, 5, 10], 11));
+    assert!(lasts(&[0, 60, 120], 179), "a job that runs each minute");
+    assert!(!lasts(&[0, 5, 10], 25), "it has stopped");
+    assert!(!lasts(&[0, 1, 2, 3, 9], 11), "an election");
+    assert!(!lasts(&[0, 0, 0, 30, 30], 30), "two elections");
+    assert!(!lasts(&[0, 100, 200], 200), "a rolling restart");
+}
+
+#[test]
+fn successes_in_between_excuse_only_a_routine_error() {
+    assert!(!lasts(ErrorCode::ConcurrentTransactions, &[0, 5, 10], "0", 10));
+    assert!(lasts(ErrorCode::MessageTooLarge, &[0, 5, 10], "0", 10));
 }
 
 #[test]

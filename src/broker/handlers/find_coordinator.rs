@@ -28,8 +28,9 @@ impl Handler for FindCoordinatorRequest {
         if let Some(topic) = internal_topic(request.key_type, version)
             && (version < FIRST_BATCHED_VERSION
                 || request.coordinator_keys.iter().any(|key| is_valid(key)))
+            && let Some(reason) = broker.ensure_internal_topic(topic).await
         {
-            broker.ensure_internal_topic(topic).await;
+            broker.explain_code(call, ErrorCode::CoordinatorNotAvailable, &reason);
         }
         if version < FIRST_BATCHED_VERSION {
             let found = find_coordinator(broker, call, &request.key);

@@ -9,9 +9,8 @@ use crate::topics::Example;
 use crate::visit::Visit;
 use ottla_base::common::quoted;
 use ottla_broker::activity::{
-    Cause, ClientKey, ErrorEntry, Failure, FailureKind, Subject, shorten,
+    Cause, ClientKey, ErrorEntry, Failure, FailureKind, SecurityFault, Subject, shorten,
 };
-use ottla_net::UNEXPECTED_TLS;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_security::{AclOperation, ClientIdentity, Principal, Resource};
@@ -100,10 +99,11 @@ impl ClientError {
         match self.failure.kind {
             FailureKind::Code(code) => code_name(code),
             FailureKind::Throttle => "throttled",
-            FailureKind::Tls => "TLS failed",
-            FailureKind::Login => "login failed",
-            _ if text_of(&self.failure.cause).contains(UNEXPECTED_TLS) => "TLS failed",
-            FailureKind::ConnectionLimit => "connection refused",
+            FailureKind::Login => match self.failure.security_fault {
+                Some(SecurityFault::TlsHandshake | SecurityFault::UnexpectedTls) => "TLS failed",
+                Some(SecurityFault::MissingLogin) | None => "login failed",
+            },
+            FailureKind::ConnectionLimit => "connection limit",
             FailureKind::Idleness | FailureKind::Disconnection => "disconnected",
         }
     }
@@ -241,7 +241,7 @@ fn sentences(key: &ClientKey, failure: &Failure) -> [String; 2] {
                 if failure.subject.is_some() { format!(" for {place}") } else { String::new() };
             (format!("A request{place} failed: {text}."), advice_for(code))
         }
-        (cause, None) => connection_sentences(&key.listener, failure.kind, text_of(cause)),
+        (_, None) => connection_sentences(&key.listener, failure),
     };
     [fact, advice.to_owned()]
 }
@@ -307,29 +307,27 @@ fn shell_word(name: &str) -> Option<String> {
     (is_whole && is_plain).then(|| format!("'{}'", name.replace('\'', r"'\''")))
 }
 
-fn connection_sentences(listener: &str, kind: FailureKind, reason: &str) -> (String, &'static str) {
-    match kind {
-        _ if reason.contains(UNEXPECTED_TLS) => (
+fn connection_sentences(listener: &str, failure: &Failure) -> (String, &'static str) {
+    let reason = text_of(&failure.cause);
+    match (failure.security_fault, failure.kind) {
+        (Some(SecurityFault::UnexpectedTls), _) => (
             format!("It spoke TLS to the listener {listener}, which has no TLS."),
             "Turn TLS off in its security.protocol, or give it the port of a listener with TLS.",
         ),
-        FailureKind::Tls => (
-            format!(
-                "Its TLS handshake on the listener {listener} failed: {}.",
-                reason.split_once(": ").map_or(reason, |it| it.1)
-            ),
+        (Some(SecurityFault::TlsHandshake), _) => (
+            format!("Its connection to the listener {listener} failed ({reason})."),
             "Check that its security.protocol is SSL or SASL_SSL, and that each side trusts the other's certificate.",
         ),
-        FailureKind::Login if reason.ends_with("instead of SaslHandshake") => (
+        (Some(SecurityFault::MissingLogin), _) => (
             format!("It did not log in, which the listener {listener} requires."),
             "Set its security.protocol to SASL_PLAINTEXT or SASL_SSL, with a mechanism, a user and a password.",
         ),
-        FailureKind::Login => (
+        (None, FailureKind::Login) => (
             format!("Its login on the listener {listener} failed ({reason})."),
             "Check its user, password, sasl.mechanism and security.protocol.",
         ),
-        FailureKind::ConnectionLimit => (
-            format!("Its connection was refused: {reason}."),
+        (None, FailureKind::ConnectionLimit) => (
+            format!("Its connection was not let in: {reason}."),
             "Let the application reuse its clients, or raise that limit.",
         ),
         _ => (

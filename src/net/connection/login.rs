@@ -73,6 +73,10 @@ impl From<HandshakeError> for LoginError {
     fn from(error: HandshakeError) -> Self {
         match error {
             HandshakeError::Io(error) => error.into(),
+            HandshakeError::HealthCheck => {
+                LoginRejection { failure: None, ..LoginRejection::at_once(error.to_string()) }
+                    .into()
+            }
             _ => LoginRejection::of_tls(format!("TLS handshake: {error}")).into(),
         }
     }
@@ -211,10 +215,12 @@ impl<S: Service> Connection<S> {
     async fn reject_login(&mut self, rejection: LoginRejection) -> io::Result<()> {
         let context = self.context.clone();
         let clock = &context.env.clock;
-        let is_first = self.authenticator.is_none();
-        context.login_failed(&self.listener.name, self.peer, &rejection.reason, is_first);
-        if let Some(observer) = &mut self.observer {
-            observer.note_failure(rejection.failure, &rejection.reason);
+        if let Some(failure) = rejection.failure {
+            let is_first = self.authenticator.is_none();
+            context.login_failed(&self.listener.name, self.peer, &rejection.reason, is_first);
+            if let Some(observer) = &mut self.observer {
+                observer.note_failure(failure, &rejection.reason);
+            }
         }
         self.inbound = Default::default();
         if let Some(security) = context.security.as_ref().filter(|_| rejection.is_delayed) {

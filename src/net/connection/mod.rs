@@ -356,14 +356,12 @@ impl<S: Service> Connection<S> {
     fn handle_invalid_size(&mut self, error: FrameSizeError) -> Result<(), DisconnectReason> {
         let word = self.inbound.claimed_bytes().unwrap_or_default().to_be_bytes();
         let Some(text) = self.service.answer_word(&self.listener, word) else {
-            let reason = match word {
-                [0x16, 3, ..] => {
-                    format!("{UNEXPECTED_TLS}: {error}")
-                }
-                _ => error.to_string(),
-            };
-            let invalid = InvalidFrameError::new(reason);
-            return Err(self.reject_frame(&invalid));
+            if let [0x16, 3, ..] = word {
+                let invalid = InvalidFrameError::new(format!("{UNEXPECTED_TLS}: {error}"));
+                self.context.frame_rejected(self.peer, &invalid);
+                return Err(CloseReason::UnexpectedTls.into());
+            }
+            return Err(self.reject_frame(&InvalidFrameError::new(error.to_string())));
         };
         (self.inbound, self.input) = (FrameBuffer::default(), InputState::Closed);
         self.enqueue_reply(Reply::frame(text.into()))

@@ -5,7 +5,7 @@ use super::secured::TestListener;
 use super::*;
 use crate::limits::tests::no_limits;
 use crate::pending_logins::GRACE;
-use crate::{ConnectionLimit, ConnectionLimits};
+use crate::{ConnectionFailure, ConnectionLimit, ConnectionLimits, HEALTH_CHECK_CLIENT_ID};
 use ottla_security::quota::AddressQuotas;
 
 #[tokio::test(start_paused = true)]
@@ -68,6 +68,36 @@ async fn a_connection_over_the_rate_of_its_address_is_held_and_closed() {
     }
     let closed = listener.connect().await.read_to_end().await;
     assert_eq!(closed, (Vec::new(), Duration::from_secs(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_at_a_limit_is_reported_for_as_long_as_it_lasts() {
+    let limits = ConnectionLimits { descriptors: 1, ..no_limits() };
+    let listener = TestListener::with_limits("SASL_PLAINTEXT", &[], limits);
+    let mut established = listener.connect().await;
+    established.log_in("alice", "a").await;
+    let _waiting = listener.connect().await;
+    listener.clock().sleep(Duration::from_secs(7)).await;
+    drop(established);
+    listener.clock().sleep(Duration::from_secs(7)).await;
+    assert_eq!(*listener.service.failures.0.lock().unwrap(), [ConnectionFailure::Limit; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_health_check_is_turned_away_without_a_failure() {
+    for (protocol, failure) in
+        [("SASL_PLAINTEXT", ConnectionFailure::MissingLogin), ("SSL", ConnectionFailure::Tls)]
+    {
+        let listener = TestListener::open(protocol, &[]);
+        for id in [HEALTH_CHECK_CLIENT_ID, "app"] {
+            let size = id.len() as u8;
+            let list_groups = [0, 0, 0, 10 + size, 0, 16, 0, 0, 0, 0, 0, 1, 0, size];
+            let mut client = listener.connect().await;
+            client.write(&[&list_groups[..], id.as_bytes()].concat()).await;
+            client.read_to_end().await;
+        }
+        assert_eq!(*listener.service.failures.0.lock().unwrap(), [failure]);
+    }
 }
 
 struct ThrottlingService;

@@ -41,9 +41,32 @@ impl CredentialSource for NoCredentials {
 #[derive(Default)]
 pub struct RecordingService {
     pub principals: Mutex<Vec<String>>,
+    pub failures: FailureLog,
+}
+
+#[derive(Clone, Default)]
+pub struct FailureLog(pub Arc<Mutex<Vec<crate::ConnectionFailure>>>);
+
+impl crate::ConnectionObserver for FailureLog {
+    fn note_request(&mut self, _: &crate::ValidatedRequest, _: &ottla_security::Session) {}
+
+    fn note_reply(&mut self, _: &Reply) {}
+
+    fn note_failure(&mut self, failure: crate::ConnectionFailure, _: &str) {
+        self.0.lock().unwrap().push(failure);
+    }
 }
 
 impl Service for RecordingService {
+    fn observer(
+        &self,
+        _: &Arc<ListenerInfo>,
+        _: SocketAddr,
+        _: &Stream,
+    ) -> Option<Box<dyn crate::ConnectionObserver>> {
+        Some(Box::new(self.failures.clone()))
+    }
+
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let principal = match incoming.session.precedes_login() {
             true => "nobody yet".to_owned(),
