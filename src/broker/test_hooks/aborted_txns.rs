@@ -20,7 +20,7 @@ pub struct AbortedTxns(Mutex<RecentIds>);
 
 impl AbortedTxns {
     pub fn extend(&self, ids: Vec<TransactionalId>) {
-        lock(&self.0).extend(ids.iter().map(|id| id.to_string().into()));
+        lock(&self.0).extend(ids);
     }
 
     /// The error for a request that continues one of them. An abort or a new epoch ends that.

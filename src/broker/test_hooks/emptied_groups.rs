@@ -15,7 +15,7 @@ pub struct EmptiedGroups(Mutex<RecentIds>);
 
 impl EmptiedGroups {
     pub fn extend(&self, ids: impl Iterator<Item = GroupId>) {
-        lock(&self.0).extend(ids.map(|id| id.to_string().into()));
+        lock(&self.0).extend(ids);
     }
 }
 

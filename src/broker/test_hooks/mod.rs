@@ -7,7 +7,7 @@
 //! - `journal.rs`: the requests that have ended.
 //! - `gate.rs` holds requests during a reset, a snapshot or a restore, and `restored_ends.rs` lowers
 //!   the commits that come late after a restore. `aborted_txns.rs` and `emptied_groups.rs` tell
-//!   clients what such a call has taken from them.
+//!   clients what such a call has taken from them, as far back as `recent_ids.rs` keeps it.
 //!
 //! Invariant: the requests of other nodes meet no rule, have no entry, and may have any version.
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::mem;
+use std::sync::Arc;
 
 /// An id stays until later calls have added this many bytes.
 const GENERATION_BYTES: usize = 4 << 20;
@@ -9,14 +10,14 @@ const ENTRY_BYTES: usize = 64;
 
 #[derive(Default)]
 pub(super) struct RecentIds {
-    young: BTreeSet<Box<str>>,
-    old: BTreeSet<Box<str>>,
+    young: BTreeSet<Arc<str>>,
+    old: BTreeSet<Arc<str>>,
     young_bytes: usize,
 }
 
 impl RecentIds {
     /// The ids of one call are all kept, however many they are.
-    pub fn extend(&mut self, ids: impl Iterator<Item = Box<str>>) {
+    pub fn extend(&mut self, ids: impl IntoIterator<Item = Arc<str>>) {
         if self.young_bytes >= GENERATION_BYTES {
             self.old = mem::take(&mut self.young);
             self.young_bytes = 0;
