@@ -24,7 +24,7 @@ pub struct IgnoredSetting {
 /// The behaviour that replaces an ignored setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SettingFallback {
-    /// The key is unknown, so nothing reads it.
+    /// Nothing acts on it, as on an unknown key.
     NoEffect,
     /// The nearest allowed value, or the value that applies without the setting.
     Value(String),
@@ -99,6 +99,21 @@ impl TopicConfig {
             config.ignore_setting("remote.storage.enable", "true", reason, fallback);
         }
         config
+    }
+
+    /// Takes `delete` out of the policy of the schema registry's topic.
+    pub fn keep_schemas(&mut self) {
+        if !std::mem::take(&mut self.cleanup_policy.delete) {
+            return;
+        }
+        let reason = "retention would delete schemas, so it applies only while ottla.registry is \
+                      off; set cleanup.policy=compact";
+        self.ignore_setting(
+            "cleanup.policy",
+            "delete",
+            reason.to_owned(),
+            SettingFallback::NoEffect,
+        );
     }
 
     pub(super) fn ignore_setting(

@@ -370,6 +370,7 @@ fn open_replicas(
     let tasks = env.tasks.clone();
     let settings = ReplicasConfig {
         broker_id: *id,
+        schemas_topic: config.ottla.registry.then_some(ottla_metadata::SCHEMAS_TOPIC),
         topic_defaults: config.topic_defaults.clone(),
         recovery_threads: match env.tasks.has_threads() {
             true => descriptors::recovery_threads(config),

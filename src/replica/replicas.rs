@@ -24,6 +24,8 @@ use ottla_storage::{LogDir, StorageError};
 /// The settings that [`Replicas::open`] needs.
 pub struct ReplicasConfig {
     pub broker_id: BrokerId,
+    /// The topic of the schema registry while that is on. Retention spares it.
+    pub schemas_topic: Option<&'static str>,
     /// The config of a topic without overrides. See [`ReplicaLifecycle::set_topic_defaults`].
     pub topic_defaults: TopicConfig,
     /// `num.recovery.threads.per.data.dir`, or 1 in an environment without threads.
@@ -90,6 +92,7 @@ impl Replicas {
         );
         let lifecycle = Arc::new(ReplicaLifecycle::new(
             config.broker_id,
+            config.schemas_topic,
             &env,
             &metrics,
             &topics,

@@ -96,6 +96,7 @@ impl TestNode {
         let failed = failed_dirs.clone();
         let config = ReplicasConfig {
             memory: ReplicaMemoryLimits::default(),
+            schemas_topic: None,
             broker_id: BrokerId(1),
             topic_defaults: TopicConfig::default(),
             recovery_threads: 1,

@@ -29,6 +29,7 @@ const CREATION_BATCH: usize = 64;
 /// Serializes every change to the set of replicas on this broker.
 pub struct ReplicaLifecycle {
     broker_id: BrokerId,
+    schemas_topic: Option<&'static str>,
     clock: Clock,
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
@@ -44,6 +45,7 @@ pub struct ReplicaLifecycle {
 impl ReplicaLifecycle {
     pub(crate) fn new(
         broker_id: BrokerId,
+        schemas_topic: Option<&'static str>,
         env: &Env,
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
@@ -52,6 +54,7 @@ impl ReplicaLifecycle {
     ) -> Self {
         Self {
             broker_id,
+            schemas_topic,
             clock: env.clock.clone(),
             metrics: metrics.clone(),
             topics: topics.clone(),
@@ -305,10 +308,11 @@ impl ReplicaLifecycle {
         reported: &[IgnoredSetting],
     ) -> TopicConfig {
         let defaults = self.topics.defaults();
-        let Some(overrides) = image.topic_configs(topic) else {
-            return TopicConfig::clone(&defaults);
-        };
-        let config = defaults.with_stored(overrides.iter().map(|(key, value)| (&**key, &**value)));
+        let overrides = image.topic_configs(topic).into_iter().flat_map(|it| it.iter());
+        let mut config = defaults.with_stored(overrides.map(|(key, value)| (&**key, &**value)));
+        if self.schemas_topic == Some(topic) {
+            config.keep_schemas();
+        }
         for ignored in &config.ignored_settings {
             if !reported.contains(ignored) && !defaults.ignored_settings.contains(ignored) {
                 let IgnoredSetting { name: key, value, reason, fallback } = ignored;
