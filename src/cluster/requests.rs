@@ -8,15 +8,15 @@ use ottla_base::common::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 use ottla_controller::{
     AllocateProducerIdsParams, AlterPartitionParams, AlteredPartition, AssignDirectoriesParams,
     BrokerHeartbeatParams, BrokerHeartbeatResult, ControllerError, ControllerRequest,
-    CordonDirectoriesParams, FailDirectoriesParams, ProducerIdBlock, RegisterBrokerParams,
-    RegisterBrokerResult, RegisterControllerParams, ReportHealthParams, ReportHealthResult,
-    ReportLogsParams,
+    CordonDirectoriesParams, FailDirectoriesParams, ProducerIdBlock, RaiseSchemaIdsParams,
+    RegisterBrokerParams, RegisterBrokerResult, RegisterControllerParams, ReportHealthParams,
+    ReportHealthResult, ReportLogsParams,
 };
 use ottla_metadata::{Endpoint, FeatureRange, METADATA_TOPIC};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::assign_replicas_to_dirs::{DirectoryData, PartitionData, TopicData};
 use ottla_protocol::messages::registration::{
-    BrokerHealth, EpochEnd, Feature, Listener, ReplicaLog,
+    BrokerHealth, EpochEnd, Feature, HighestSchemaId, Listener, ReplicaLog,
 };
 use ottla_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
@@ -170,6 +170,27 @@ impl NodeRequest for CordonDirectoriesParams {
     fn to_wire(&self, _: &str) -> Self::Wire {
         BrokerHeartbeatRequest {
             cordoned_log_dirs: Some(self.cordoned_dirs.clone()),
+            ..bare_heartbeat(self.broker, self.broker_epoch)
+        }
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, ()) {
+        (response.error_code, ())
+    }
+}
+
+impl NodeRequest for RaiseSchemaIdsParams {
+    type Output = ();
+    type Wire = BrokerHeartbeatRequest;
+    const VERSION: i16 = HEARTBEAT_VERSION;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        let ids = self
+            .ids
+            .iter()
+            .map(|(context, id)| HighestSchemaId { context: wire_str(context), id: *id });
+        BrokerHeartbeatRequest {
+            highest_schema_ids: ids.collect(),
             ..bare_heartbeat(self.broker, self.broker_epoch)
         }
     }

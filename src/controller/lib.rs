@@ -13,7 +13,7 @@
 //! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
 //!   `topic_name.rs`, `placement.rs`; `restore_topics.rs` for a test's snapshot.
 //! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
-//! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `producer_ids.rs`.
+//! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `producer_ids.rs`, `schema_ids.rs`.
 //! - Leaders and replicas: `election.rs`, `partition_change.rs`, `alter_partition.rs`,
 //!   `elect_leaders.rs`, `reassign_partitions.rs`.
 //! - Partitions without an eligible replica: `log_reports.rs`, `best_log.rs`, `wait_warnings.rs`.
@@ -64,6 +64,7 @@ mod recovery;
 mod registration;
 mod request;
 mod restore_topics;
+mod schema_ids;
 pub mod security;
 mod sessions;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The parameters and results of the controller's requests, independent of the wire format.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use uuid::Uuid;
 
@@ -306,6 +307,14 @@ pub struct FeatureUpdate {
     pub level: i16,
     /// The type as sent on the wire: 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
     pub upgrade_type: i8,
+}
+
+/// Raises the highest ids of some contexts of the schema registry. Source: BrokerHeartbeat (key 63).
+#[derive(Debug, Clone)]
+pub struct RaiseSchemaIdsParams {
+    pub broker: BrokerId,
+    pub broker_epoch: i64,
+    pub ids: BTreeMap<Arc<str>, i32>,
 }
 
 /// Allocates a block of producer ids to a broker. Source: AllocateProducerIds (key 67).

@@ -7,6 +7,7 @@
 //! - `security.rs`: all of the above for ACLs, SCRAM credentials, delegation tokens and quotas.
 //! - `delta.rs`: [`MetadataDelta`], the difference between two images.
 //! - `log_report.rs`: the [`LogReport`] of a replica, on which elections depend.
+//! - `schema_ids.rs`: the highest ids of the schema registry.
 //! - `publisher.rs`: the [`Publisher`], which applies committed records and notifies its
 //!   subscribers in a fixed order.
 //!
@@ -22,6 +23,7 @@ mod image;
 mod log_report;
 mod publisher;
 mod record;
+mod schema_ids;
 mod security;
 #[cfg(test)]
 mod security_tests;
@@ -38,4 +40,5 @@ pub use image::{
 };
 pub use log_report::LogReport;
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
+pub use schema_ids::{HIGHEST_SCHEMA_ID_KEY, highest_schema_id_record};
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

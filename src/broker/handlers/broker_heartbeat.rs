@@ -1,16 +1,17 @@
 //! BrokerHeartbeat (key 63): renews a broker's session, and asks to be unfenced or to shut down
 //! (KIP-631). v1 adds failed log directories (KIP-858), v2 cordoned ones (KIP-1066). Tagged
-//! fields of Ottla's own describe the broker's logs and its health.
+//! fields of Ottla's own describe the broker's logs, its health and the registry's highest ids.
 
 use uuid::Uuid;
 
 use super::{Call, Handler};
 use crate::ControllerApis;
+use crate::convert::arc_str;
 use crate::error_mapping::node_result;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, FailDirectoriesParams,
-    ReportHealthParams, ReportLogsParams,
+    RaiseSchemaIdsParams, ReportHealthParams, ReportLogsParams,
 };
 use ottla_metadata::LogReport;
 use ottla_protocol::error::ErrorCode;
@@ -51,6 +52,11 @@ async fn heartbeat(
     }
     if let Some(cordoned_dirs) = request.cordoned_log_dirs.clone() {
         let params = CordonDirectoriesParams { broker, broker_epoch, cordoned_dirs };
+        node_result(controller.submit(params).await)?;
+    }
+    if !request.highest_schema_ids.is_empty() {
+        let ids = request.highest_schema_ids.iter().map(|it| (arc_str(&it.context), it.id));
+        let params = RaiseSchemaIdsParams { broker, broker_epoch, ids: ids.collect() };
         node_result(controller.submit(params).await)?;
     }
     for logs in request.replica_logs.chunks(ReportLogsParams::LOGS_MAX) {

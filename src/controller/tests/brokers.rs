@@ -459,3 +459,15 @@ fn a_replica_reassigned_to_an_online_directory_leads_again() {
     assert_eq!(fixture.submit(assign(dirs[1])), Ok(1));
     assert_eq!(fixture.partition_summary("one", 0), "isr 1 elr  leader 1 epoch 2");
 }
+
+#[test]
+fn the_highest_schema_id_of_each_context_only_rises() {
+    let mut fixture = ControllerFixture::new(1);
+    for (context, id) in [("", 5), (":.east:", 2), ("", 3)] {
+        let ids = [(context.into(), id)].into();
+        let request = crate::RaiseSchemaIdsParams { broker: BrokerId(1), broker_epoch: 0, ids };
+        fixture.submit(request).unwrap();
+    }
+    let highest = ["", ":.east:", ":.west:"].map(|it| fixture.image().highest_schema_id(it));
+    assert_eq!(highest, [5, 2, 0]);
+}

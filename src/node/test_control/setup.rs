@@ -1,12 +1,12 @@
 //! What a fork takes from its snapshot besides the topics, and a restore leaves alone: users, ACLs,
-//! tokens, quotas, and the settings of groups and of clients' metrics.
+//! tokens, quotas, the highest ids of schemas, and the settings of groups and of clients' metrics.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize, Serializer};
 
 use ottla_metadata::ConfigResourceType::{ClientMetrics, Group};
-use ottla_metadata::{Image, is_understood};
+use ottla_metadata::{HIGHEST_SCHEMA_ID_KEY, Image, is_understood};
 use ottla_protocol::records::metadata::MetadataRecord;
 
 /// A snapshot has it as in the metadata log, in base64.
@@ -22,6 +22,7 @@ fn is_setup(record: &MetadataRecord) -> bool {
     match record {
         MetadataRecord::Config(it) => {
             [Group as i8, ClientMetrics as i8].contains(&it.resource_type)
+                || *it.name == *HIGHEST_SCHEMA_ID_KEY
         }
         MetadataRecord::AccessControlEntry(_)
         | MetadataRecord::UserScramCredential(_)

@@ -54,6 +54,13 @@ messages! {
         reports_logs: bool, "2+", tag 20000;
         replica_logs: [ReplicaLog], "2+", tag 20001;
         health: [BrokerHealth], "2+", tag 20002;
+        highest_schema_ids: [HighestSchemaId], "2+", tag 20003;
+    }
+
+    /// Ottla's own. The highest id that a context of the schema registry has given out.
+    struct HighestSchemaId {
+        context: string, "2+";
+        id: int32, "2+";
     }
 
     /// Ottla's own. A heartbeat with one of these is only a report, and renews no session.

@@ -1,0 +1,30 @@
+//! Stores the highest ids of the schema registry. They only rise, so any broker may report them.
+
+use super::brokers::ControllerSoftState;
+use super::error::{ControllerError, SizeLimitError};
+use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::request::RaiseSchemaIdsParams;
+use ottla_metadata::{Image, highest_schema_id_record};
+
+impl ControllerRequest for RaiseSchemaIdsParams {
+    const IS_FROM_NODE: bool = true;
+    type Response = Result<(), ControllerError>;
+
+    fn plan(
+        &self,
+        image: &Image,
+        _soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        let higher =
+            self.ids.iter().filter(|(context, id)| **id > image.highest_schema_id(context));
+        let records =
+            higher.map(|(context, id)| highest_schema_id_record(context.clone(), *id).into());
+        let plan = ControllerResult { records: records.collect(), response: Ok(()) };
+        if plan.fits_in_batch(cx) {
+            plan
+        } else {
+            ControllerResult::from_error(SizeLimitError::Batch)
+        }
+    }
+}
