@@ -58,6 +58,16 @@ fn every_spelling_of_the_command_starts_a_broker_with_a_registry() {
 }
 
 #[test]
+fn the_schemas_topic_is_protected_unless_the_list_of_such_topics_lacks_it() {
+    let key = "ottla.registry.delete.topic.enable";
+    let list = "--set redpanda.kafka_nodelete_topics";
+    check("", &[], &format!("{key}=false"));
+    check(&format!("{list}=[_redpanda.audit_log,_schemas]"), &[], &format!("{key}=false"));
+    check(&format!("{list}=[]"), &[], &format!("{key}=true"));
+    check_refusal(&format!("{list}=[orders]"), &[], "cannot protect the topic \"orders\"");
+}
+
+#[test]
 fn named_addresses_become_listeners() {
     check(
         "--kafka-addr outside://0.0.0.0:19092,in.side://[::]:9092 --kafka-addr own://127.0.0.1:9 \

@@ -13,12 +13,14 @@ use ottla_config::StartupSources;
 use ottla_config::lookup::is_visible;
 
 const DATA_DIR: &str = "/var/lib/redpanda/data";
+const DELETE_SCHEMAS_KEY: &str = "ottla.registry.delete.topic.enable";
 
 /// What differs from Kafka in the development mode, which is the default of Redpanda's image.
-const DEFAULTS: [[&str; 2]; 3] = [
+const DEFAULTS: [[&str; 2]; 4] = [
     ["group.initial.rebalance.delay.ms", "0"],
     ["offsets.topic.num.partitions", "3"],
     ["ottla.registry", "true"],
+    [DELETE_SCHEMAS_KEY, "false"],
 ];
 
 /// The properties whose values mean the same under Kafka's key.
@@ -108,6 +110,7 @@ impl Settings {
                 self.set(&path, key, value);
             }
         }
+        self.add_protected_topics(properties)?;
         let path = "schema_registry.mode_mutability";
         if properties.take_switch(path)? == Some(false) {
             return Err(refusal(path, "the ACLs of `_schemas` decide on modes"));
@@ -126,6 +129,29 @@ impl Settings {
         if is_mounted || dir != DATA_DIR {
             self.set(path, "log.dirs", dir);
         }
+        Ok(())
+    }
+
+    /// Only `_schemas` can be protected. Redpanda's other defaults must not stop the start.
+    fn add_protected_topics(&mut self, properties: &mut Properties) -> Result<(), Failure> {
+        let path = "redpanda.kafka_nodelete_topics";
+        if !properties.contains(path) {
+            return Ok(());
+        }
+        let names = properties.take_texts(path)?;
+        for name in &names {
+            match name.as_str() {
+                "_schemas" | "_redpanda.audit_log" | "__audit" => {}
+                "__consumer_offsets" => {
+                    self.warnings.push(format!("`{path}` does not protect {name}"))
+                }
+                _ => {
+                    return Err(refusal(path, format!("it cannot protect the topic {name:?}"))
+                        .hint("deny the right DELETE on it with an ACL"));
+                }
+            }
+        }
+        self.set(path, DELETE_SCHEMAS_KEY, names.iter().all(|name| name != "_schemas"));
         Ok(())
     }
 
