@@ -225,6 +225,52 @@ def rpk_creates_lists_and_deletes_topics(broker):
     expect_match(broker.rpk("cluster info"), r"(?s)^BROKERS\n=======\nID +HOST +PORT\n1\* .*^six +1 +1$")
 
 
+def rpk_produces_and_consumes_by_formats_and_offsets(broker):
+    broker.rpk("topic create mail post -p 2")
+    report = broker.rpk(r"topic produce mail -p 1 -H from:ann -Z -f %k=%v\n", stdin="a=1\nb=\nc=3\n")
+    expect_match(report, r"\A(Produced to partition 1 at offset [012] with timestamp \d{13}\.\n){3}\Z")
+    expect(broker.rpk("topic produce mail -p 1 -k d -o %o -f %v{json}", stdin='{ "n":\n 4 }\n'), "3")
+    first = json.loads(broker.rpk("topic consume mail -n 1")) | {"timestamp": 0}
+    headers = [{"key": "from", "value": "ann"}]
+    expect(first, {"topic": "mail", "key": "a", "value": "1", "headers": headers, "timestamp": 0, "partition": 1, "offset": 0})
+    assert "value" not in json.loads(broker.rpk("topic consume mail -o 1:2"))
+    for options, keys in {":end": "abcd", "1:3": "bc", "-1 -n1": "d", "+2 -n1": "c", "@-1h:end": "abcd", "@:-1h": "", ":end -p0": ""}.items():
+        expect([options, broker.rpk(f"topic consume mail post -f %k -o {options}")], [options, keys])
+    expect([broker.rpk(f"topic consume {topics} -g readers -n 2 -f %v") for topics in ("mail post", "-r ^mai")], ["1", '3{"n":4}'])
+
+
+def rpk_describes_a_transaction_and_ends_behind_its_marker(broker):
+    broker.rpk("topic create ledger -c retention.ms=86400000")
+    summary = "SUMMARY\n=======\nNAME        ledger\nPARTITIONS  1\nREPLICAS    1\n\nCONFIGS\n=======\nKEY +VALUE +SOURCE\n"
+    expect_match(broker.rpk("topic describe ledger"), f"(?s){summary}.*^retention.ms +86400000 +DYNAMIC_TOPIC_CONFIG$")
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "clerk", "log_level": 2})
+    producer.list_topics("ledger", PATIENCE_SECONDS)
+    producer.init_transactions(PATIENCE_SECONDS)
+    producer.begin_transaction()
+    producer.produce("ledger", "draft")
+    producer.flush(PATIENCE_SECONDS)
+    columns = "PARTITION  LEADER  EPOCH  REPLICAS  LOG-START-OFFSET  LAST-STABLE-OFFSET  HIGH-WATERMARK"
+    expect_match(broker.rpk("topic describe ledger -p"), rf"\A{columns}\n0 +1 +0 +\[1\] +0 +0 +1\n\Z")
+    producer.abort_transaction(PATIENCE_SECONDS)
+    expect([broker.rpk(f"topic consume ledger -o :end -f %v {flag}") for flag in ("--read-committed", "")], ["", "draft"])
+
+
+def rpk_names_what_it_cannot_send_or_read(broker):
+    broker.rpk("topic create tiny -c max.message.bytes=200")
+    for line, reason in {
+        "produce absent": "UNKNOWN_TOPIC_OR_PARTITION",
+        "consume absent": "UNKNOWN_TOPIC_OR_PARTITION",
+        "describe absent": "UNKNOWN_TOPIC_OR_PARTITION",
+        "produce tiny -z none": "MESSAGE_TOO_LARGE",
+        "produce tiny -p 1": "no partition 1",
+        "produce tiny --schema-id=1": "--schema-id",
+        "consume tiny --print-control-records": "--print-control-records",
+        "consume tiny -g readers -o :end": "With --group",
+    }.items():
+        expect(broker.rpk(f"topic {line}", stdin="x" * 300, code=1, stderr=reason), "")
+    expect(broker.rpk(r"topic produce tiny -f %v{hex}\n -o %v", stdin="61\nzz\n62\n", code=1, stderr="expected hex"), "a")
+
+
 def rpk_fails_without_a_broker_and_refuses_what_it_lacks(broker):
     for command in "cluster health", "cluster info", "topic list":
         expect(broker.rpk(f"{command} -X brokers={CLOSED} -X admin.hosts={CLOSED}", code=1, stderr="refused"), "")
@@ -280,6 +326,9 @@ TESTS = [
     sr_ready_tells_a_registry_from_other_ports,
     rpk_creates_lists_and_deletes_topics,
     rpk_fails_without_a_broker_and_refuses_what_it_lacks,
+    rpk_produces_and_consumes_by_formats_and_offsets,
+    rpk_describes_a_transaction_and_ends_behind_its_marker,
+    rpk_names_what_it_cannot_send_or_read,
 ]
 
 with Shared(Broker) as broker:

@@ -55,7 +55,7 @@ fn print_entry(entry: &ConfigEntry, out: &mut Output) -> ToolResult {
     writeln!(out, " sensitive={} synonyms={{{}}}", entry.is_sensitive, java::join(synonyms, ", "))
 }
 
-fn source_name(source: i8) -> &'static str {
+pub fn source_name(source: i8) -> &'static str {
     match source {
         1 => "DYNAMIC_TOPIC_CONFIG",
         2 => "DYNAMIC_BROKER_CONFIG",

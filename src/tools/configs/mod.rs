@@ -8,6 +8,8 @@ mod entity;
 mod quotas;
 
 pub use describe::names_with_settings;
+pub use describe::source_name;
+
 use entity::{ConfigEntity, Selection};
 
 use super::admin::Admin;

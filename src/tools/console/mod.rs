@@ -1,6 +1,6 @@
 //! `kafka-console-producer` and `kafka-console-consumer`. They share `client`, which is the admin
 //! client with the patience of a producer or consumer, `shutdown` and `telemetry`. `schemas/` makes
-//! Confluent's tools of them.
+//! Confluent's tools of them, and `rpk` drives them with its own formats.
 
 mod client;
 pub mod consumer;
@@ -17,9 +17,11 @@ use ottla_protocol::error::ErrorCode;
 use super::client::properties::ClientProperties;
 use super::options::Options;
 use super::{Exception, ToolError, ToolResult};
+pub use client::Client;
+pub use shutdown::ShutdownSignal;
 
 /// How often an idle thread looks for a signal or for work that has become due.
-const IDLE_TICK: Duration = Duration::from_millis(25);
+pub const IDLE_TICK: Duration = Duration::from_millis(25);
 
 /// Returns the one of an option's two names that was used, or `first` if neither was.
 fn choose_option_name<'a>(

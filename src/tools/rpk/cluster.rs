@@ -1,6 +1,5 @@
 //! `rpk cluster health` and `rpk cluster info`.
 
-use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -8,11 +7,11 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use ottla_protocol::error::ErrorCode;
 
 use super::connection::Connection;
-use super::{table, topic};
+use super::{heading, list, table, topic};
 use crate::admin::{Admin, RequestTarget, partitions_in};
 use crate::client::properties::ClientProperties;
 use crate::client::registry::{RegistryClient, URL_KEY};
-use crate::{Exception, Output, ToolError, ToolResult, java, metadata_quorum};
+use crate::{Exception, Output, ToolError, ToolResult, metadata_quorum};
 
 const UNHEALTHY_EXIT_CODE: u8 = 10;
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
@@ -132,14 +131,6 @@ impl Health {
         ];
         Report::new(self.faults().is_empty(), rows)
     }
-}
-
-fn list(items: &[impl Display]) -> String {
-    format!("[{}]", java::join(items, " "))
-}
-
-fn heading(title: &str) -> String {
-    format!("{title}\n{}\n", "=".repeat(title.len()))
 }
 
 pub fn health(options: &HealthOptions, connection: &Connection, out: &mut Output) -> ToolResult {

@@ -84,10 +84,13 @@ impl Connection {
         self.0.get(key).map(String::as_str).filter(|it| !it.is_empty())
     }
 
+    pub fn bootstrap(&self) -> String {
+        self.brokers(local_broker().as_deref().unwrap_or("127.0.0.1:9092"))
+    }
+
     /// A client that waits for a broker which is still starting.
     pub fn admin(&self) -> ToolResult<Admin> {
-        let brokers = self.brokers(local_broker().as_deref().unwrap_or("127.0.0.1:9092"));
-        Admin::new(Bootstrap::Brokers(&brokers), self.properties()?)
+        Admin::new(Bootstrap::Brokers(&self.bootstrap()), self.properties()?)
     }
 
     /// A client for the commands that serve as health checks, which must fail soon.
@@ -118,7 +121,7 @@ impl Connection {
         java::join(java::split(list, ',').into_iter().map(address), ",")
     }
 
-    fn properties(&self) -> ToolResult<ClientProperties> {
+    pub fn properties(&self) -> ToolResult<ClientProperties> {
         let mut switch = ClientProperties::default();
         switch.set("tls.enabled", self.get("tls.enabled").unwrap_or("false"));
         let mut has_tls = switch.boolean("tls.enabled", false)?;

@@ -1,4 +1,4 @@
-//! `rpk topic create`, `list` and `delete`.
+//! `rpk topic create`, `list` and `delete`, and what the other commands for topics share.
 
 use clap::Parser;
 use indexmap::IndexSet;
@@ -7,7 +7,7 @@ use ottla_protocol::error::ErrorCode;
 
 use super::connection::Connection;
 use super::table;
-use crate::admin::{Topics, check_topic_name, str_bytes, topic_name};
+use crate::admin::{Admin, Topics, check_topic_name, str_bytes, topic_name};
 use crate::{Exception, Output, ToolError, ToolResult, topics};
 
 /// Create topics. Exits with 1 if one of them cannot be created.
@@ -105,7 +105,27 @@ fn change_each(
     exit
 }
 
-fn status(error: &Exception) -> String {
+/// Fails unless all these topics exist.
+pub fn find(admin: &mut Admin, names: &[String]) -> Result<Topics, Exception> {
+    let topics = admin.describe_topics(&Vec::from_iter(names.iter().map(String::as_str)))?;
+    for (name, topic) in &topics {
+        Exception::check(topic.error_code, None).map_err(|error| Exception {
+            message: format!("{} (topic {name})", error.message),
+            ..error
+        })?;
+    }
+    Ok(topics)
+}
+
+/// Names a broker's error by its code, as rpk does, and not by Java's class.
+pub fn failure(action: &str, error: ToolError) -> ToolError {
+    match error {
+        ToolError::Exception(cause) => ToolError::message(format!("{action}: {}", status(&cause))),
+        other => other,
+    }
+}
+
+pub fn status(error: &Exception) -> String {
     format!("{}: {}", error.code.map_or(error.class.as_str(), |code| code.name()), error.message)
 }
 

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use ottla_base::common::{Offset, TopicPartition};
@@ -43,6 +44,7 @@ pub struct Delivery {
 
 pub struct ConsumerRecord {
     pub record: Record,
+    pub topic: Arc<str>,
     pub partition: i32,
     leader_epoch: i32,
     /// Message format 0 has none.
@@ -132,6 +134,7 @@ impl Delivery {
             batch.records().map(move |record| {
                 Ok(ConsumerRecord {
                     record: record.map_err(|error| self.corruption(&error))?,
+                    topic: self.partition.topic.clone(),
                     partition: self.partition.partition,
                     leader_epoch,
                     timestamp_type,

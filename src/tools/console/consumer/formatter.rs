@@ -13,10 +13,14 @@ use crate::{Output, ToolError, ToolResult};
 use ottla_protocol::records::{group, share_group, share_state, txn};
 use ottla_protocol::wire::DecodeError;
 
+type RenderFunction = Box<dyn FnMut(&ConsumerRecord) -> Vec<u8>>;
+
 pub enum Formatter {
     Default(DefaultFormatter),
     Coordinator(SchemaTable),
     NoOp,
+    /// Another tool's format.
+    Function(RenderFunction),
 }
 
 impl Formatter {
@@ -69,6 +73,7 @@ impl Formatter {
                 ))),
             },
             Self::NoOp => Ok(()),
+            Self::Function(render) => out.write_all(&render(record)),
         }
     }
 }

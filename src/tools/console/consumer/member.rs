@@ -112,7 +112,7 @@ impl<'a> Member<'a> {
         if Instant::now() >= self.next_metadata {
             self.refresh_subscription()?;
         }
-        let has_group = !matches!(source, ConsumerSource::Partition { .. });
+        let has_group = !matches!(source, ConsumerSource::Partitions(_));
         let printing_time = assignment.lock().printing.as_ref().map(|it| it.start.elapsed());
         if has_group && printing_time.is_some_and(|it| it > settings.poll_interval_max()) {
             if self.epoch >= 0 {
@@ -145,21 +145,25 @@ impl<'a> Member<'a> {
                 topics.into_keys().filter(|name| pattern.is_match(name)).collect()
             }
             (_, Some(names)) => names.clone(),
-            (ConsumerSource::Topic(topic), None) => {
-                self.client.describe_topic(topic, settings.creates_topics)?;
-                vec![topic.clone()]
+            (ConsumerSource::Topics(names), None) => {
+                for name in names {
+                    self.client.describe_topic(name, settings.creates_topics)?;
+                }
+                names.clone()
             }
-            (ConsumerSource::Partition { partition, start }, None) => {
-                let topic =
-                    self.client.describe_topic(&partition.topic, settings.creates_topics)?;
-                if topic.partitions.len() <= partition.partition as usize {
-                    log("WARN", format!("{partition} does not exist."));
+            (ConsumerSource::Partitions(starts), None) => {
+                let last_by_topic = BTreeMap::from_iter(starts.keys().map(|it| (&*it.topic, it)));
+                for (name, last) in &last_by_topic {
+                    let topic = self.client.describe_topic(name, settings.creates_topics)?;
+                    if topic.partitions.len() <= last.partition as usize {
+                        log("WARN", format!("{last} does not exist."));
+                    }
                 }
                 assignment.update(|state| {
                     state.needs_closing = settings.commit_interval.is_some();
-                    state.add(partition.clone(), *start);
+                    starts.iter().for_each(|(it, start)| state.add(it.clone(), *start));
                 });
-                vec![partition.topic.to_string()]
+                last_by_topic.into_keys().map(str::to_owned).collect()
             }
         };
         if self.subscription.as_deref().unwrap_or_default() != names {

@@ -29,11 +29,13 @@ use super::{IDLE_TICK, spawn, timeout_exception};
 use crate::admin::Position;
 use crate::output::{log, room_bytes};
 use crate::{Exception, Output, ToolError, ToolResult};
+pub use assignment::Start;
 use assignment::{Assignment, Printing};
 use delivery::{ConsumerRecord, Delivery};
+pub use formatter::Formatter;
 use member::Member;
-use options::{ConsumerOptions, ConsumerSource, PrintOptions};
-use settings::ConsumerSettings;
+pub use options::{ConsumerOptions, ConsumerSource, PrintOptions};
+pub use settings::ConsumerSettings;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -71,6 +73,26 @@ pub fn schema_main(schema_type: SchemaType, arguments: &[String], out: &mut Outp
 }
 
 fn run(options: ConsumerOptions, out: &mut Output) -> ToolResult {
+    let (printer, result) = consume(options, out)?;
+    let result = result.or_else(PrintError::report);
+    printer.finish(out).and(result)
+}
+
+/// For another tool. It prints no summary, fails if the consumer does, and ends well at a signal.
+pub fn print_until_stopped(options: ConsumerOptions, out: &mut Output) -> ToolResult {
+    let (_, result) = consume(options, out)?;
+    match result {
+        Ok(()) | Err(PrintError::Tool(ToolError::Exit(_))) => Ok(()),
+        Err(PrintError::Tool(error)) => Err(error),
+        Err(PrintError::Consumer(cause)) => Err(cause.into()),
+    }
+}
+
+/// Prints, and then closes the consumer. It fails itself only if it cannot start.
+fn consume(
+    options: ConsumerOptions,
+    out: &mut Output,
+) -> ToolResult<(Printer, Result<(), PrintError>)> {
     out.exit_on_broken_pipe();
     let ConsumerOptions { source, settings, client, printing } = options;
     let shutdown = ShutdownSignal::watch()?;
@@ -100,7 +122,7 @@ fn run(options: ConsumerOptions, out: &mut Output) -> ToolResult {
             "The group's coordinator does not answer; the last offsets may not be committed.";
         log("WARN", text);
     }
-    printer.finish(out).and(result)
+    Ok((printer, result))
 }
 
 struct Printer {
@@ -122,26 +144,24 @@ impl From<ToolError> for PrintError {
     }
 }
 
+impl PrintError {
+    /// Ends as Kafka's tools do.
+    fn report(self) -> ToolResult {
+        match self {
+            Self::Tool(error) => Err(error),
+            Self::Consumer(cause) => {
+                let text = "Error processing message, terminating consumer process";
+                log("ERROR", format!("{text}: \n{cause}"));
+                Ok(())
+            }
+        }
+    }
+}
+
 impl Printer {
     fn run<T>(
         &mut self,
         inbox: Receiver<Result<T, Exception>>,
-        print: impl FnMut(&mut Self, T) -> Result<(), PrintError>,
-    ) -> ToolResult {
-        match self.print_deliveries(&inbox, print) {
-            Err(PrintError::Tool(error)) => return Err(error),
-            Err(PrintError::Consumer(cause)) => {
-                let text = "Error processing message, terminating consumer process";
-                log("ERROR", format!("{text}: \n{cause}"));
-            }
-            Ok(()) => {}
-        }
-        Ok(())
-    }
-
-    fn print_deliveries<T>(
-        &mut self,
-        inbox: &Receiver<Result<T, Exception>>,
         mut print: impl FnMut(&mut Self, T) -> Result<(), PrintError>,
     ) -> Result<(), PrintError> {
         let timeout = self.options.timeout;
@@ -165,6 +185,7 @@ impl Printer {
 
     fn is_done(&self) -> bool {
         self.count >= self.options.max_messages
+            || self.options.end_offsets.as_ref().is_some_and(|ends| ends.is_empty())
     }
 
     /// Returns the formatter's objection to the record, if it has one.
@@ -206,7 +227,11 @@ impl Printer {
         out: &mut Output,
     ) -> Result<(), PrintError> {
         let Delivery { partition, claim_id, .. } = delivery;
-        let mut records = delivery.records().peekable();
+        let ends = self.options.end_offsets.as_ref();
+        let end = ends.and_then(|it| it.get(partition).copied()).unwrap_or(i64::MAX);
+        let records = delivery.records();
+        let mut records =
+            records.take_while(|it| !matches!(it, Ok(it) if it.record.offset >= end)).peekable();
         loop {
             let mut state = consumer.assignment.lock();
             if state.claim(partition, *claim_id).is_none_or(|claim| claim.is_revoked) {
@@ -232,9 +257,15 @@ impl Printer {
             }
             result.and(flush.map_err(PrintError::Tool))?;
             if records.peek().is_none() || self.is_done() {
-                return Ok(());
+                break;
             }
         }
+        if let Some(ends) = self.options.end_offsets.as_mut().filter(|_| delivery.end.offset >= end)
+        {
+            ends.remove(partition);
+            consumer.assignment.lock().claims.remove(partition);
+        }
+        Ok(())
     }
 
     /// Stops where the output might block. A slow reader thus gets one record at a time, and each

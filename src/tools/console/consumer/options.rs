@@ -1,8 +1,9 @@
 //! The command line of `kafka-console-consumer`, and the part that the share consumer has too.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{Offset, TopicPartition};
 use ottla_schema::SchemaType;
 use regex::Regex;
 
@@ -53,11 +54,12 @@ const OPTIONS: &[OptionSpec] = &[
     value("whitelist", "REGEX", "The old name of --include."),
 ];
 
-/// The topics or the partition to consume.
+/// The topics or the partitions to consume.
 pub enum ConsumerSource {
-    Topic(String),
+    Topics(Vec<String>),
     Pattern(Regex),
-    Partition { partition: TopicPartition, start: Start },
+    /// These are read without joining a group.
+    Partitions(BTreeMap<TopicPartition, Start>),
 }
 
 pub struct ConsumerOptions {
@@ -70,6 +72,8 @@ pub struct ConsumerOptions {
 pub struct PrintOptions {
     pub formatter: Formatter,
     pub max_messages: i64,
+    /// Where each unfinished partition ends. Printing is over when none is left.
+    pub end_offsets: Option<BTreeMap<TopicPartition, Offset>>,
     pub timeout: Duration,
     pub skips_errors: bool,
     pub prints_events: bool,
@@ -86,6 +90,7 @@ impl PrintOptions {
                 .number("max-messages")?
                 .filter(|it| *it != -1)
                 .unwrap_or(i64::MAX),
+            end_offsets: None,
             timeout: timeout.map_or(Duration::MAX, Duration::from_millis),
             skips_errors: options.count(&["skip-message-on-error", "reject-message-on-error"]) > 0,
             prints_events: options.has("enable-systest-events"),
@@ -133,11 +138,11 @@ fn parse_source(options: &Options) -> ToolResult<ConsumerSource> {
             "Topic collection to subscribe to cannot contain null or empty topic",
         )),
         (_, _, Some(..0)) => reject("The partition cannot be negative."),
-        (Some(topic), _, Some(partition)) => Ok(ConsumerSource::Partition {
-            partition: TopicPartition::new(topic, partition),
-            start: parse_offset(options)?,
-        }),
-        (Some(topic), _, None) => Ok(ConsumerSource::Topic(topic.to_owned())),
+        (Some(topic), _, Some(partition)) => {
+            let partition = TopicPartition::new(topic, partition);
+            Ok(ConsumerSource::Partitions([(partition, parse_offset(options)?)].into()))
+        }
+        (Some(topic), _, None) => Ok(ConsumerSource::Topics(vec![topic.to_owned()])),
         (_, Some(""), _) => {
             Err(ToolError::illegal_argument("Topic pattern to subscribe to cannot be empty"))
         }

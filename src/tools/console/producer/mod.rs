@@ -21,14 +21,16 @@ use super::schemas::{RecordEncoder, Side};
 use super::shutdown::ShutdownSignal;
 use super::telemetry::Telemetry;
 use super::{IDLE_TICK, timeout_exception};
+use crate::client::properties::ClientProperties;
 use crate::client::transport::is_readable;
 use crate::output::log;
 use crate::{Exception, Output, ToolError, ToolResult};
 use options::ProducerOptions;
 use partitioner::Partitioner;
 use queue::Rejection;
-use reader::{Line, LineParser, LineReader, ParsedRecord};
-use sender::Sender;
+pub use reader::ParsedRecord;
+use reader::{Line, LineParser, LineReader};
+use sender::{Receipt, Sender};
 
 const READ_BYTES: usize = 64 << 10;
 /// JSON may be this much longer than the record that a schema makes of it.
@@ -70,7 +72,7 @@ impl Read for PollingStdin<'_> {
     }
 }
 
-struct Producer<'a> {
+pub struct Producer<'a> {
     encoder: Option<RecordEncoder>,
     partitioner: Partitioner,
     sender: Sender,
@@ -80,7 +82,24 @@ struct Producer<'a> {
     unsent_bytes: usize,
 }
 
-impl Producer<'_> {
+impl<'a> Producer<'a> {
+    /// A producer for another tool. It fails with the first record that cannot be sent.
+    pub fn with_receipts(
+        bootstrap: &str,
+        properties: &ClientProperties,
+        topic: &str,
+        shutdown: &'a ShutdownSignal,
+    ) -> ToolResult<Self> {
+        let mut sender = options::create_sender(bootstrap, properties, topic.to_owned())?;
+        sender.receipts = Some(Vec::new());
+        let partitioner = Partitioner::new(properties, sender.settings.batch_bytes_max)?;
+        Ok(Self { encoder: None, partitioner, sender, is_sync: true, shutdown, unsent_bytes: 0 })
+    }
+
+    pub fn take_receipts(&mut self) -> Vec<Receipt> {
+        self.sender.receipts.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
     fn send_lines(&mut self, parser: &mut LineParser, out: &mut Output) -> ToolResult {
         let has_prompt = io::stdin().is_terminal() && io::stdout().is_terminal();
         let input = BufReader::with_capacity(READ_BYTES, PollingStdin(self.shutdown));
@@ -133,7 +152,7 @@ impl Producer<'_> {
 
     /// `excess` is the number of bytes that were truncated from the end of the value.
     fn send(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
-        match self.enqueue(record, excess) {
+        match self.enqueue(record, excess, None) {
             Err(ToolError::Exception(cause)) => {
                 let value_bytes = record.value.map(|it| it.len() + excess);
                 self.report(record.key.map(<[u8]>::len), value_bytes, &cause)
@@ -146,7 +165,13 @@ impl Producer<'_> {
         }
     }
 
-    fn enqueue(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
+    /// Without a `partition`, the partitioner chooses one.
+    pub fn enqueue(
+        &mut self,
+        record: &ParsedRecord<'_>,
+        excess: usize,
+        partition: Option<usize>,
+    ) -> ToolResult {
         // The metadata may have expired while there was nothing to send.
         if self.sender.buffered_bytes == 0 && !self.sender.available_partitions.is_empty() {
             self.run_sender(Duration::ZERO)?;
@@ -163,12 +188,19 @@ impl Producer<'_> {
             return Err(self.too_large(bytes).into());
         }
         let sender = &self.sender;
-        let partition = self.partitioner.choose(
-            record.key,
-            field_bytes,
-            sender.partition_count,
-            &sender.available_partitions,
-        );
+        let count = sender.partition_count;
+        let partition = match partition {
+            None => self.partitioner.choose(
+                record.key,
+                field_bytes,
+                count,
+                &sender.available_partitions,
+            ),
+            Some(index) if index < count => index,
+            Some(index) => {
+                return Err(ToolError::message(format!("There is no partition {index}.")));
+            }
+        };
         let has_room = |it: &Sender| it.buffered_bytes + bytes <= it.settings.buffer_bytes_max;
         if !self.wait_until(&mut deadline, has_room)? {
             let class = "org.apache.kafka.clients.producer.BufferExhaustedException";
@@ -219,7 +251,7 @@ impl Producer<'_> {
     }
 
     /// Returns when each record is acknowledged or reported, within `delivery.timeout.ms`.
-    fn flush(&mut self) -> ToolResult {
+    pub fn flush(&mut self) -> ToolResult {
         let mut pause = Duration::ZERO;
         while self.sender.buffered_bytes > 0 {
             std::thread::sleep(std::mem::replace(&mut pause, BUSY_TICK));

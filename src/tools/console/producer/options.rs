@@ -127,12 +127,20 @@ impl ProducerOptions {
         let mut properties = properties_file(&options, file)?;
         add_pairs(&mut properties, &options.values(pairs));
         add_shorthands(&options, &mut properties, out)?;
-        let settings = ProducerSettings::new(&properties)?;
-        let timeout = millis(settings.request_timeout_ms) + RESPONSE_MARGIN;
-        let sender = Sender::new(Client::new(bootstrap, &properties, timeout)?, settings, topic);
+        let sender = create_sender(bootstrap, &properties, topic)?;
         let partitioner = Partitioner::new(&properties, sender.settings.batch_bytes_max)?;
         Ok(Self { is_sync: options.has("sync"), parser, encoder, partitioner, sender })
     }
+}
+
+pub fn create_sender(
+    bootstrap: &str,
+    properties: &ClientProperties,
+    topic: String,
+) -> ToolResult<Sender> {
+    let settings = ProducerSettings::new(properties)?;
+    let timeout = millis(settings.request_timeout_ms) + RESPONSE_MARGIN;
+    Ok(Sender::new(Client::new(bootstrap, properties, timeout)?, settings, topic))
 }
 
 fn print_deprecations(options: &Options, out: &mut Output) -> ToolResult {

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use kafka_protocol::messages::InitProducerIdRequest;
-use ottla_base::common::{ProducerEpoch, ProducerId, millis};
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId, millis};
 use ottla_protocol::batch::BatchProducer;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::produce::{
@@ -40,6 +41,8 @@ pub struct Sender {
     pub buffered_bytes: usize,
     /// The batches that have failed, for the caller to report.
     pub rejections: Vec<Rejection>,
+    /// The batches that were acknowledged, if the caller reports them.
+    pub receipts: Option<Vec<Receipt>>,
     /// The error with which the last [`Self::send_ready`] gave up, such as a refused login. It fails
     /// the records that were waiting, and later ones try again.
     failure: Option<Exception>,
@@ -49,6 +52,13 @@ pub struct Sender {
     producer: Option<BatchProducer>,
     /// A failure moves this forward to the end of its backoff.
     next_metadata: Instant,
+}
+
+pub struct Receipt {
+    pub partition: i32,
+    pub batch: Bytes,
+    /// It is unknown with `acks=0`.
+    pub base_offset: Option<Offset>,
 }
 
 /// The requests of one round that have been written to one leader.
@@ -70,6 +80,7 @@ impl Sender {
             available_partitions: Vec::new(),
             buffered_bytes: 0,
             rejections: Vec::new(),
+            receipts: None,
             failure: None,
             refusal: None,
             refusal_count: 0,
@@ -303,10 +314,14 @@ impl Sender {
                 let result = match (&outcome, &response) {
                     (Err(AttemptError::Fatal(cause)), _) => Err(cause.clone()),
                     (Err(_), _) => Err(Exception::from_code(ErrorCode::NetworkException, None)),
-                    (Ok(()), Some(response)) => partition_result(response, data.index),
-                    (Ok(()), None) => Ok(()),
+                    (Ok(()), Some(response)) => partition_result(response, data.index).map(Some),
+                    (Ok(()), None) => Ok(None),
                 };
-                results.entry(data.index as usize).or_default().push(result);
+                if let (Some(receipts), &Ok(base_offset)) = (&mut self.receipts, &result) {
+                    let batch = data.records.clone().unwrap_or_default();
+                    receipts.push(Receipt { partition: data.index, batch, base_offset });
+                }
+                results.entry(data.index as usize).or_default().push(result.map(drop));
             }
         }
         flight.connection.expect_no_response();
@@ -317,10 +332,10 @@ impl Sender {
     }
 }
 
-fn partition_result(response: &ProduceResponse, partition: i32) -> Result<(), Exception> {
+fn partition_result(response: &ProduceResponse, partition: i32) -> Result<Offset, Exception> {
     let rows = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let row = single_result(rows.filter(|row| row.index == partition))?;
-    Exception::check(row.error_code, row.error_message.as_deref())
+    Exception::check(row.error_code, row.error_message.as_deref()).map(|()| row.base_offset)
 }
 
 #[cfg(test)]

@@ -109,6 +109,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         let _ = session.send(acquisitions);
         result
     });
+    let result = result.or_else(PrintError::report);
     consumer.is_closing.store(true, Ordering::Relaxed);
     if closing.recv_timeout(CLOSE_TIMEOUT).is_err() {
         log("WARN", "A broker does not answer; the last records may be delivered again.");
