@@ -6,18 +6,41 @@ use crate::page::{PageResult, Route};
 use crate::params::Pager;
 use crate::text::NumberText;
 use crate::visit::Visit;
-use crate::{PageError, Params};
+use crate::{PageError, Params, memory};
+use ottla_base::env::Reservation;
 use ottla_protocol::messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use ottla_security::{AclOperation, Resource};
 
 pub const ROUTES: &[Route] = &[Route::get("access", show)];
+
+/// A cell's memory besides its text.
+const CELL_BYTES: usize = 64;
+
+/// The rows that pass the filter, with their memory.
+struct Rows<'a> {
+    is_wanted: &'a dyn Fn(&str) -> bool,
+    list: Vec<Vec<String>>,
+    size_bytes: usize,
+    reservation: Reservation,
+}
+
+impl Rows<'_> {
+    fn extend(&mut self, rows: impl Iterator<Item = Vec<String>>) -> PageResult<()> {
+        for row in rows.filter(|row| row.iter().any(|cell| (self.is_wanted)(cell))) {
+            self.size_bytes += row.iter().map(|cell| CELL_BYTES + cell.len()).sum::<usize>();
+            memory::resize(&mut self.reservation, self.size_bytes)?;
+            self.list.push(row);
+        }
+        Ok(())
+    }
+}
 
 struct Tab {
     key: &'static str,
     name: &'static str,
     columns: &'static [&'static str],
     right: AclOperation,
-    rows: fn(&Visit) -> PageResult<Vec<Vec<String>>>,
+    rows: fn(&Visit, &mut Rows<'_>) -> PageResult<()>,
     /// How to add a row, without the address of the broker.
     command: &'static str,
 }
@@ -65,8 +88,11 @@ fn show(visit: &Visit) -> PageResult {
     let params = &visit.params;
     let tab = TABS.iter().find(|tab| tab.key == params.get("tab")).unwrap_or(&TABS[0]);
     visit.require(tab.right, Resource::Cluster)?;
-    let (mut rows, is_wanted) = ((tab.rows)(visit)?, params.name_filter());
-    rows.retain(|row| row.iter().any(|cell| is_wanted(cell)));
+    let is_wanted = &params.name_filter();
+    let mut found =
+        Rows { is_wanted, list: Vec::new(), size_bytes: 0, reservation: visit.reserve(0)? };
+    (tab.rows)(visit, &mut found)?;
+    let mut rows = found.list;
     rows.sort();
     let (pager, has_authorizer) = (params.paginate(&mut rows), visit.node.authorizer.is_some());
     let address = crate::topics::Example::new(visit).map(|it| it.address).unwrap_or_default();
@@ -77,8 +103,8 @@ fn show(visit: &Visit) -> PageResult {
     )
 }
 
-fn acls(visit: &Visit) -> PageResult<Vec<Vec<String>>> {
-    Ok(Vec::from_iter(visit.image().acls().iter().map(|(_, acl)| {
+fn acls(visit: &Visit, rows: &mut Rows<'_>) -> PageResult<()> {
+    rows.extend(visit.image().acls().iter().map(|(_, acl)| {
         let cells: [&dyn std::fmt::Display; 7] = [
             &acl.principal,
             &acl.permission,
@@ -89,25 +115,25 @@ fn acls(visit: &Visit) -> PageResult<Vec<Vec<String>>> {
             &acl.host,
         ];
         cells.map(ToString::to_string).into()
-    })))
+    }))
 }
 
-fn users(visit: &Visit) -> PageResult<Vec<Vec<String>>> {
+fn users(visit: &Visit, rows: &mut Rows<'_>) -> PageResult<()> {
     let response =
         visit.send(&DescribeUserScramCredentialsRequest::default().with_users(None), 0)?;
     PageError::check(response.error_code, response.error_message.as_deref())?;
-    Ok(Vec::from_iter(response.results.iter().flat_map(|user| {
+    rows.extend(response.results.iter().flat_map(|user| {
         user.credential_infos.iter().map(|it| {
             let mechanism = if it.mechanism == 1 { "SCRAM-SHA-256" } else { "SCRAM-SHA-512" };
             vec![user.user.to_string(), mechanism.to_owned(), it.iterations.count_text()]
         })
-    })))
+    }))
 }
 
-fn quotas(visit: &Visit) -> PageResult<Vec<Vec<String>>> {
+fn quotas(visit: &Visit, rows: &mut Rows<'_>) -> PageResult<()> {
     let response = visit.send(&DescribeClientQuotasRequest::default(), 1)?;
     PageError::check(response.error_code, response.error_message.as_deref())?;
-    Ok(Vec::from_iter(response.entries.iter().flatten().flat_map(|entry| {
+    rows.extend(response.entries.iter().flatten().flat_map(|entry| {
         let parts = entry.entity.iter().map(|it| {
             format!("{} {}", it.entity_type, it.entity_name.as_deref().unwrap_or("(default)"))
         });
@@ -119,5 +145,5 @@ fn quotas(visit: &Visit) -> PageResult<Vec<Vec<String>>> {
             };
             vec![entity.clone(), quota.key.to_string(), limit]
         })
-    })))
+    }))
 }

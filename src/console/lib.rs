@@ -6,10 +6,12 @@
 //! # Files
 //! - `node.rs`: runs pages. `query.rs`: answers other nodes. `audit.rs`: logs the changes of both.
 //! - `visit.rs`: the user's rights and requests. `throttles.rs`: the user's quotas.
+//! - `memory.rs`: what forms and pages reserve.
 //! - `page.rs`: routes, replies and the layout. `params.rs`: queries, forms and paging.
 //! - `text.rs`: escaping and the formats of numbers. `parts.rs`: findings and charts.
-//! - `topics/`, `records/`, `groups/`, `clients/`, `cluster/`, `transactions/`, `schemas.rs`, `access.rs`,
-//!   `testing.rs`: the screens. `survey/`: the sizes, rates and lags of the whole cluster.
+//! - `topics/`, `records/`, `groups/`, `clients/`, `cluster/`, `transactions/`, `schemas/`, `access.rs`,
+//!   `broker_settings.rs`, `testing.rs`: the screens.
+//! - `survey/`: the sizes, rates and lags of the whole cluster.
 //! - `templates/`, `assets/`: the HTML, the styles and the script.
 //!
 //! # Invariants
@@ -23,9 +25,11 @@
 
 mod access;
 mod audit;
+mod broker_settings;
 mod clients;
 mod cluster;
 mod groups;
+mod memory;
 mod node;
 mod page;
 mod params;
@@ -42,6 +46,7 @@ mod transactions;
 mod visit;
 
 pub use audit::{AuditEntry, Target};
+pub use memory::PageMemory;
 pub use node::{ConsoleNode, PageRequest};
 pub use page::{Frame, LocalNode, PageError, Reply, asset, has_path};
 pub use params::Params;

@@ -8,8 +8,9 @@ use crate::page::{PageResult, Route, RouteKind};
 pub(crate) use crate::query::{Query, QueryRoute};
 use crate::throttles::Throttles;
 use crate::visit::{Purpose, Visit};
-use crate::{AuditEntry, Frame, PageError, Params, Reply, Target};
+use crate::{AuditEntry, Frame, PageError, PageMemory, Params, Reply, Target};
 use crate::{records, survey};
+use ottla_base::env::Reservation;
 use ottla_broker::{Broker, Dispatcher};
 use ottla_cluster::BrokerPeers;
 use ottla_security::{Authorizer, ClientIdentity};
@@ -35,6 +36,8 @@ pub struct ConsoleNode {
 pub struct PageRequest {
     pub is_post: bool,
     pub params: Params,
+    /// The memory of `params`. A page goes on when its tab is closed, so it takes this along.
+    pub reservation: Reservation,
     pub client: ClientIdentity,
     pub frame: Frame,
 }
@@ -60,7 +63,7 @@ impl ConsoleNode {
 
     /// Returns `None` if the node stops. A caller that goes away leaves the line for a turn.
     pub async fn serve(self: Arc<Self>, request: PageRequest) -> Option<Reply> {
-        let PageRequest { is_post, params, client, mut frame } = request;
+        let PageRequest { is_post, params, reservation, client, mut frame } = request;
         let found = Route::find(&params.path, is_post);
         frame.section = Some(found.map_or("", |(section, _)| section));
         let turn = self.page_turns.clone().acquire_owned().await;
@@ -68,6 +71,7 @@ impl ConsoleNode {
         let mut visit = Visit { client: Some(client), params, frame, ..Visit::of_node(self) };
         let serving = tasks.spawn_blocking(move || {
             let _turn = turn;
+            let _reservation = reservation;
             let result = match found {
                 None => Err(PageError::not_found("There is no page at this address.")),
                 Some((_, route)) => run_route(route, &mut visit),
@@ -75,6 +79,11 @@ impl ConsoleNode {
             result.unwrap_or_else(|error| visit.frame.error_page(&error))
         });
         serving.await.ok()
+    }
+
+    pub fn memory(&self) -> PageMemory {
+        let node_count = self.broker.config.load().process_node_count();
+        PageMemory { headroom: self.broker.headroom.clone(), node_count }
     }
 
     pub(crate) fn refuse_if_read_only(&self) -> PageResult<()> {

@@ -1,6 +1,6 @@
 //! The routes, what a page may answer, and the layout around it.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +9,17 @@ use askama::{DynTemplate, Template};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::PageMemory;
 use crate::visit::Visit;
-use crate::{access, clients, cluster, groups, records, schemas, testing, topics, transactions};
+use crate::{
+    access, broker_settings, clients, cluster, groups, records, schemas, testing, topics,
+    transactions,
+};
+use ottla_base::common::truncate_chars;
 use ottla_protocol::error::ErrorCode;
+
+/// An error may quote its input, and its page must fit when memory is short.
+const MESSAGE_CHARS_MAX: usize = 8000;
 
 /// The paths and the names in the navigation.
 const SECTIONS: [(&str, &str); 8] = [
@@ -26,7 +34,7 @@ const SECTIONS: [(&str, &str); 8] = [
 ];
 
 /// Each screen's routes, with the path of its section.
-const SCREENS: [(&str, &[Route]); 9] = [
+const SCREENS: [(&str, &[Route]); 10] = [
     ("", topics::ROUTES),
     ("", records::ROUTES),
     ("groups", groups::ROUTES),
@@ -34,6 +42,7 @@ const SCREENS: [(&str, &[Route]); 9] = [
     ("schemas", schemas::ROUTES),
     ("transactions", transactions::ROUTES),
     ("cluster", cluster::ROUTES),
+    ("cluster", broker_settings::ROUTES),
     ("access", access::ROUTES),
     ("testing", testing::ROUTES),
 ];
@@ -121,7 +130,7 @@ pub fn asset(path: &str) -> Option<(&'static str, &'static str)> {
 pub enum Reply {
     Html {
         status: u16,
-        text: String,
+        text: Bytes,
     },
     /// A change is done. The page at `location` shows the notice.
     Redirect {
@@ -228,6 +237,7 @@ pub struct Frame {
     pub user: Option<String>,
     pub notice: Option<String>,
     pub is_read_only: bool,
+    pub memory: PageMemory,
     /// Why this user may not post to `control`, which takes the calls of nodes and of tests.
     pub control_refusal: Option<String>,
     pub local_nodes: Vec<LocalNode>,
@@ -241,7 +251,16 @@ struct Layout<'a> {
     frame: &'a Frame,
     title: &'a str,
     is_live: bool,
-    body: Safe<String>,
+    body: Safe<Content<'a>>,
+}
+
+/// A template that is rendered straight into the layout, without a copy.
+struct Content<'a>(&'a dyn DynTemplate);
+
+impl Display for Content<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.dyn_render_into(out).map_err(|_| fmt::Error)
+    }
 }
 
 #[derive(Template)]
@@ -266,20 +285,26 @@ impl Frame {
         is_live: bool,
         body: &dyn DynTemplate,
     ) -> Reply {
-        match body
-            .dyn_render()
-            .and_then(|body| Layout { frame: self, title, is_live, body: Safe(body) }.render())
-        {
-            Ok(text) => Reply::Html { status, text },
-            Err(_) => Reply::Html {
-                status: 500,
-                text: "This page cannot be rendered, which is a bug.".to_owned(),
-            },
-        }
+        self.try_render(status, title, is_live, body)
+            .unwrap_or_else(|error| self.error_page(&error))
+    }
+
+    fn try_render(
+        &self,
+        status: u16,
+        title: &str,
+        is_live: bool,
+        body: &dyn DynTemplate,
+    ) -> PageResult {
+        let layout = Layout { frame: self, title, is_live, body: Safe(Content(body)) };
+        Ok(Reply::Html { status, text: self.memory.render(&layout)? })
     }
 
     pub fn error_page(&self, error: &PageError) -> Reply {
-        self.render(error.status, error.title(), error.is_temporary(), error)
+        let message = truncate_chars(&error.message, MESSAGE_CHARS_MAX).to_owned();
+        let status = error.status;
+        self.try_render(status, error.title(), error.is_temporary(), &PageError { status, message })
+            .unwrap_or(Reply::Html { status, text: Bytes::from_static(error.title().as_bytes()) })
     }
 
     /// With `is_exposed`, the password would cross a network without TLS.

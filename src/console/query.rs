@@ -9,16 +9,21 @@ use crate::audit::{AuditEntry, Target};
 use crate::page::PageResult;
 use crate::visit::{Purpose, Visit};
 use crate::{ConsoleNode, PageError};
-use crate::{clients, cluster, groups, records, survey, topics, transactions, visit};
+use crate::{
+    broker_settings, clients, cluster, groups, records, schemas, survey, topics, transactions,
+    visit,
+};
 use ottla_broker::QueryMessage;
 use ottla_security::{ClientIdentity, Principal};
 
 const QUERIES: &[&[QueryRoute]] = &[
     visit::QUERIES,
+    broker_settings::QUERIES,
     clients::QUERIES,
     cluster::QUERIES,
     groups::QUERIES,
     records::QUERIES,
+    schemas::QUERIES,
     survey::QUERIES,
     topics::QUERIES,
     transactions::QUERIES,

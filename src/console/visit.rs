@@ -8,6 +8,7 @@ use std::time::Duration;
 use askama::DynTemplate;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::page::PageResult;
@@ -15,7 +16,7 @@ use crate::query::{Query, QueryRoute};
 use crate::throttles::Throttle;
 use crate::{ConsoleNode, Frame, PageError, Params};
 use ottla_base::common::{BrokerId, quoted};
-use ottla_base::env::Instant;
+use ottla_base::env::{Instant, Reservation};
 use ottla_broker::{Broker, QueryMessage};
 use ottla_metadata::{Image, SCHEMAS_TOPIC};
 use ottla_net::{PeerPurpose, Reply};
@@ -23,7 +24,7 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::OttlaConsoleRequest;
 use ottla_protocol::peer::{PeerRequest, read_response, write_request};
 use ottla_protocol::wire::ResponseChunk;
-use ottla_registry::RegistryRequest;
+use ottla_registry::{RegistryRequest, RouteKind};
 use ottla_security::{AclOperation, ClientIdentity, Resource};
 
 /// How long a page waits for the one broker or controller that it needs.
@@ -105,6 +106,10 @@ impl Visit {
     /// A page that keeps itself current.
     pub fn live_page(&self, title: &str, body: &dyn DynTemplate) -> PageResult {
         Ok(self.frame.render(200, title, true, body))
+    }
+
+    pub fn reserve(&self, bytes: usize) -> PageResult<Reservation> {
+        self.node.memory().reserve(bytes)
     }
 
     pub fn user(&self) -> PageResult<&ClientIdentity> {
@@ -304,27 +309,51 @@ impl Visit {
         self.broker().config.load().ottla.registry || self.image().topic(SCHEMAS_TOPIC).is_some()
     }
 
-    /// Reads from the schema registry: by GET, or with a `body` by POST.
+    /// Like [`Self::call_registry`], for an answer that has no type.
     pub fn read_registry(
         &self,
         target: &str,
         body: Option<serde_json::Value>,
     ) -> PageResult<serde_json::Value> {
-        self.require(AclOperation::Read, Resource::Topic(SCHEMAS_TOPIC))?;
+        self.call_registry(target, body)
+    }
+
+    /// Calls the schema registry: by GET, or with a `body` by POST.
+    pub fn call_registry<T: DeserializeOwned>(
+        &self,
+        target: &str,
+        body: Option<serde_json::Value>,
+    ) -> PageResult<T> {
         let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
         let request = RegistryRequest::parse(method, target, body.into())?;
+        let right = match request.kind() {
+            RouteKind::Constant | RouteKind::Lookup | RouteKind::Query => AclOperation::Read,
+            RouteKind::Registration => AclOperation::Write,
+            RouteKind::Change => AclOperation::Alter,
+        };
+        self.require(right, Resource::Topic(SCHEMAS_TOPIC))?;
+        if right != AclOperation::Read {
+            self.require_declared_change()?;
+        }
         let response =
             self.wait(|broker| async move { broker.serve_registry(Arc::new(request)).await })?;
-        let answer: serde_json::Value =
+        let _memory = self.reserve(parsing_bytes(&response.body))?;
+        let status = match response.status() {
+            200 => return serde_json::from_slice(&response.body).map_err(PageError::unavailable),
+            status @ (404 | 409) => status,
+            500.. => 503,
+            _ => 400,
+        };
+        let error: serde_json::Value =
             serde_json::from_slice(&response.body).map_err(PageError::unavailable)?;
-        let message = answer["message"].as_str().unwrap_or_default();
-        match response.status() {
-            200 => Ok(answer),
-            404 => Err(PageError::not_found(message)),
-            500.. => Err(PageError::unavailable(message)),
-            _ => Err(PageError::invalid(message)),
-        }
+        Err(PageError { status, message: error["message"].as_str().unwrap_or_default().to_owned() })
     }
+}
+
+/// The memory of a JSON text and of the values that are parsed from it.
+fn parsing_bytes(json: &[u8]) -> usize {
+    let item_count = json.iter().filter(|byte| **byte == b',').count();
+    3 * json.len() + 2 * size_of::<serde_json::Value>() * item_count
 }
 
 fn append_chunks(mut response: Vec<u8>, chunks: &[ResponseChunk]) -> PageResult<Vec<u8>> {

@@ -44,9 +44,15 @@ async function reload() {
   const started = generation;
   try {
     const { response, page } = await fetchPage(location.href);
+    const isBusy = response.headers.has("Retry-After");
+    const wasUnavailable = document.querySelector("[data-live] #error");
     if (response.redirected) location.assign(response.url);
-    else if (started === generation) showPage(page);
-    showOffline(false);
+    // The page of a busy console has no navigation.
+    else if (wasUnavailable && response.ok) location.reload();
+    else if (started === generation && !isBusy) showPage(page);
+    showOffline(isBusy && !wasUnavailable);
+    // A page that does not refresh itself would keep the rows of its last filter.
+    if (isBusy && started === generation && !document.querySelector("[data-live]")) setTimeout(reload, REFRESH_MS);
   } catch {
     showOffline(true);
   }
@@ -93,6 +99,7 @@ async function post(form, submitter) {
     if (next) return location.assign(next);
     if (error) showFormError(form, error.textContent);
     else showPage(page);
+    form.querySelector(".verdict")?.scrollIntoView({ block: "nearest" });
   } catch {
     showFormError(form, "The broker did not answer. Look whether the change was made before you try again.");
   }
@@ -108,6 +115,8 @@ document.addEventListener("submit", (event) => {
 
 document.addEventListener("input", (event) => {
   const { form } = /** @type {HTMLInputElement} */ (event.target);
+  // A verdict is about the text that was tested.
+  form?.querySelector(".verdict")?.replaceChildren();
   if (!form?.matches("[data-filter]")) return;
   const started = ++generation;
   setTimeout(() => {

@@ -20,6 +20,7 @@ pub use list::Example;
 use ottla_base::common::quoted;
 use ottla_metadata::{SCHEMAS_TOPIC, TopicImage, is_internal_topic};
 use ottla_security::{AclOperation, Resource};
+pub use settings::{setting_meaning, source_name};
 
 pub const ROUTES: &[Route] = &[
     Route::get("consumers", crate::groups::groups_of_topic),

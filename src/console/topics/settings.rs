@@ -30,15 +30,8 @@ impl SettingRow {
         self.0.source == ConfigSource::DynamicTopic
     }
 
-    /// Where the value was set, unless it is the default.
     fn source(&self) -> Option<&'static str> {
-        match self.0.source {
-            ConfigSource::DynamicTopic => Some("this topic"),
-            ConfigSource::DynamicBroker => Some("this broker"),
-            ConfigSource::DynamicDefaultBroker => Some("all brokers"),
-            ConfigSource::StaticBroker => Some("the broker's startup"),
-            _ => None,
-        }
+        source_name(self.0.source as i8)
     }
 
     /// The broker's setting that supplies a changed value, if it has another name.
@@ -47,16 +40,32 @@ impl SettingRow {
         (name != self.0.name).then_some(name)
     }
 
-    /// A large number in the unit that people think in.
     fn meaning(&self) -> Option<String> {
-        let name = &self.0.name;
-        match self.value().parse().ok()? {
-            i64::MAX => Some("no limit".to_owned()),
-            -1 if name.starts_with("retention.") => Some("no limit".to_owned()),
-            ms @ 2000.. if name.ends_with(".ms") => Some(ms.duration_text()),
-            size @ 1024.. if name.ends_with(".bytes") => Some(size.bytes_text()),
-            _ => None,
+        setting_meaning(&self.0.name, self.value())
+    }
+}
+
+/// Where a value was set, by the source's number in DescribeConfigs, unless it is the default.
+pub fn source_name(source: i8) -> Option<&'static str> {
+    let names = [
+        (ConfigSource::DynamicTopic, "this topic"),
+        (ConfigSource::DynamicBroker, "this broker"),
+        (ConfigSource::DynamicDefaultBroker, "all brokers"),
+        (ConfigSource::StaticBroker, "the broker's startup"),
+    ];
+    names.into_iter().find_map(|(known, name)| (known as i8 == source).then_some(name))
+}
+
+/// A large number in the unit that people think in.
+pub fn setting_meaning(name: &str, value: &str) -> Option<String> {
+    match value.parse().ok()? {
+        i64::MAX => Some("no limit".to_owned()),
+        -1 if name.trim_start_matches("log.").starts_with("retention.") => {
+            Some("no limit".to_owned())
         }
+        ms @ 2000.. if name.ends_with(".ms") => Some(ms.duration_text()),
+        size @ 1024.. if name.ends_with(".bytes") => Some(size.bytes_text()),
+        _ => None,
     }
 }
 

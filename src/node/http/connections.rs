@@ -6,14 +6,15 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
+use ottla_base::common::lock;
 use ottla_base::env::{Instant, Stream};
 
 /// At this limit a new connection evicts the oldest one, so that new clients are always served.
@@ -26,13 +27,39 @@ pub struct HttpConnections {
     /// A port for programs has a limit of its own, and a connection that awaits a response yields last.
     clients_max: Option<usize>,
     grace: Duration,
+    is_full: Arc<AtomicBool>,
 }
 
 struct OpenConnection {
-    start: Instant,
     /// Dropping it evicts the connection.
     eviction: oneshot::Sender<Infallible>,
-    awaits_response: Arc<AtomicBool>,
+    state: Arc<ConnectionState>,
+}
+
+/// What decides whether a connection yields to a new one.
+#[derive(Debug, Default)]
+pub struct ConnectionState {
+    /// `None` while it is protected.
+    grace_start: Mutex<Option<Instant>>,
+    /// Whether bytes were read since the last write.
+    awaits_response: AtomicBool,
+    is_port_full: Arc<AtomicBool>,
+}
+
+impl ConnectionState {
+    /// Rules out its eviction. The caller sees to it that not all connections are protected for long.
+    pub fn protect(&self) {
+        *lock(&self.grace_start) = None;
+    }
+
+    pub fn restart_grace(&self, now: Instant) {
+        *lock(&self.grace_start) = Some(now);
+    }
+
+    /// Whether the newest connection has found the last free place, or none.
+    pub fn is_port_full(&self) -> bool {
+        self.is_port_full.load(Ordering::Relaxed)
+    }
 }
 
 impl HttpConnections {
@@ -48,26 +75,29 @@ impl HttpConnections {
     /// Evicts a connection if the limit asks for it. Returns `false` if none may go yet.
     pub fn make_room(&mut self, now: Instant) -> bool {
         self.open.retain(|connection| !connection.eviction.is_closed());
-        if self.open.len() < self.clients_max.unwrap_or(CONNECTIONS_MAX) {
+        let count_max = self.clients_max.unwrap_or(CONNECTIONS_MAX);
+        self.is_full.store(self.open.len() + 1 >= count_max, Ordering::Relaxed);
+        if self.open.len() < count_max {
             return true;
         }
         let is_spared = |it: &OpenConnection| {
-            self.clients_max.is_some() && it.awaits_response.load(Ordering::Relaxed)
+            self.clients_max.is_some() && it.state.awaits_response.load(Ordering::Relaxed)
         };
-        let old_enough = self.open.iter().take_while(|it| now - it.start >= self.grace);
-        let victim = old_enough.enumerate().min_by_key(|(_, it)| is_spared(it)).map(|(at, _)| at);
+        let may_go = |it: &OpenConnection| {
+            lock(&it.state.grace_start).is_some_and(|start| now >= start + self.grace)
+        };
+        let candidates = self.open.iter().enumerate().filter(|(_, it)| may_go(it));
+        let victim = candidates.min_by_key(|(_, it)| is_spared(it)).map(|(at, _)| at);
         victim.and_then(|at| self.open.remove(at)).is_some()
     }
 
     pub fn register(&mut self, stream: Stream, start: Instant) -> HttpConnection {
         let (sender, eviction) = oneshot::channel();
-        let awaits_response = Arc::<AtomicBool>::default();
-        self.open.push_back(OpenConnection {
-            eviction: sender,
-            start,
-            awaits_response: awaits_response.clone(),
-        });
-        HttpConnection { stream, eviction: Some(eviction), awaits_response }
+        let state =
+            Arc::new(ConnectionState { is_port_full: self.is_full.clone(), ..Default::default() });
+        state.restart_grace(start);
+        self.open.push_back(OpenConnection { eviction: sender, state: state.clone() });
+        HttpConnection { stream, eviction: Some(eviction), state }
     }
 }
 
@@ -76,8 +106,7 @@ pub struct HttpConnection {
     stream: Stream,
     /// Completes on eviction, and is `None` afterwards.
     eviction: Option<oneshot::Receiver<Infallible>>,
-    /// Whether bytes were read since the last write.
-    awaits_response: Arc<AtomicBool>,
+    pub state: Arc<ConnectionState>,
 }
 
 impl HttpConnection {
@@ -106,7 +135,7 @@ impl AsyncRead for HttpConnection {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let result = Pin::new(this.stream_unless_evicted(cx)?).poll_read(cx, buf);
-        this.awaits_response.fetch_or(result.is_ready(), Ordering::Relaxed);
+        this.state.awaits_response.fetch_or(result.is_ready(), Ordering::Relaxed);
         result
     }
 }
@@ -117,7 +146,7 @@ impl AsyncWrite for HttpConnection {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.awaits_response.store(false, Ordering::Relaxed);
+        self.state.awaits_response.store(false, Ordering::Relaxed);
         Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_write(cx, buf)
     }
 
@@ -142,6 +171,18 @@ mod tests {
         let mut connections = HttpConnections::for_clients(1).with_grace(grace);
         let _open = connections.register(Stream::pair(100).0, start);
         assert_eq!([grace / 2, grace].map(|age| connections.make_room(start + age)), [false, true]);
+    }
+
+    #[test]
+    fn a_protected_connection_stays_and_then_has_its_grace_again() {
+        let at = |seconds| Instant::default() + Duration::from_secs(seconds);
+        let mut connections = HttpConnections::for_clients(1).with_grace(Duration::from_secs(2));
+        let open = connections.register(Stream::pair(100).0, at(0));
+        open.state.protect();
+        assert!(!connections.make_room(at(60)));
+        assert!(open.state.is_port_full());
+        open.state.restart_grace(at(60));
+        assert_eq!([61, 62].map(|seconds| connections.make_room(at(seconds))), [false, true]);
     }
 
     #[tokio::test]

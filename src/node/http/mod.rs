@@ -22,7 +22,7 @@ mod tls;
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::test_control::TestControl;
-use connections::HttpConnections;
+use connections::{ConnectionState, HttpConnections};
 pub use console::Console;
 use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
 pub use login::{HttpLogin, HttpUsers, StoredCredentials};
@@ -53,6 +53,8 @@ use tls::HttpStream;
 const TEST_CONNECTIONS_MAX: usize = 256;
 /// A browser opens six.
 const CONSOLE_CONNECTIONS_MAX: usize = 28;
+/// The time that a viewer has to send a request, or to take a page, while others wait for the port.
+const CONSOLE_GRACE: Duration = Duration::from_millis(500);
 /// This route tells nothing, so it never needs a login.
 const ALIVE_PATH: &str = "/health/alive";
 const HEALTH_PATH: &str = "/health";
@@ -119,6 +121,13 @@ pub struct HttpRoutes {
     pub console: console::ConsoleSource,
 }
 
+impl HttpRoutes {
+    /// The limit of a port with the console or the routes for tests.
+    fn connections_max(&self) -> usize {
+        if self.test_control.is_some() { TEST_CONNECTIONS_MAX } else { CONSOLE_CONNECTIONS_MAX }
+    }
+}
+
 /// Returns the current configuration of TLS. It is called for every connection.
 pub type TlsSource = Box<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 
@@ -160,14 +169,15 @@ pub fn serve(
     console: Arc<Console>,
 ) -> HttpServer {
     let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control } = security;
+    let connections = HttpConnections::for_clients(routes.connections_max());
+    let connections = match routes.test_control {
+        Some(_) => connections,
+        None if console.is_on() => connections.with_grace(CONSOLE_GRACE),
+        None => HttpConnections::default(),
+    };
     let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control, .. } = routes;
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
     let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
-    let connections = match test_control {
-        Some(_) => HttpConnections::for_clients(TEST_CONNECTIONS_MAX),
-        None if console.is_on() => HttpConnections::for_clients(CONSOLE_CONNECTIONS_MAX),
-        None => HttpConnections::default(),
-    };
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
     for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
         router = router.merge(match allows_remote_control {
@@ -299,19 +309,27 @@ struct HttpListener {
 
 impl axum::serve::Listener for HttpListener {
     type Io = HttpStream;
-    type Addr = SocketAddr;
+    type Addr = Peer;
 
-    async fn accept(&mut self) -> (HttpStream, SocketAddr) {
+    async fn accept(&mut self) -> (HttpStream, Peer) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, peer)) => {
+                Ok((stream, address)) => {
                     let clock = &self.env.clock;
                     while !self.connections.make_room(clock.now()) {
                         clock.sleep(ROOM_POLL).await;
                     }
                     let connection = self.connections.register(stream, clock.now());
                     let tls = self.tls.as_ref().map(|source| source());
-                    return (HttpStream::new(connection, tls), peer);
+                    let state = connection.state.clone();
+                    let stream = HttpStream::new(connection, tls);
+                    let address = address.ip().to_canonical();
+                    let peer = Peer {
+                        address,
+                        certificates: stream.peer_certificates(),
+                        connection: state,
+                    };
+                    return (stream, peer);
                 }
                 Err(error) => {
                     tracing::debug!(%error, "failed to accept an HTTP connection");
@@ -321,24 +339,23 @@ impl axum::serve::Listener for HttpListener {
         }
     }
 
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+    fn local_addr(&self) -> io::Result<Peer> {
+        let address = self.listener.local_addr()?.ip();
+        Ok(Peer { address, certificates: Arc::default(), connection: Arc::default() })
     }
 }
 
 /// The other end of a connection.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 struct Peer {
     address: IpAddr,
     certificates: tls::PeerCertificates,
+    connection: Arc<ConnectionState>,
 }
 
 impl Connected<IncomingStream<'_, HttpListener>> for Peer {
     fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Self {
-        Self {
-            address: stream.remote_addr().ip().to_canonical(),
-            certificates: stream.io().peer_certificates(),
-        }
+        stream.remote_addr().clone()
     }
 }
 

@@ -1,7 +1,10 @@
 //! The console on the HTTP port. Its pages are for browsers, so it has rules of its own in place of
-//! `guard` and `login`. `sessions.rs` has its logins, and `control.rs` the forms for nodes and tests.
+//! `guard` and `login`. `origins.rs` keeps other sites out, `sessions.rs` has the logins, `forms.rs`
+//! reads bodies, and `control.rs` serves the forms for nodes and tests.
 
 mod control;
+mod forms;
+mod origins;
 mod sessions;
 
 use std::collections::VecDeque;
@@ -12,18 +15,20 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::guard::host_name;
-use super::{HttpLogin, HttpRoutes, NodeControl, Peer, text_of};
+use super::{HttpLogin, HttpRoutes, NodeControl, Peer};
 use crate::test_control::TestControl;
-use ottla_base::common::{lock, quoted};
+use forms::{Form, FormReader, SMALL_FORM_BYTES};
+use origins::{check_host, check_own_page, is_fetched_by_other_site};
+use ottla_base::common::lock;
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, ConsoleAccess};
-use ottla_console::{ConsoleNode, Frame, PageError, PageRequest, Params, Reply};
+use ottla_console::{ConsoleNode, Frame, PageError, PageMemory, PageRequest, Params, Reply};
 use ottla_security::{ClientIdentity, Principal};
 use sessions::Sessions;
 
@@ -38,9 +43,10 @@ const HEADERS: [(&str, &str); 5] = [
     ("referrer-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
 ];
-const LOGIN_FORM_BYTES_MAX: usize = 16 << 10;
-const FORM_TIMEOUT: Duration = Duration::from_secs(30);
-const FORM_TURNS: usize = 4;
+/// Slow pages leave this many connections to `/health`, `/metrics` and the viewers who must wait.
+const SPARE_CONNECTIONS: usize = 8;
+/// A longer wait would hold up the health checks that are behind the viewers in the port's backlog.
+const SEAT_TIMEOUT: Duration = Duration::from_millis(250);
 const NOTICES_MAX: usize = 32;
 
 /// Returns the console of a broker that runs.
@@ -54,7 +60,9 @@ pub struct Console {
     sessions: Sessions,
     nodes: Option<Arc<dyn NodeControl>>,
     test_control: Option<Arc<TestControl>>,
-    form_turns: tokio::sync::Semaphore,
+    /// One for each request that is served, or waits for its turn.
+    seats: Semaphore,
+    forms: FormReader,
     form_bytes_max: usize,
     /// A link carries only the key of a notice, so that nobody can make up its text.
     notices: Mutex<VecDeque<(String, String)>>,
@@ -71,55 +79,20 @@ pub(super) async fn serve_pages(
     if !ottla_console::has_path(path) && !["login", "logout", "control"].contains(&path) {
         return next.run(request).await;
     }
+    peer.connection.protect();
     let task = AbortOnDropHandle::new(
         console.env.tasks.spawn_data(console.clone().respond(peer.address, request)),
     );
     let mut response =
         task.await.unwrap_or_else(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
+    peer.connection.restart_grace(console.env.clock.now());
+    if peer.connection.is_port_full() {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
     for (name, value) in HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
-}
-
-/// Another site can point a name of its own at this port, but none of these.
-fn check_host(head: &Parts, config: &BrokerConfig) -> Result<(), PageError> {
-    let advertised = config.listeners.advertised.iter().map(|endpoint| &endpoint.host);
-    let known = advertised.chain(&config.ottla.http_allowed_hosts).chain([&config.ottla.http_host]);
-    let headers = head
-        .headers
-        .get_all(header::HOST)
-        .into_iter()
-        .map(|it| String::from_utf8_lossy(it.as_bytes()));
-    for name in
-        headers.chain(head.uri.authority().map(|it| it.as_str().into())).map(|it| host_name(&it))
-    {
-        let is_local =
-            !name.contains('.') || name.ends_with(".localhost") || name.parse::<IpAddr>().is_ok();
-        if !is_local && !known.clone().any(|host| host == "*" || host_name(host) == name) {
-            let name = quoted(&name);
-            return Err(PageError::denied(format!(
-                "The console does not answer to the name {name}. Add it to ottla.http.allowed.hosts."
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Another site cannot read what it fetches, but the time of a search would tell it what matches.
-fn is_fetched_by_other_site(headers: &HeaderMap) -> bool {
-    headers.get("sec-fetch-site").is_some_and(|it| it == "cross-site" || it == "same-site")
-        && headers.get("sec-fetch-dest").is_some_and(|it| it != "document")
-}
-
-fn is_from_own_page(headers: &HeaderMap) -> bool {
-    match headers.get("sec-fetch-site") {
-        Some(site) => site == "same-origin",
-        // Browsers send that header only to loopback and over TLS.
-        None => text_of(headers, header::ORIGIN)
-            .split_once("://")
-            .is_some_and(|(_, host)| host.eq_ignore_ascii_case(text_of(headers, header::HOST))),
-    }
 }
 
 impl Console {
@@ -137,7 +110,8 @@ impl Console {
             sessions: Sessions::new(login, env, config.ottla.http_tls),
             nodes: routes.nodes.clone(),
             test_control: routes.test_control.clone(),
-            form_turns: tokio::sync::Semaphore::new(FORM_TURNS),
+            seats: Semaphore::new(routes.connections_max() - SPARE_CONNECTIONS),
+            forms: FormReader::new(&env.clock),
             form_bytes_max,
             notices: Mutex::default(),
         })
@@ -152,6 +126,16 @@ impl Console {
         if let Some((content_type, text)) = ottla_console::asset(&head.uri.path()[1..]) {
             return ([(header::CONTENT_TYPE, content_type)], text).into_response();
         }
+        let clock = &self.env.clock;
+        let Some(_seat) =
+            clock.timeout_at(clock.deadline_in(SEAT_TIMEOUT), self.seats.acquire()).await
+        else {
+            let error = PageError::unavailable(
+                "The console is busy with other pages. Try again in a moment.",
+            );
+            let page = self.to_response(Frame::default().error_page(&error));
+            return ([(header::RETRY_AFTER, "2")], page).into_response();
+        };
         let mut cookie = None;
         let reply = self.answer(host, &head, body, &mut cookie).await;
         let mut response =
@@ -173,7 +157,9 @@ impl Console {
         body: Body,
         cookie: &mut Option<String>,
     ) -> Result<Reply, PageError> {
+        let mut memory = PageMemory::default();
         if let Some(node) = (self.source)() {
+            memory = node.memory();
             *lock(&self.config) = node.broker.config.load_full();
         }
         let (config, is_post) = (lock(&self.config).clone(), !head.method.is_safe());
@@ -182,8 +168,8 @@ impl Console {
             ConsoleAccess::Off(reason) => return Err(PageError::not_found(reason)),
             access => access == ConsoleAccess::Login,
         };
-        if is_post && !(head.method == Method::POST && is_from_own_page(&head.headers)) {
-            return Err(PageError::denied("Changes are taken only from the console's own pages."));
+        if is_post {
+            check_own_page(head)?;
         }
         if is_fetched_by_other_site(&head.headers) {
             return Err(PageError::denied("Other sites may only link to the console."));
@@ -191,8 +177,8 @@ impl Console {
         let principal = match head.uri.path() {
             "/login" | "/logout" if !needs_login => return Reply::done("", ""),
             "/login" | "/logout" => {
-                let params = self.read_params(head, body, LOGIN_FORM_BYTES_MAX).await?;
-                return self.sessions.serve(head, host, &params, cookie).await;
+                let form = self.forms.read(head, body, SMALL_FORM_BYTES, &memory).await?;
+                return self.sessions.serve(head, host, &form.params, cookie).await;
             }
             _ if !needs_login => Principal::anonymous(),
             _ => match self.sessions.principal(&head.headers, host).await {
@@ -200,18 +186,15 @@ impl Console {
                 None => return sessions::ask_for_login(head),
             },
         };
-        let (params, _turn) = if is_post {
-            let turn = self.form_turns.acquire().await.ok();
-            (self.read_params(head, body, self.form_bytes_max).await?, turn)
-        } else {
-            (self.read_params(head, Body::empty(), 0).await?, None)
-        };
+        let Form { params, reservation, turn: _turn } =
+            self.forms.read(head, body, self.form_bytes_max, &memory).await?;
         let client = ClientIdentity { principal, host };
         let frame = Frame {
             user: needs_login.then(|| client.principal.name.to_string()),
+            memory,
             ..self.frame(&config, &client, &params)
         };
-        self.serve(PageRequest { is_post, params, client, frame }).await
+        self.serve(PageRequest { is_post, params, reservation, client, frame }).await
     }
 
     async fn serve(&self, request: PageRequest) -> Result<Reply, PageError> {
@@ -228,25 +211,6 @@ impl Console {
         }
     }
 
-    async fn read_params(
-        &self,
-        head: &Parts,
-        body: Body,
-        bytes_max: usize,
-    ) -> Result<Params, PageError> {
-        let clock = &self.env.clock;
-        let form = clock
-            .timeout_at(clock.deadline_in(FORM_TIMEOUT), axum::body::to_bytes(body, bytes_max))
-            .await;
-        let refusal = || {
-            PageError::invalid(format!(
-                "The form has more than {bytes_max} bytes, or did not arrive in time."
-            ))
-        };
-        let form = form.and_then(Result::ok).ok_or_else(refusal)?;
-        Ok(Params::parse(&head.uri.path()[1..], head.uri.query().unwrap_or_default(), &form))
-    }
-
     fn frame(&self, config: &BrokerConfig, client: &ClientIdentity, params: &Params) -> Frame {
         let notice = lock(&self.notices)
             .iter()
@@ -255,7 +219,6 @@ impl Console {
         let nodes = self.nodes.as_ref().and_then(|nodes| serde_json::from_value(nodes.list()).ok());
         Frame {
             section: Some("cluster"),
-            user: None,
             notice,
             is_read_only: config.is_console_read_only(),
             control_refusal: self.control_refusal(config, client).map(str::to_owned),
@@ -264,6 +227,7 @@ impl Console {
                 .test_control
                 .clone()
                 .map(|control| Arc::new(move || control.snapshot_names()) as _),
+            ..Frame::default()
         }
     }
 

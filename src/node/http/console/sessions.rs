@@ -9,6 +9,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 use sha2::{Digest, Sha256};
 
+use super::origins::is_behind_tls;
 use crate::http::login::{BasicCredentials, LoginGuard, StoredCredentials};
 use crate::http::{HttpLogin, text_of};
 use ottla_base::common::{Secret, lock};
@@ -102,14 +103,15 @@ impl Sessions {
                 && next.split('?').next().is_some_and(ottla_console::has_path)
         };
         let next = Some(params.get("next")).filter(is_own_page).unwrap_or_default();
+        let has_tls = self.has_tls || is_behind_tls(&head.headers);
         if head.method.is_safe() {
-            return Ok(Frame::default().login_page(next, !self.has_tls && !host.is_loopback()));
+            return Ok(Frame::default().login_page(next, !has_tls && !host.is_loopback()));
         }
         let token =
             if params.path == "login" { self.begin(params, host).await? } else { String::new() };
         let (old_hash, now) = (token_hash(&head.headers), self.env.clock.now());
         lock(&self.sessions).retain(|it| Some(it.token_hash) != old_hash && now < it.expiry);
-        let secure = if self.has_tls { "; Secure" } else { "" };
+        let secure = if has_tls { "; Secure" } else { "" };
         *cookie = Some(format!(
             "{}={token}; HttpOnly; SameSite=Strict{secure}",
             cookie_name(&head.headers)

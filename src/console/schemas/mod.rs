@@ -1,4 +1,8 @@
-//! The registry's subjects, a subject's versions with their differences, and a test of compatibility.
+//! The registry's subjects, and a subject's versions with their differences.
+//!
+//! - `registration.rs`: tests and registers a new version.
+
+mod registration;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,24 +10,37 @@ use std::time::Duration;
 use askama::Template;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
 use similar::{ChangeTag, TextDiff};
 
 use crate::page::{PageResult, Route};
 use crate::params::Pager;
-use crate::text::{NumberText, link, url_encode};
+use crate::query::QueryRoute;
+use crate::text::{NumberText, indent_json, link, url_encode};
 use crate::visit::Visit;
-use crate::{PageError, Params};
+use crate::{Params, memory};
+use ottla_base::env::Reservation;
 use ottla_registry::referenced_subject;
 use ottla_security::{AclOperation, Resource};
+use registration::{Candidate, Verdict, may_register, test_successor};
 
 /// After this long, a difference is no longer the shortest one.
 const DIFF_TIME: Duration = Duration::from_millis(200);
 const LINES_MAX: usize = 5000;
 const LINKS_MAX: usize = 50;
+/// The most that indenting adds at a bracket, a comma or a colon.
+const INDENT_BYTES_MAX: usize = 32;
+/// What comparing takes for each line.
+const DIFF_LINE_BYTES: usize = 96;
 
-pub const ROUTES: &[Route] =
-    &[Route::get("schemas", list), Route::get("schema", show), Route::read_by_post("schema", show)];
+pub const ROUTES: &[Route] = &[
+    Route::get("schemas", list),
+    Route::get("schema", show),
+    Route::read_by_post("schema", show),
+    Route::form("register-schema", registration::show),
+    Route::read_by_post("test-schema", registration::test),
+    Route::change("register-schema", &["subject"], registration::register),
+];
+pub const QUERIES: &[QueryRoute] = &[QueryRoute::change::<Candidate>()];
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -39,7 +56,7 @@ struct Version {
     deleted: bool,
 }
 
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, serde::Serialize)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, serde::Serialize)]
 #[serde(default)]
 struct Reference {
     name: String,
@@ -48,7 +65,20 @@ struct Reference {
 }
 
 pub fn read<T: DeserializeOwned>(visit: &Visit, target: &str) -> PageResult<T> {
-    serde_json::from_value(visit.read_registry(target, None)?).map_err(PageError::unavailable)
+    visit.call_registry(target, None)
+}
+
+/// The subject's level of compatibility.
+fn level_of(visit: &Visit, subject: &str) -> PageResult<String> {
+    let target = format!("/config/{}?defaultToGlobal=true", url_encode(subject));
+    let config = visit.read_registry(&target, None)?;
+    Ok(config["compatibilityLevel"].as_str().unwrap_or_default().to_owned())
+}
+
+struct FormattedSchema {
+    text: String,
+    /// It covers the text before it was formatted too.
+    _memory: Reservation,
 }
 
 impl Version {
@@ -56,12 +86,14 @@ impl Version {
         read(visit, &format!("/subjects/{}/versions/{number}?deleted=true", url_encode(subject)))
     }
 
-    fn formatted(&self) -> String {
-        if self.schema_type == "PROTOBUF" {
-            self.schema.clone()
-        } else {
-            crate::text::indent_json(&self.schema)
-        }
+    fn formatted(&self, visit: &Visit) -> PageResult<FormattedSchema> {
+        let schema = &self.schema;
+        let break_count = schema.bytes().filter(|byte| b"{}[],:".contains(byte)).count();
+        let mut reservation = visit.reserve(2 * schema.len() + INDENT_BYTES_MAX * break_count)?;
+        let text =
+            if self.schema_type == "PROTOBUF" { schema.clone() } else { indent_json(schema) };
+        memory::resize(&mut reservation, schema.len() + text.len())?;
+        Ok(FormattedSchema { text, _memory: reservation })
     }
 
     fn link_to(&self, other: &Reference) -> String {
@@ -80,6 +112,7 @@ impl Version {
 struct ListPage<'a> {
     params: &'a Params,
     has_registry: bool,
+    may_register: bool,
     latest: Vec<Version>,
     pager: Pager,
     now_ms: i64,
@@ -92,16 +125,26 @@ fn list(visit: &Visit) -> PageResult {
     let is_wanted = params.name_filter();
     subjects.retain(|subject| is_wanted(subject));
     let pager = params.paginate(&mut subjects);
+    subjects.shrink_to_fit();
     let mut latest = Vec::new();
     for subject in subjects {
         match Version::read(visit, &subject, -1) {
             Err(error) if error.status == 404 => {}
-            version => latest.push(Version { schema: String::new(), ..version? }),
+            version => {
+                latest.push(Version { schema: String::new(), references: Vec::new(), ..version? })
+            }
         }
     }
     visit.live_page(
         "Schemas",
-        &ListPage { params, has_registry, latest, pager, now_ms: visit.now_ms() },
+        &ListPage {
+            params,
+            has_registry,
+            may_register: may_register(visit),
+            latest,
+            pager,
+            now_ms: visit.now_ms(),
+        },
     )
 }
 
@@ -116,11 +159,11 @@ struct SubjectPage<'a> {
     /// The version that the lines are compared with, or 0.
     against: i32,
     /// Each line with the name of its element.
-    lines: Vec<(&'static str, String)>,
+    lines: Vec<(&'static str, &'a str)>,
     is_cut: bool,
     candidate: &'a str,
-    /// What a tested candidate would break.
-    verdict: Option<Vec<String>>,
+    verdict: Option<Verdict>,
+    may_register: bool,
 }
 
 fn show(visit: &Visit) -> PageResult {
@@ -137,22 +180,21 @@ fn show(visit: &Visit) -> PageResult {
             Version::read(visit, params.get("subject"), params.number("version")?.unwrap_or(-1))?
         }
     };
-    let (subject, text) = (url_encode(&version.subject), version.formatted());
+    let subject = url_encode(&version.subject);
+    let new = version.formatted(visit)?;
     let numbers: Vec<i32> = read(visit, &format!("/subjects/{subject}/versions?deleted=true"))?;
     let previous = numbers.iter().copied().rfind(|number| *number < version.version);
     let against = params.number("against")?.or(previous).unwrap_or(0);
-    let old_text = if against > 0 {
-        Version::read(visit, &version.subject, against)?.formatted()
-    } else {
-        text.clone()
+    let old = match against {
+        1.. => Some(Version::read(visit, &version.subject, against)?.formatted(visit)?),
+        _ => None,
     };
-    let lines = differences(&old_text, &text);
-    let config = visit.read_registry(&format!("/config/{subject}?defaultToGlobal=true"), None)?;
+    let lines = differences(visit, &old.as_ref().unwrap_or(&new).text, &new.text)?;
     let topic = version.subject.strip_suffix("-value").or(version.subject.strip_suffix("-key"));
     let page = SubjectPage {
         version,
         numbers,
-        level: config["compatibilityLevel"].as_str().unwrap_or_default().to_owned(),
+        level: level_of(visit, &version.subject)?,
         topic: topic.filter(|it| {
             visit.allows(AclOperation::Describe, Resource::Topic(it))
                 && visit.image().topic(it).is_some()
@@ -161,22 +203,32 @@ fn show(visit: &Visit) -> PageResult {
         against,
         is_cut: lines.len() > LINES_MAX,
         lines,
-        candidate: if params.has("candidate") { params.get("candidate") } else { &text },
-        verdict: params.has("candidate").then(|| test_candidate(visit, version)).transpose()?,
+        candidate: if params.has("candidate") { params.get("candidate") } else { &new.text },
+        verdict: params.has("candidate").then(|| test_successor(visit, version)).transpose()?,
+        may_register: may_register(visit),
     };
     visit.page(&version.subject, &page)
 }
 
-fn differences(old: &str, new: &str) -> Vec<(&'static str, String)> {
-    let diff = TextDiff::configure().timeout(DIFF_TIME).diff_lines(old, new);
-    Vec::from_iter(diff.iter_all_changes().take(LINES_MAX + 1).map(|change| {
+fn differences<'a>(
+    visit: &Visit,
+    old: &'a str,
+    new: &'a str,
+) -> PageResult<Vec<(&'static str, &'a str)>> {
+    let line_count = old.lines().count() + new.lines().count();
+    let _memory = visit.reserve(DIFF_LINE_BYTES * line_count)?;
+    let old = Vec::from_iter(old.lines());
+    let new = Vec::from_iter(new.lines());
+    let diff = TextDiff::configure().timeout(DIFF_TIME).diff_slices(&old, &new);
+    let changes = diff.ops().iter().flat_map(|it| it.iter_changes(&old, &new));
+    Ok(Vec::from_iter(changes.take(LINES_MAX + 1).map(|change| {
         let element = match change.tag() {
             ChangeTag::Equal => "span",
             ChangeTag::Delete => "del",
             ChangeTag::Insert => "ins",
         };
-        (element, change.value().trim_end().to_owned())
-    }))
+        (element, change.value().trim_end())
+    })))
 }
 
 fn referrers(visit: &Visit, version: &Version) -> PageResult<BTreeSet<Reference>> {
@@ -191,25 +243,4 @@ fn referrers(visit: &Visit, version: &Version) -> PageResult<BTreeSet<Reference>
         referrers.extend(users.unwrap_or_default());
     }
     Ok(referrers)
-}
-
-fn test_candidate(visit: &Visit, version: &Version) -> PageResult<Vec<String>> {
-    let Version { subject, schema_type, references, .. } = version;
-    let body = json!({ "schema": visit.params.get("candidate"), "schemaType": schema_type, "references": references });
-    let target = format!("/compatibility/subjects/{}/versions?verbose=true", url_encode(subject));
-    let answer = visit.read_registry(&target, Some(body))?;
-    let messages = answer["messages"].as_array().into_iter().flatten().filter_map(|it| it.as_str());
-    Ok(messages.filter_map(as_sentence).collect())
-}
-
-/// The registry's messages are in Confluent's notation.
-fn as_sentence(message: &str) -> Option<String> {
-    if let Some(number) = message.strip_prefix("{oldSchemaVersion: ") {
-        return Some(format!("The old schema is version {}.", number.trim_end_matches('}')));
-    }
-    let Some((_, description)) = message.split_once("description:") else {
-        return (!message.starts_with('{')).then(|| message.to_owned());
-    };
-    let quoted = description.split(", additionalInfo:").next()?.trim_end_matches('}');
-    Some(quoted.get(1..quoted.len().checked_sub(1)?)?.to_owned())
 }
