@@ -41,6 +41,8 @@ SCREENS = [
     *((f"client-{name}", f"client?id={name}") for name in ("checkout", "recommender")),
     ("reset-offsets", "reset-offsets?id=export"),
     ("schema", "schema?subject=orders-value"),
+    ("register-schema", "register-schema?subject=orders-value&version=1"),
+    ("broker-settings", "broker-settings"),
 ]
 
 

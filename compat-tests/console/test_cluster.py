@@ -3,7 +3,7 @@
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-from broker import UNVERIFIED, Broker, equal, eventually, reserve_port
+from broker import PASSWORD, UNVERIFIED, Broker, equal, eventually, reserve_port
 from setups import WITH_THREE, test
 
 
@@ -136,3 +136,21 @@ def faults_are_set_and_snapshots_restored(broker, tab):
     broker.write("t", "after")
     tab.submit("Restore early").has("The snapshot early was restored.")
     equal(tab.finds("records?topic=t", "before").column("Value"), ["before"])
+
+
+@test("--set=log.retention.hours=5", "--set=ssl.key.password=key-secret", on="one three-login")
+def a_brokers_settings_have_their_sources_and_no_secrets(broker, tab):
+    last = len(broker.addresses)
+    broker.tool("configs", "--alter", "--broker-defaults", "--add-config", "log.retention.ms=7200000")
+    broker.tool("configs", "--alter", "--broker", str(last), "--add-config", "log.retention.ms=10800000")
+    tab.finds(f"broker-settings?node={last}", "log.retention.ms…10800000…this broker all brokers: 7200000…log.retention.hours=5")
+    if last > 1:
+        tab.follow("Broker 2").has("Settings of broker 2", "7200000").lacks("10800000")
+    tab.open("cluster").follow("Settings of the brokers").fill(q="ssl.key.password")
+    eventually(lambda: tab.column("Value") == ["hidden"])
+    for page in range(1, 12):
+        tab.open(f"broker-settings?node={last}&page={page}").lacks("key-secret", PASSWORD)
+    tab.open("broker-settings?node=9", 404)
+    if broker.has_logins:
+        tab.log_in("ann")
+        tab.open("broker-settings", 403).has("DESCRIBE_CONFIGS")

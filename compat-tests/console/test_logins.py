@@ -110,3 +110,10 @@ def health_metrics_and_nodes_keep_their_own_rules(broker, tab):
         equal(broker.request("POST", path, origin | basic("admin"), "{}").status, 403)
         if broker.has_logins:
             equal(tab.page.request.post(tab.root + path, data="{}").status, 401)
+
+
+@test(on="one-login")
+def behind_a_proxy_with_tls_the_cookie_is_secure(broker, _):
+    for scheme in "http", "https":
+        response = broker.request("POST", "login", {"Host": "proxy", "Origin": f"{scheme}://proxy"}, f"user=ann&password={PASSWORD}")
+        equal("Secure" in response.headers["Set-Cookie"], scheme == "https")

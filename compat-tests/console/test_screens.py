@@ -8,6 +8,7 @@ from setups import WITH_LOGINS, test
 TAG = "<x-injected><img src=x onerror=alert(1)>"
 # It would leave an attribute, a field, a title or a query, turn the text around, and widen the page.
 MARKUP = f"\"'></textarea></title>{TAG}&amp;#%41+\u202e" + "W" * 60
+RACK = f"--set=broker.rack={TAG}"
 LISTS = ["", "groups", "clients", "schemas", "transactions", "cluster", "access", "testing"]
 TOPIC_VIEWS = ["records", "partitions", "consumers", "settings"]
 RECORD = "topic=t&partition=0&offset=0"
@@ -20,6 +21,7 @@ CHANGES = {
     "delete-topic?topic=t": "confirmation=t",
     "reset-offsets?id=g": "offsets=t:0:1",
     f"abort-transaction?{RECORD}&producer=0": "",
+    "register-schema": 'subject=new&format=AVRO&candidate="int"',
     "control?call=restore&name=start": "",
     "control?call=fault": "disconnect=on",
     "control?call=kill&node=1": "",
@@ -61,6 +63,8 @@ def fill_with_markup(broker):
         "access": TAG if broker.has_logins else "There are none yet",
         "cluster": "running",
         "create-topic": "Name",
+        link("register-schema", subject=MARKUP, version=1): "References",
+        "broker-settings?q=rack": TAG,
         "partitions?topic=t": "in sync",
         "settings?topic=t&edit=retention.ms": "Save",
     }
@@ -71,7 +75,7 @@ def has_only_text(tab):
     return tab.lacks("\u202e", within="body")
 
 
-@test("--topic=t", UNVERIFIED, ci="one-login")
+@test("--topic=t", UNVERIFIED, RACK, ci="one-login")
 def markup_stays_text(broker, tab):
     for path, phrase in fill_with_markup(broker).items():
         has_only_text(tab.finds(path, phrase))
@@ -97,7 +101,7 @@ def the_main_screens_are_accessible(broker, tab):
     equal(flaws + [flaw for path in ("group?id=g", "") for flaw in tab.finds(path, "missing").flaws()], [])
 
 
-@test("--topic=t", UNVERIFIED, on="one three-login")
+@test("--topic=t", UNVERIFIED, RACK, on="one three-login")
 def all_full_screens_are_accessible(broker, tab):
     equal([flaw for path, phrase in fill_with_markup(broker).items() for flaw in tab.finds(path, phrase).flaws()], [])
 
@@ -151,9 +155,9 @@ def the_keyboard_is_enough(broker, tab):
 def changes_nothing(broker, tab, user):
     for path, form in CHANGES.items():
         equal([path, broker.request("POST", path, OWN_PAGE | basic(user), form).status], [path, 403])
-    for path in "", "testing", "group?id=g", "reset-offsets?id=g", f"record?{RECORD}", *(f"{view}?topic=t" for view in TOPIC_VIEWS):
+    for path in "", "schemas", "testing", "group?id=g", "reset-offsets?id=g", f"record?{RECORD}", *(f"{view}?topic=t" for view in TOPIC_VIEWS):
         if tab.page.request.get(tab.root + path).ok:
-            offers = tab.open(path).page.locator("main form[method=post], a[href^=send], a[href*='edit=']")
+            offers = tab.open(path).page.locator("main form[method=post], a[href^=send], a[href^=register], a[href*='edit=']")
             equal([path, offers.count()], [path, 0])
     equal([tab.open("records?topic=t").column("Value"), broker.committed("g", "t")], [["kept"], 0])
 
@@ -184,6 +188,7 @@ def a_user_with_few_acls_sees_nothing_else(broker, tab):
     paths = [*LISTS, "?internal=1", "group?id=g", "reset-offsets?id=g", "client?id=consumer", "client?id=writer", "schema?id=1"]
     paths += [f"{view}?topic={topic}" for view in TOPIC_VIEWS for topic in ("t", "listed", "_schemas", "__consumer_offsets")]
     paths += [f"record?{listed}", f"download?{listed}&part=value", f"send?{listed}"]
+    paths += ["broker-settings", "register-schema?subject=secret-subject&version=1"]
 
     def leaks():
         return [(path, line) for path in paths for line in tab.page.request.get(tab.root + path).text().splitlines() if "secret" in line]

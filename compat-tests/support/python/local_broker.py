@@ -151,8 +151,11 @@ class Broker(RunningBroker):
             output += more
         return json.loads(line[1])
 
+    def log(self) -> str:
+        return Path(self._log.name).read_text(errors="replace")
+
     def _log_tail(self) -> str:
-        return Path(self._log.name).read_text(errors="replace")[-600:]
+        return self.log()[-600:]
 
     def _stop(self) -> None:
         # After the end of stdin the broker would cut a slow shutdown short, and exit with 143.
