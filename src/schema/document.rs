@@ -10,11 +10,9 @@ use std::str::FromStr;
 use indexmap::IndexMap;
 use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+use crate::decimal::NUMBER_BYTES_MAX;
 use crate::limits::{Budget, ENTRY_STEPS, check_output, deeper, excerpt};
 use crate::{Result, SchemaError, java};
-
-/// Jackson has the same limit.
-const NUMBER_BYTES_MAX: usize = 1000;
 
 pub type Members = IndexMap<String, Json>;
 
@@ -46,12 +44,16 @@ impl Json {
         let mut parser = serde_json::Deserializer::from_slice(&rest);
         // The first pass has checked the depth.
         parser.disable_recursion_limit();
-        let invalid = |error| SchemaError(format!("invalid JSON: {error}"));
-        let document = numbers.deserialize(&mut parser).map_err(invalid)?;
+        let document = numbers.deserialize(&mut parser).map_err(invalid_json)?;
         if dialect != Dialect::JsonSchema {
-            parser.end().map_err(invalid)?;
+            parser.end().map_err(invalid_json)?;
         }
         Ok(document)
+    }
+
+    pub fn record(text: &str) -> Result<Self> {
+        check_output(text.len())?;
+        Self::parse(text, Dialect::Record, &mut Budget::default())
     }
 
     pub fn get(&self, key: &str) -> Option<&Self> {
@@ -153,13 +155,13 @@ impl From<&str> for Json {
     }
 }
 
-pub fn write_key(out: &mut String, key: &str) {
+fn write_key(out: &mut String, key: &str) {
     java::write_string(out, key);
     out.push(':');
 }
 
 /// Ends an array or an object in which a comma follows each entry.
-pub fn close(out: &mut String, bracket: char) {
+fn close(out: &mut String, bracket: char) {
     if out.ends_with(',') {
         out.pop();
     }
@@ -197,14 +199,7 @@ impl Numbers {
         while let Some(&byte) = bytes.get(at) {
             let mut length = 1;
             match byte {
-                b'"' => {
-                    while let Some(&next) = bytes.get(at + length) {
-                        length += if next == b'\\' { 2 } else { 1 };
-                        if next == b'"' {
-                            break;
-                        }
-                    }
-                }
+                b'"' => length = string_length(&bytes[at..]),
                 b'[' | b'{' => {
                     depth = deeper(depth)?;
                     budget.spend(ENTRY_STEPS)?;
@@ -232,6 +227,22 @@ impl Numbers {
         }
         Ok(bytes)
     }
+}
+
+pub fn invalid_json(error: impl fmt::Display) -> SchemaError {
+    SchemaError::new(format!("invalid JSON: {error}"))
+}
+
+/// The length, with both quotes, of the string that begins `bytes`.
+pub fn string_length(bytes: &[u8]) -> usize {
+    let mut length = 1;
+    while let Some(&next) = bytes.get(length) {
+        length += if next == b'\\' { 2 } else { 1 };
+        if next == b'"' {
+            break;
+        }
+    }
+    length
 }
 
 fn comment_length(text: &str) -> Option<usize> {

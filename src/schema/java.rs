@@ -45,29 +45,56 @@ pub fn decimal_text(number: &str) -> Option<String> {
 }
 
 /// Writes a number. JSON has no `NaN` and no `Infinity`, so these become strings.
-pub fn write_number(out: &mut String, number: &str) {
-    if number.ends_with(['N', 'y']) { write_string(out, number) } else { out.push_str(number) }
+pub fn write_number(out: &mut impl Write, number: &str) {
+    if number.ends_with(['N', 'y']) { write_string(out, number) } else { _ = out.write_str(number) }
 }
 
-/// Writes a string. Unlike serde_json, Jackson has capitals in its escapes.
-pub fn write_string(out: &mut String, text: &str) {
-    out.push('"');
-    let first_escape = text.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '));
-    let (clean, rest) = text.split_at(first_escape.unwrap_or(text.len()));
-    out.push_str(clean);
-    for character in rest.chars() {
-        match character {
-            '"' | '\\' => out.extend(['\\', character]),
-            '\u{8}' => out.push_str("\\b"),
-            '\t' => out.push_str("\\t"),
-            '\n' => out.push_str("\\n"),
-            '\u{c}' => out.push_str("\\f"),
-            '\r' => out.push_str("\\r"),
-            ..' ' => _ = write!(out, "\\u{:04X}", u32::from(character)),
-            _ => out.push(character),
-        }
+pub fn write_string(out: &mut impl Write, text: &str) {
+    _ = out.write_str("\"");
+    write_escaped(out, text);
+    _ = out.write_str("\"");
+}
+
+/// Writes a piece of a string. Unlike serde_json, Jackson has capitals in its escapes.
+pub fn write_escaped(out: &mut impl Write, mut rest: &str) {
+    while let Some(at) = rest.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')) {
+        let byte = rest.as_bytes()[at];
+        _ = out.write_str(&rest[..at]);
+        _ = match short_escape(byte.into()) {
+            Some(escape) => out.write_str(escape),
+            None => write!(out, "\\u{byte:04X}"),
+        };
+        rest = &rest[at + 1..];
     }
-    out.push('"');
+    _ = out.write_str(rest);
+}
+
+/// Protobuf prints with Gson, which also escapes what means something in HTML.
+pub fn write_gson_string(out: &mut impl Write, text: &str) {
+    _ = out.write_str("\"");
+    for character in text.chars() {
+        _ = match (short_escape(character), character) {
+            (Some(escape), _) => out.write_str(escape),
+            (_, ..' ' | '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}') => {
+                write!(out, "\\u{:04x}", u32::from(character))
+            }
+            _ => out.write_char(character),
+        };
+    }
+    _ = out.write_str("\"");
+}
+
+fn short_escape(character: char) -> Option<&'static str> {
+    Some(match character {
+        '"' => "\\\"",
+        '\\' => "\\\\",
+        '\u{8}' => "\\b",
+        '\t' => "\\t",
+        '\n' => "\\n",
+        '\u{c}' => "\\f",
+        '\r' => "\\r",
+        _ => return None,
+    })
 }
 
 /// `String.compareTo`.

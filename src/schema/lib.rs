@@ -5,6 +5,7 @@
 //! - `avro/`, `protobuf/`, `json/`: a format each.
 //! - `document.rs`: the JSON in which Avro and JSON schemas are written, printed by `java.rs`.
 //! - `faults.rs`, `limits.rs`: the messages and the bounds of these two formats.
+//! - `record.rs`, `decimal.rs`: what the records of all formats share, and their exact numbers.
 //! - `fuzz.rs`: the fuzz targets.
 //!
 //! # Invariants
@@ -16,6 +17,7 @@
 //! Subjects, versions and ids do not belong here, nor does any I/O.
 
 mod avro;
+mod decimal;
 mod document;
 mod faults;
 #[cfg(any(test, feature = "testing"))]
@@ -24,12 +26,17 @@ mod java;
 mod json;
 mod limits;
 mod protobuf;
+mod record;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+
+use protobuf::FieldNames;
+pub use record::{DECODING_BYTES_MAX, decoding_bytes};
+use record::{Line, Notation};
 
 /// The longest text of a schema together with its imports, and the longest that is printed.
 pub const TEXT_BYTES_MAX: usize = 16 << 20;
@@ -66,18 +73,30 @@ pub enum Policy {
 
 /// Why a schema or a record is invalid, or which limit it exceeds.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct SchemaError(String);
+#[error("{reason}")]
+pub struct SchemaError {
+    reason: String,
+    is_lack_of_room: bool,
+}
 
 type Result<T, E = SchemaError> = std::result::Result<T, E>;
 
 impl SchemaError {
+    fn new(reason: String) -> Self {
+        Self { reason, is_lack_of_room: false }
+    }
+
+    /// Whether a record that may be sound was too large for the memory that it was given.
+    pub fn is_lack_of_room(&self) -> bool {
+        self.is_lack_of_room
+    }
+
     /// Says where the error is. Of a long path, the inner end is kept.
     fn within(self, noun: &str, name: &str) -> Self {
-        if self.0.len() > 500 {
+        if self.reason.len() > 500 {
             return self;
         }
-        Self(format!("{noun} {}: {self}", limits::excerpt(name)))
+        Self { reason: format!("{noun} {}: {self}", limits::excerpt(name)), ..self }
     }
 }
 
@@ -100,7 +119,7 @@ impl Schema {
     ) -> Result<Self, SchemaError> {
         let bytes = text.len() + imports.iter().map(|import| import.text.len()).sum::<usize>();
         if bytes > TEXT_BYTES_MAX {
-            return Err(SchemaError(format!(
+            return Err(SchemaError::new(format!(
                 "the schema and its references have {bytes} bytes, and the limit is {TEXT_BYTES_MAX}"
             )));
         }
@@ -166,34 +185,64 @@ impl Schema {
     /// full name or `None` for the first, and the payload begins with the path to that message.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, SchemaError> {
         match &self.0 {
-            Format::Avro(schema) => schema.encode(json, avro::Notation::Avro),
+            Format::Avro(schema) => schema.encode(json, Notation::Java),
             Format::Json(schema) => schema.encode(json),
-            Format::Protobuf(schema) => schema.encode(json, message),
+            Format::Protobuf(schema) => schema.encode(json, message, Notation::Java),
         }
     }
 
     /// Turns a whole payload into one line of JSON, as Confluent's console consumers print it.
     /// Only Protobuf heeds `keeps_field_names`, without which it has them in camel case.
     pub fn decode(&self, payload: &[u8], keeps_field_names: bool) -> Result<String, SchemaError> {
+        let out = Line::new(DECODING_BYTES_MAX);
+        let names = if keeps_field_names { FieldNames::Declared } else { FieldNames::CamelCase };
         match &self.0 {
-            Format::Avro(schema) => schema.decode(payload, avro::Notation::Avro),
+            Format::Avro(schema) => schema.decode(payload, Notation::Java, out),
             Format::Json(schema) => schema.decode(payload),
-            Format::Protobuf(schema) => schema.decode(payload, keeps_field_names),
+            Format::Protobuf(schema) => schema.decode(payload, Notation::Java, names, out),
         }
     }
 
-    /// Like [`Self::decode`], for people: Avro's decimals, times and optional values are plain values.
-    pub fn decode_plain(&self, payload: &[u8]) -> Result<String, SchemaError> {
+    /// Like [`Self::decode`], for people: Avro's decimals, times and optional values are plain
+    /// values, and Protobuf shows the fields that the payload has. It takes at most `room_bytes` of
+    /// memory, which must be 64 KiB or more. The result is at most a third of that.
+    pub fn decode_for_reading(&self, payload: &[u8], room_bytes: usize) -> Result<String> {
+        // A search decodes many records, so a small one may not print much.
+        let fair_bytes = (768 << 10) + 768 * payload.len();
+        self.plain_json(payload, Notation::Plain, room_bytes.min(fair_bytes))
+    }
+
+    /// Like [`Self::decode_for_reading`], but fails unless [`Self::encode_plain`] keeps all values.
+    pub fn decode_for_editing(&self, payload: &[u8], room_bytes: usize) -> Result<String> {
+        self.plain_json(payload, Notation::Exact, room_bytes)
+    }
+
+    /// [`Self::decode_for_reading`] with the largest room.
+    pub fn decode_plain(&self, payload: &[u8]) -> Result<String> {
+        self.decode_for_reading(payload, DECODING_BYTES_MAX)
+    }
+
+    fn plain_json(&self, payload: &[u8], notation: Notation, room_bytes: usize) -> Result<String> {
+        let out = Line::new(room_bytes);
         match &self.0 {
-            Format::Avro(schema) => schema.decode(payload, avro::Notation::Plain),
-            _ => self.decode(payload, true),
+            Format::Avro(schema) => schema.decode(payload, notation, out),
+            Format::Json(_) => json::without_blanks(payload, out),
+            Format::Protobuf(schema) => schema.decode(payload, notation, FieldNames::Declared, out),
         }
     }
 
-    /// Like [`Self::encode`], but takes the JSON of [`Self::decode_plain`].
+    /// Like [`Self::encode`], but takes the JSON of [`Self::decode_for_editing`].
     pub fn encode_plain(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, SchemaError> {
-        let Format::Avro(schema) = &self.0 else { return self.encode(json, message) };
-        schema.encode(json, avro::Notation::Plain)
+        match &self.0 {
+            Format::Avro(schema) => schema.encode(json, Notation::Plain),
+            Format::Json(schema) => schema.encode_plain(json),
+            Format::Protobuf(schema) => schema.encode(json, message, Notation::Plain),
+        }
+    }
+
+    /// The most memory that [`Self::encode_plain`] takes for this text.
+    pub fn encoding_bytes(&self, json: &str) -> usize {
+        record::encoding_bytes(json)
     }
 
     /// The full name of the Protobuf message in a payload.

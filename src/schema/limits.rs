@@ -16,7 +16,7 @@ impl Budget {
     pub fn spend(&mut self, steps: usize) -> Result<()> {
         self.0 = self.0.saturating_add(steps);
         if self.0 > STEPS_MAX {
-            return Err(SchemaError(format!("too complex: the limit is {STEPS_MAX} steps")));
+            return Err(SchemaError::new(format!("too complex: the limit is {STEPS_MAX} steps")));
         }
         Ok(())
     }
@@ -30,14 +30,18 @@ impl Budget {
 /// The level below `depth`.
 pub fn deeper(depth: usize) -> Result<usize> {
     if depth >= DEPTH_MAX {
-        return Err(SchemaError(format!("nested too deeply: the limit is {DEPTH_MAX} levels")));
+        return Err(SchemaError::new(format!(
+            "nested too deeply: the limit is {DEPTH_MAX} levels"
+        )));
     }
     Ok(depth + 1)
 }
 
 pub fn check_output(bytes: usize) -> Result<()> {
     if bytes > TEXT_BYTES_MAX {
-        return Err(SchemaError(format!("too long to print: the limit is {TEXT_BYTES_MAX} bytes")));
+        return Err(SchemaError::new(format!(
+            "too long to print: the limit is {TEXT_BYTES_MAX} bytes"
+        )));
     }
     Ok(())
 }

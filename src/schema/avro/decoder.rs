@@ -2,24 +2,16 @@
 //! record, but it always prints some, so the limit of the output bounds the work.
 
 use super::Schema;
-use super::plain::{self, LogicalType, Notation};
+use super::plain::{self, LogicalType};
 use super::types::{Kind, Type, TypeId};
-use crate::document::{close, write_key};
-use crate::limits::{check_output, deeper};
+use crate::limits::deeper;
+use crate::record::{Line, Notation};
 use crate::{Result, SchemaError, java};
 
-/// A search decodes many records, so a small one may print only this much, and 256 bytes per byte.
-const PLAIN_FREE_BYTES: usize = 256 << 10;
-
 impl Schema {
-    /// Like Java, Avro's notation ignores bytes behind the record.
-    pub fn decode(&self, payload: &[u8], notation: Notation) -> Result<String> {
-        let bytes_max = match notation {
-            Notation::Avro => usize::MAX,
-            Notation::Plain => PLAIN_FREE_BYTES + 256 * payload.len(),
-        };
-        let out = String::with_capacity(256);
-        let mut decoder = Decoder { types: &self.types, rest: payload, out, notation, bytes_max };
+    /// Java's notation ignores bytes behind the record.
+    pub fn decode(&self, payload: &[u8], notation: Notation, out: Line) -> Result<String> {
+        let mut decoder = Decoder { types: &self.types, rest: payload, out, notation, loss: None };
         match self.types[self.root].kind {
             // Confluent's serializers write a record of plain bytes without its length.
             Kind::Bytes => {
@@ -28,19 +20,20 @@ impl Schema {
             }
             _ => decoder.value(self.root, 0)?,
         }
-        if notation == Notation::Plain && !decoder.rest.is_empty() {
-            return Err(SchemaError("the record goes on behind its last field".to_owned()));
+        if notation != Notation::Java && !decoder.rest.is_empty() {
+            return Err(SchemaError::new("the record goes on behind its last field".to_owned()));
         }
-        Ok(decoder.out)
+        decoder.out.finish()
     }
 }
 
 struct Decoder<'a> {
     types: &'a [Type],
     rest: &'a [u8],
-    out: String,
+    out: Line,
     notation: Notation,
-    bytes_max: usize,
+    /// What the JSON has failed to keep.
+    loss: Option<&'static str>,
 }
 
 impl<'a> Decoder<'a> {
@@ -50,45 +43,44 @@ impl<'a> Decoder<'a> {
             Kind::Array(item) | Kind::Map(item) => self.blocks(this, *item, deeper(depth)?)?,
             Kind::Record { fields, .. } => {
                 let depth = deeper(depth)?;
-                self.out.push('{');
+                self.out.put("{");
                 for (name, field) in fields {
-                    write_key(&mut self.out, name);
+                    self.out.separate();
+                    self.key(name);
                     self.value(field.type_id, depth).map_err(|it| it.within("field", name))?;
-                    self.out.push(',');
                 }
-                close(&mut self.out, '}');
+                self.out.put("}");
             }
             Kind::Union(branches) => match self.size().and_then(|it| branches.get_index(it)) {
-                Some((name, _)) if name == "null" => self.out.push_str("null"),
+                Some((name, _)) if name == "null" => self.out.put("null"),
                 Some((_, branch))
-                    if self.notation == Notation::Plain
+                    if self.notation != Notation::Java
                         && plain::sole_branch(branches).is_some() =>
                 {
                     self.value(*branch, deeper(depth)?)?;
                 }
                 Some((name, branch)) => {
-                    self.out.push('{');
-                    write_key(&mut self.out, name);
+                    self.out.put("{");
+                    self.key(name);
                     self.value(*branch, deeper(depth)?)?;
-                    self.out.push('}');
+                    self.out.put("}");
                 }
                 None => return Err(damage(this)),
             },
             _ => self.leaf(this).ok_or_else(|| damage(this))?,
         }
-        self.check_size()
+        self.loss.take().map_or(Ok(()), |what| self.notation.allow_loss(what))?;
+        self.out.check()
     }
 
-    fn check_size(&self) -> Result<()> {
-        if self.out.len() > self.bytes_max {
-            return Err(SchemaError("too long to print for a record of its size".to_owned()));
-        }
-        check_output(self.out.len())
+    fn key(&mut self, name: &str) {
+        java::write_string(&mut self.out, name);
+        self.out.put(":");
     }
 
     fn leaf(&mut self, this: &Type) -> Option<()> {
         let start = self.rest;
-        if self.notation == Notation::Plain && self.logical_value(this).is_some() {
+        if self.notation != Notation::Java && self.logical_value(this).is_some() {
             return Some(());
         }
         self.rest = start;
@@ -103,8 +95,11 @@ impl<'a> Decoder<'a> {
             }
             LogicalType::Decimal { scale } => {
                 let size = if let Kind::Fixed(size) = this.kind { size } else { self.size()? };
-                let text = plain::decimal_text(self.bytes(size)?, scale)?;
-                self.out.push_str(&text);
+                let Some(text) = plain::decimal_text(self.bytes(size)?, scale) else {
+                    self.loss = Some("a decimal that is empty or too long");
+                    return None;
+                };
+                self.out.put(&text);
             }
         }
         Some(())
@@ -112,19 +107,19 @@ impl<'a> Decoder<'a> {
 
     fn blocks(&mut self, this: &Type, item: TypeId, depth: usize) -> Result<()> {
         let is_map = matches!(this.kind, Kind::Map(_));
-        self.out.push(if is_map { '{' } else { '[' });
+        self.out.put(if is_map { "{" } else { "[" });
         while let count @ 1.. = self.block_count().ok_or_else(|| damage(this))? {
-            check_output(count)?;
+            self.out.check_share(count)?;
             for _ in 0..count {
+                self.out.separate();
                 if is_map {
                     self.scalar(&Kind::String).ok_or_else(|| damage(this))?;
-                    self.out.push(':');
+                    self.out.put(":");
                 }
                 self.value(item, depth)?;
-                self.out.push(',');
             }
         }
-        close(&mut self.out, if is_map { '}' } else { ']' });
+        self.out.put(if is_map { "}" } else { "]" });
         Ok(())
     }
 
@@ -138,34 +133,57 @@ impl<'a> Decoder<'a> {
     }
 
     fn scalar(&mut self, kind: &Kind) -> Option<()> {
-        let word = match kind {
-            Kind::Boolean => (self.bytes(1)? == [1]).to_string(),
-            Kind::Int => i32::try_from(self.long()?).ok()?.to_string(),
-            Kind::Long => self.long()?.to_string(),
-            // Java prints a float with the digits of a double.
+        match kind {
+            Kind::Boolean => {
+                let byte = self.bytes(1)?[0];
+                if byte > 1 {
+                    self.loss = Some("a boolean that is neither 0 nor 1");
+                }
+                self.out.print(byte == 1);
+            }
+            Kind::Int => i32::try_from(self.long()?).map(|it| self.out.print(it)).ok()?,
+            Kind::Long => self.long().map(|it| self.out.print(it))?,
             Kind::Float => {
-                java::float_text(f64::from(f32::from_le_bytes(self.bytes(4)?.try_into().ok()?)))
+                let bits = u32::from_le_bytes(self.bytes(4)?.try_into().ok()?);
+                // Java prints a float with the digits of a double.
+                let digits = java::float_text(f64::from(f32::from_bits(bits)));
+                self.out.float(&digits, bits.into(), self.notation);
             }
-            Kind::Double => java::float_text(f64::from_le_bytes(self.bytes(8)?.try_into().ok()?)),
-            Kind::Fixed(size) => return self.bytes(*size).map(|bytes| self.write_bytes(bytes)),
-            Kind::Bytes => return self.sized_bytes().map(|bytes| self.write_bytes(bytes)),
-            Kind::String => {
-                let text = self.sized_bytes().map(String::from_utf8_lossy);
-                return text.map(|text| java::write_string(&mut self.out, &text));
+            Kind::Double => {
+                let bits = u64::from_le_bytes(self.bytes(8)?.try_into().ok()?);
+                self.out.float(&java::float_text(f64::from_bits(bits)), bits, self.notation);
             }
+            Kind::Fixed(size) => self.bytes(*size).map(|bytes| self.write_bytes(bytes))?,
+            Kind::Bytes => self.sized_bytes().map(|bytes| self.write_bytes(bytes))?,
+            Kind::String => self.sized_bytes().map(|bytes| self.write_text(bytes))?,
             Kind::Enum { symbols, .. } => {
-                let symbol = symbols.get_index(self.size()?);
-                return symbol.map(|symbol| java::write_string(&mut self.out, symbol));
+                let symbol = symbols.get_index(self.size()?)?;
+                java::write_string(&mut self.out, symbol);
             }
-            _ => "null".to_owned(),
-        };
-        java::write_number(&mut self.out, &word);
+            _ => self.out.put("null"),
+        }
         Some(())
     }
 
+    fn write_text(&mut self, bytes: &[u8]) {
+        self.out.put("\"");
+        for chunk in bytes.utf8_chunks() {
+            java::write_escaped(&mut self.out, chunk.valid());
+            if !chunk.invalid().is_empty() {
+                self.loss = Some("text that is not UTF-8");
+                self.out.print(char::REPLACEMENT_CHARACTER);
+            }
+        }
+        self.out.put("\"");
+    }
+
     fn write_bytes(&mut self, bytes: &[u8]) {
-        let text: String = bytes.iter().copied().map(char::from).collect();
-        java::write_string(&mut self.out, &text);
+        self.out.put("\"");
+        for piece in bytes.chunks(1024) {
+            let text: String = piece.iter().copied().map(char::from).collect();
+            java::write_escaped(&mut self.out, &text);
+        }
+        self.out.put("\"");
     }
 
     fn long(&mut self) -> Option<i64> {
@@ -187,5 +205,5 @@ impl<'a> Decoder<'a> {
 }
 
 fn damage(expected: &Type) -> SchemaError {
-    SchemaError(format!("the record ends early or has no valid {}", expected.description()))
+    SchemaError::new(format!("the record ends early or has no valid {}", expected.description()))
 }

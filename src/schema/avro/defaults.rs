@@ -12,7 +12,7 @@ pub fn check(types: &[Type], record: &Type, budget: &mut Budget) -> Result<()> {
         if let Some(default) = &field.default
             && !fits(types, field.type_id, default, budget, 0)?
         {
-            return Err(SchemaError(format!(
+            return Err(SchemaError::new(format!(
                 "the default {} of the field {}.{name} does not fit its type, {}",
                 default.excerpt(),
                 record.name,

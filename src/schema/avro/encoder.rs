@@ -1,23 +1,25 @@
 //! Turns a record from Avro's JSON encoding into the binary one.
 
-use std::str::FromStr;
-
 use indexmap::IndexMap;
 
 use super::Schema;
-use super::plain::{self, LogicalType, Notation};
+use super::plain::{self, LogicalType};
 use super::types::{Fields, Kind, Type, TypeId};
-use crate::document::{Dialect, Json, Members};
-use crate::limits::{Budget, excerpt};
-use crate::{Result, SchemaError, java};
+use crate::decimal::integer;
+use crate::document::{Json, Members};
+use crate::limits::excerpt;
+use crate::record::{Notation, double, float};
+use crate::{Result, SchemaError};
 
 impl Schema {
     pub fn encode(&self, json: &str, notation: Notation) -> Result<Vec<u8>> {
-        let value = Json::parse(json, Dialect::Record, &mut Budget::default())?;
+        let value = Json::record(json)?;
         let mut out = Vec::new();
         match (&self.types[self.root].kind, &value) {
             // Confluent's serializers write a record of plain bytes without its length.
-            (Kind::Bytes, Json::String(text)) => out.extend(java::latin1(text)),
+            (Kind::Bytes, Json::String(text)) => {
+                out = latin1(text).ok_or_else(|| unfit(&value, "bytes"))?
+            }
             _ => self.write(self.root, &value, notation, &mut out)?,
         }
         Ok(out)
@@ -42,7 +44,7 @@ impl Schema {
                 out.extend((!members.is_empty()).then_some(0));
             }
             (Kind::Record { fields, .. }, Json::Object(members)) => {
-                for (name, field, value) in field_values(fields, members)? {
+                for (name, field, value) in field_values(fields, members, notation)? {
                     self.write(field, value, notation, out)
                         .map_err(|error| error.within("field", name))?;
                 }
@@ -58,22 +60,27 @@ impl Schema {
     }
 }
 
-/// As in Java, no default fills a gap, and unknown members are ignored after the last field only.
+/// No default fills a gap. Java's notation ignores unknown members after the last field.
 fn field_values<'a>(
     fields: &'a Fields,
     members: &'a Members,
+    notation: Notation,
 ) -> Result<Vec<(&'a str, TypeId, &'a Json)>> {
     let mut values = Vec::new();
     let mut is_used = vec![false; members.len()];
     for (name, field) in fields {
         let by_alias = || field.annotations.aliases.iter().find_map(|it| members.get_index_of(it));
         let index = members.get_index_of(name).or_else(by_alias).filter(|index| !is_used[*index]);
-        let index = index.ok_or_else(|| SchemaError(format!("the field {name} is missing")))?;
+        let index =
+            index.ok_or_else(|| SchemaError::new(format!("the field {name} is missing")))?;
         is_used[index] = true;
         values.push((name.as_str(), field.type_id, &members[index]));
     }
-    match members.keys().zip(is_used).take(fields.len()).find(|(_, is_used)| !is_used) {
-        Some((key, _)) => Err(SchemaError(format!("the schema has no field {}", excerpt(key)))),
+    let heeded = if notation == Notation::Java { fields.len() } else { members.len() };
+    match members.keys().zip(is_used).take(heeded).find(|(_, is_used)| !is_used) {
+        Some((key, _)) => {
+            Err(SchemaError::new(format!("the schema has no field {}", excerpt(key))))
+        }
         None => Ok(values),
     }
 }
@@ -96,7 +103,7 @@ fn branch<'a>(
     let found = match value {
         Json::Null => branches.get_index_of("null").zip(Some(value)),
         _ if implied.is_some() => implied.zip(Some(value)),
-        Json::Object(members) => {
+        Json::Object(members) if notation == Notation::Java || members.len() == 1 => {
             members.first().and_then(|(name, inner)| branches.get_index_of(name).zip(Some(inner)))
         }
         _ => None,
@@ -106,7 +113,7 @@ fn branch<'a>(
             if name == "null" { name.clone() } else { format!("{{{name:?}: …}}") }
         };
         let forms = excerpt(&branches.keys().map(form).collect::<Vec<_>>().join(" or "));
-        SchemaError(format!("{} names no branch of the union; write {forms}", value.excerpt()))
+        SchemaError::new(format!("{} names no branch of the union; write {forms}", value.excerpt()))
     })
 }
 
@@ -120,7 +127,7 @@ fn write_leaf(this: &Type, value: &Json, notation: Notation, out: &mut Vec<u8>) 
     };
     written.ok_or_else(|| {
         let expected = logical.map_or_else(|| this.description(), |it| it.description());
-        SchemaError(format!("{} is no {expected}", value.excerpt()))
+        unfit(value, &expected)
     })
 }
 
@@ -128,14 +135,14 @@ fn write_scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
     match (kind, value) {
         (Kind::Null, Json::Null) => {}
         (Kind::Boolean, Json::Bool(value)) => out.push(u8::from(*value)),
-        (Kind::Int, _) => write_long(out, i32::try_from(integer(value)?).ok()?.into()),
-        (Kind::Long, _) => write_long(out, integer(value)?),
-        (Kind::Float, _) => out.extend(float::<f32>(value)?.to_le_bytes()),
-        (Kind::Double, _) => out.extend(float::<f64>(value)?.to_le_bytes()),
+        (Kind::Int, Json::Number(text)) => write_long(out, integer::<i32>(text)?.into()),
+        (Kind::Long, Json::Number(text)) => write_long(out, integer(text)?),
+        (Kind::Float, _) => out.extend(float(value)?.to_le_bytes()),
+        (Kind::Double, _) => out.extend(double(value)?.to_le_bytes()),
         (Kind::String, Json::String(text)) => write_bytes(out, text.as_bytes()),
-        (Kind::Bytes, Json::String(text)) => write_bytes(out, &Vec::from_iter(java::latin1(text))),
+        (Kind::Bytes, Json::String(text)) => write_bytes(out, &latin1(text)?),
         (Kind::Fixed(size), Json::String(text)) if text.chars().count() == *size => {
-            out.extend(java::latin1(text));
+            out.extend(latin1(text)?);
         }
         (Kind::Enum { symbols, .. }, Json::String(symbol)) => {
             write_long(out, symbols.get_index_of(symbol)? as i64);
@@ -145,18 +152,13 @@ fn write_scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// Takes `1.0` too.
-fn integer(value: &Json) -> Option<i64> {
-    let is_whole = |number: &f64| number.fract() == 0.0 && number.abs() < i64::MAX as f64;
-    value.number().or_else(|| value.number().filter(is_whole).map(|number| number as i64))
+/// Java would write a question mark for a character that is no byte.
+fn latin1(text: &str) -> Option<Vec<u8>> {
+    text.chars().map(|character| character.try_into().ok()).collect()
 }
 
-/// Takes the strings that the decoder prints too.
-fn float<F: FromStr>(value: &Json) -> Option<F> {
-    match value.string() {
-        Some(word @ ("NaN" | "Infinity" | "-Infinity")) => word.parse().ok(),
-        _ => value.number(),
-    }
+fn unfit(value: &Json, expected: &str) -> SchemaError {
+    SchemaError::new(format!("{} is no {expected}", value.excerpt()))
 }
 
 fn write_long(out: &mut Vec<u8>, value: i64) {

@@ -22,7 +22,6 @@ mod types;
 
 use crate::{Import, Origin, Result};
 use parser::Parser;
-pub use plain::Notation;
 use printer::Form;
 use types::{Type, TypeId};
 

@@ -44,7 +44,7 @@ impl Parser {
         let document = Json::parse(text, Dialect::AvroSchema, &mut self.budget)?;
         let root = self.any_type(&document, "")?;
         if let Some(name) = self.awaited.keys().next() {
-            return Err(SchemaError(format!("the type {name} is not defined")));
+            return Err(SchemaError::new(format!("the type {name} is not defined")));
         }
         if self.is_strict {
             for record in &self.types[first..] {
@@ -95,11 +95,14 @@ impl Parser {
         let mut branches = IndexMap::new();
         for json in list {
             if json.items().is_some() {
-                return Err(SchemaError(format!("a union contains the union {}", json.excerpt())));
+                return Err(SchemaError::new(format!(
+                    "a union contains the union {}",
+                    json.excerpt()
+                )));
             }
             let id = self.any_type(json, space)?;
             if branches.insert(self.types[id].name.clone(), id).is_some() {
-                return Err(SchemaError(format!("a union has {} twice", self.types[id].name)));
+                return Err(SchemaError::new(format!("a union has {} twice", self.types[id].name)));
             }
         }
         self.add(&Json::Null, "union", Kind::Union(branches))
@@ -123,7 +126,7 @@ impl Parser {
 
     fn define(&mut self, json: &Json, name: String, kind: Kind) -> Result<TypeId> {
         if Kind::primitive(&name).is_some() {
-            return Err(SchemaError(format!("a type may not be named {name}")));
+            return Err(SchemaError::new(format!("a type may not be named {name}")));
         }
         let mut annotations = annotations(json, TYPE_KEYS)?;
         if matches!(kind, Kind::Enum { .. }) {
@@ -142,7 +145,7 @@ impl Parser {
         let first = *self.defined.entry(name.clone()).or_insert(id);
         self.types[id] = Type { name, kind, annotations };
         if first != id && !self.are_equal(&self.types[first], &self.types[id]) {
-            return Err(SchemaError(format!("{} has two definitions", self.types[id].name)));
+            return Err(SchemaError::new(format!("{} has two definitions", self.types[id].name)));
         }
         Ok(id)
     }
@@ -182,7 +185,7 @@ impl Parser {
         for symbol in list.ok_or_else(|| lack(json, "an array of strings as \"symbols\""))? {
             self.check_name(symbol)?;
             if !symbols.insert(symbol.to_owned()) {
-                return Err(SchemaError(format!("an enum has the symbol {symbol} twice")));
+                return Err(SchemaError::new(format!("an enum has the symbol {symbol} twice")));
             }
         }
         let default = json.string_at("default");
@@ -202,7 +205,7 @@ impl Parser {
             let field = type_id.and_then(|type_id| self.field(json, type_id));
             let field = field.map_err(|error| error.within("field", name))?;
             if fields.insert(name.to_owned(), field).is_some() {
-                return Err(SchemaError(format!("{record} has the field {name} twice")));
+                return Err(SchemaError::new(format!("{record} has the field {name} twice")));
             }
         }
         Ok(fields)
@@ -239,7 +242,7 @@ impl Parser {
         let is_valid = name.starts_with(|first: char| !first.is_ascii_digit())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if self.is_strict && !is_valid {
-            return Err(SchemaError(format!(
+            return Err(SchemaError::new(format!(
                 "the name {name:?} must match [A-Za-z_][A-Za-z0-9_]*"
             )));
         }
@@ -250,7 +253,7 @@ impl Parser {
 fn check_length(name: &str) -> Result<()> {
     if name.len() > NAME_BYTES_MAX {
         let name = excerpt(name);
-        return Err(SchemaError(format!(
+        return Err(SchemaError::new(format!(
             "{name} is too long: the limit is {NAME_BYTES_MAX} bytes"
         )));
     }
@@ -286,5 +289,5 @@ fn member<'a>(json: &'a Json, key: &str) -> Result<&'a Json> {
 }
 
 fn lack(json: &Json, what: &str) -> SchemaError {
-    SchemaError(format!("{} needs {what}", json.excerpt()))
+    SchemaError::new(format!("{} needs {what}", json.excerpt()))
 }

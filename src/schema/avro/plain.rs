@@ -3,19 +3,16 @@
 
 use indexmap::IndexMap;
 use jiff::Timestamp;
+use num_bigint::{BigInt, Sign};
 
 use super::types::{Kind, Type, TypeId};
+use crate::decimal::Decimal;
 use crate::document::Json;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
-/// The digits that fit 128 bits.
-const SCALE_MAX: usize = 38;
-
-#[derive(Clone, Copy, PartialEq)]
-pub enum Notation {
-    Avro,
-    Plain,
-}
+/// The longest decimal that is written out, and the digits that fit it.
+const DECIMAL_BYTES_MAX: usize = 64;
+const SCALE_MAX: usize = 153;
 
 /// The index of a union's only branch that is not null.
 pub fn sole_branch(branches: &IndexMap<String, TypeId>) -> Option<usize> {
@@ -40,7 +37,7 @@ impl LogicalType {
         let properties = &this.annotations.properties;
         let (unit_nanos, prefix, suffix) =
             match (properties.get("logicalType")?.string()?, &this.kind) {
-                ("decimal", Kind::Bytes | Kind::Fixed(..=16)) => {
+                ("decimal", Kind::Bytes | Kind::Fixed(..=DECIMAL_BYTES_MAX)) => {
                     let scale = properties.get("scale").map_or(Some(0), Json::number)?;
                     return (scale <= SCALE_MAX).then_some(Self::Decimal { scale });
                 }
@@ -58,30 +55,23 @@ impl LogicalType {
         Some(Self::Time(TimeType { unit_nanos, prefix, suffix }))
     }
 
-    /// A plain decimal or time in Avro's notation. Decimals are never rounded.
+    /// A plain decimal or time in Avro's notation. Neither is ever rounded.
     pub fn avro_value(&self, kind: &Kind, value: &Json) -> Option<Json> {
         match (self, value) {
             (Self::Time(time), Json::String(text)) => {
                 Some(Json::Number(time.count(text)?.to_string()))
             }
             (Self::Time(_), _) => Some(value.clone()),
-            (Self::Decimal { .. }, Json::String(bytes))
-                if bytes.chars().count() > 16 && bytes.parse::<f64>().is_err() =>
-            {
-                Some(value.clone())
-            }
             (&Self::Decimal { scale }, Json::Number(text) | Json::String(text)) => {
-                // The zeros that are added below would make a number of a blank or a sign.
-                text.parse::<f64>().ok()?;
-                let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-                let fraction =
-                    Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;
-                let number: i128 = format!("{whole}{fraction:0<scale$}").parse().ok()?;
-                let needed = (128 - number.max(!number).leading_zeros() as usize) / 8 + 1;
-                let size = if let Kind::Fixed(size) = *kind { size.max(needed) } else { needed };
-                Some(Json::String(
-                    number.to_be_bytes()[16 - size..].iter().copied().map(char::from).collect(),
-                ))
+                let number = Decimal::parse(text)?.scaled(scale)?;
+                let mut bytes = number.to_signed_bytes_le();
+                if let Kind::Fixed(size) = *kind
+                    && size > bytes.len()
+                {
+                    bytes.resize(size, if number.sign() == Sign::Minus { 0xff } else { 0 });
+                }
+                let letters = bytes.iter().rev().copied().map(char::from);
+                (bytes.len() <= DECIMAL_BYTES_MAX).then(|| Json::String(letters.collect()))
             }
             _ => None,
         }
@@ -90,7 +80,7 @@ impl LogicalType {
     pub fn description(&self) -> String {
         match self {
             Self::Decimal { scale } => format!("decimal of this size with up to {scale} places"),
-            Self::Time(time) => format!("time like {:?}", time.text(0).unwrap_or_default()),
+            Self::Time(time) => format!("time like {:?}", time.text(1).unwrap_or_default()),
         }
     }
 }
@@ -105,16 +95,18 @@ impl TimeType {
 
     fn count(&self, text: &str) -> Option<i128> {
         let time: Timestamp = [self.prefix, text, self.suffix].concat().parse().ok()?;
-        Some(time.as_nanosecond() / self.unit_nanos)
+        let nanos = time.as_nanosecond();
+        (nanos % self.unit_nanos == 0).then_some(nanos / self.unit_nanos)
     }
 }
 
 pub fn decimal_text(bytes: &[u8], scale: usize) -> Option<String> {
-    let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 16)?;
-    let number =
-        rest.iter().fold(i128::from(*first as i8), |sum, byte| (sum << 8) | i128::from(*byte));
-    let sign = if number < 0 { "-" } else { "" };
-    let mut text = format!("{sign}{:0width$}", number.unsigned_abs(), width = scale + 1);
+    if !(1..=DECIMAL_BYTES_MAX).contains(&bytes.len()) {
+        return None;
+    }
+    let number = BigInt::from_signed_bytes_be(bytes);
+    let sign = if number.sign() == Sign::Minus { "-" } else { "" };
+    let mut text = format!("{sign}{:0width$}", number.magnitude(), width = scale + 1);
     if scale > 0 {
         text.insert(text.len() - scale, '.');
     }

@@ -1,6 +1,6 @@
 //! Avro's texts, verdicts, records and limits. The suite registry-avro has the random cases.
 
-use crate::tests::{assert_refused, listed, nested, parse, quoted, summary};
+use crate::tests::{ROOM_BYTES, assert_refused, listed, nested, parse, quoted, summary};
 use crate::{Origin, Policy, Schema, SchemaType::Avro};
 
 fn schema(text: &str) -> Schema {
@@ -187,12 +187,12 @@ fn plain_json_has_decimals_and_times_as_values_and_encodes_back() {
         let [plain, avro] = [plain, avro].map(|value| quoted(&format!("{{'f':{value}}}")));
         let payload = schema.encode(&avro, None).unwrap();
         assert_eq!(schema.encode_plain(&plain, None).as_ref(), Ok(&payload));
-        assert_eq!(schema.decode_plain(&payload), Ok(plain));
+        assert_eq!(schema.decode_for_reading(&payload, ROOM_BYTES), Ok(plain));
     }
     let price = schema(&holder("R", &logical("bytes", "decimal")));
     assert_eq!(price.encode_plain(r#"{"f":"0.5"}"#, None), Ok(vec![2, 50]));
     for text in ["0.555", "", "-", ".-5"] {
         assert_refused(price.encode_plain(&format!(r#"{{"f":"{text}"}}"#), None), "up to 2 places");
     }
-    assert_refused(schema("'int'").decode_plain(&[2, 2]), "goes on behind");
+    assert_refused(schema("'int'").decode_for_reading(&[2, 2], ROOM_BYTES), "goes on behind");
 }

@@ -66,7 +66,10 @@ impl<'a> Search<'a> {
         let json = place.json;
         self.budget.spend(2 * ENTRY_STEPS)?;
         if !is_schema(json) {
-            return Err(SchemaError(format!("{} is no object and no boolean", json.excerpt())));
+            return Err(SchemaError::new(format!(
+                "{} is no object and no boolean",
+                json.excerpt()
+            )));
         }
         let is_modern = place.draft == Draft::Modern;
         let is_only_reference = !is_modern && json.get("$ref").is_some();
@@ -133,7 +136,7 @@ impl<'a> Search<'a> {
         match self.resolver.resolve(place, url, &mut self.budget)? {
             Some(target) => Ok(vec![("", self.index(target, url))]),
             None if is_meta_schema || !self.is_strict => Ok(Vec::new()),
-            None => Err(SchemaError(format!(
+            None => Err(SchemaError::new(format!(
                 "the $ref {} is neither in the schema nor in its references, and nothing is fetched",
                 excerpt(url)
             ))),
@@ -142,5 +145,5 @@ impl<'a> Search<'a> {
 }
 
 fn unmet(key: &str, demand: &str, value: &Json) -> SchemaError {
-    SchemaError(format!("{key} must be {demand}, not {}", value.excerpt()))
+    SchemaError::new(format!("{key} must be {demand}, not {}", value.excerpt()))
 }

@@ -25,9 +25,12 @@ mod validator;
 
 use std::sync::OnceLock;
 
-use crate::document::{Dialect, Json};
+use serde::de::IgnoredAny;
+
+use crate::document::{Dialect, Json, invalid_json, string_length};
 use crate::limits::Budget;
-use crate::{Import, Origin, Policy, Result, SchemaError};
+use crate::record::{DECODING_BYTES_MAX, Line};
+use crate::{Import, Origin, Policy, Result};
 use graph::Graph;
 use validator::Validator;
 
@@ -73,9 +76,27 @@ impl Schema {
         Ok(text.into_bytes())
     }
 
-    pub fn decode(&self, payload: &[u8]) -> Result<String> {
-        let text =
-            str::from_utf8(payload).map_err(|it| SchemaError(format!("invalid JSON: {it}")))?;
-        Json::parse(text, Dialect::Record, &mut Budget::default())?.text()
+    /// Keeps all that is not a blank, also escapes and repeated keys.
+    pub fn encode_plain(&self, json: &str) -> Result<Vec<u8>> {
+        self.encode(json)?;
+        without_blanks(json.as_bytes(), Line::new(DECODING_BYTES_MAX)).map(String::into_bytes)
     }
+
+    pub fn decode(&self, payload: &[u8]) -> Result<String> {
+        Json::record(str::from_utf8(payload).map_err(invalid_json)?)?.text()
+    }
+}
+
+/// Checks and copies a record without building its tree.
+pub fn without_blanks(payload: &[u8], mut out: Line) -> Result<String> {
+    // The check takes a byte for each bracket that is open.
+    out.check_share(payload.len())?;
+    let mut rest = str::from_utf8(payload).map_err(invalid_json)?;
+    serde_json::from_str::<IgnoredAny>(rest).map_err(invalid_json)?;
+    while !rest.is_empty() {
+        let length = if rest.starts_with('"') { string_length(rest.as_bytes()) } else { 1 };
+        out.put(rest[..length].trim_ascii());
+        rest = &rest[length..];
+    }
+    out.finish()
 }

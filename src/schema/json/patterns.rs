@@ -119,5 +119,5 @@ fn braced(text: &str) -> Option<(&str, &str)> {
 }
 
 fn failure(pattern: &str, error: &Error) -> SchemaError {
-    SchemaError(format!("the pattern {} fails: {error}", excerpt(pattern)))
+    SchemaError::new(format!("the pattern {} fails: {error}", excerpt(pattern)))
 }

@@ -48,7 +48,7 @@ struct ChildReach {
 impl Validator {
     pub fn new(graph: &Graph) -> Result<Self> {
         if graph.subschemas.len() > SUBSCHEMAS_MAX {
-            return Err(SchemaError(format!(
+            return Err(SchemaError::new(format!(
                 "too large to check records: the limit is {SUBSCHEMAS_MAX} subschemas"
             )));
         }
@@ -63,7 +63,7 @@ impl Validator {
         if !graph.is_modern {
             compiler.enable_format_assertions();
         }
-        let unfit = |error| SchemaError(format!("the schema cannot check records: {error:#}"));
+        let unfit = |error| SchemaError::new(format!("the schema cannot check records: {error:#}"));
         compiler.add_resource(DEFAULT_BASE, json!({"$defs": definitions})).map_err(unfit)?;
         let root =
             compiler.compile(&format!("{DEFAULT_BASE}#/$defs/0"), &mut schemas).map_err(unfit)?;
@@ -83,7 +83,7 @@ impl Validator {
             }
             pending.extend(error.causes.iter().rev());
         }
-        Err(SchemaError(format!("the record does not fit the schema {}", reasons.join("; "))))
+        Err(SchemaError::new(format!("the record does not fit the schema {}", reasons.join("; "))))
     }
 
     fn count_work(
@@ -94,7 +94,7 @@ impl Validator {
         budget: &mut Budget,
     ) -> Result<()> {
         if depth == NESTING_MAX {
-            return Err(SchemaError(format!(
+            return Err(SchemaError::new(format!(
                 "nested too deeply to check: the limit is {NESTING_MAX} subschemas"
             )));
         }
@@ -198,5 +198,5 @@ fn content(keyword: &Keyword) -> Result<Value> {
 
 fn plain_value(text: &str) -> Result<Value> {
     serde_json::from_str(text)
-        .map_err(|error| SchemaError(format!("cannot check this JSON: {error}")))
+        .map_err(|error| SchemaError::new(format!("cannot check this JSON: {error}")))
 }

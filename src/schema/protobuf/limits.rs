@@ -28,7 +28,7 @@ impl Budget {
         Self::new(128_000_000, "steps for one operation")
     }
 
-    /// Bounds the memory for a record or a descriptor.
+    /// Bounds the memory for a descriptor.
     pub fn values() -> Self {
         Self::new(1_000_000, "values in a message")
     }

@@ -10,7 +10,7 @@
 //! - `descriptor/`: the same as a `FileDescriptorProto`, on the encoding of `wire.rs`.
 //! - `names.rs`: what a name means. `built_in/` has the imports that need no reference.
 //! - `normal_form.rs`, `compatibility.rs`: normalizing and comparing.
-//! - `records.rs`, `record_json.rs`: records from and to JSON.
+//! - `records/`: records from and to JSON.
 //! - `limits.rs`: what all this may cost.
 //!
 //! # Invariants
@@ -25,7 +25,6 @@ mod names;
 mod normal_form;
 mod parser;
 mod printer;
-mod record_json;
 mod records;
 mod scanner;
 #[cfg(test)]
@@ -40,12 +39,13 @@ use std::sync::OnceLock;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 
-use self::descriptor::Purpose;
 use self::limits::Budget;
 use self::names::Names;
 use self::printer::{Extensions, print};
-use self::records::Codec;
+pub use self::records::FieldNames;
+use self::records::Layout;
 use self::tree::File;
+use crate::record::{Line, Notation};
 use crate::{Import, Origin, Result, SchemaError, TEXT_BYTES_MAX};
 
 /// What Confluent's registry calls the file in a descriptor.
@@ -53,7 +53,7 @@ const FILE_NAME: &str = "default";
 
 /// A reason may quote the input, so it is cut.
 fn invalid(reason: impl Display) -> SchemaError {
-    SchemaError(format!("{:.1000}", reason.to_string()))
+    SchemaError::new(format!("{:.1000}", reason.to_string()))
 }
 
 fn too_long() -> SchemaError {
@@ -64,7 +64,7 @@ pub struct Schema {
     file: Box<File>,
     imports: Vec<File>,
     imported_elements: usize,
-    codec: OnceLock<Result<Codec>>,
+    layout: OnceLock<Result<Layout>>,
 }
 
 impl Schema {
@@ -76,7 +76,7 @@ impl Schema {
         let imports = imports.iter().map(read_import).collect::<Result<_>>()?;
         let imported_elements = elements.spent();
         let file = Box::new(read(FILE_NAME, text, &elements)?);
-        let schema = Self { file, imports, imported_elements, codec: OnceLock::new() };
+        let schema = Self { file, imports, imported_elements, layout: OnceLock::new() };
         if origin == Origin::New {
             let File { body, services, .. } = &*schema.file;
             let messages = body.messages.iter().map(|it| &it.name);
@@ -113,7 +113,7 @@ impl Schema {
         match format {
             "ignore_extensions" => print(&self.file, Extensions::Hidden).map(Some),
             "serialized" => {
-                let (bytes, _) = descriptor::write(&self.file, &self.names()?, Purpose::Client)?;
+                let bytes = descriptor::write(&self.file, &self.names()?)?;
                 if bytes.0.len() > TEXT_BYTES_MAX / 4 * 3 {
                     return Err(too_long());
                 }
@@ -134,21 +134,27 @@ impl Schema {
         Some(name.trim_start_matches('.').to_owned())
     }
 
-    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
-        self.codec()?.encode(json, message)
+    pub fn encode(&self, json: &str, message: Option<&str>, notation: Notation) -> Result<Vec<u8>> {
+        self.layout()?.encode(json, message, notation)
     }
 
-    pub fn decode(&self, payload: &[u8], keeps_field_names: bool) -> Result<String> {
-        self.codec()?.decode(payload, keeps_field_names)
+    pub fn decode(
+        &self,
+        payload: &[u8],
+        notation: Notation,
+        names: FieldNames,
+        out: Line,
+    ) -> Result<String> {
+        self.layout()?.decode(payload, notation, names, out)
     }
 
     pub fn message_name(&self, mut payload: &[u8]) -> Option<String> {
-        Some(self.codec().ok()?.message_at(&mut payload)?.full_name().to_owned())
+        Some(self.layout().ok()?.read_path(&mut payload).ok()?.name.clone())
     }
 
-    fn codec(&self) -> Result<&Codec> {
-        let codec = self.codec.get_or_init(|| Codec::new(&self.file, &self.names()?));
-        codec.as_ref().map_err(SchemaError::clone)
+    fn layout(&self) -> Result<&Layout> {
+        let layout = self.layout.get_or_init(|| Layout::new(&self.file, &self.names()?));
+        layout.as_ref().map_err(SchemaError::clone)
     }
 }
 

@@ -60,13 +60,20 @@ impl<'a> Names<'a> {
         let mut names = Self { index: Index::default(), steps: Budget::steps() };
         for file in files {
             names.index.files.entry(clean_path(&file.name)).or_insert(file);
-            names.declare(file, &package_scope(file), &file.body)?;
+            names.declare(file, &package_scope(file), &file.body, Vec::new())?;
         }
         Ok(names)
     }
 
-    fn declare(&mut self, file: &'a File, scope: &str, body: &'a Body) -> Result<()> {
-        let messages = body.messages.iter().map(|it| (&it.name, Definition::Message(it)));
+    fn declare(
+        &mut self,
+        file: &'a File,
+        scope: &str,
+        body: &'a Body,
+        groups: Vec<&'a Message>,
+    ) -> Result<()> {
+        let messages =
+            body.messages.iter().chain(groups).map(|it| (&it.name, Definition::Message(it)));
         let enums = body.enums.iter().map(|it| (&it.name, Definition::Enum(it)));
         let fields = body.extends.iter().flat_map(|extend| &extend.fields);
         let extensions = fields.map(|it| (&it.name, Definition::Extension(it)));
@@ -74,7 +81,8 @@ impl<'a> Names<'a> {
             let name: Arc<str> = self.join(scope, name)?.into();
             let (space, map_entry) = match definition {
                 Definition::Message(message) => {
-                    self.declare(file, &name, &message.body)?;
+                    let groups = message.all_fields().filter_map(Field::group).collect();
+                    self.declare(file, &name, &message.body, groups)?;
                     (Space::Types, message.map_entry())
                 }
                 Definition::Enum(_) => (Space::Types, None),

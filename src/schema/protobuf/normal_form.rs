@@ -47,10 +47,7 @@ impl Scope<'_> {
     fn body(&self, body: &mut Body) -> Result<()> {
         self.options(&mut body.options)?;
         body.messages.retain(|message| message.map_entry().is_none());
-        for message in &mut body.messages {
-            let name = self.names.join(&self.name, &message.name)?;
-            Scope { names: self.names, name }.message(message)?;
-        }
+        body.messages.iter_mut().try_for_each(|message| self.nested(message))?;
         for it in &mut body.enums {
             self.ranges(&mut it.reserved)?;
             self.options(&mut it.options)?;
@@ -61,6 +58,10 @@ impl Scope<'_> {
         body.extends.iter_mut().try_for_each(|extend| self.qualify(&mut extend.name))?;
         body.extends = Block::merged(take(&mut body.extends));
         body.extends.iter_mut().try_for_each(|extend| self.fields(&mut extend.fields))
+    }
+
+    fn nested(&self, message: &mut Message) -> Result<()> {
+        Scope { name: self.names.join(&self.name, &message.name)?, ..*self }.message(message)
     }
 
     fn message(&self, message: &mut Message) -> Result<()> {
@@ -91,7 +92,7 @@ impl Scope<'_> {
             }
             match &mut field.kind {
                 Kind::Named(_) => {}
-                Kind::Group(fields) => self.fields(fields)?,
+                Kind::Group(group) => self.nested(group)?,
                 Kind::Map([_, value]) => {
                     field.label = None;
                     // Here alone Confluent's registry lets an undefined type pass.

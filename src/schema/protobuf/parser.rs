@@ -118,7 +118,8 @@ impl Parser<'_> {
     /// Says whether the next statement belonged into a `Body`.
     fn declaration(&mut self, body: &mut Body) -> Result<bool> {
         if self.input.keyword("message") {
-            body.messages.push(self.message()?);
+            let name = self.input.name()?;
+            body.messages.push(self.message(name)?);
         } else if self.input.keyword("enum") {
             body.enums.push(self.enumeration()?);
         } else if self.input.keyword("extend") {
@@ -133,8 +134,8 @@ impl Parser<'_> {
         Ok(true)
     }
 
-    fn message(&mut self) -> Result<Message> {
-        let mut message = Message { name: self.input.name()?, ..Message::default() };
+    fn message(&mut self, name: String) -> Result<Message> {
+        let mut message = Message { name, ..Message::default() };
         self.block(|this| {
             if this.input.keyword("reserved") {
                 message.reserved.push(this.ranges(true)?);
@@ -184,25 +185,25 @@ impl Parser<'_> {
         let mut kind = if self.input.keyword("map") {
             self.map_type()?
         } else if self.input.keyword("group") {
-            Kind::Group(Vec::new())
+            Kind::Group(Box::default())
         } else {
             Kind::Named(self.type_name()?)
         };
         let name = self.input.name()?;
         self.input.require('=')?;
         let number = self.input.number()?;
-        let mut options = Vec::new();
-        if let Kind::Group(fields) = &mut kind {
-            *fields = self.fields()?;
+        let mut options = self.list(Self::option)?;
+        if let Kind::Group(group) = &mut kind {
+            **group = self.message(name.clone())?;
         } else {
-            options = self.last_options()?;
+            self.input.require(';')?;
             move_to_end(
                 &mut options,
                 "default",
                 matches!(&kind, Kind::Named(it) if it == "string"),
             );
-            move_to_end(&mut options, "json_name", true);
         }
+        move_to_end(&mut options, "json_name", true);
         Ok(Field { label, kind, name, number, options })
     }
 

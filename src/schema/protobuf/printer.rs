@@ -93,7 +93,12 @@ impl Printer {
     }
 
     fn message(&mut self, message: &Message) -> Result {
-        write!(self, "message {} {{", message.name)?;
+        write!(self, "message {}", message.name)?;
+        self.message_body(message)
+    }
+
+    fn message_body(&mut self, message: &Message) -> Result {
+        self.write_str(" {")?;
         self.section(&message.reserved, |this, it| this.ranges("reserved", it))?;
         self.section(self.shown(&message.body.options), Self::option_statement)?;
         self.fields(&message.fields, &message.oneofs)?;
@@ -126,10 +131,10 @@ impl Printer {
         match &field.kind {
             Kind::Named(kind) => write!(self, "{kind} {name} = {number}")?,
             Kind::Map([key, value]) => write!(self, "map<{key}, {value}> {name} = {number}")?,
-            Kind::Group(fields) => {
-                write!(self, "group {name} = {number} {{")?;
-                self.fields(fields, &[])?;
-                return writeln!(self, "}}");
+            Kind::Group(group) => {
+                write!(self, "group {name} = {number}")?;
+                self.option_list(&field.options)?;
+                return self.message_body(group);
             }
         }
         self.last_options(&field.options)
@@ -199,12 +204,17 @@ impl Printer {
     }
 
     fn last_options(&mut self, options: &[Setting]) -> Result {
+        self.option_list(options)?;
+        writeln!(self, ";")
+    }
+
+    fn option_list(&mut self, options: &[Setting]) -> Result {
         let options = self.shown(options);
         if !options.is_empty() {
             self.write_str(" ")?;
             self.short_list(&options, |this, option| this.option(option))?;
         }
-        writeln!(self, ";")
+        Ok(())
     }
 
     fn option(&mut self, option: &Setting) -> Result {

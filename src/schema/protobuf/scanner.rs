@@ -61,6 +61,12 @@ pub fn unescaped(mut rest: &str) -> String {
     text + rest
 }
 
+/// The bytes that a string means, in which [`unescaped`] has made a character of each escaped byte.
+pub fn bytes(text: &str) -> Vec<u8> {
+    let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
+    bytes.unwrap_or_else(|_| text.into())
+}
+
 /// Always stands at a token or at the end, never at a blank or a whole comment.
 pub struct Scanner<'a> {
     text: &'a str,

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-pub use prost_reflect::prost_types::field_descriptor_proto::{Label, Type as Scalar};
+pub use prost_types::field_descriptor_proto::{Label, Type as Scalar};
 
 /// What `max` stands for.
 pub const NUMBER_MAX: i32 = (1 << 29) - 1;
+
+pub const ENTRY_FIELDS: [(u32, &str); 2] = [(1, "key"), (2, "value")];
 
 const SCALARS: [(&str, Scalar); 15] = [
     ("string", Scalar::String),
@@ -83,15 +85,44 @@ pub struct Message {
 }
 
 impl Message {
+    /// The message that a map implies, with the name that protoc gives it.
+    pub fn entry(field_name: &str, types: &[String; 2]) -> Self {
+        let mut entry = Self::default();
+        for mut letters in field_name.split('_').chain(["entry"]).map(str::chars) {
+            entry.name.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+            entry.name.extend(letters);
+        }
+        for ((number, name), kind) in ENTRY_FIELDS.into_iter().zip(types) {
+            entry.fields.push(Field {
+                label: None,
+                kind: Kind::Named(kind.clone()),
+                name: name.to_owned(),
+                number: number as i32,
+                options: Vec::new(),
+            });
+        }
+        entry.body.options.push(Setting::standard("map_entry", Value::Word("true".to_owned())));
+        entry
+    }
+
+    /// Those of its oneofs too.
+    pub fn all_fields(&self) -> impl Iterator<Item = &Field> {
+        self.fields.iter().chain(self.oneofs.iter().flat_map(|oneof| &oneof.fields))
+    }
+
+    pub fn is_marked_as_entry(&self) -> bool {
+        let marker = self.body.options.iter().find(|option| option.name == "map_entry");
+        marker.is_some_and(|marker| marker.value.text() == Some("true"))
+    }
+
     /// The types of key and value, if this is a map as a descriptor spells it.
     pub fn map_entry(&self) -> Option<[&str; 2]> {
-        let marker = self.body.options.iter().find(|option| option.name == "map_entry")?;
         let type_of = |name| match &self.fields.iter().find(|field| field.name == name)?.kind {
             Kind::Named(name) => Some(name.as_str()),
             _ => None,
         };
         let [key, value] = [type_of("key")?, type_of("value")?];
-        (marker.value.text() == Some("true") && is_map_key(key)).then_some([key, value])
+        (self.is_marked_as_entry() && is_map_key(key)).then_some([key, value])
     }
 }
 
@@ -132,8 +163,17 @@ impl Field {
         matches!(self.kind, Kind::Group(_))
     }
 
+    pub fn group(&self) -> Option<&Message> {
+        if let Kind::Group(group) = &self.kind { Some(group) } else { None }
+    }
+
+    /// The name that a group is declared with is that of its message.
+    pub fn name_in_records(&self) -> String {
+        if self.is_group() { self.name.to_ascii_lowercase() } else { self.name.clone() }
+    }
+
     pub fn option(&self, name: &str) -> Option<&str> {
-        self.options.iter().find(|option| option.name == name)?.value.text()
+        self.options.iter().find(|option| option.name == name && !option.is_custom)?.value.text()
     }
 }
 
@@ -142,7 +182,7 @@ pub enum Kind {
     /// A scalar, an enum or a message.
     Named(String),
     Map([String; 2]),
-    Group(Vec<Field>),
+    Group(Box<Message>),
 }
 
 /// One `reserved` or `extensions` statement.

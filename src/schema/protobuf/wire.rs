@@ -4,6 +4,7 @@
 //! can take a hundred times its size before anything is counted.
 
 use prost::DecodeError;
+use prost::bytes::Buf;
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, key_len,
     skip_field,
@@ -14,10 +15,9 @@ use super::{Result, invalid};
 
 #[derive(Clone, Copy)]
 pub enum Item<'a> {
-    Varint(u64),
+    Number(WireType, u64),
     Bytes(&'a [u8]),
     Group(&'a [u8]),
-    Fixed,
 }
 
 /// The fields of a message with their numbers. Of a singular field, the last counts.
@@ -38,7 +38,7 @@ impl<'a> Input<'a> {
 
     pub fn integers(&self, number: u32) -> impl DoubleEndedIterator<Item = i32> {
         self.items.iter().filter_map(move |item| match item.1 {
-            Item::Varint(value) if item.0 == number => Some(value as i32),
+            Item::Number(WireType::Varint, value) if item.0 == number => Some(value as i32),
             _ => None,
         })
     }
@@ -81,18 +81,27 @@ impl<'a> Input<'a> {
     }
 }
 
-fn next_item<'a>(rest: &mut &'a [u8]) -> Result<(u32, Item<'a>), DecodeError> {
+pub fn next_item<'a>(rest: &mut &'a [u8]) -> Result<(u32, Item<'a>), DecodeError> {
     let (number, wire_type) = decode_key(rest)?;
     let start = *rest;
     skip_field(wire_type, number, rest, DecodeContext::default())?;
     let mut bytes = &start[..start.len() - rest.len()];
     let item = match wire_type {
-        WireType::Varint => Item::Varint(decode_varint(&mut bytes)?),
         WireType::LengthDelimited => decode_varint(&mut bytes).map(|_| Item::Bytes(bytes))?,
         WireType::StartGroup => Item::Group(&bytes[..bytes.len() - key_len(number)]),
-        _ => Item::Fixed,
+        // Skipping it has shown that it is whole.
+        _ => Item::Number(wire_type, next_bits(wire_type, &mut bytes).unwrap_or_default()),
     };
     Ok((number, item))
+}
+
+/// Reads a number that has no key.
+pub fn next_bits(wire_type: WireType, rest: &mut &[u8]) -> Option<u64> {
+    match wire_type {
+        WireType::ThirtyTwoBit => rest.try_get_u32_le().ok().map(u64::from),
+        WireType::SixtyFourBit => rest.try_get_u64_le().ok(),
+        _ => decode_varint(rest).ok(),
+    }
 }
 
 #[derive(Default)]
@@ -100,8 +109,21 @@ pub struct Output(pub Vec<u8>);
 
 impl Output {
     pub fn integer(&mut self, number: u32, value: i32) {
-        encode_key(number, WireType::Varint, &mut self.0);
-        encode_varint(value as u64, &mut self.0);
+        self.number(number, WireType::Varint, value as u64);
+    }
+
+    pub fn number(&mut self, number: u32, wire_type: WireType, bits: u64) {
+        encode_key(number, wire_type, &mut self.0);
+        self.bits(wire_type, bits);
+    }
+
+    /// Writes a number without a key.
+    pub fn bits(&mut self, wire_type: WireType, bits: u64) {
+        match wire_type {
+            WireType::ThirtyTwoBit => self.0.extend((bits as u32).to_le_bytes()),
+            WireType::SixtyFourBit => self.0.extend(bits.to_le_bytes()),
+            _ => encode_varint(bits, &mut self.0),
+        }
     }
 
     pub fn bytes(&mut self, number: u32, bytes: impl AsRef<[u8]>) {
@@ -110,10 +132,17 @@ impl Output {
         self.0.extend_from_slice(bytes.as_ref());
     }
 
-    pub fn group(&mut self, number: u32, group: &Self) {
-        encode_key(number, WireType::StartGroup, &mut self.0);
-        self.0.extend_from_slice(&group.0);
-        encode_key(number, WireType::EndGroup, &mut self.0);
+    /// Makes a group, or a field with a length, of all that was written from `start` on.
+    pub fn enclose(&mut self, start: usize, number: u32, wire_type: WireType) {
+        let length = self.0.len() - start;
+        encode_key(number, wire_type, &mut self.0);
+        if wire_type == WireType::LengthDelimited {
+            encode_varint(length as u64, &mut self.0);
+        }
+        self.0[start..].rotate_left(length);
+        if wire_type == WireType::StartGroup {
+            encode_key(number, WireType::EndGroup, &mut self.0);
+        }
     }
 }
 

@@ -11,4 +11,4 @@ mod tags;
 mod writer;
 
 pub use reader::read;
-pub use writer::{Purpose, write};
+pub use writer::write;

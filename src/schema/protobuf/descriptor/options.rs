@@ -6,7 +6,7 @@
 
 use crate::protobuf::Result;
 use crate::protobuf::names::{Definition, Names};
-use crate::protobuf::tree::{Enum, Field, Kind, Label, Setting, Value, scalar};
+use crate::protobuf::tree::{ENTRY_FIELDS, Enum, Field, Kind, Label, Setting, Value, scalar};
 use crate::protobuf::wire::{Input, Output};
 
 const META: &str = ".confluent.Meta";
@@ -220,8 +220,6 @@ impl<'a> Layout<'a> {
         Ok(())
     }
 }
-
-pub const ENTRY_FIELDS: [(u32, &str); 2] = [(1, "key"), (2, "value")];
 
 /// Confluent's registry prints the two parameters of a decimal with the value first.
 fn parameter(entry: &Input) -> Value {

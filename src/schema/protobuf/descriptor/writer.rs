@@ -8,33 +8,19 @@ use std::collections::HashSet;
 
 use indexmap::IndexMap;
 
-use super::options::{self, ENTRY_FIELDS};
+use super::options;
 use super::tags;
 use crate::protobuf::names::{Definition, LOOKUP_STEPS, Names, Symbol, package_scope};
-use crate::protobuf::scanner::integer;
+use crate::protobuf::scanner::{bytes, integer};
 use crate::protobuf::tree::{
     Body, Enum, Field, File, Kind, Label, Message, NUMBER_MAX, Range, Ranges, Scalar, Service,
-    Setting, Value, scalar,
+    scalar,
 };
 use crate::protobuf::wire::Output;
 use crate::protobuf::{Result, invalid};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    Client,
-    /// Only what records need. prost-reflect checks each field against each range, and does not
-    /// follow public imports through several files.
-    Records,
-}
-
-/// Returns the descriptor and the files that it depends on.
-pub fn write<'a>(
-    file: &'a File,
-    names: &'a Names,
-    purpose: Purpose,
-) -> Result<(Output, Vec<&'a File>)> {
-    let is_whole = purpose == Purpose::Client;
-    let mut writer = Writer { file, names, is_whole, used: IndexMap::new() };
+pub fn write(file: &File, names: &Names) -> Result<Output> {
+    let mut writer = Writer { file, names, used: IndexMap::new() };
     let scope = package_scope(file);
     let mut output = named(&file.name);
     if !file.package.is_empty() {
@@ -43,14 +29,14 @@ pub fn write<'a>(
         output.bytes(tags::FILE_PACKAGE, &file.package);
     }
     writer.body(&scope, &file.body, &tags::FILE_BODY, &mut output)?;
-    for service in file.services.iter().filter(|_| is_whole) {
+    for service in &file.services {
         output.bytes(tags::FILE_SERVICE, writer.service(&scope, service)?);
     }
-    let dependencies = writer.dependencies(&mut output);
+    writer.dependencies(&mut output);
     if let Some(syntax) = &file.syntax {
         output.bytes(tags::FILE_SYNTAX, syntax);
     }
-    Ok((output, dependencies))
+    Ok(output)
 }
 
 fn named(name: &str) -> Output {
@@ -62,23 +48,20 @@ fn named(name: &str) -> Output {
 struct Writer<'a> {
     file: &'a File,
     names: &'a Names<'a>,
-    is_whole: bool,
     /// The files whose types were named.
     used: IndexMap<*const File, &'a File>,
 }
 
 impl<'a> Writer<'a> {
     /// Leaves out missing imports and adds forgotten ones, since no library would load the rest.
-    fn dependencies(self, output: &mut Output) -> Vec<&'a File> {
+    fn dependencies(self, output: &mut Output) {
         let files = |paths: &'a [String]| paths.iter().filter_map(|path| self.names.file(path));
         let address = std::ptr::from_ref::<File>;
         let imported = files(&self.file.imports).chain(files(&self.file.public_imports));
         let mut dependencies: IndexMap<_, _> = imported.map(|it| (address(it), it)).collect();
         let mut visible = HashSet::new();
         let mut waiting: Vec<_> = dependencies.values().copied().collect();
-        while self.is_whole
-            && let Some(file) = waiting.pop()
-        {
+        while let Some(file) = waiting.pop() {
             if visible.insert(address(file)) {
                 waiting.extend(files(&file.public_imports));
             }
@@ -88,11 +71,10 @@ impl<'a> Writer<'a> {
         let public: HashSet<_> = files(&self.file.public_imports).map(address).collect();
         for (file, index) in dependencies.values().zip(0..) {
             output.bytes(tags::FILE_DEPENDENCY, &file.name);
-            if self.is_whole && public.contains(&address(file)) {
+            if public.contains(&address(file)) {
                 output.integer(tags::FILE_PUBLIC_DEPENDENCY, index);
             }
         }
-        dependencies.into_values().collect()
     }
 
     fn symbol(&mut self, scope: &str, name: &str) -> Result<&'a Symbol<'a>> {
@@ -120,7 +102,7 @@ impl<'a> Writer<'a> {
         for it in &body.enums {
             output.bytes(numbers.enums, self.enumeration(scope, it)?);
         }
-        for extend in if self.is_whole { &body.extends[..] } else { &[] } {
+        for extend in &body.extends {
             for field in &extend.fields {
                 let (mut extension, None) = self.field(scope, field)? else {
                     return Err(invalid(format!("the extension '{}' is a map", field.name)));
@@ -177,19 +159,16 @@ impl<'a> Writer<'a> {
 
     /// Also returns the message that a map or a group implies.
     fn field(&mut self, scope: &str, field: &Field) -> Result<(Output, Option<Message>)> {
-        let name = if field.is_group() { &field.name.to_ascii_lowercase() } else { &field.name };
+        let name = &field.name_in_records();
         let mut output = self.declaration(scope, name)?;
         let mut label = field.label.unwrap_or(Label::Optional);
         let (kind, implied) = match &field.kind {
             Kind::Named(name) => (self.named_type(scope, name, &mut output)?, None),
             Kind::Map(types) => {
                 label = Label::Repeated;
-                (Scalar::Message, Some(map_entry(name, types)))
+                (Scalar::Message, Some(Message::entry(name, types)))
             }
-            Kind::Group(fields) => {
-                let (name, fields) = (field.name.clone(), fields.clone());
-                (Scalar::Group, Some(Message { name, fields, ..Message::default() }))
-            }
+            Kind::Group(group) => (Scalar::Group, Some(Message::clone(group))),
         };
         if let Some(message) = &implied {
             output.bytes(tags::FIELD_TYPE_NAME, self.names.join(scope, &message.name)?);
@@ -232,7 +211,7 @@ impl<'a> Writer<'a> {
         numbers: &tags::Reserved,
         output: &mut Output,
     ) -> Result<()> {
-        for statement in statements.iter().filter(|_| self.is_whole) {
+        for statement in statements {
             let mut shared = Output::default();
             options::RANGE.write(&statement.options, &mut shared)?;
             self.names.steps.spend(shared.0.len().saturating_mul(statement.ranges.len()))?;
@@ -287,32 +266,16 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn map_entry(field_name: &str, types: &[String; 2]) -> Message {
-    let mut entry = Message::default();
-    for mut letters in field_name.split('_').chain(["entry"]).map(str::chars) {
-        entry.name.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        entry.name.extend(letters);
-    }
-    for ((number, name), kind) in ENTRY_FIELDS.into_iter().zip(types) {
-        let (number, name, kind) = (number as i32, name.to_owned(), Kind::Named(kind.clone()));
-        entry.fields.push(Field { label: None, kind, name, number, options: Vec::new() });
-    }
-    entry.body.options.push(Setting::standard("map_entry", Value::Word("true".to_owned())));
-    entry
-}
-
 /// A descriptor has integers in decimal, and bytes with C's escapes.
 fn default_value(kind: Scalar, text: &str) -> String {
     match kind {
         Scalar::String | Scalar::Enum => text.to_owned(),
         Scalar::Bytes => {
-            // The scanner has made a character of each escaped byte.
-            let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
             let escape = |byte| match byte {
                 b' '..=b'~' | b'\n' | b'\r' | b'\t' => u8::escape_ascii(byte).to_string(),
                 _ => format!("\\{byte:03o}"),
             };
-            bytes.unwrap_or_else(|_| text.into()).into_iter().map(escape).collect()
+            bytes(text).into_iter().map(escape).collect()
         }
         _ => integer(text).map_or_else(|| text.to_owned(), |number| number.to_string()),
     }

@@ -1,6 +1,6 @@
 //! What a refusal says, and changes in imports.
 
-use super::{parse, schema};
+use super::{faults, parse, schema};
 
 #[test]
 fn a_refusal_names_the_rule_and_the_field() {
@@ -17,7 +17,7 @@ fn a_refusal_names_the_rule_and_the_field() {
         ["optional bool a = 1; oneof o { bool b = 2; }", oneof, "FIELD_MOVED_TO_EXISTING_ONEOF"],
     ] {
         let [old, new] = [old, new].map(|body| schema(&format!("message M {{ {body} }}")));
-        let [message] = &new.incompatibilities(&old).unwrap()[..] else { panic!("{error_type}") };
+        let [message] = &faults(&new, &old).unwrap()[..] else { panic!("{error_type}") };
         assert!(message.starts_with(&format!("{{errorType:\"{error_type}\"")), "{message}");
         assert!(message.contains("field 'a' (number 1) of 'M'"), "{message}");
     }
@@ -25,7 +25,7 @@ fn a_refusal_names_the_rule_and_the_field() {
 
 #[test]
 fn another_package_and_a_removed_message_are_refused() {
-    let found = schema("package b;").incompatibilities(&schema("package a; message M {}")).unwrap();
+    let found = faults(&schema("package b;"), &schema("package a; message M {}")).unwrap();
     assert!(found[0].contains("PACKAGE_CHANGED") && found[1].contains("the message 'a.M'"));
 }
 
@@ -41,5 +41,5 @@ fn an_imported_message_counts_if_it_is_used() {
     let expected = "{errorType:\"FIELD_SCALAR_KIND_CHANGED\", description:\"The type of the field \
         'x' (number 1) of 'i.B' is 'string' in the reader's schema, but 'int32' in the writer's \
         schema\"}";
-    assert_eq!(new.incompatibilities(&old).unwrap(), [expected]);
+    assert_eq!(faults(&new, &old).unwrap(), [expected]);
 }

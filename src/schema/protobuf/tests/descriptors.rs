@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost::Message;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_types::FileDescriptorProto;
 
 use super::{Schema, assert_refused, one_line, parse, proto3, schema, serialized};
 use crate::protobuf::built_in;

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::{assert_refused, parse, proto3, schema, serialized};
+use super::{assert_refused, faults, parse, proto3, schema, serialized};
 use crate::protobuf::wire::Output;
 
 fn nested(open: &str, core: &str, close: &str, depth: usize) -> String {
@@ -33,7 +33,7 @@ fn a_schema_nests_64_levels() {
     };
     for text in texts(64) {
         let deepest = schema(&schema(&text).text(true).unwrap());
-        assert_eq!(schema(&serialized(&deepest)).incompatibilities(&deepest), Ok(Vec::new()));
+        assert_eq!(faults(&schema(&serialized(&deepest)), &deepest), Ok(Vec::new()));
         assert_eq!(deepest.decode(&[0], false).unwrap(), "{}");
     }
     let mut file = Output::default();
@@ -62,7 +62,7 @@ fn a_short_text_cannot_imply_a_huge_one() {
     let names = format!("package {long}; enum E {{ {} }}", "A = 1;".repeat(2000));
     assert_refused(schema(&names).formatted_text("serialized"), "steps");
     let packages = format!("package {}a; message M {{}}", "a.".repeat(10_000));
-    assert_refused(schema(&packages).decode(&[0], false), "steps");
+    assert_refused(schema(&packages).formatted_text("serialized"), "steps");
     let ranges = format!("message M {{ extensions {}1 [a = {long}]; }}", "1,".repeat(200));
     assert_refused(schema(&ranges).text(true), "bytes of text");
 }
@@ -75,7 +75,7 @@ fn a_long_chain_of_imported_messages_is_compared_once_and_gives_100_reasons() {
         let import = format!("syntax = 'proto3'; {}", (0..2000).map(link).collect::<String>());
         parse("message M { optional M0 m = 1; }", &[["i", &import]]).unwrap()
     });
-    assert_eq!(new.incompatibilities(&old).unwrap().len(), 100);
+    assert_eq!(faults(&new, &old).unwrap().len(), 100);
 }
 
 #[test]
@@ -87,13 +87,4 @@ fn a_record_nests_100_levels() {
     let mut payload = Output(vec![0]);
     payload.bytes(2, nested_bytes("/google.protobuf.Any", 2, 2000));
     assert_refused(schema.decode(&payload.0, false), "100 levels");
-}
-
-#[test]
-fn a_record_is_counted_before_it_is_decoded() {
-    let schema = proto3("message M { repeated bool b = 1; }");
-    let mut payload = Output(vec![0]);
-    payload.bytes(1, vec![0; 4_000_000]);
-    assert_refused(schema.decode(&payload.0, false), "1000000 values");
-    assert_refused(schema.encode(&"0,".repeat(1_000_001), None), "1000000 values");
 }

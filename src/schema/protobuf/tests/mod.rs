@@ -12,13 +12,12 @@ mod recorded;
 mod records;
 mod texts;
 
-use super::{Result, Schema};
-use crate::{Import, Origin};
+use crate::{Import, Origin, Policy, Result, Schema, SchemaType::Protobuf};
 
 fn parse(text: &str, imports: &[[&str; 2]]) -> Result<Schema> {
     let imports =
         imports.iter().map(|&[name, text]| Import { name: name.into(), text: text.into() });
-    Schema::parse(text, &imports.collect::<Vec<_>>(), Origin::New)
+    Schema::parse(Protobuf, text, &imports.collect::<Vec<_>>(), Origin::New)
 }
 
 fn schema(text: &str) -> Schema {
@@ -27,6 +26,10 @@ fn schema(text: &str) -> Schema {
 
 fn proto3(text: &str) -> Schema {
     schema(&format!("syntax = 'proto3'; {text}"))
+}
+
+fn faults(reader: &Schema, writer: &Schema) -> Result<Vec<String>> {
+    reader.incompatibilities(writer, Policy::Strict)
 }
 
 fn serialized(schema: &Schema) -> String {

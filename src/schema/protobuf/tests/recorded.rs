@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Origin, Schema, schema, serialized};
+use super::{Origin, Protobuf, Schema, faults, schema, serialized};
 
 const VERDICTS: &str =
     include_str!("../../../../compat-tests/registry/recorded/protobuf-verdicts.json");
@@ -38,8 +38,8 @@ fn every_pair_gets_the_recorded_verdict() {
     let texts = column("sent");
     let schemas: Vec<_> = texts.iter().map(|text| schema(text)).collect();
     for (index, expected) in column("may_be_followed_by").into_iter().enumerate() {
-        let faults = schemas.iter().map(|it| it.incompatibilities(&schemas[index]).unwrap());
-        let verdicts: String = faults.map(|it| if it.is_empty() { '1' } else { '0' }).collect();
+        let found = schemas.iter().map(|it| faults(it, &schemas[index]).unwrap());
+        let verdicts: String = found.map(|it| if it.is_empty() { '1' } else { '0' }).collect();
         assert_eq!(verdicts, expected, "{}", texts[index]);
     }
 }
@@ -50,7 +50,10 @@ fn the_texts_of_the_topic_print_as_they_are() {
     assert_eq!(texts.len(), 35);
     for text in texts {
         for origin in [Origin::New, Origin::Stored] {
-            assert_eq!(Schema::parse(&text, &[], origin).unwrap().text(false).unwrap(), text);
+            assert_eq!(
+                Schema::parse(Protobuf, &text, &[], origin).unwrap().text(false).unwrap(),
+                text
+            );
         }
     }
 }
@@ -62,7 +65,7 @@ fn a_source_and_its_descriptor_share_a_normal_form_and_read_each_other() {
     for text in [&texts[0], &texts[1], &serialized(&source)] {
         let other = schema(text);
         assert_eq!(other.text(true).unwrap(), texts[2]);
-        assert_eq!(other.incompatibilities(&source), Ok(Vec::new()));
-        assert_eq!(source.incompatibilities(&other), Ok(Vec::new()));
+        assert_eq!(faults(&other, &source), Ok(Vec::new()));
+        assert_eq!(faults(&source, &other), Ok(Vec::new()));
     }
 }

@@ -1,6 +1,7 @@
 //! Records from and to JSON.
 
 use super::{assert_refused, parse, proto3, schema};
+use crate::tests::{ROOM_BYTES, quoted};
 
 #[test]
 fn a_payload_begins_with_the_path_to_its_message() {
@@ -28,6 +29,12 @@ fn values_are_spelled_as_in_java() {
         ["repeated google.type.Month", r#"["MAY",99]"#],
         ["map<int64, bool>", r#"{"2":false,"10":true}"#],
         ["google.protobuf.Timestamp", r#""2020-01-02T03:04:05.600Z""#],
+        ["google.protobuf.Timestamp", r#"{"seconds":"1600000000000","nanos":0}"#],
+        ["google.protobuf.Duration", r#""-0.500s""#],
+        ["google.protobuf.FieldMask", r#""aB.c,d""#],
+        ["google.protobuf.FieldMask", r#"{"paths":["aB"]}"#],
+        ["google.protobuf.Value", "null"],
+        ["google.protobuf.Any", r#"{"@type":"types/shop.Paid","@value":"CAE="}"#],
         ["google.protobuf.Int32Value", "0"],
         ["google.protobuf.Struct", r#"{"a":[null,1.0,{}]}"#],
         [
@@ -79,5 +86,49 @@ fn an_unsound_entry_of_a_map_is_refused() {
             "message M {{ repeated E e = 1; }} message E {{ option map_entry = true; {fields} }}"
         );
         assert_refused(proto3(&text).decode(&[0, 10, 0], false), "no valid entry");
+    }
+}
+
+#[test]
+fn people_see_the_fields_that_a_payload_has() {
+    let schema = schema("message M { optional string a = 1; optional int32 b = 2; }");
+    let json = schema.decode_for_reading(b"\0\x18\x01\x0a\x01<", ROOM_BYTES).unwrap();
+    assert_eq!(json, r#"{"a":"<","@unknown":"GAE="}"#);
+}
+
+#[test]
+fn json_that_would_lose_a_value_is_refused() {
+    let schema = proto3(
+        "message M { int32 a_b = 1; oneof o { float f = 2; uint64 u = 3; }
+        google.protobuf.Timestamp t = 4; google.protobuf.Any any = 5; }",
+    );
+    for (json, reason) in [
+        ("{'aB':2147483648}", "field a_b: 2147483648 is no int32"),
+        ("{'u':-1}", "is no uint64"),
+        ("{'f':1e39}", "is no float"),
+        ("{'aB':1,'a_b':2}", "its other name"),
+        ("{'f':1,'u':1}", "share a oneof"),
+        ("{'t':'2020-01-01T00:00:00'}", "is no google.protobuf.Timestamp"),
+        ("{'t':'2020-01-01T00:00:00.0000000001Z'}", "is no google.protobuf.Timestamp"),
+        ("{'@unknown':'CAE='}", "which the schema knows"),
+        ("{'any':{'@type':'/N','n':1}}", "the schema lacks"),
+    ] {
+        assert_refused(schema.encode(&quoted(json), None), reason);
+    }
+}
+
+#[test]
+fn a_path_that_counts_the_entries_of_maps_is_followed_where_that_is_certain() {
+    let maps = "map<bool, M> a = 1; map<bool, M> b = 2; message A {}";
+    let entry = "message E { option map_entry = true; bool key = 1; M value = 2; }";
+    for (body, index, name) in [
+        (maps, 1, Some("M.A")),
+        (maps, 3, None),
+        (&format!("{maps} message B {{}}"), 2, None),
+        (&format!("{maps} message B {{}}"), 3, Some("M.B")),
+        (entry, 0, None),
+    ] {
+        let schema = proto3(&format!("message M {{ {body} }}"));
+        assert_eq!(schema.message_name(&[4, 0, 2 * index]).as_deref(), name, "{index} in {body}");
     }
 }

@@ -1,6 +1,6 @@
 //! Parsing, printing and normalizing.
 
-use super::{Origin, Schema, assert_refused, one_line, parse, schema};
+use super::{Origin, Protobuf, Schema, assert_refused, faults, one_line, parse, schema};
 
 #[test]
 fn each_kind_of_declaration_has_its_place() {
@@ -91,7 +91,7 @@ fn a_refusal_says_what_is_wrong() {
 fn only_a_new_text_must_define_its_types() {
     let text = "message M { optional N n = 1; }";
     assert_refused(parse(text, &[]), "the type 'N' in M is not defined");
-    let stored = Schema::parse(text, &[], Origin::Stored).unwrap();
+    let stored = Schema::parse(Protobuf, text, &[], Origin::Stored).unwrap();
     let repaired = parse(text, &[["n.proto", "message N {}"]]).unwrap();
-    assert_eq!(repaired.incompatibilities(&stored), Ok(Vec::new()));
+    assert_eq!(faults(&repaired, &stored), Ok(Vec::new()));
 }

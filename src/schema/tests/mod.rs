@@ -1,6 +1,14 @@
-//! Tests of what Avro and JSON Schema share, and the helpers of both.
+//! Tests of what the formats share, and the helpers of Avro and JSON Schema.
+//!
+//! # Files
+//! - `values.rs`, `memory.rs`: what records keep, and what they take.
+
+mod memory;
+mod values;
 
 use crate::{Import, Origin, Result, Schema, SchemaType, fuzz};
+
+pub const ROOM_BYTES: usize = 1 << 20;
 
 /// The tests write JSON with single quotes.
 pub fn quoted(text: &str) -> String {
@@ -41,7 +49,7 @@ pub fn assert_refused<T>(result: Result<T>, reason: &str) {
 #[test]
 fn the_texts_in_a_topic_of_confluent_are_printed_unchanged() {
     let mut count = 0;
-    for line in include_str!("../../compat-tests/registry/recorded/schemas-topic.txt").lines() {
+    for line in include_str!("../../../compat-tests/registry/recorded/schemas-topic.txt").lines() {
         let value = line.split_once(" => ").map_or("", |(_, value)| value);
         let value: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
         let (schema_type, imports) = match (value["schemaType"].as_str(), value.get("references")) {
