@@ -1,6 +1,12 @@
 //! The exact value of a number in JSON.
 
+use std::cmp::Ordering;
+use std::fmt;
+
 use num_bigint::{BigInt, BigUint, Sign};
+
+use crate::Result;
+use crate::limits::Budget;
 
 /// Jackson has the same limit.
 pub const NUMBER_BYTES_MAX: usize = 1000;
@@ -41,8 +47,48 @@ impl Decimal {
         (zeros <= NUMBER_BYTES_MAX).then(|| BigInt::from_biguint(self.sign, self.with_zeros(zeros)))
     }
 
+    pub fn is_integer(&self) -> bool {
+        self.exponent >= 0
+    }
+
+    pub fn is_multiple_of(&self, divisor: &Self, budget: &mut Budget) -> Result<bool> {
+        if self.sign == Sign::NoSign || divisor.sign == Sign::NoSign {
+            return Ok(self.sign == Sign::NoSign);
+        }
+        budget.spend(self.digits.len() + 4 * divisor.digits.len())?;
+        let Ok(zeros) = usize::try_from(self.exponent - divisor.exponent) else { return Ok(false) };
+        // Zeros bring only twos and fives, of which the divisor has fewer than four for each digit.
+        let zeros = zeros.min(4 * divisor.digits.len());
+        Ok(self.with_zeros(zeros) % divisor.with_zeros(0) == BigUint::ZERO)
+    }
+
     fn with_zeros(&self, zeros: usize) -> BigUint {
         self.digits.parse::<BigUint>().unwrap_or_default() * BigUint::from(10_u8).pow(zeros as u32)
+    }
+}
+
+impl Ord for Decimal {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let first_place = |it: &Self| it.exponent + it.digits.len() as i64;
+        let sizes = (first_place(self), &self.digits).cmp(&(first_place(other), &other.digits));
+        self.sign.cmp(&other.sign).then(if self.sign == Sign::Minus {
+            sizes.reverse()
+        } else {
+            sizes
+        })
+    }
+}
+
+impl PartialOrd for Decimal {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for Decimal {
+    fn fmt(&self, out: &mut fmt::Formatter) -> fmt::Result {
+        let sign = if self.sign == Sign::Minus { "-" } else { "" };
+        write!(out, "{sign}{:0>1}e{}", self.digits, self.exponent)
     }
 }
 

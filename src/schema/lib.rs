@@ -242,7 +242,8 @@ impl Schema {
 
     /// The most memory that [`Self::encode_plain`] takes for this text.
     pub fn encoding_bytes(&self, json: &str) -> usize {
-        record::encoding_bytes(json)
+        let check_bytes = if let Format::Json(schema) = &self.0 { schema.check_bytes() } else { 0 };
+        record::encoding_bytes(json) + check_bytes
     }
 
     /// The full name of the Protobuf message in a payload.

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::keywords::Kind;
 use super::shapes::Shape;
 use crate::Result;
+use crate::decimal::Decimal;
 use crate::document::Json;
 use crate::faults::Faults;
 use crate::limits::Budget;
@@ -59,8 +60,8 @@ pub fn compare(
     }
     match (number(reader, "multipleOf"), number(writer, "multipleOf")) {
         (Some(_), None) => refuse("multipleOf", "MULTIPLE_OF_ADDED"),
-        (Some(ours), Some(theirs)) if !divides(ours, theirs) => {
-            let change = if divides(theirs, ours) { "EXPANDED" } else { "CHANGED" };
+        (Some(ours), Some(theirs)) if !theirs.is_multiple_of(&ours, budget)? => {
+            let change = if ours.is_multiple_of(&theirs, budget)? { "EXPANDED" } else { "CHANGED" };
             refuse("multipleOf", &format!("MULTIPLE_OF_{change}"));
         }
         _ => {}
@@ -99,14 +100,11 @@ fn compare_values(
     Ok(())
 }
 
-fn number(shape: &Shape, keyword: &str) -> Option<f64> {
+fn number(shape: &Shape, keyword: &str) -> Option<Decimal> {
     let is_implied =
         keyword == "minContains" && shape.is_modern && shape.value("contains").is_some();
-    shape.value(keyword).and_then(Json::number).or(is_implied.then_some(1.0))
-}
-
-/// Allows for the rounding of fractions such as 0.01.
-fn divides(divisor: f64, multiple: f64) -> bool {
-    let quotient = multiple / divisor;
-    divisor == multiple || (quotient - quotient.round()).abs() < quotient.abs() * 1e-15
+    match shape.value(keyword) {
+        Some(Json::Number(text)) => Decimal::parse(text),
+        _ => is_implied.then_some("1").and_then(Decimal::parse),
+    }
 }

@@ -2,6 +2,9 @@
 //! They are found with a queue, so a chain of `$ref`s takes no stack.
 
 use std::collections::HashMap;
+use std::rc::Rc;
+
+use url::Url;
 
 use super::keywords::{self, Content, Draft, Kind, is_schema};
 use super::references::{Place, Resolver};
@@ -18,6 +21,7 @@ pub struct Graph<'a> {
 
 pub struct Subschema<'a> {
     pub json: &'a Json,
+    pub base: Rc<Url>,
     pub keywords: Vec<Keyword<'a>>,
 }
 
@@ -109,7 +113,7 @@ impl<'a> Search<'a> {
             }
             keywords.push(Keyword { name, value, kind, content, targets });
         }
-        Ok(Subschema { json, keywords })
+        Ok(Subschema { json, base: place.base.clone(), keywords })
     }
 
     fn children(

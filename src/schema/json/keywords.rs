@@ -63,6 +63,17 @@ impl Kind {
         })
     }
 
+    pub fn of_value(value: &Json) -> Self {
+        match value {
+            Json::Null => Self::Null,
+            Json::Bool(_) => Self::Boolean,
+            Json::Number(_) => Self::Number,
+            Json::String(_) => Self::String,
+            Json::Array(_) => Self::Array,
+            Json::Object(_) => Self::Object,
+        }
+    }
+
     pub fn has_branches(self) -> bool {
         matches!(self, Self::AllOf | Self::AnyOf | Self::OneOf)
     }

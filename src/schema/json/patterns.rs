@@ -1,16 +1,20 @@
 //! The regular expressions of `pattern` and `patternProperties`, which Confluent gives to Java.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::fmt::Display;
 
-use fancy_regex::{Error, Expr, ParseError, Regex, RegexBuilder};
+use fancy_regex::{Error, Expr, ParseError, Regex, RegexBuilder, RuntimeError};
 
 use crate::limits::{Budget, excerpt};
 use crate::{Result, SchemaError};
 
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-const COMPILATION_STEPS: usize = 50_000;
-const BACKTRACKS_MAX: usize = 10_000;
+/// What each piece of a pattern may compile to. The crate does not tell what it has used, so this
+/// limit and the next are tried in turn, and paid in full.
+const SIZE_LIMITS: [usize; 4] = [16 << 10, 128 << 10, 1 << 20, 8 << 20];
+const BACKTRACK_LIMITS: [usize; 3] = [64, 4 << 10, 256 << 10];
+/// A piece has an automaton for each direction, and a cache of states.
+const SIZES_PER_PIECE: usize = 3;
+const COMPILED_BYTES_PER_STEP: usize = 32;
 const POSIX_CLASSES: &[&str] = &[
     "Alnum", "Alpha", "Blank", "Cntrl", "Digit", "Graph", "Lower", "Print", "Punct", "Space",
     "Upper", "XDigit",
@@ -28,41 +32,100 @@ pub fn check(pattern: &str, budget: &mut Budget) -> Result<()> {
     }
 }
 
-/// The patterns that a comparison has needed so far.
-#[derive(Default)]
-pub struct Patterns(HashMap<String, Regex>);
+/// The patterns that have been compiled, by their translation and their limit on backtracks.
+pub struct Patterns {
+    compiled: HashMap<(String, usize), Regex>,
+    size_bytes: usize,
+    room_bytes: usize,
+}
+
+impl Default for Patterns {
+    fn default() -> Self {
+        Self::new(64 << 20)
+    }
+}
 
 impl Patterns {
-    pub fn matches(&mut self, pattern: &str, name: &str, budget: &mut Budget) -> Result<bool> {
-        // Only a pattern with such a group or a back reference is compiled in pieces and backtracks.
-        let pieces = pattern.matches("(?").count() - pattern.matches("(?:").count()
-            + pattern.split('\\').skip(1).filter(|it| it.starts_with(char::is_numeric)).count();
-        budget.spend((1 + pattern.len()) * (1 + name.len()) + pieces.min(1) * BACKTRACKS_MAX)?;
-        let regex = match self.0.entry(translation(pattern, Some(name))) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                budget.spend(COMPILATION_STEPS * (1 + pieces + pattern.len() / 100))?;
-                let regex = RegexBuilder::new(entry.key())
-                    .backtrack_limit(BACKTRACKS_MAX)
-                    .delegate_size_limit(COMPILED_BYTES_MAX)
-                    .build();
-                entry.insert(regex.map_err(|error| failure(pattern, &error))?)
-            }
-        };
-        regex.is_match(name).map_err(|error| failure(pattern, &error))
+    pub fn new(room_bytes: usize) -> Self {
+        Self { compiled: HashMap::new(), size_bytes: 0, room_bytes }
     }
+
+    pub fn matches(&mut self, pattern: &str, text: &str, budget: &mut Budget) -> Result<bool> {
+        budget.spend((4 + pattern.len()) * (16 + text.len()) / 64)?;
+        let can_backtrack = piece_count(pattern) > 1;
+        if can_backtrack && [")*", ")+", "){"].iter().any(|it| pattern.contains(it)) {
+            // A look-ahead that is repeated may read the whole text from each place.
+            budget.spend((text.len() / 16).pow(2))?;
+        }
+        for limit in BACKTRACK_LIMITS {
+            if can_backtrack {
+                budget.spend(limit * (1 + text.len() / 256))?;
+            }
+            let key = (translation(pattern, Some(text)), limit);
+            if !self.compiled.contains_key(&key) {
+                let regex = self.compile(
+                    pattern,
+                    RegexBuilder::new(&key.0).backtrack_limit(limit),
+                    budget,
+                )?;
+                self.compiled.insert(key.clone(), regex);
+            }
+            match self.compiled[&key].is_match(text) {
+                Err(Error::RuntimeError(RuntimeError::BacktrackLimitExceeded)) => {}
+                verdict => return verdict.map_err(|error| failure(pattern, &error)),
+            }
+        }
+        Err(failure(pattern, "it backtracks too much"))
+    }
+
+    /// Forgets the other patterns if this one needs their room.
+    fn compile(
+        &mut self,
+        pattern: &str,
+        builder: &mut RegexBuilder,
+        budget: &mut Budget,
+    ) -> Result<Regex> {
+        let mut refusal = failure(pattern, "it is too large");
+        for limit in SIZE_LIMITS {
+            let size_bytes = SIZES_PER_PIECE * limit * piece_count(pattern) + 256 * pattern.len();
+            if size_bytes > self.room_bytes {
+                break;
+            }
+            budget.spend(size_bytes / COMPILED_BYTES_PER_STEP)?;
+            if self.size_bytes + size_bytes > self.room_bytes {
+                *self = Self::new(self.room_bytes);
+            }
+            match builder.delegate_size_limit(limit).delegate_dfa_size_limit(limit).build() {
+                Ok(regex) => {
+                    self.size_bytes += size_bytes;
+                    return Ok(regex);
+                }
+                Err(error) => refusal = failure(pattern, &error),
+            }
+        }
+        Err(refusal)
+    }
+}
+
+/// Only a pattern with a special group, a back reference or a word's edge has several, and backtracks.
+fn piece_count(pattern: &str) -> usize {
+    let is_special = |escape: &&str| escape.starts_with(|it| matches!(it, '1'..='9' | 'b' | 'B'));
+    let groups = pattern.matches("(?").count() - pattern.matches("(?:").count();
+    1 + groups + pattern.split('\\').skip(1).filter(is_special).count()
 }
 
 /// Rewrites a pattern in Rust's dialect. With a `subject` it is right for that text only, and
 /// smaller: Rust compiles a class once for each counted repetition.
-pub fn translation(pattern: &str, subject: Option<&str>) -> String {
+fn translation(pattern: &str, subject: Option<&str>) -> String {
     let (mut out, mut rest) = (String::new(), pattern);
+    let is_ascii = subject.is_some_and(str::is_ascii);
+    let length = subject.map(|subject| subject.chars().count());
     while let Some(at) = rest.find(['\\', '{']) {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
         let rewritten = match rest.strip_prefix('\\') {
-            Some(escaped) => escape(escaped, subject.is_some_and(str::is_ascii)),
-            None => subject.and_then(|subject| open_count(rest, subject.len())),
+            Some(escaped) => escape(escaped, is_ascii),
+            None => length.and_then(|length| open_count(rest, length)),
         };
         let (piece, after) = rewritten.unwrap_or_else(|| (rest[..1].to_owned(), &rest[1..]));
         out.push_str(&piece);
@@ -78,7 +141,9 @@ fn escape(text: &str, is_ascii: bool) -> Option<(String, &str)> {
         // Rust's classes take all of Unicode, and those of Java do not.
         "w" | "W" => "0-9A-Za-z_".to_owned(),
         "d" | "D" => "0-9".to_owned(),
-        "s" | "S" => r"\t-\r\x20".to_owned(),
+        "s" | "S" if is_ascii => r"\t-\r\x20".to_owned(),
+        // Here Java differs from ECMA 262, which JSON Schema prescribes.
+        "s" | "S" => r"\t-\r\p{Z}\uFEFF".to_owned(),
         "p" | "P" => {
             let name;
             (name, rest) = braced(rest)?;
@@ -95,6 +160,10 @@ fn escape(text: &str, is_ascii: bool) -> Option<(String, &str)> {
         // No text has half a surrogate pair. The unassigned character before them stands in.
         "u" if matches!(u16::from_str_radix(rest.get(..4)?, 16), Ok(0xD800..=0xDFFF)) => {
             return Some((r"\uD7FF".to_owned(), &rest[4..]));
+        }
+        "c" => {
+            let control = rest.bytes().next().filter(u8::is_ascii_alphabetic)? % 32;
+            return Some((format!(r"\x{control:02X}"), &rest[1..]));
         }
         "<" | ">" => return Some((letter.to_owned(), rest)),
         _ => return Some((format!("\\{letter}"), rest)),
@@ -118,6 +187,6 @@ fn braced(text: &str) -> Option<(&str, &str)> {
     Some((inside, rest.strip_prefix('}')?))
 }
 
-fn failure(pattern: &str, error: &Error) -> SchemaError {
+fn failure(pattern: &str, error: impl Display) -> SchemaError {
     SchemaError::new(format!("the pattern {} fails: {error}", excerpt(pattern)))
 }

@@ -25,7 +25,7 @@ pub struct Place<'a> {
     pub json: &'a Json,
     pub draft: Draft,
     document: &'a Json,
-    base: Rc<Url>,
+    pub base: Rc<Url>,
 }
 
 #[derive(Default)]

@@ -53,6 +53,7 @@ fn a_refusal_names_the_keyword_and_both_values() {
 fn a_reader_may_loosen_and_not_tighten() {
     for (tight, loose, expected) in [
         ("{'multipleOf':0.07}", "{'multipleOf':0.01}", "MULTIPLE_OF_EXPANDED #/multipleOf"),
+        ("{'maximum':1e20}", "{'maximum':100000000000000000001}", "MAXIMUM_DECREASED #/maximum"),
         ("{V2020,'contains':{}}", "{V2020,'type':'array'}", "MIN_CONTAINS_ADDED #/minContains"),
         (
             "{V2020,'dependentRequired':{'a':['b','c']}}",
@@ -143,7 +144,34 @@ fn records_are_checked_by_the_rules_of_their_draft() {
         ("{'$schema':'urn:x','format':'date','examples':1}", "'2020-01-31'", "'today'"),
         ("{'dependencies':{'a':['b'],'c':false}}", "{'a':1,'b':2}", "{'a':1}"),
         ("{'pattern':'^\\\\w{1,200}$'}", "'a'", "'é'"),
-        ("{'pattern':'(?=a)','maxLength':1}", "'a'", "'ab'"),
+        ("{'pattern':'^(?!admin)[a-z]+$'}", "'ada'", "'admin'"),
+        ("{'patternProperties':{'^(?!x-)':false}}", "{'x-a':1}", "{'a':1}"),
+        ("{'format':'idn-email'}", "'Zoë@Bücher.example'", "'Zoë'"),
+        (r"{'pattern':'^\\S+$'}", "'é'", "'\u{a0}'"),
+        ("{'format':'regex'}", "'(?=a)'", "'(a'"),
+        ("{'multipleOf':0.01}", "19.99", "19.995"),
+        ("{'multipleOf':0.16}", "1e999999999", "1e-999999999"),
+        ("{'maximum':0.1}", "0.10", "0.10000000000000000001"),
+        ("{'exclusiveMinimum':-1e30}", "-9e29", "-10e29"),
+        ("{'type':'integer'}", "1.5e400", "1.00000000000000000001"),
+        (
+            "{'enum':[{'a':1e20,'b':0}]}",
+            "{'b':-0.0,'a':10e19}",
+            "{'a':100000000000000000001,'b':0}",
+        ),
+        ("{'uniqueItems':true}", "[[[],1],[[1]],'1',1]", "[1,1.0]"),
+        ("{'maxLength':1,'minProperties':1}", "'é'", "{}"),
+        ("{'required':['a'],'propertyNames':{'const':'a'}}", "{'a':1}", "{'a':1,'b':1}"),
+        ("{'oneOf':[{'minimum':1},{'not':{'minimum':3}}]}", "3", "2"),
+        ("{'if':{'minimum':5},'then':{'const':7},'else':{'const':1}}", "1", "5"),
+        ("{V2020,'contains':{'const':1},'maxContains':1}", "[1,2]", "[1,1]"),
+        ("{V2020,'anyOf':[{},{'items':{'const':1}}],'unevaluatedItems':false}", "[1]", "[2]"),
+        (
+            "{V2020,'$dynamicAnchor':'n','maxItems':1,'$ref':'t',
+            '$defs':{'t':{'$id':'t','$dynamicAnchor':'n','items':{'$dynamicRef':'#n'}}}}",
+            "[[1]]",
+            "[[1,2]]",
+        ),
     ] {
         let schema = schema(text);
         assert_eq!(schema.encode(&quoted(valid), None), Ok(quoted(valid).into_bytes()));
@@ -202,18 +230,40 @@ fn the_deepest_schemas_and_records_fit_the_stack() {
         assert_eq!(schema(&tight).text(true), Ok(quoted(&tight)));
         assert_ne!(faults(&tight, &loose), "");
     }
-    let deep = schema(&nested("{'additionalProperties':", "{}", "}", 120));
+    let deep = schema(&nested("{'additionalProperties':", "{}", "}", 499));
     let record = |depth| quoted(&nested("{'a':", "1", "}", depth));
-    assert!(deep.encode(&record(79), None).is_ok());
-    assert_refused(deep.encode(&record(80), None), "nested too deeply");
+    assert!(deep.encode(&record(499), None).is_ok());
+    assert!(deep.encoding_bytes("1") < 1 << 20);
+    for endless in ["{'if':{},'then':{'$ref':'#'}}", "{'oneOf':[{'not':{'$ref':'#'}}]}"] {
+        assert_refused(schema(endless).encode("1", None), "nested too deeply");
+    }
 }
 
 #[test]
 fn a_check_of_a_record_that_would_not_end_is_refused() {
     assert_refused(schema("{'$ref':'#'}").encode("1", None), "nested too deeply");
-    let doubling = schema(&chain(30, "{'allOf':[NEXT,NEXT]}", "{}"));
+    let doubling = schema(&chain(30, "{'allOf':[NEXT,NEXT]}", "{'type':'string'}"));
     assert_refused(
         doubling.encode(&quoted(&nested("'", &"a".repeat(9000), "'", 1)), None),
         "too complex",
+    );
+}
+
+#[test]
+fn a_refused_record_is_told_the_place_and_the_rule() {
+    let schema = schema("{'items':{'required':['a'],'properties':{'a':{'maximum':1}}}}");
+    assert_refused(schema.encode(r#"[1,{"b":0,"a":2}]"#, None), "#/1/a: it breaks maximum: 1");
+    assert_refused(schema.encode("[{}]", None), "#/0: the property a is missing");
+}
+
+#[test]
+fn a_pattern_takes_long_and_many_texts_but_does_not_backtrack_for_ever() {
+    let texts = format!("[{},'{}']", listed(5000, |n| format!("'{n}'")), "a".repeat(200_000));
+    let filled = schema("{'items':{'pattern':'^(?! *$).+$'}}");
+    assert_eq!(filled.encode_plain(&quoted(&texts), None).err(), None);
+    let explosive = schema(r"{'not':{'pattern':'^(a|a?)+\\1b'}}");
+    assert_refused(
+        explosive.encode(&format!("\"{}cb\"", "a".repeat(50)), None),
+        "backtracks too much",
     );
 }
