@@ -9,7 +9,8 @@
 //! - `fuzz.rs`: the fuzz targets.
 //!
 //! # Invariants
-//! - Texts and verdicts equal those of Confluent's registry. Ids and GUIDs depend on every byte.
+//! - Texts and verdicts equal those of Confluent's registry, unless those lose a schema's meaning.
+//!   Ids and GUIDs depend on every byte, so [`Schema::former_text`] still has such a text.
 //! - Schemas and records are untrusted. Their size, their depth and the steps spent on them are
 //!   bounded, and the deepest fits a stack of 2 MiB in a debug build.
 //! - Nothing is fetched. A schema sees only its [`Import`]s.
@@ -62,6 +63,14 @@ pub struct Import {
 pub enum Origin {
     New,
     Stored,
+}
+
+/// What to print where Confluent's registry changes the meaning of a schema.
+#[derive(Clone, Copy, PartialEq)]
+enum Fidelity {
+    Faithful,
+    /// What it prints, which earlier releases also stored.
+    Former,
 }
 
 /// The config `compatibilityPolicy`, which only JSON Schema heeds.
@@ -146,10 +155,27 @@ impl Schema {
     /// The text that the registry stores.
     pub fn text(&self, normalize: bool) -> Result<String, SchemaError> {
         match &self.0 {
-            Format::Avro(schema) => schema.text(normalize),
+            Format::Avro(schema) => schema.text(normalize, Fidelity::Faithful),
             Format::Json(schema) => schema.text(normalize),
             Format::Protobuf(schema) => schema.text(normalize),
         }
+    }
+
+    /// The text that Confluent's registry and earlier releases store, if that is another. It has
+    /// lost some of the meaning, so it only serves to find a version that exists.
+    pub fn former_text(&self, normalize: bool) -> Option<String> {
+        let former = match &self.0 {
+            Format::Avro(schema) if normalize => schema.text(normalize, Fidelity::Former).ok()?,
+            Format::Protobuf(schema) => schema.former_text(normalize)?,
+            _ => return None,
+        };
+        (self.text(normalize).as_ref() != Ok(&former)).then_some(former)
+    }
+
+    /// The text that equivalent schemas share, whichever release printed them. Avro's has the
+    /// references inlined, as serializers send it, and no order among properties.
+    pub fn common_text(&self) -> Result<String, SchemaError> {
+        if let Format::Avro(schema) = &self.0 { schema.common_text() } else { self.text(false) }
     }
 
     /// The text for the parameter `format`, or `None` if this type has no such format. Avro has

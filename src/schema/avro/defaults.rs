@@ -3,7 +3,7 @@
 use super::types::{Kind, Type, TypeId};
 use crate::document::Json;
 use crate::limits::{Budget, deeper};
-use crate::{Result, SchemaError, java};
+use crate::{Fidelity, Result, SchemaError, java};
 
 /// Checks the defaults of a type's own fields.
 pub fn check(types: &[Type], record: &Type, budget: &mut Budget) -> Result<()> {
@@ -69,11 +69,23 @@ fn fits(
     })
 }
 
-/// Converts a default to its type, and says whether it stays. Java takes a union for its first
-/// branch here, and loses a number or a string that belongs to another.
-pub fn normalize(types: &[Type], id: TypeId, value: &mut Json) -> bool {
+/// Converts a default to its type, and says whether it could. Java takes a union for its first
+/// branch here, and drops a default that it cannot convert.
+pub fn normalize(
+    types: &[Type],
+    id: TypeId,
+    value: &mut Json,
+    fidelity: Fidelity,
+    budget: &mut Budget,
+) -> bool {
+    let is_faithful = fidelity == Fidelity::Faithful;
     let kind = match &types[id].kind {
-        Kind::Union(branches) if !branches.is_empty() => &types[branches[0]].kind,
+        Kind::Union(branches) if !branches.is_empty() => {
+            if is_faithful && fits(types, branches[0], value, budget, 0) != Ok(true) {
+                return false;
+            }
+            &types[branches[0]].kind
+        }
         kind => kind,
     };
     let is_long = value.number::<i64>().is_some();
@@ -82,26 +94,31 @@ pub fn normalize(types: &[Type], id: TypeId, value: &mut Json) -> bool {
         (Kind::Float | Kind::Double, Json::Number(text)) => {
             let is_huge = !is_long && text.bytes().all(|it| it == b'-' || it.is_ascii_digit());
             *text = match (kind, text.parse::<f64>()) {
+                (Kind::Float, Ok(number)) if is_faithful && (number as f32).is_infinite() => {
+                    return false;
+                }
                 (Kind::Float, Ok(number)) if !is_huge => java::float_text(number as f32),
                 (_, Ok(number)) if !is_huge => java::float_text(number),
                 _ => return false,
             };
         }
         (Kind::String | Kind::Enum { .. }, Json::String(_)) => {}
-        (Kind::Bytes | Kind::Fixed(_), Json::String(text)) => {
+        (Kind::Bytes | Kind::Fixed(_), Json::String(text)) if !is_faithful => {
             *text = java::latin1(text).map(char::from).collect();
         }
         (_, Json::Number(_) | Json::String(_)) => return false,
         (Kind::Array(item), Json::Array(items)) => {
-            items.iter_mut().for_each(|child| _ = normalize(types, *item, child));
+            items.iter_mut().for_each(|child| _ = normalize(types, *item, child, fidelity, budget));
         }
         (Kind::Map(item), Json::Object(members)) => {
-            members.values_mut().for_each(|child| _ = normalize(types, *item, child));
+            members
+                .values_mut()
+                .for_each(|child| _ = normalize(types, *item, child, fidelity, budget));
         }
         (Kind::Record { fields, .. }, Json::Object(members)) => {
             for (name, child) in members.iter_mut() {
                 if let Some(field) = fields.get(name) {
-                    normalize(types, field.type_id, child);
+                    normalize(types, field.type_id, child, fidelity, budget);
                 }
             }
         }

@@ -20,7 +20,7 @@ mod printer;
 mod tests;
 mod types;
 
-use crate::{Import, Origin, Result};
+use crate::{Fidelity, Import, Origin, Result};
 use parser::Parser;
 use printer::Form;
 use types::{Type, TypeId};
@@ -50,17 +50,21 @@ impl Schema {
         (root.keyword() == "record").then(|| root.name.clone())
     }
 
-    pub fn text(&self, normalize: bool) -> Result<String> {
-        let text = printer::print(self, if normalize { Form::Normal } else { Form::Stored })?;
+    pub fn text(&self, normalize: bool, fidelity: Fidelity) -> Result<String> {
+        let form = if normalize { Form::Normal(fidelity) } else { Form::Stored };
+        let text = printer::print(self, form)?.text()?;
         // Java prints some cycles through a type without a namespace in a way that it cannot parse.
         // Such a text must not be stored.
         let printed = Self::parse(&text, &self.imports, Origin::Stored)?;
-        // Confluent prints its normal form again, which moves a type without a namespace into the
-        // namespace around it.
-        if normalize { printed.text(false) } else { Ok(text) }
+        // Confluent prints its normal form again, which shortens the names.
+        if normalize { printed.text(false, fidelity) } else { Ok(text) }
+    }
+
+    pub fn common_text(&self) -> Result<String> {
+        printer::print(self, Form::Resolved)?.sorted().text()
     }
 
     pub fn formatted_text(&self, format: &str) -> Result<Option<String>> {
-        (format == "resolved").then(|| printer::print(self, Form::Resolved)).transpose()
+        (format == "resolved").then(|| printer::print(self, Form::Resolved)?.text()).transpose()
     }
 }

@@ -6,37 +6,41 @@ use super::types::{Annotations, Field, Kind, Type, TypeId, namespace, simple_nam
 use super::{Schema, defaults};
 use crate::document::{Json, Members};
 use crate::limits::{Budget, deeper};
-use crate::{Result, java};
+use crate::{Fidelity, Result, java};
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Form {
     /// The outermost type of each import is only named. Its inner types are defined again.
     Stored,
     /// As `Stored`, with full names, sorted annotations and converted defaults.
-    Normal,
+    Normal(Fidelity),
     /// All types are defined.
     Resolved,
 }
 
-pub fn print(schema: &Schema, form: Form) -> Result<String> {
+pub fn print(schema: &Schema, form: Form) -> Result<Json> {
     let imported = schema.import_roots.iter().map(|id| schema.types[*id].name.as_str());
     let mut printer = Printer {
         types: &schema.types,
         known: imported.filter(|_| form != Form::Resolved).collect(),
-        is_normal: form == Form::Normal,
+        form,
         budget: Budget::default(),
     };
-    printer.any_type(schema.root, "", 0)?.text()
+    printer.any_type(schema.root, "", 0)
 }
 
 struct Printer<'a> {
     types: &'a [Type],
     known: HashSet<&'a str>,
-    is_normal: bool,
+    form: Form,
     budget: Budget,
 }
 
 impl Printer<'_> {
+    fn is_normal(&self) -> bool {
+        matches!(self.form, Form::Normal(_))
+    }
+
     fn any_type(&mut self, id: TypeId, space: &str, depth: usize) -> Result<Json> {
         let this = &self.types[id];
         self.budget.spend_on(&this.name)?;
@@ -74,10 +78,15 @@ impl Printer<'_> {
     fn definition(&self, this: &Type, space: &str, key: &str, content: Json) -> Json {
         let (annotations, own_space) = (&this.annotations, namespace(&this.name));
         let mut out = Members::new();
-        let is_error = matches!(this.kind, Kind::Record { is_error: true, .. }) && !self.is_normal;
+        let is_error =
+            matches!(this.kind, Kind::Record { is_error: true, .. }) && !self.is_normal();
         put(&mut out, "type", Some(if is_error { "error" } else { this.keyword() }));
-        if this.is_named() && self.is_normal {
+        if this.is_named() && self.is_normal() {
             put(&mut out, "name", Some(this.name.as_str()));
+            // Without this, a type that has no namespace moves into the one around it.
+            let stays_outside =
+                own_space.is_empty() && self.form == Form::Normal(Fidelity::Faithful);
+            put(&mut out, "namespace", stays_outside.then_some(""));
             put(&mut out, "doc", annotations.doc.as_deref().filter(|doc| !doc.is_empty()));
         } else if this.is_named() {
             put(&mut out, "name", Some(simple_name(&this.name)));
@@ -89,7 +98,7 @@ impl Printer<'_> {
             put(&mut out, "default", default.as_deref());
         }
         // Java copies arrays and records while it parses, beginning with the logical type.
-        if self.is_normal || matches!(this.kind, Kind::Array(_) | Kind::Record { .. }) {
+        if self.is_normal() || matches!(this.kind, Kind::Array(_) | Kind::Record { .. }) {
             for key in logical_keys(self.types, this).unwrap_or_default() {
                 put(&mut out, key, annotations.properties.get(*key).cloned());
             }
@@ -99,13 +108,20 @@ impl Printer<'_> {
         Json::Object(out.into())
     }
 
-    fn field(&self, name: &str, field: &Field, field_type: Json) -> Json {
-        let default = match &field.default {
-            Some(default) if self.is_normal => {
+    fn field(&mut self, name: &str, field: &Field, field_type: Json) -> Json {
+        let default = match (&field.default, self.form) {
+            (Some(default), Form::Normal(fidelity)) => {
                 let mut default = default.sorted();
-                defaults::normalize(self.types, field.type_id, &mut default).then_some(default)
+                let is_converted = defaults::normalize(
+                    self.types,
+                    field.type_id,
+                    &mut default,
+                    fidelity,
+                    &mut self.budget,
+                );
+                (is_converted || fidelity == Fidelity::Faithful).then_some(default)
             }
-            default => default.clone(),
+            (default, _) => default.clone(),
         };
         let mut out = Members::new();
         put(&mut out, "name", Some(name));
@@ -123,12 +139,12 @@ impl Printer<'_> {
         let is_keyword = Kind::primitive(simple).is_some()
             || matches!(simple, "record" | "enum" | "fixed" | "array" | "map" | "union");
         let is_short = namespace(name).is_empty() || namespace(name) == space && !is_keyword;
-        if is_short && !self.is_normal { simple.into() } else { name.into() }
+        if is_short && !self.is_normal() { simple.into() } else { name.into() }
     }
 
     fn aliases(&self, annotations: &Annotations, spelling: impl Fn(&str) -> Json) -> Option<Json> {
         let mut aliases: Vec<_> = annotations.aliases.iter().map(String::as_str).collect();
-        if self.is_normal {
+        if self.is_normal() {
             aliases.sort_unstable_by(|left, right| java::string_order(left, right));
         }
         (!aliases.is_empty()).then(|| Json::Array(aliases.into_iter().map(spelling).collect()))
@@ -136,7 +152,7 @@ impl Printer<'_> {
 
     fn properties(&self, annotations: &Annotations) -> Members {
         let mut properties = annotations.properties.clone();
-        if self.is_normal {
+        if self.is_normal() {
             properties.sort_unstable_by(|left, _, right, _| java::string_order(left, right));
             properties.values_mut().for_each(|value| *value = value.sorted());
         }

@@ -36,7 +36,7 @@ fn the_recorded_schema_gets_the_recorded_normal_form() {
 fn the_normal_form_converts_defaults_and_begins_with_a_valid_logical_type() {
     for (sent, normal) in [
         ("'float','default':0.123456789", "'float','default':0.12345679"),
-        ("['null','int'],'default':1", "['null','int']"),
+        ("['null','int'],'default':1", "['null','int'],'default':1"),
         ("{'type':'int','a':1,'logicalType':'date'}", "{'type':'int','logicalType':'date','a':1}"),
         ("{'type':'int','logicalType':'uuid','a':1}", "{'type':'int','a':1,'logicalType':'uuid'}"),
     ] {

@@ -1,15 +1,17 @@
 //! The changes that keep a reader from a writer's data. Messages are matched by name and fields by
 //! number.
 //!
-//! Like Confluent's registry, this overlooks groups, extensions, the constants of enums, and the
-//! type of a field that enters or leaves a oneof.
+//! Like Confluent's registry, this overlooks extensions, the constants of enums, and the type of a
+//! field that enters or leaves a oneof, or that becomes a group or ceases to be one.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fmt::Arguments;
 use std::ptr;
 
 use super::names::{Definition, LOOKUP_STEPS, Names, Space, Symbol, package_scope};
-use super::tree::{Body, Field, Kind, Label, Message, Scalar, label_name, scalar};
+use super::tree::{
+    Body, Field, File, Kind, Label, Message, PLACEHOLDER_SUFFIX, Scalar, label_name, scalar,
+};
 use super::{Result, Schema};
 
 const MESSAGES_MAX: usize = 100;
@@ -27,7 +29,8 @@ pub fn incompatibilities(reader: &Schema, writer: &Schema) -> Result<Vec<String>
     if packages[0] != packages[1] {
         comparison.report("PACKAGE_CHANGED", format_args!("The package {}", contrast(packages)));
     }
-    comparison.bodies(&files.map(package_scope), files.map(|file| &file.body))?;
+    let outermost = files.map(|file| by_name(&file.body, &[]));
+    comparison.namesakes(files, &files.map(package_scope), outermost)?;
     while let Some(pair) = comparison.waiting.pop_front() {
         comparison.messages(&pair)?;
     }
@@ -38,11 +41,16 @@ pub fn incompatibilities(reader: &Schema, writer: &Schema) -> Result<Vec<String>
 type Both<T> = [T; 2];
 
 struct Pair<'a> {
+    files: Both<&'a File>,
     scopes: Both<String>,
     messages: Both<&'a Message>,
 }
 
 impl Pair<'_> {
+    fn is_entry(&self) -> bool {
+        self.messages[0].fields.len() == 2 && self.messages[0].is_marked_as_entry()
+    }
+
     fn title(&self, field: &Field) -> String {
         format!(
             "field '{:.200}' (number {}) of '{:.200}'",
@@ -79,7 +87,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn enqueue(&mut self, scopes: Both<String>, messages: Both<&'a Message>) -> Result<()> {
+    fn enqueue(&mut self, pair: Pair<'a>) -> Result<()> {
+        let messages = pair.messages;
         if self.seen.insert(messages.map(ptr::from_ref)) {
             // With namesakes in many packages, one message can be part of many pairs.
             for Message { fields, oneofs, body, .. } in messages {
@@ -90,18 +99,26 @@ impl<'a> Comparison<'a> {
                     .steps
                     .spend(fields.len() * LOOKUP_STEPS + oneofs.chain(nested).sum::<usize>())?;
             }
-            self.waiting.push_back(Pair { scopes, messages });
+            let options = messages.iter().flat_map(|it| it.all_fields()).flat_map(|it| &it.options);
+            self.names[0]
+                .steps
+                .spend(options.map(|it| it.name.len() + it.features().len()).sum())?;
+            self.waiting.push_back(pair);
         }
         Ok(())
     }
 
-    fn bodies(&mut self, scopes: &Both<String>, bodies: Both<&'a Body>) -> Result<()> {
-        let [read, written] = bodies
-            .map(|body| body.messages.iter().map(|it| (&it.name, it)).collect::<BTreeMap<_, _>>());
+    fn namesakes(
+        &mut self,
+        files: Both<&'a File>,
+        scopes: &Both<String>,
+        [read, written]: Both<BTreeMap<&str, &'a Message>>,
+    ) -> Result<()> {
         for (name, old) in written {
             let old_name = self.names[1].join(&scopes[1], name)?;
             if let Some(new) = read.get(name) {
-                self.enqueue([self.names[0].join(&scopes[0], name)?, old_name], [new, old])?;
+                let scopes = [self.names[0].join(&scopes[0], name)?, old_name];
+                self.enqueue(Pair { files, scopes, messages: [new, old] })?;
             } else if self.names[1].require_type("", &old_name)?.map_entry.is_none() {
                 let name = &old_name[1..];
                 self.report(
@@ -118,7 +135,7 @@ impl<'a> Comparison<'a> {
         for (number, new) in read {
             if let Some(old) = unread.remove(&number) {
                 self.fields(pair, [new, old])?;
-            } else if new.label == Some(Label::Required) {
+            } else if pair.files[0].label_of(new) == Some(Label::Required) {
                 self.report(
                     "REQUIRED_FIELD_ADDED",
                     format_args!("The writer's schema lacks the required {}", pair.title(new)),
@@ -126,14 +143,23 @@ impl<'a> Comparison<'a> {
             }
         }
         self.moves(pair, &mut unread);
-        for old in unread.values().filter(|old| old.label == Some(Label::Required)) {
+        for old in
+            unread.values().filter(|old| pair.files[1].label_of(old) == Some(Label::Required))
+        {
             self.report(
                 "REQUIRED_FIELD_REMOVED",
                 format_args!("The reader's schema lacks the required {}", pair.title(old)),
             );
         }
         self.oneofs(pair)?;
-        self.bodies(&pair.scopes, pair.messages.map(|message| &message.body))
+        // A group may go as any field may, but it can stand for a message that the writer declares.
+        let [reader, writer] = pair.messages;
+        let groups = Vec::from_iter(reader.all_fields().filter_map(Field::group));
+        self.namesakes(
+            pair.files,
+            &pair.scopes,
+            [by_name(&reader.body, &groups), by_name(&writer.body, &[])],
+        )
     }
 
     /// Takes from `unread` the writer's plain fields that the reader has in oneofs.
@@ -192,9 +218,22 @@ impl<'a> Comparison<'a> {
         let [new, old] =
             [0, 1].map(|side| field_shape(&self.names[side], &pair.scopes[side], fields[side]));
         let shapes = [new?, old?];
-        if let Some(error_type) = self.type_change(pair, shapes)? {
+        let are_delimited = [0, 1].map(|side| {
+            matches!(shapes[side], Shape::Message(..))
+                && !pair.is_entry()
+                && pair.files[side].delimits(fields[side])
+        });
+        let change = match are_delimited {
+            [new, old] if new == old => self.type_change(pair, shapes)?,
+            _ if is_overlooked(fields, shapes) => return Ok(()),
+            _ => Some("FIELD_KIND_CHANGED"),
+        };
+        if let Some(error_type) = change {
             let [new, old] = [0, 1].map(|side| match (shapes[side], &fields[side].kind) {
                 (Shape::Map([key, value]), _) => format!("map<{key}, {value:.200}>"),
+                (Shape::Message(symbol, _), _) if are_delimited[side] => {
+                    format!("delimited {}", &symbol.name[1..])
+                }
                 (Shape::Message(symbol, _), _) => symbol.name[1..].to_owned(),
                 (_, Kind::Named(name)) => name.clone(),
                 _ => "group".to_owned(),
@@ -202,7 +241,8 @@ impl<'a> Comparison<'a> {
             let (field, contrast) = (pair.title(fields[0]), contrast([&new, &old]));
             self.report(error_type, format_args!("The type of the {field} {contrast}"));
         } else if matches!(shapes[0], Shape::Scalar(scalar) if scalar != Scalar::Bytes)
-            && let [Some(new), Some(old)] = fields.map(|field| field.label)
+            && let [Some(new), Some(old)] =
+                [0, 1].map(|side| pair.files[side].label_of(fields[side]))
             && new != old
         {
             let (field, contrast) = (pair.title(fields[0]), contrast([new, old].map(label_name)));
@@ -235,7 +275,12 @@ impl<'a> Comparison<'a> {
             [Shape::Message(new, read), Shape::Message(old, written)]
                 if local_name(new) == local_name(old) =>
             {
-                self.enqueue([new, old].map(|symbol| symbol.name.to_string()), [read, written])?;
+                let scopes = [new, old].map(|symbol| symbol.name.to_string());
+                self.enqueue(Pair {
+                    files: [new.file, old.file],
+                    scopes,
+                    messages: [read, written],
+                })?;
                 None
             }
             [Shape::Undefined(new), Shape::Undefined(old)] if new == old => None,
@@ -250,8 +295,22 @@ impl<'a> Comparison<'a> {
     }
 }
 
+/// Confluent's registry sees no group in a text, and a message in a descriptor. So another field
+/// may take a group's number, unless it would be missed as a required one or in its oneof.
+fn is_overlooked(fields: Both<&Field>, shapes: Both<Shape>) -> bool {
+    let Some(group) = fields.iter().find(|field| field.is_group()) else { return false };
+    let [new, old] = fields.map(|field| field.label == Some(Label::Required));
+    let may_go = matches!(group.label, Some(Label::Optional | Label::Repeated));
+    new == old && (may_go || matches!(shapes, [Shape::Message(..), Shape::Message(..)]))
+}
+
+fn by_name<'a>(body: &'a Body, groups: &[&'a Message]) -> BTreeMap<&'a str, &'a Message> {
+    let declared = body.messages.iter().filter(|it| !it.name.ends_with(PLACEHOLDER_SUFFIX));
+    declared.chain(groups.iter().copied()).map(|it| (it.name.as_str(), it)).collect()
+}
+
 fn by_number(fields: &[Field]) -> BTreeMap<i32, &Field> {
-    fields.iter().filter(|field| !field.is_group()).map(|field| (field.number, field)).collect()
+    fields.iter().map(|field| (field.number, field)).collect()
 }
 
 fn field_shape<'a>(names: &'a Names, scope: &str, field: &'a Field) -> Result<Shape<'a>> {
@@ -261,7 +320,7 @@ fn field_shape<'a>(names: &'a Names, scope: &str, field: &'a Field) -> Result<Sh
             other => other,
         },
         Kind::Map([key, value]) => Shape::Map([key, value]),
-        Kind::Group(_) => Shape::Scalar(Scalar::Group),
+        Kind::Group(group) => shape(names, scope, &group.name)?,
     })
 }
 

@@ -9,6 +9,7 @@
 //!   prints it.
 //! - `descriptor/`: the same as a `FileDescriptorProto`, on the encoding of `wire.rs`.
 //! - `names.rs`: what a name means. `built_in/` has the imports that need no reference.
+//! - `features.rs`: what editions change.
 //! - `normal_form.rs`, `compatibility.rs`: normalizing and comparing.
 //! - `records/`: records from and to JSON.
 //! - `limits.rs`: what all this may cost.
@@ -20,6 +21,7 @@
 mod built_in;
 mod compatibility;
 mod descriptor;
+mod features;
 mod limits;
 mod names;
 mod normal_form;
@@ -46,7 +48,7 @@ pub use self::records::FieldNames;
 use self::records::Layout;
 use self::tree::File;
 use crate::record::{Line, Notation};
-use crate::{Import, Origin, Result, SchemaError, TEXT_BYTES_MAX};
+use crate::{Fidelity, Import, Origin, Result, SchemaError, TEXT_BYTES_MAX};
 
 /// What Confluent's registry calls the file in a descriptor.
 const FILE_NAME: &str = "default";
@@ -62,6 +64,8 @@ fn too_long() -> SchemaError {
 
 pub struct Schema {
     file: Box<File>,
+    /// What the file came as, unless that was a text.
+    descriptor: Option<Vec<u8>>,
     imports: Vec<File>,
     imported_elements: usize,
     layout: OnceLock<Result<Layout>>,
@@ -76,7 +80,13 @@ impl Schema {
         let imports = imports.iter().map(read_import).collect::<Result<_>>()?;
         let imported_elements = elements.spent();
         let file = Box::new(read(FILE_NAME, text, &elements)?);
-        let schema = Self { file, imports, imported_elements, layout: OnceLock::new() };
+        let schema = Self {
+            file,
+            descriptor: descriptor_bytes(text),
+            imports,
+            imported_elements,
+            layout: OnceLock::new(),
+        };
         if origin == Origin::New {
             let File { body, services, .. } = &*schema.file;
             let messages = body.messages.iter().map(|it| &it.name);
@@ -93,7 +103,7 @@ impl Schema {
     }
 
     fn normalized(&self) -> Result<File> {
-        normal_form::normalized(&self.file, &self.names()?)
+        normal_form::normalized(&self.file, &self.names()?, Fidelity::Faithful)
     }
 
     pub fn text(&self, normalize: bool) -> Result<String> {
@@ -107,6 +117,24 @@ impl Schema {
         elements.spend(self.imported_elements)?;
         parser::parse(FILE_NAME, &text, &elements)?;
         Ok(text)
+    }
+
+    /// `None` where it cannot differ from the text.
+    pub fn former_text(&self, normalize: bool) -> Option<String> {
+        let mut file = match &self.descriptor {
+            Some(bytes) => {
+                read_descriptor(FILE_NAME, bytes, Fidelity::Former, &Budget::elements()).ok()?
+            }
+            None if self.file.syntax.is_edition() => return None,
+            None if normalize || self.file.body.extends_with_group() => File::clone(&self.file),
+            None => return None,
+        };
+        file.body.remove_extending_groups();
+        if normalize {
+            let names = Names::new(self.imports.iter().chain([&file])).ok()?;
+            file = normal_form::normalized(&file, &names, Fidelity::Former).ok()?;
+        }
+        print(&file, Extensions::Shown).ok()
     }
 
     pub fn formatted_text(&self, format: &str) -> Result<Option<String>> {
@@ -159,14 +187,24 @@ impl Schema {
 }
 
 /// No declaration can be mistaken for base64, since each has a semicolon or a brace.
+fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
+    BASE64_STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')).ok()
+}
+
 fn read(name: &str, text: &str, elements: &Budget) -> Result<File> {
-    let Ok(bytes) = BASE64_STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')) else {
-        return parser::parse(name, text, elements);
-    };
-    let printed = descriptor::read(&bytes).and_then(|file| print(&file, Extensions::Shown));
-    printed
-        .and_then(|text| parser::parse(name, &text, elements))
+    let Some(bytes) = descriptor_bytes(text) else { return parser::parse(name, text, elements) };
+    read_descriptor(name, &bytes, Fidelity::Faithful, elements)
         .map_err(|error| invalid(format!("in the base64 of a descriptor: {error}")))
+}
+
+fn read_descriptor(
+    name: &str,
+    bytes: &[u8],
+    fidelity: Fidelity,
+    elements: &Budget,
+) -> Result<File> {
+    let text = print(&descriptor::read(bytes, fidelity)?, Extensions::Shown)?;
+    parser::parse(name, &text, elements)
 }
 
 fn require_distinct<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<()> {

@@ -72,10 +72,11 @@ impl<'a> Names<'a> {
         body: &'a Body,
         groups: Vec<&'a Message>,
     ) -> Result<()> {
+        let fields = body.extends.iter().flat_map(|extend| &extend.fields);
+        let groups = groups.into_iter().chain(fields.clone().filter_map(Field::group));
         let messages =
             body.messages.iter().chain(groups).map(|it| (&it.name, Definition::Message(it)));
         let enums = body.enums.iter().map(|it| (&it.name, Definition::Enum(it)));
-        let fields = body.extends.iter().flat_map(|extend| &extend.fields);
         let extensions = fields.map(|it| (&it.name, Definition::Extension(it)));
         for (name, definition) in messages.chain(enums).chain(extensions) {
             let name: Arc<str> = self.join(scope, name)?.into();

@@ -7,13 +7,14 @@ use indexmap::IndexMap;
 use super::limits::{Budget, DEPTH_MAX, deeper};
 use super::scanner::{Scanner, is_word};
 use super::tree::{
-    Block, Body, Constant, Enum, Field, File, Kind, Label, Message, Method, NUMBER_MAX, Payload,
-    Range, Ranges, Service, Setting, Value, is_map_key, label_name,
+    Block, Body, Constant, EDITIONS, Enum, Field, File, Kind, Label, Message, Method, NUMBER_MAX,
+    Payload, Range, Ranges, Service, Setting, Syntax, Value, Visibility, is_map_key, label_name,
 };
 use super::{Result, invalid};
 
 pub fn parse(name: &str, text: &str, elements: &Budget) -> Result<File> {
-    let mut parser = Parser { input: Scanner::new(text), elements, depth: 0, is_proto3: false };
+    let mut parser =
+        Parser { input: Scanner::new(text), elements, depth: 0, syntax: Syntax::Unstated };
     parser.file(name).map_err(|error| parser.input.located(&error))
 }
 
@@ -33,26 +34,13 @@ struct Parser<'a> {
     input: Scanner<'a>,
     elements: &'a Budget,
     depth: usize,
-    is_proto3: bool,
+    syntax: Syntax,
 }
 
 impl Parser<'_> {
     fn file(&mut self, name: &str) -> Result<File> {
-        let mut file = File { name: name.to_owned(), ..File::default() };
-        if self.input.keyword("edition") {
-            return Err(invalid("editions are not supported; use the syntax proto2 or proto3"));
-        }
-        if self.input.keyword("syntax") {
-            self.input.require('=')?;
-            let syntax = file.syntax.insert(self.input.string()?);
-            if syntax != "proto2" && syntax != "proto3" {
-                return Err(invalid(format!(
-                    "the syntax must be proto2 or proto3, not '{syntax}'"
-                )));
-            }
-            self.input.require(';')?;
-            self.is_proto3 = file.is_proto3();
-        }
+        self.syntax = self.syntax()?;
+        let mut file = File { name: name.to_owned(), syntax: self.syntax, ..File::default() };
         while self.input.peek().is_some() {
             self.elements.spend(1)?;
             if self.input.keyword("package") {
@@ -64,6 +52,8 @@ impl Parser<'_> {
                     self.path()?;
                 } else if self.input.keyword("public") {
                     file.public_imports.push(self.path()?);
+                } else if self.syntax.is_edition() && self.input.keyword("option") {
+                    file.option_imports.push(self.path()?);
                 } else {
                     file.imports.push(self.path()?);
                 }
@@ -74,7 +64,37 @@ impl Parser<'_> {
                 return Err(self.input.unexpected("a declaration"));
             }
         }
+        file.features = file.features.with(&file.body.options);
         Ok(file)
+    }
+
+    fn syntax(&mut self) -> Result<Syntax> {
+        let is_edition = self.input.keyword("edition");
+        if !is_edition && !self.input.keyword("syntax") {
+            return Ok(Syntax::Unstated);
+        }
+        self.input.require('=')?;
+        let name = self.input.string()?;
+        let syntax = match name.as_str() {
+            _ if is_edition => {
+                let edition = EDITIONS.into_iter().find(|it| it.name == name);
+                let unknown = || invalid(format!("the edition must be 2023 or 2024, not '{name}'"));
+                Syntax::Edition(edition.ok_or_else(unknown)?)
+            }
+            "proto2" => Syntax::Proto2,
+            "proto3" => Syntax::Proto3,
+            _ => return Err(invalid(format!("the syntax must be proto2 or proto3, not '{name}'"))),
+        };
+        self.input.require(';')?;
+        Ok(syntax)
+    }
+
+    /// Before anything but a definition, these words are the names of types.
+    fn visibility(&mut self) -> Option<Visibility> {
+        let mut ahead = self.syntax.is_edition().then(|| self.input.clone())?;
+        let visibility = Visibility::ALL.into_iter().find(|it| ahead.keyword(it.keyword()))?;
+        let defines = (ahead.keyword("message") || ahead.keyword("enum")) && !ahead.take('=');
+        (defines && self.input.keyword(visibility.keyword())).then_some(visibility)
     }
 
     fn path(&mut self) -> Result<String> {
@@ -117,16 +137,15 @@ impl Parser<'_> {
 
     /// Says whether the next statement belonged into a `Body`.
     fn declaration(&mut self, body: &mut Body) -> Result<bool> {
+        let visibility = self.visibility();
         if self.input.keyword("message") {
             let name = self.input.name()?;
-            body.messages.push(self.message(name)?);
+            body.messages.push(Message { visibility, ..self.message(name)? });
         } else if self.input.keyword("enum") {
-            body.enums.push(self.enumeration()?);
+            body.enums.push(Enum { visibility, ..self.enumeration()? });
         } else if self.input.keyword("extend") {
             let name = self.input.word()?;
-            let mut fields = self.fields()?;
-            // Confluent's registry does not store these.
-            fields.retain(|field| !field.is_group());
+            let fields = self.fields()?;
             body.extends.push(Block { name, fields, options: Vec::new() });
         } else {
             return self.option_statement(&mut body.options);
@@ -172,10 +191,15 @@ impl Parser<'_> {
         let labels = [Label::Optional, Label::Repeated, Label::Required];
         let label = labels.into_iter().find(|label| self.input.keyword(label_name(*label)));
         let field = self.field(label)?;
-        let fault = match (label, &field.kind) {
-            (Some(_), Kind::Map(_)) => "is a map, and cannot have a label",
-            (Some(Label::Required), _) if self.is_proto3 => "cannot be required in proto3",
-            (None, Kind::Named(_) | Kind::Group(_)) if !self.is_proto3 => "needs a label in proto2",
+        let fault = match (label, &field.kind, self.syntax) {
+            (Some(_), Kind::Map(_), _) => "is a map, and cannot have a label",
+            (Some(Label::Required), _, Syntax::Proto3) => "cannot be required in proto3",
+            (Some(Label::Optional | Label::Required), _, Syntax::Edition(_)) => {
+                "cannot have this label in an edition; use features.field_presence"
+            }
+            (None, Kind::Named(_) | Kind::Group(_), Syntax::Unstated | Syntax::Proto2) => {
+                "needs a label in proto2"
+            }
             _ => return Ok(field),
         };
         Err(invalid(format!("the field '{}' {fault}", field.name)))
@@ -185,6 +209,9 @@ impl Parser<'_> {
         let mut kind = if self.input.keyword("map") {
             self.map_type()?
         } else if self.input.keyword("group") {
+            if self.syntax.is_edition() {
+                return Err(invalid("an edition has no groups; use features.message_encoding"));
+            }
             Kind::Group(Box::default())
         } else {
             Kind::Named(self.type_name()?)
@@ -197,11 +224,9 @@ impl Parser<'_> {
             **group = self.message(name.clone())?;
         } else {
             self.input.require(';')?;
-            move_to_end(
-                &mut options,
-                "default",
-                matches!(&kind, Kind::Named(it) if it == "string"),
-            );
+            // Confluent's registry, which has no editions, takes the quotes from bytes.
+            let is_quoted = |name| name == "string" || name == "bytes" && self.syntax.is_edition();
+            move_to_end(&mut options, "default", matches!(&kind, Kind::Named(it) if is_quoted(it)));
         }
         move_to_end(&mut options, "json_name", true);
         Ok(Field { label, kind, name, number, options })
@@ -234,6 +259,11 @@ impl Parser<'_> {
             self.elements.spend(1)?;
             if is_reservation && self.input.is_at_string() {
                 ranges.push(Range::Name(self.input.string()?));
+                continue;
+            }
+            let is_at_name = matches!(self.input.peek(), Some('a'..='z' | 'A'..='Z' | '_'));
+            if is_reservation && is_at_name && self.syntax.is_edition() {
+                ranges.push(Range::Name(self.input.name()?));
                 continue;
             }
             let first = self.input.number()?;
@@ -328,7 +358,7 @@ impl Parser<'_> {
         let is_custom = self.input.peek() == Some('(');
         let name = match self.bracketed_name()? {
             Some(name) => name.trim_matches(['(', ')']).to_owned(),
-            None => self.input.word()?,
+            None => self.input.option_name()?,
         };
         let mut path = Vec::new();
         // A path counts as nesting, because that is what normalizing makes of it.

@@ -2,10 +2,10 @@
 
 use std::fmt::{Error, Result, Write};
 
-use super::scanner::ESCAPES;
+use super::scanner::{ESCAPES, is_word};
 use super::tree::{
     Block, Body, Enum, Field, File, Kind, Message, Method, NUMBER_MAX, Range, Ranges, Service,
-    Setting, Value, label_name,
+    Setting, Syntax, Value, Visibility, label_name,
 };
 use crate::TEXT_BYTES_MAX;
 
@@ -17,7 +17,7 @@ pub enum Extensions {
 }
 
 pub fn print(file: &File, extensions: Extensions) -> super::Result<String> {
-    let mut printer = Printer { text: String::new(), level: 0, extensions };
+    let mut printer = Printer { text: String::new(), level: 0, extensions, syntax: file.syntax };
     printer.file(file).map_err(|Error| super::too_long())?;
     Ok(printer.text)
 }
@@ -27,6 +27,7 @@ struct Printer {
     /// How many lists of items are open. The file's own are not indented.
     level: usize,
     extensions: Extensions,
+    syntax: Syntax,
 }
 
 /// A line break must be the end of what is written. Blank lines are indented too.
@@ -68,15 +69,19 @@ impl Printer {
     }
 
     fn file(&mut self, file: &File) -> Result {
-        if let Some(syntax) = &file.syntax {
-            writeln!(self, "syntax = \"{syntax}\";")?;
+        match file.syntax {
+            Syntax::Unstated => {}
+            Syntax::Proto2 => writeln!(self, "syntax = \"proto2\";")?,
+            Syntax::Proto3 => writeln!(self, "syntax = \"proto3\";")?,
+            Syntax::Edition(edition) => writeln!(self, "edition = \"{}\";", edition.name)?,
         }
         if !file.package.is_empty() {
             writeln!(self, "package {};", file.package)?;
         }
         let plain = file.imports.iter().map(|path| ("import", path));
         let public = file.public_imports.iter().map(|path| ("import public", path));
-        self.section(plain.chain(public), |this, (keyword, path)| {
+        let for_options = file.option_imports.iter().map(|path| ("import option", path));
+        self.section(plain.chain(public).chain(for_options), |this, (keyword, path)| {
             writeln!(this, "{keyword} {};", quoted(path, "\"\\"))
         })?;
         self.section(self.shown(&file.body.options), Self::option_statement)?;
@@ -92,7 +97,12 @@ impl Printer {
         self.items(body.messages.is_empty(), &body.enums, Self::enumeration)
     }
 
+    fn visibility(&mut self, visibility: Option<Visibility>) -> Result {
+        visibility.map_or(Ok(()), |it| write!(self, "{} ", it.keyword()))
+    }
+
     fn message(&mut self, message: &Message) -> Result {
+        self.visibility(message.visibility)?;
         write!(self, "message {}", message.name)?;
         self.message_body(message)
     }
@@ -147,6 +157,9 @@ impl Printer {
                 Range::Number(number) => write!(self, " {number}"),
                 Range::Span(first, NUMBER_MAX..) => write!(self, " {first} to max"),
                 Range::Span(first, last) => write!(self, " {first} to {last}"),
+                Range::Name(name) if self.syntax.is_edition() && is_identifier(name) => {
+                    write!(self, " {name}")
+                }
                 Range::Name(name) => write!(self, " {}", quoted(name, "\"\\")),
             }?;
         }
@@ -154,6 +167,7 @@ impl Printer {
     }
 
     fn enumeration(&mut self, it: &Enum) -> Result {
+        self.visibility(it.visibility)?;
         write!(self, "enum {} {{", it.name)?;
         if it.reserved.len() + it.options.len() + it.constants.len() > 0 {
             writeln!(self)?;
@@ -261,6 +275,10 @@ impl Printer {
         })?;
         self.write_char(brackets[1])
     }
+}
+
+fn is_identifier(name: &str) -> bool {
+    is_word(name) && name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
 }
 
 fn quoted(text: &str, escaped_signs: &str) -> String {

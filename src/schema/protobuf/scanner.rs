@@ -68,6 +68,7 @@ pub fn bytes(text: &str) -> Vec<u8> {
 }
 
 /// Always stands at a token or at the end, never at a blank or a whole comment.
+#[derive(Clone)]
 pub struct Scanner<'a> {
     text: &'a str,
     rest: &'a str,
@@ -138,6 +139,12 @@ impl<'a> Scanner<'a> {
     /// A name with its dots, or a number.
     pub fn word(&mut self) -> Result<String> {
         self.token(word_length(self.rest, true))
+    }
+
+    /// Of `features.(pb.cpp)`, it leaves the dot to the path.
+    pub fn option_name(&mut self) -> Result<String> {
+        let (word, rest) = self.rest.split_at(word_length(self.rest, true));
+        self.token(word.strip_suffix('.').filter(|_| rest.starts_with('(')).unwrap_or(word).len())
     }
 
     /// A name up to its next dot.

@@ -5,6 +5,11 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 pub use prost_types::field_descriptor_proto::{Label, Type as Scalar};
 
+use super::features::Features;
+
+/// Ends the name of an empty message that keeps the place which a group had in a descriptor.
+pub const PLACEHOLDER_SUFFIX: &str = "_GroupPlaceholder";
+
 /// What `max` stands for.
 pub const NUMBER_MAX: i32 = (1 << 29) - 1;
 
@@ -48,20 +53,68 @@ pub fn label_name(label: Label) -> &'static str {
     }
 }
 
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Syntax {
+    /// It means proto2.
+    #[default]
+    Unstated,
+    Proto2,
+    Proto3,
+    Edition(Edition),
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub struct Edition {
+    pub name: &'static str,
+    /// What a descriptor has for it.
+    pub number: i32,
+}
+
+/// They agree in the defaults of all features that records depend on.
+pub const EDITIONS: [Edition; 2] =
+    [Edition { name: "2023", number: 1000 }, Edition { name: "2024", number: 1001 }];
+
+impl Syntax {
+    pub fn is_edition(self) -> bool {
+        matches!(self, Self::Edition(_))
+    }
+}
+
+/// With the numbers that a descriptor has.
+#[derive(Clone, Copy)]
+pub enum Visibility {
+    Local = 1,
+    Export = 2,
+}
+
+impl Visibility {
+    pub const ALL: [Self; 2] = [Self::Local, Self::Export];
+
+    pub fn keyword(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Export => "export",
+        }
+    }
+}
+
 #[derive(Clone, Default)]
 pub struct File {
     pub name: String,
-    pub syntax: Option<String>,
+    pub syntax: Syntax,
+    /// Those among its options.
+    pub features: Features,
     pub package: String,
     pub imports: Vec<String>,
     pub public_imports: Vec<String>,
+    pub option_imports: Vec<String>,
     pub body: Body,
     pub services: Vec<Service>,
 }
 
 impl File {
     pub fn is_proto3(&self) -> bool {
-        self.syntax.as_deref() == Some("proto3")
+        self.syntax == Syntax::Proto3
     }
 }
 
@@ -74,8 +127,21 @@ pub struct Body {
     pub extends: Vec<Block>,
 }
 
+impl Body {
+    pub fn extends_with_group(&self) -> bool {
+        self.extends.iter().flat_map(|extend| &extend.fields).any(Field::is_group)
+            || self.messages.iter().any(|message| message.body.extends_with_group())
+    }
+
+    pub fn remove_extending_groups(&mut self) {
+        self.extends.iter_mut().for_each(|extend| extend.fields.retain(|it| !it.is_group()));
+        self.messages.iter_mut().for_each(|message| message.body.remove_extending_groups());
+    }
+}
+
 #[derive(Clone, Default)]
 pub struct Message {
+    pub visibility: Option<Visibility>,
     pub name: String,
     pub reserved: Vec<Ranges>,
     pub fields: Vec<Field>,
@@ -203,6 +269,7 @@ pub enum Range {
 
 #[derive(Clone, Default)]
 pub struct Enum {
+    pub visibility: Option<Visibility>,
     pub name: String,
     pub reserved: Vec<Ranges>,
     pub options: Vec<Setting>,

@@ -2,8 +2,10 @@
 //!
 //! # Files
 //! - `values.rs`, `memory.rs`: what records keep, and what they take.
+//! - `normal_forms.rs`: what normalizing keeps.
 
 mod memory;
+mod normal_forms;
 mod values;
 
 use crate::{Import, Origin, Result, Schema, SchemaType, fuzz};

@@ -5,8 +5,11 @@
 //! built-in files, where no option contains itself, so the recursion is shallow.
 
 use crate::protobuf::Result;
+use crate::protobuf::features::FEATURES;
 use crate::protobuf::names::{Definition, Names};
-use crate::protobuf::tree::{ENTRY_FIELDS, Enum, Field, Kind, Label, Setting, Value, scalar};
+use crate::protobuf::tree::{
+    ENTRY_FIELDS, Enum, Field, Kind, Label, Setting, Syntax, Value, scalar,
+};
 use crate::protobuf::wire::{Input, Output};
 
 const META: &str = ".confluent.Meta";
@@ -77,15 +80,23 @@ impl Site {
     }
 
     /// Leaves out a value of the wrong type, since options are not checked at registration.
-    pub fn write(&self, options: &[Setting], declaration: &mut Output) -> Result<()> {
+    pub fn write(
+        &self,
+        options: &[Setting],
+        syntax: Syntax,
+        declaration: &mut Output,
+    ) -> Result<()> {
         let (mut output, mut meta) = (Output::default(), Output::default());
-        for option in options {
+        let features = options.iter().flat_map(Setting::features);
+        let features = Vec::from_iter(features.map(|(name, it)| (name.to_owned(), it.clone())));
+        // Only editions may have features, and a library refuses them elsewhere.
+        let features = (syntax.is_edition() && !features.is_empty())
+            .then(|| Setting::standard(FEATURES, Value::Map(features)));
+        for option in options.iter().filter(|it| it.name != FEATURES).chain(&features) {
             let names = Names::new([])?;
             if !option.is_custom {
                 let layout = Layout::new(&names, self.message)?;
-                // Only editions may have features, and a library refuses them elsewhere.
-                let is_meant = |it: &&Field| it.name == option.name && it.name != "features";
-                if let Some(field) = self.kept(layout).find(is_meant) {
+                if let Some(field) = self.kept(layout).find(|it| it.name == option.name) {
                     layout.write_field(field, &option.value, &mut output)?;
                 }
             } else if self.meta == Some(option.name.trim_start_matches('.')) {

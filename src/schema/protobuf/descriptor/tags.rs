@@ -5,6 +5,7 @@ use super::options::{self, Site};
 /// The same in every kind of declaration.
 pub const NAME: u32 = 1;
 pub const ENUM_CONSTANT: u32 = 2;
+pub const ENUM_VISIBILITY: u32 = 6;
 pub const CONSTANT_NUMBER: u32 = 2;
 pub const SERVICE_METHOD: u32 = 2;
 /// The type and the streaming flag, of the request and of the response.
@@ -16,10 +17,13 @@ pub const FILE_SERVICE: u32 = 6;
 pub const FILE_PUBLIC_DEPENDENCY: u32 = 10;
 pub const FILE_WEAK_DEPENDENCY: u32 = 11;
 pub const FILE_SYNTAX: u32 = 12;
+pub const FILE_EDITION: u32 = 14;
+pub const FILE_OPTION_DEPENDENCY: u32 = 15;
 
 pub const MESSAGE_FIELD: u32 = 2;
 pub const MESSAGE_EXTENSION_RANGE: u32 = 5;
 pub const MESSAGE_ONEOF: u32 = 8;
+pub const MESSAGE_VISIBILITY: u32 = 11;
 
 pub const FIELD_EXTENDEE: u32 = 2;
 pub const FIELD_NUMBER: u32 = 3;

@@ -14,7 +14,7 @@ use crate::protobuf::names::{Definition, LOOKUP_STEPS, Names, Symbol, package_sc
 use crate::protobuf::scanner::{bytes, integer};
 use crate::protobuf::tree::{
     Body, Enum, Field, File, Kind, Label, Message, NUMBER_MAX, Range, Ranges, Scalar, Service,
-    scalar,
+    Syntax, scalar,
 };
 use crate::protobuf::wire::Output;
 use crate::protobuf::{Result, invalid};
@@ -33,8 +33,15 @@ pub fn write(file: &File, names: &Names) -> Result<Output> {
         output.bytes(tags::FILE_SERVICE, writer.service(&scope, service)?);
     }
     writer.dependencies(&mut output);
-    if let Some(syntax) = &file.syntax {
-        output.bytes(tags::FILE_SYNTAX, syntax);
+    file.option_imports.iter().for_each(|path| output.bytes(tags::FILE_OPTION_DEPENDENCY, path));
+    match file.syntax {
+        Syntax::Unstated => {}
+        Syntax::Proto2 => output.bytes(tags::FILE_SYNTAX, "proto2"),
+        Syntax::Proto3 => output.bytes(tags::FILE_SYNTAX, "proto3"),
+        Syntax::Edition(edition) => {
+            output.bytes(tags::FILE_SYNTAX, "editions");
+            output.integer(tags::FILE_EDITION, edition.number);
+        }
     }
     Ok(output)
 }
@@ -104,14 +111,18 @@ impl<'a> Writer<'a> {
         }
         for extend in &body.extends {
             for field in &extend.fields {
-                let (mut extension, None) = self.field(scope, field)? else {
+                if let Kind::Map(_) = field.kind {
                     return Err(invalid(format!("the extension '{}' is a map", field.name)));
-                };
+                }
+                let (mut extension, group) = self.field(scope, field)?;
+                if let Some(group) = group {
+                    output.bytes(numbers.messages, self.message(scope, &group)?);
+                }
                 extension.bytes(tags::FIELD_EXTENDEE, &*self.symbol(scope, &extend.name)?.name);
                 output.bytes(numbers.extensions, extension);
             }
         }
-        numbers.options.write(&body.options, output)
+        numbers.options.write(&body.options, self.file.syntax, output)
     }
 
     fn message(&mut self, scope: &str, message: &Message) -> Result<Output> {
@@ -150,6 +161,9 @@ impl<'a> Writer<'a> {
             tags::Reserved { ranges: tags::MESSAGE_EXTENSION_RANGE, ..tags::MESSAGE_RESERVED };
         self.ranges(&message.extensions, &extensions, &mut output)?;
         self.ranges(&message.reserved, &tags::MESSAGE_RESERVED, &mut output)?;
+        if let Some(visibility) = message.visibility {
+            output.integer(tags::MESSAGE_VISIBILITY, visibility as i32);
+        }
         Ok(output)
     }
 
@@ -192,7 +206,7 @@ impl<'a> Writer<'a> {
         if self.is_proto3_optional(field) {
             output.integer(tags::FIELD_PROTO3_OPTIONAL, 1);
         }
-        options::FIELD.write(&field.options, &mut output)?;
+        options::FIELD.write(&field.options, self.file.syntax, &mut output)?;
         Ok((output, implied))
     }
 
@@ -213,7 +227,7 @@ impl<'a> Writer<'a> {
     ) -> Result<()> {
         for statement in statements {
             let mut shared = Output::default();
-            options::RANGE.write(&statement.options, &mut shared)?;
+            options::RANGE.write(&statement.options, self.file.syntax, &mut shared)?;
             self.names.steps.spend(shared.0.len().saturating_mul(statement.ranges.len()))?;
             for range in &statement.ranges {
                 let (first, last) = match *range {
@@ -237,14 +251,23 @@ impl<'a> Writer<'a> {
 
     fn enumeration(&self, scope: &str, it: &Enum) -> Result<Output> {
         let mut output = named(&it.name);
-        for constant in &it.constants {
+        // The former normal form has negative numbers first, but libraries demand proto3's zero there.
+        let mut constants = Vec::from_iter(&it.constants);
+        let zero = constants.iter().position(|it| it.number == 0 && self.file.is_proto3());
+        if let Some(index) = zero {
+            constants[..=index].rotate_right(1);
+        }
+        for constant in constants {
             let mut written = self.declaration(scope, &constant.name)?;
             written.integer(tags::CONSTANT_NUMBER, constant.number);
-            options::CONSTANT.write(&constant.options, &mut written)?;
+            options::CONSTANT.write(&constant.options, self.file.syntax, &mut written)?;
             output.bytes(tags::ENUM_CONSTANT, written);
         }
-        options::ENUM.write(&it.options, &mut output)?;
+        options::ENUM.write(&it.options, self.file.syntax, &mut output)?;
         self.ranges(&it.reserved, &tags::ENUM_RESERVED, &mut output)?;
+        if let Some(visibility) = it.visibility {
+            output.integer(tags::ENUM_VISIBILITY, visibility as i32);
+        }
         Ok(output)
     }
 
@@ -258,10 +281,10 @@ impl<'a> Writer<'a> {
                     written.integer(stream, 1);
                 }
             }
-            options::METHOD.write(&method.options, &mut written)?;
+            options::METHOD.write(&method.options, self.file.syntax, &mut written)?;
             output.bytes(tags::SERVICE_METHOD, written);
         }
-        options::SERVICE.write(&service.options, &mut output)?;
+        options::SERVICE.write(&service.options, self.file.syntax, &mut output)?;
         Ok(output)
     }
 }

@@ -234,11 +234,12 @@ impl<'a> Linker<'a> {
         };
         this.slots.reserve_exact(message.all_fields().count());
         for field in &message.fields {
-            this.slots.push(self.slot(owner, field)?);
+            let slot = self.slot(owner, &this, field)?;
+            this.slots.push(slot);
         }
         for (index, oneof) in message.oneofs.iter().enumerate() {
             for field in &oneof.fields {
-                let slot = self.slot(owner, field)?;
+                let slot = self.slot(owner, &this, field)?;
                 this.slots.push(Slot { oneof: Some(index), presence: Presence::Explicit, ..slot });
             }
         }
@@ -250,13 +251,19 @@ impl<'a> Linker<'a> {
         Ok(this)
     }
 
-    fn slot(&mut self, owner: &Symbol, field: &Field) -> Result<Slot> {
+    fn slot(&mut self, owner: &Symbol, message: &MessageType, field: &Field) -> Result<Slot> {
         let name = field.name_in_records();
         if !(1..=NUMBER_MAX).contains(&field.number) {
             return Err(invalid(format!("the field '{name}' has the number {}", field.number)));
         }
         let content = match self.content(owner, field)? {
-            Content::Message(id) if field.is_group() => Content::Group(id),
+            Content::Message(id)
+                if owner.file.delimits(field)
+                    && !message.is_entry
+                    && !self.is_map(owner, field)? =>
+            {
+                Content::Group(id)
+            }
             content => content,
         };
         let mut slot = Slot {
@@ -276,6 +283,13 @@ impl<'a> Linker<'a> {
         Ok(slot)
     }
 
+    fn is_map(&self, owner: &Symbol, field: &Field) -> Result<bool> {
+        Ok(match &field.kind {
+            Kind::Named(name) => self.names.require_type(&owner.name, name)?.map_entry.is_some(),
+            kind => matches!(kind, Kind::Map(_)),
+        })
+    }
+
     fn content(&mut self, owner: &Symbol, field: &Field) -> Result<Content> {
         match &field.kind {
             Kind::Named(name) => match scalar(name) {
@@ -293,15 +307,14 @@ impl<'a> Linker<'a> {
 }
 
 fn presence(file: &File, field: &Field, content: Content) -> Presence {
-    let is_packed = field.option("packed").map_or(file.is_proto3(), |it| it == "true");
-    match (field.label, content) {
+    match (file.label_of(field), content) {
         _ if matches!(field.kind, Kind::Map(_)) => Presence::Repeated,
-        (Some(Label::Repeated), _) if is_packed && content.is_number() => Presence::Packed,
+        (Some(Label::Repeated), _) if file.packs(field) && content.is_number() => Presence::Packed,
         (Some(Label::Repeated), _) => Presence::Repeated,
         (Some(Label::Required), _) => Presence::Required,
         (_, Content::Message(_) | Content::Group(_)) => Presence::Explicit,
         (None, _) => Presence::Implicit,
-        _ if file.is_proto3() => Presence::Explicit,
+        _ if file.is_proto3() || file.syntax.is_edition() => Presence::Explicit,
         _ => Presence::Defaulted,
     }
 }

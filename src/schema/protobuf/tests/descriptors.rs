@@ -13,7 +13,7 @@ fn descriptor(schema: &Schema) -> FileDescriptorProto {
 }
 
 #[test]
-fn a_descriptor_loses_its_groups_and_all_custom_options_but_those_of_confluent() {
+fn a_descriptor_loses_all_custom_options_but_those_of_confluent() {
     // protoc made this of a source in which `G` is a group, and which sets the option `mine`.
     let sent = "\
         CgdhLnByb3RvGhRjb25mbHVlbnQvbWV0YS5wcm90bxogZ29vZ2xlL3Byb3RvYnVmL2Rlc2NyaXB0b3IucHJvdG8i\
@@ -25,7 +25,7 @@ fn a_descriptor_loses_its_groups_and_all_custom_options_but_those_of_confluent()
         message M { reserved 5 to max; optional bytes b = 1 [
             (confluent.field_meta) = { params: [ { value: "2", key: "scale" } ], tags: [ "PII" ] },
             default = "ä ", json_name = "b" ];
-          repeated .M.G g = 2 [json_name = "g"]; message G {} }
+          repeated group G = 2 [json_name = "g"] {} }
         extend .google.protobuf.FileOptions { optional int32 mine = 5000 [json_name = "mine"]; }"#;
     for text in [sent, &serialized(&schema(stored))] {
         assert_eq!(one_line(schema(text).text(false)), one_line(Ok(stored.to_owned())));
@@ -68,4 +68,11 @@ fn all_built_in_files_link() {
     let schema = proto3(&(imports.concat() + "message M {}"));
     assert_eq!(descriptor(&schema).dependency.len(), 31);
     assert_eq!(schema.decode(&[0], false).unwrap(), "{}");
+}
+
+#[test]
+fn an_enum_in_the_former_normal_form_still_has_zero_as_its_default() {
+    let stored = proto3("message M { E e = 1; } enum E { FAILED = -1; NEW = 0; }");
+    assert_eq!(descriptor(&stored).enum_type[0].value[0].name(), "NEW");
+    assert_eq!(stored.decode(&[0], false).unwrap(), r#"{"e":"NEW"}"#);
 }

@@ -2,11 +2,12 @@
 //!
 //! # Files
 //! - `recorded.rs`: the answers of Confluent's registry.
-//! - `texts.rs`, `descriptors.rs`, `changes.rs`, `records.rs`: what those leave out.
+//! - `texts.rs`, `descriptors.rs`, `changes.rs`, `records.rs`, `editions.rs`: what those leave out.
 //! - `limits.rs`: inputs that are large, deep or costly.
 
 mod changes;
 mod descriptors;
+mod editions;
 mod limits;
 mod recorded;
 mod records;

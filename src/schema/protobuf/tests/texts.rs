@@ -57,7 +57,23 @@ fn normalizing_merges_declared_options_and_respells_numbers() {
     assert_eq!(
         one_line(parse(text, &[["o.proto", import]]).unwrap().text(true)),
         "package p; option (free).a = -inf; option (p.many) = { a: 1000 }; \
-         option (p.many) = { a: 0.123 }; option (p.one) = { x: 1, z: [ 16, 8 ] };"
+         option (p.many) = { a: 0.12345 }; option (p.one) = { x: 1, z: [ 16, 8 ] };"
+    );
+}
+
+#[test]
+fn normalizing_merges_a_singular_message_and_keeps_each_repeated_value() {
+    let import = "package p; extend google.protobuf.FileOptions { optional O o = 5000; }";
+    let text = "package q.p; option (.p.o).t.a = 1; option (.p.o).t.(x) = 2;
+        option (.p.o).r = 3; option (.p.o).r = 3;";
+    let schema = parse(text, &[["o.proto", import]]).unwrap();
+    assert_eq!(
+        one_line(schema.text(true)),
+        "package q.p; option (.p.o) = { r: [ 3, 3 ], t: { [x]: 2, a: 1 } };"
+    );
+    assert_eq!(
+        one_line(Ok(schema.former_text(true).unwrap())),
+        "package q.p; option (p.o) = { r: 3, t: [ { a: 1 }, { x: 2 } ] };"
     );
 }
 
@@ -77,7 +93,7 @@ fn a_refusal_says_what_is_wrong() {
         ("message M {\n  optional int32 a = 1\n}", "line 3, column 1: expected ';', but found '}'"),
         ("message M {", "expected '}', but the text ends"),
         ("option a = 'b\\", "the string does not end"),
-        ("edition = '2023';", "editions are not supported"),
+        ("edition = '2022';", "must be 2023 or 2024"),
         ("message M { int32 a = 1; }", "'a' needs a label"),
         ("message M { map<float, M> a = 1; }", "cannot have the type 'float'"),
         ("message M {} enum M {}", "'M' is defined twice"),
