@@ -2,10 +2,12 @@
 //! settings, a free port and a fresh directory. A broker is killed when its handle is dropped.
 //!
 //! `kafka` and `ottla` build the command lines, `settings` and `ports` the configuration. `control`
-//! exposes a broker to scripts and `data_dir` inspects its files. Test logic does not belong here.
+//! exposes a broker to scripts and `data_dir` inspects its files. `diagnosis` asks Ottla what is wrong.
+//! Test logic does not belong here.
 
 pub mod control;
 pub mod data_dir;
+pub mod diagnosis;
 mod kafka;
 pub mod ottla;
 pub mod ports;

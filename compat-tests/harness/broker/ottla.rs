@@ -3,9 +3,13 @@
 
 use super::settings::Settings;
 use serde_json::Value;
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
+const HTTP_TIMEOUT: Duration = Duration::from_secs(120);
 const CRASH_NOTE: &str = "the broker has ended unexpectedly";
 
 /// Writes `server.properties`.
@@ -36,6 +40,32 @@ pub fn is_ready(log: &str) -> bool {
     let line = log.lines().find_map(|line| line.strip_prefix("ottla ready "));
     let ready = line.and_then(|line| serde_json::from_str::<Value>(line).ok());
     ready.is_some_and(|ready| ready["bootstrap"].is_string())
+}
+
+/// The HTTP address of the broker that was started last in `work_dir`.
+pub fn http_address(work_dir: &Path) -> Result<String, String> {
+    let log = std::fs::read_to_string(work_dir.join("log")).unwrap_or_default();
+    let ready =
+        log.lines().rev().find_map(|line| line.strip_prefix("ottla ready ")).unwrap_or_default();
+    let ready: Value = serde_json::from_str(ready).map_err(|e| format!("the ready line: {e}"))?;
+    let port = ready["http"].as_str().and_then(|address| address.rsplit(':').next());
+    Ok(format!("127.0.0.1:{}", port.ok_or("the ready line names no HTTP port")?))
+}
+
+/// Returns the whole response, if its status is 200.
+pub fn http_get(work_dir: &Path, path: &str) -> Result<String, String> {
+    let get = |mut stream: TcpStream| {
+        stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
+        write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        std::io::read_to_string(stream)
+    };
+    let response = TcpStream::connect(http_address(work_dir)?)
+        .and_then(get)
+        .map_err(|e| format!("{path}: {e}"))?;
+    match response.split(' ').nth(1).unwrap_or_default() {
+        "200" => Ok(response),
+        status => Err(format!("{path}: the status is {status}")),
+    }
 }
 
 /// A signal leaves no line in the log, so this leaves one beside it.

@@ -55,6 +55,8 @@ struct SuiteFile {
     #[serde(default)]
     arguments: Vec<String>,
     limit_seconds: Option<u64>,
+    /// A client's suite with this key must leave no alert, and no finding but of these kinds.
+    findings: Option<Vec<String>>,
     /// Whether `run.sh` takes `--self-check`.
     #[serde(default)]
     has_self_check: bool,
@@ -71,7 +73,7 @@ struct SuiteFile {
 }
 
 /// Further tests of a suite, which run as a suite of their own. They inherit every key but
-/// `minutes`, `arguments` and `has_self_check`.
+/// `minutes`, `arguments`, `findings` and `has_self_check`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PartTable {
@@ -136,6 +138,7 @@ fn describe(root_dir: &Path, folder: &Path, file: SuiteFile) -> Vec<Description>
             path: folder.to_owned(),
             uses: file.uses.iter().map(|used| root_dir.join(used)).collect(),
             arguments: file.arguments,
+            findings: file.findings,
             timeout: Duration::from_secs(file.limit_seconds.unwrap_or(DEFAULT_LIMIT_SECONDS)),
         },
         kind: file.kind,
@@ -156,6 +159,7 @@ fn describe(root_dir: &Path, folder: &Path, file: SuiteFile) -> Vec<Description>
         };
         added.dir.name = table.name;
         added.dir.arguments = table.arguments;
+        added.dir.findings = None;
         added.dir.timeout = table.limit_seconds.map_or(suite.dir.timeout, Duration::from_secs);
         added.needs.extend(table.needs);
         if let Some(subfolder) = table.folder {

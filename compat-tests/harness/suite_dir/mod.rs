@@ -29,6 +29,8 @@ pub struct SuiteDir {
     pub arguments: Vec<String>,
     /// The time limit of its script.
     pub timeout: Duration,
+    /// The only kinds of finding that it may leave. `None` if that is not checked.
+    pub findings: Option<Vec<String>>,
 }
 
 /// Files that cannot affect a recorded verdict. The last two only choose among a foreign project's

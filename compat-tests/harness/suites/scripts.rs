@@ -1,7 +1,7 @@
 //! The suites that consist of a `run.sh`, and how each kind of them is told what to test.
 
 use crate::broker::control::ControlServer;
-use crate::broker::{Broker, BrokerKind};
+use crate::broker::{Broker, BrokerKind, diagnosis};
 use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
 use crate::suite_dir::script::Script;
@@ -18,8 +18,18 @@ pub fn run_on_broker(
     let broker = Broker::start(kind, context, &suite_dir.name, &settings)?;
     let label = format!("{kind}-client").to_lowercase();
     let script = Script::new(context, suite_dir, &label, broker.bootstrap());
+    let work_dir = broker.work_dir.clone();
+    let is_diagnosed = kind == BrokerKind::Ottla && extra_args.is_empty();
     let control = ControlServer::serve(context, broker, settings)?;
-    Script { extra_args, broker_ctl: control.command(), ..script }.run(|_| false)
+    let mut tests =
+        Script { extra_args, broker_ctl: control.command(), ..script }.run(|_| false)?;
+    if is_diagnosed
+        && let Some(provoked) = &suite_dir.findings
+        && let Err(alarms) = diagnosis::check(&work_dir, provoked)
+    {
+        tests.push(TestResult::fail("diagnosis", alarms));
+    }
+    Ok(tests)
 }
 
 /// The script starts its own nodes, so it gets `kafka` or Ottla's binary in place of an address.

@@ -3,24 +3,20 @@
 
 mod compare;
 
+use crate::broker::ottla::{http_address, http_get};
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
 use crate::context::RunContext;
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::codec::to_hex;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
-use std::io::Write;
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 const KAFKA_SCRAPE_FILE: &str = "operations/metrics/kafka.txt";
 const LOAD_SCRIPT: &str = "operations/metrics/load.py";
 /// Kafka updates its group metrics once a minute.
 const KAFKA_PAUSE_SECONDS: u32 = 65;
-const SCRAPE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let page = scrape_ottla(context)?;
@@ -138,7 +134,7 @@ fn compare_with_kafka(context: &RunContext, page: &str) -> Result<Vec<TestResult
 
 fn scrape_ottla(context: &RunContext) -> Result<String, String> {
     let ottla = Broker::start(BrokerKind::Ottla, context, "metrics", &Settings::base())?;
-    let page = run_load_and_scrape(context, &ottla, &http_address(&ottla)?, 0)?;
+    let page = run_load_and_scrape(context, &ottla, &http_address(&ottla.work_dir)?, 0)?;
     std::fs::write(ottla.work_dir.join("page"), &page).map_err(|e| e.to_string())?;
     Ok(page)
 }
@@ -148,20 +144,7 @@ fn scrape_ottla_with_tls(context: &RunContext) -> Result<String, String> {
     let wrapper = vec!["env".into(), "OTTLA_TLS=auto".into()];
     let settings = Settings::base();
     let ottla = Broker::start_wrapped(BrokerKind::Ottla, context, "tls", &settings, wrapper)?;
-    let scrape = |mut stream: TcpStream| {
-        stream.set_read_timeout(Some(SCRAPE_TIMEOUT))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-        std::io::read_to_string(stream)
-    };
-    TcpStream::connect(http_address(&ottla)?).and_then(scrape).map_err(|e| format!("/metrics: {e}"))
-}
-
-fn http_address(ottla: &Broker) -> Result<String, String> {
-    let log = ottla.log();
-    let ready = log.lines().find_map(|line| line.strip_prefix("ottla ready ")).unwrap_or_default();
-    let ready: Value = serde_json::from_str(ready).map_err(|e| format!("the ready line: {e}"))?;
-    let http = ready["http"].as_str().and_then(|address| address.rsplit(':').next());
-    Ok(format!("127.0.0.1:{}", http.ok_or("the ready line names no HTTP port")?))
+    http_get(&ottla.work_dir, "/metrics")
 }
 
 fn run_load_and_scrape(
