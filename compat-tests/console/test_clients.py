@@ -1,5 +1,8 @@
 """What a client does, and why it fails."""
 
+import socket
+
+import wire
 from broker import PASSWORD, Broker, equal, eventually, reserve_port
 from confluent_kafka import libversion
 from setups import WITH_LOGINS, test
@@ -74,3 +77,34 @@ def a_fenced_producer_and_a_refused_member_get_advice(broker, tab):
 def tls_to_a_listener_without_it_is_named(broker, tab):
     broker.producer(client_id="encrypted", security_protocol="SSL").produce("t", "x")
     tab.finds("clients", "It spoke TLS to the listener")
+
+
+@test("--topic=t", "--set=transaction.state.log.replication.factor=5", on="one three-login")
+def any_error_is_a_finding_for_as_long_as_it_keeps_coming(broker, tab):
+    broker.call("test/faults", match={"api": "OffsetFetch"}, error="UNSTABLE_OFFSET_COMMIT", count="forever")
+    broker.join("g", "t", client_id="waiter")
+    stop = broker.repeat(lambda: broker.send("FindCoordinator", 2, lambda it: it.error_code, key="billing", key_type=1), 0.5)
+    tab.finds("", "waiter…for … now…It waits for a transaction", "__transaction_state cannot be created…replication factor")
+    broker.call("test/faults/clear")
+    stop()
+    eventually(lambda: tab.open("").lacks("waiter", "__transaction_state"))
+
+
+@test("--topic=t:1:max.message.bytes=3000", on="one-login")
+def an_error_that_the_client_has_got_past_is_no_finding(broker, tab):
+    producer = broker.producer(client_id="bulk")
+    equal(broker.write("t", "x" * 4000, producer=producer), ["MSG_SIZE_TOO_LARGE"])
+    with socket.create_connection(broker.addresses[0]) as connection:
+        wire.exchange(connection, "SaslHandshake", 1, mechanism="GSSAPI")
+    tab.finds("", "over the limit of 3,000 bytes", "Its login")
+    equal(broker.write("t", "x", producer=producer), [])
+    broker.find_coordinator("g")
+    eventually(lambda: tab.open("").lacks("over the limit", "Its login"))
+    tab.open("client?id=bulk").has("over the limit")
+
+
+@test("--set=max.connections=2", on="one")
+def a_wait_at_the_connection_limit_is_named(broker, tab):
+    for _ in range(3):
+        broker.enter_context(socket.create_connection(broker.addresses[0]))
+    tab.finds("", "Its connection was not let in: over the limit of max.connections")

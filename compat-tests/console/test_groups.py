@@ -1,9 +1,11 @@
 """Lag, resets, and why a consumer gets nothing."""
 
+import itertools
 import time
 
-from broker import PATIENCE_SECONDS, equal, eventually
-from setups import test
+from broker import OWN_PAGE, PATIENCE_SECONDS, basic, equal, eventually
+from confluent_kafka import ShareConsumer, TopicPartition
+from setups import WITH_LOGINS, test
 
 NEW_PROTOCOL = {"group_protocol": "consumer"}
 
@@ -22,7 +24,9 @@ def a_marker_is_no_lag(broker, tab):
     for path, heading in ("groups", "Lag"), ("consumers?topic=t", "Lag"), ("", "Worst lag"):
         eventually(lambda path=path, heading=heading: tab.open(path).column(heading) == ["0"])
     broker.write("t", "c", timestamp=hours_ago(5))
-    tab.finds("group?id=g", "Lag in records 1 ", "Lag in time 5 h")
+    tab.finds("group?id=g", "Lag in records 1 ").lacks("5 h", within="#group-facts")
+    broker.begin("billing", "t", "d", "e").abort_transaction(PATIENCE_SECONDS)
+    tab.finds("group?id=g", "Lag in records 1 ", " 2 7 1 ")
 
 
 @test("--topic=t", ci="three-login")
@@ -78,7 +82,7 @@ def the_transaction_that_holds_a_group_back_is_named(broker, tab):
 def retention_is_announced_and_its_loss_named(broker, tab):
     broker.write("t", *"abcde", timestamp=hours_ago(4))
     broker.commit("g", "t", 2)
-    tab.finds("group?id=g", "Retention can delete unread records of … in 6 h.", "retention.ms")
+    tab.finds("group?id=g", "Retention can delete unread records of … in 6 h.", "retention.ms", "Lag in time 4 h")
     broker.call("test/advance", ms=7 * 3_600_000)
     tab.finds("", "are already lost: up to 3 were deleted", "Its offset 2 is out of range")
     broker.join("g", "t")
@@ -101,12 +105,15 @@ def a_member_that_polls_too_rarely_is_named(broker, tab):
 
 @test("--topic=t:2", on="one")
 def partitions_without_a_commit_do_not_hide_a_slow_group(broker, tab):
-    broker.write("t", *"abc", partition=0, timestamp=int(time.time() - 30) * 1000)
-    broker.commit("g", "t", 1)
+    broker.write("t", *"a" * 500, partition=0)
     producer = broker.producer()
     broker.repeat(lambda: producer.produce("t", "x", partition=1), 0.1)
-    broker.join("g", "t", enable_auto_commit=False)
-    tab.finds("", "It may be too slow…has committed nothing in partition 1", "at least 2")
+    member = broker.consumer("g", enable_auto_commit=False)
+    member.subscribe(["t"])
+    assert member.poll(PATIENCE_SECONDS)
+    offsets = itertools.count(1)
+    broker.repeat(lambda: member.commit(offsets=[TopicPartition("t", 0, next(offsets))], asynchronous=False), 1)
+    tab.finds("", "It is too slow…has grown to at least…start more members").lacks("spread")
 
 
 @test("--topic=t")
@@ -125,7 +132,7 @@ def a_group_that_falls_behind_is_too_slow(broker, tab):
     broker.repeat(lambda: producer.produce("t", "x"), 0.02)
     broker.join("g", "t", pause_seconds=0.5)
     tab.finds("", "It is too slow for …: its lag has grown to")
-    tab.follow("Show", within="li:has-text('too slow')").page.locator("#lag-chart svg").wait_for()
+    tab.follow("Show", within="li:has-text('too slow')").shows("Lag in records …0 …0 0 … ago now", within="#lag-chart")
 
 
 @test("--topic=t", on="one")
@@ -140,3 +147,56 @@ def a_stuck_member_stalls_its_group_and_its_rebalance(broker, tab):
     tab.page.wait_for_timeout(60_000)
     tab.finds("", "stalled…It has committed nothing for", "blocked…It has been rebalancing for", "sourceless…No member gets a task")
     member.close()
+
+
+@test("--topic=t", "--set=group.share.min.heartbeat.interval.ms=500", "--set=group.share.heartbeat.interval.ms=500", on="one three-login")
+def groups_of_all_types_are_deleted_once_confirmed_and_empty(broker, tab):
+    def is_success(response):
+        return not response.error_code
+
+    members = {"classic": broker.consumer("classic"), "consumer": broker.consumer("consumer", **NEW_PROTOCOL)}
+    members["share"] = ShareConsumer(broker.settings(group_id="share"))
+    producer = broker.producer()
+    broker.repeat(lambda: producer.produce("t", "x"), 0.2)
+    for name, member in members.items():
+        member.subscribe(["t"])
+        eventually(lambda member=member: member.poll(1))
+        tab.finds(f"group?id={name}", "Its members must stop first.")
+        refusal = broker.request("POST", f"delete-group?id={name}", OWN_PAGE | basic("admin"), f"confirmation={name}")
+        assert "NON_EMPTY_GROUP" in refusal.text, refusal.text
+        member.close()
+    join = {"process_id": "app", "rebalance_timeout_ms": 60_000, "active_tasks": [], "standby_tasks": [], "warmup_tasks": []}
+    join["topology"] = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["t"]}]}
+    for fields in join, {"member_epoch": -1}:
+        broker.send("StreamsGroupHeartbeat", 0, is_success, group_id="streams", member_id="app", **fields)
+    for name in *members, "streams":
+        tab.finds(f"group?id={name}", f"Kind {name}", "Type its id")
+        tab.fill(confirmation="other").is_refused("Delete the group", "Nothing was deleted.")
+        tab.fill(confirmation=name).submit("Delete the group").has(f"The group …{name}… is deleted.")
+        tab.open(f"group?id={name}", 404)
+
+
+@test("--topic=t", "--topic=salaries", on=WITH_LOGINS)
+def a_user_sees_no_members_and_no_retention_that_the_apis_refuse(broker, tab):
+    broker.allow("ann", "Describe", "--group", "team", "--group", "queue", "--group", "app", "--group", "idle", "--topic", "t", "--cluster")
+    broker.write("t", "x")
+    broker.commit("idle", "t", 0)
+    broker.join("team", "salaries", client_id="payroll", **NEW_PROTOCOL)
+    broker.join_share_group("queue", "salaries", client_id="payroll")
+    broker.join_streams_group("app", "salaries", "payroll")
+    for group in "team", "queue", "app":
+        tab.finds(f"group?id={group}", "payroll")
+    tab.finds("group?id=idle", "in 7 days").log_in("ann")
+    for group in "team", "queue", "app":
+        tab.finds(f"group?id={group}", "and so are the members").lacks("payroll", "no members")
+        tab.open(f"reset-offsets?id={group}").has("must stop first").lacks("payroll", "127.0.0.1")
+    equal(tab.open("groups").column("Members"), ["–", "0", "–", "–"])
+    tab.open("group?id=idle").has("Lag in records 1 ").lacks("7 days", "Delete")
+    equal(broker.request("POST", "delete-group?id=idle", OWN_PAGE | basic("ann"), "confirmation=idle").status, 403)
+
+
+@test("--topic=t", "--set=share.coordinator.state.topic.replication.factor=3", on="one")
+def a_queue_whose_members_get_no_partition_is_named(broker, tab):
+    broker.write("t", "x")
+    broker.join_share_group("queue", "t")
+    tab.finds("", "No member has a partition", "share.coordinator.state.topic.replication.factor")

@@ -13,6 +13,7 @@ use crate::{records, survey};
 use ottla_base::env::Reservation;
 use ottla_broker::{Broker, Dispatcher};
 use ottla_cluster::BrokerPeers;
+use ottla_lag::LagMeter;
 use ottla_security::{Authorizer, ClientIdentity};
 
 /// How many pages run at once.
@@ -27,6 +28,7 @@ pub struct ConsoleNode {
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) peers: Arc<BrokerPeers>,
+    pub(crate) lag: Arc<LagMeter>,
     pub(crate) survey: survey::Surveyor,
     pub(crate) records: records::RecordsState,
     pub(crate) throttles: Throttles,
@@ -47,12 +49,14 @@ impl ConsoleNode {
         broker: &Arc<Broker>,
         authorizer: Option<Arc<dyn Authorizer>>,
         peers: Arc<BrokerPeers>,
+        lag: Arc<LagMeter>,
     ) -> Arc<Self> {
         Arc::new(Self {
             broker: broker.clone(),
             dispatcher: Dispatcher::new(broker.clone(), authorizer.clone()),
             authorizer,
             peers,
+            lag,
             certificates: OnceLock::new(),
             survey: Default::default(),
             records: Default::default(),

@@ -1,12 +1,13 @@
 //! The lag of this coordinator's groups, measured at each scrape, also where the pages are off. The
 //! leaders report that of share groups themselves.
 
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use crate::arrivals::Arrivals;
 use crate::{Lag, LogReports, LogsAnswer, LogsQuery, TopicLag, count_items};
 use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 use ottla_broker::{Broker, QueryMessage};
@@ -28,6 +29,7 @@ type WireAnswer = Result<LogsAnswer, ()>;
 pub struct LagMeter {
     broker: Arc<Broker>,
     peers: Arc<BrokerPeers>,
+    arrivals: Mutex<Arrivals>,
 }
 
 /// The groups at one moment, for which the other brokers are being asked.
@@ -42,7 +44,7 @@ struct Measurement {
 
 impl LagMeter {
     pub fn start(broker: &Arc<Broker>, peers: Arc<BrokerPeers>) -> Arc<Self> {
-        let meter = Arc::new(Self { broker: broker.clone(), peers });
+        let meter = Arc::new(Self { broker: broker.clone(), peers, arrivals: Mutex::default() });
         let weak = Arc::downgrade(&meter);
         let mut previous = None;
         broker.metrics.on_scrape(move |page| {
@@ -60,10 +62,15 @@ impl LagMeter {
         meter
     }
 
+    /// Reports the logs that this broker leads. It reads from the disk, and so it blocks.
+    pub fn read_logs(&self, query: &LogsQuery) -> LogsAnswer {
+        query.read(&self.broker, &self.arrivals)
+    }
+
     /// Answers another broker's [`LogsQuery`]. It blocks.
     pub fn answer_query(&self, json: &str) -> Option<Vec<u8>> {
         let query: LogsQuery = serde_json::from_str(json).ok()?;
-        serde_json::to_vec(&WireAnswer::Ok(query.read(&self.broker.replicas))).ok()
+        serde_json::to_vec(&WireAnswer::Ok(self.read_logs(&query))).ok()
     }
 
     fn begin(&self) -> Measurement {
@@ -111,7 +118,7 @@ impl LagMeter {
     fn finish(&self, measurement: Measurement, answers: Vec<Bytes>, page: &mut MetricsPage) {
         let Measurement { groups, pair_count, query, .. } = measurement;
         let parse = |json: Bytes| serde_json::from_slice::<WireAnswer>(&json).ok()?.ok();
-        let own = (!query.is_empty()).then(|| query.read(&self.broker.replicas));
+        let own = (!query.is_empty()).then(|| self.read_logs(&query));
         let logs = LogReports::new(answers.into_iter().filter_map(parse).chain(own));
         let now_ms = self.broker.env.clock.wall_ms();
         let groups = Vec::from_iter(groups.into_iter().map(|mut group| {

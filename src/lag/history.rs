@@ -20,17 +20,29 @@ impl History {
         Self(self.last(SAMPLES_MAX - 1).iter().copied().chain([value as f32]).collect())
     }
 
+    pub fn sum_of_last(&self, count: usize) -> f64 {
+        self.last(count).iter().sum::<f32>().into()
+    }
+
     pub fn recent_mean(&self) -> Option<f64> {
         let recent = self.last(MEAN_SAMPLES);
         (!recent.is_empty()).then(|| f64::from(recent.iter().sum::<f32>()) / recent.len() as f64)
     }
 
-    /// Lag rises between any two commits, so only its low points show a trend.
+    /// Lag rises between any two commits, so only its low points show a trend. They also wander by chance,
+    /// so their rise must be large beside the swing.
     pub fn is_growing(&self) -> bool {
         let window = (self.0.len() / 3).min(WINDOW_SAMPLES_MAX);
-        let low_point = |samples: &[f32]| samples.iter().copied().fold(f32::MAX, f32::min);
-        window >= 2
-            && self.last(3 * window).chunks(window).map(low_point).is_sorted_by(|a, b| a < b)
+        if window < 2 {
+            return false;
+        }
+        let samples = self.last(3 * window);
+        let low_point = |index: usize| {
+            samples[index * window..][..window].iter().copied().fold(f32::MAX, f32::min)
+        };
+        let [first, second, third] = [0, 1, 2].map(low_point);
+        let swing = samples[..window].iter().copied().fold(0.0, f32::max) - first;
+        first < second && second < third && third - first > swing / 2.0
     }
 
     /// Adds `histories` up, with their newest samples aligned.
@@ -58,6 +70,7 @@ mod tests {
     #[test]
     fn the_rise_between_commits_is_no_growth() {
         assert!(!history([0, 50, 0, 60, 0, 70]).is_growing());
+        assert!(!history([100, 150, 101, 149, 103, 150]).is_growing(), "a steady delay");
         assert!(!history([1, 2, 3]).is_growing(), "too short to tell");
         assert!(history([0, 50, 20, 70, 40, 90]).is_growing());
     }

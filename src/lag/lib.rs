@@ -2,6 +2,7 @@
 //!
 //! # Files
 //! - `logs.rs`: what leaders tell of their logs, and of the records after an offset.
+//! - `arrivals.rs`: when those records came.
 //! - `topics.rs`: a group's lag in each topic and partition. `history.rs`: the last samples of a number.
 //! - `gauges.rs`: the [`LagMeter`], which puts the lag of a coordinator's groups on `/metrics`.
 //!
@@ -12,6 +13,7 @@
 //!
 //! Users, their rights and the words of pages do not belong here.
 
+mod arrivals;
 mod gauges;
 mod history;
 mod logs;
@@ -20,4 +22,4 @@ mod topics;
 pub use gauges::LagMeter;
 pub use history::History;
 pub use logs::{LogReports, LogsAnswer, LogsQuery, PartitionSurvey};
-pub use topics::{Lag, PartitionLag, TopicLag, count_items};
+pub use topics::{Lag, PartitionLag, RetentionLimit, TopicLag, count_items};

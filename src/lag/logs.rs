@@ -1,20 +1,26 @@
 //! What leaders tell of their logs: offsets and sizes, and what lies after a group's offset.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use ottla_base::common::Offset;
+use crate::arrivals::{Arrivals, Timeline};
+use ottla_base::common::{Offset, lock};
+use ottla_broker::Broker;
 use ottla_coordinator::group::GroupOverview;
+use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::batch::BatchHeader;
-use ottla_replica::{Partition, Replicas};
-use ottla_storage::{Log, SegmentInfo};
+use ottla_replica::Partition;
+use ottla_storage::{AbortedTxn, Log, SegmentInfo};
 
 /// Where offsets are not counts, batches are counted: this many after one offset, and about this many
 /// in one answer. The rest is estimated.
 const BACKLOG_BATCHES_MAX: usize = 1000;
 const ANSWER_BATCHES: usize = 10_000;
 const BACKLOG_BATCHES_MIN: usize = 4;
+/// So much of a log is looked at in one step, which bounds its list of aborted transactions.
+const STEP_BYTES: usize = 4 << 20;
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct LogsQuery {
@@ -35,6 +41,9 @@ pub struct PartitionSurvey {
     pub last_record_ms: Option<i64>,
     /// The producer whose open transaction begins at the stable offset.
     pub open_producer: Option<i64>,
+    /// How many producers the log remembers to have ended transactions in it. `None` if the cluster has
+    /// never had a transaction.
+    pub transactional_producers: Option<usize>,
     /// Offsets per second, smoothed.
     #[serde(skip)]
     pub rate: f64,
@@ -45,9 +54,12 @@ pub struct PartitionSurvey {
 pub struct Backlog {
     pub records: i64,
     pub is_estimate: bool,
-    /// The offset and the time of the first record that is no marker.
+    /// The offset of the first record that is neither a marker nor aborted.
     pub first_offset: Option<Offset>,
+    /// Its timestamp, or a later time at which it had not come yet.
     pub first_ms: Option<i64>,
+    /// A time at which it had surely come.
+    pub present_ms: Option<i64>,
     /// When `retention.ms` lets that record go, unless its segment gets newer ones.
     pub expiry_ms: Option<i64>,
     /// How much the log can grow until `retention.bytes` lets it go.
@@ -112,12 +124,14 @@ impl LogsQuery {
         self.topics.is_empty() && !self.wants_all
     }
 
-    /// Reports the logs that this broker leads. It reads from the disk, and so it blocks.
-    pub fn read(&self, replicas: &Replicas) -> LogsAnswer {
+    pub(crate) fn read(&self, broker: &Broker, arrivals: &Mutex<Arrivals>) -> LogsAnswer {
+        let now_ms = broker.env.clock.wall_ms();
+        lock(arrivals).make_room(now_ms);
+        let has_transactions = broker.image().topic(TXN_TOPIC).is_some();
         let offset_count: usize = self.topics.values().map(BTreeSet::len).sum();
         let batches_max =
             (ANSWER_BATCHES / offset_count.max(1)).clamp(BACKLOG_BATCHES_MIN, BACKLOG_BATCHES_MAX);
-        let partitions = replicas.topics.local_partitions();
+        let partitions = broker.replicas.topics.local_partitions();
         let wanted =
             partitions.iter().filter(|it| self.wants_all || self.topics.contains_key(&*it.topic));
         Vec::from_iter(wanted.filter_map(|partition| {
@@ -127,7 +141,16 @@ impl LogsQuery {
             let range = (partition.index, 0)..=(partition.index, Offset::MAX);
             let offsets =
                 self.topics.get(&*partition.topic).map(|it| it.range(range)).unwrap_or_default();
-            let reader = LogReader::open(partition, batches_max)?;
+            let mut reader = LogReader::open(partition, batches_max)?;
+            reader.log.transactional_producers.take_if(|_| !has_transactions);
+            if self.topics.contains_key(&*partition.topic) {
+                reader.timeline = lock(arrivals).note_end(
+                    &partition.topic,
+                    partition.index,
+                    reader.log.end_offset,
+                    now_ms,
+                );
+            }
             let backlogs = offsets.filter_map(|it| Some((it.1, reader.backlog(it.1)?))).collect();
             Some((partition.topic.to_string(), LogReport { log: reader.log, backlogs }))
         }))
@@ -138,6 +161,7 @@ struct LogReader<'a> {
     partition: &'a Partition,
     log: PartitionSurvey,
     segments: Vec<SegmentInfo>,
+    timeline: Timeline,
     /// Whether markers or compaction may have left offsets without records.
     is_sparse: bool,
     batches_max: usize,
@@ -152,8 +176,9 @@ impl<'a> LogReader<'a> {
         let is_compacted = partition.config().cleanup_policy.compact;
         partition.with_leader_log(|log, stable_offset, end_offset| {
             let (segments, start_offset) = (log.segments(), log.start_offset().min(end_offset));
-            let is_sparse =
-                is_compacted || log.producers().iter().any(|it| it.1.coordinator_epoch >= 0);
+            let transactional_producers =
+                log.producers().iter().filter(|(_, it)| it.coordinator_epoch >= 0).count();
+            let is_sparse = is_compacted || transactional_producers > 0;
             let producers = log.producers().iter().take_while(|_| stable_offset < end_offset);
             let oldest_open =
                 producers.filter_map(|(id, it)| Some((it.txn_first_offset?, id.0))).min();
@@ -168,29 +193,56 @@ impl<'a> LogReader<'a> {
                     .filter(|_| start_offset < end_offset)
                     .and_then(|it| newest_ms(log, it)),
                 open_producer: oldest_open.map(|it| it.1),
+                transactional_producers: Some(transactional_producers),
                 rate: 0.0,
             };
-            Self { partition, log, segments, is_sparse, batches_max }
+            Self { partition, log, segments, timeline: Timeline::default(), is_sparse, batches_max }
         })
     }
 
     /// Reads only the headers of batches, and those without the partition's lock.
-    fn backlog(&self, offset: Offset) -> Option<Backlog> {
-        let (next, end) = (offset.max(self.log.start_offset), self.log.end_offset);
+    fn count_records(&self, offset: Offset) -> Option<Backlog> {
+        let next = offset.max(self.log.start_offset);
+        let end = self.log.end_offset;
         let mut count = RecordCount { next, is_sparse: self.is_sparse, ..Default::default() };
+        // Aborted transactions are looked up only from the first transactional batch on.
+        let mut needs_aborted = false;
         while count.next < end && count.wants_more(self.batches_max) {
             let from = count.next;
-            let plan = self.partition.with_log(|log| log.plan_read(from, end)).ok()?.ok()?;
-            let visited = plan.locate(usize::MAX, true).ok()?.visit_headers(|header, _| {
+            let plan = self
+                .partition
+                .with_log(|log| log.plan_read_committed(from, end, STEP_BYTES))
+                .ok()?
+                .ok()?;
+            let slices = plan.locate(STEP_BYTES, true).ok()?;
+            let has_aborted = needs_aborted;
+            if has_aborted {
+                count.aborted = plan.aborted_txns(&slices).ok()?;
+            }
+            let visited = slices.visit_headers(|header, _| {
+                if !has_aborted && header.is_transactional() && !header.is_control() {
+                    needs_aborted = true;
+                    return false;
+                }
                 count.add(header);
                 count.wants_more(self.batches_max)
             });
             visited.ok()?;
-            if count.next <= from {
+            if count.next <= from && has_aborted == needs_aborted {
                 count.next = end;
             }
         }
-        let mut backlog = count.finish(end);
+        Some(count.finish(end))
+    }
+
+    fn backlog(&self, offset: Offset) -> Option<Backlog> {
+        let mut backlog = self.count_records(offset)?;
+        if let Some(first) = backlog.first_offset {
+            backlog.present_ms = self.timeline.present_ms(first);
+            let earliest_ms = backlog.first_ms.max(self.timeline.absent_ms(first));
+            // A timestamp may also lie in the future.
+            backlog.first_ms = earliest_ms.into_iter().chain(backlog.present_ms).min();
+        }
         let config = self.partition.config();
         if let Some(first) = backlog.first_offset
             && config.cleanup_policy.delete
@@ -222,6 +274,8 @@ struct RecordCount {
     next: Offset,
     is_sparse: bool,
     batch_count: usize,
+    /// Those that overlap the next batches, in the order of their markers.
+    aborted: Vec<AbortedTxn>,
     backlog: Backlog,
 }
 
@@ -233,12 +287,22 @@ impl RecordCount {
         }
     }
 
+    fn is_aborted(&self, header: &BatchHeader) -> bool {
+        let later =
+            &self.aborted[self.aborted.partition_point(|it| it.last_offset < header.base_offset)..];
+        header.is_transactional()
+            && later
+                .iter()
+                .find(|it| it.producer_id == header.producer_id)
+                .is_some_and(|it| it.first_offset <= header.base_offset)
+    }
+
     fn add(&mut self, header: &BatchHeader) {
         let first = self.next.max(header.base_offset);
         self.next = header.next_offset();
         self.batch_count += 1;
         self.is_sparse |= header.is_transactional();
-        if header.is_control() || header.records_count <= 0 {
+        if header.is_control() || header.records_count <= 0 || self.is_aborted(header) {
             return;
         }
         if self.backlog.records == 0 {
@@ -249,13 +313,17 @@ impl RecordCount {
             self.next.saturating_sub(first).clamp(0, header.records_count.into());
     }
 
-    /// The offsets that were not read are taken to hold as many records as those that were.
+    /// The offsets that were not read are taken to hold as many records as those that were. If those
+    /// had none, the rest counts in full, so that a long aborted transaction hides nothing.
     fn finish(self, end: Offset) -> Backlog {
         let (rest, records) = (end.saturating_sub(self.next).max(0), self.backlog.records);
         let span =
             self.backlog.first_offset.map_or(1, |first| self.next.saturating_sub(first).max(1));
-        let more =
-            if self.is_sparse { (rest as f64 * records as f64 / span as f64) as i64 } else { rest };
+        let more = if self.is_sparse && records > 0 {
+            (rest as f64 * records as f64 / span as f64) as i64
+        } else {
+            rest
+        };
         Backlog {
             records: records.saturating_add(more),
             is_estimate: self.is_sparse && rest > 0,
@@ -272,12 +340,18 @@ mod tests {
     const TRANSACTIONAL: i16 = 0x10;
     const MARKER: i16 = 0x30;
 
-    /// Each batch has its attributes, its base offset and its number of records.
+    /// Each batch has its attributes, its base offset and its number of records. Offsets 100 to 103 are aborted.
     fn count(from: Offset, end: Offset, batches: &[(i16, Offset, i32)]) -> (i64, bool) {
         let mut bytes = [0; 61];
         (bytes[11], bytes[16]) = (49, 2);
         let blank = BatchHeader::parse(&bytes).expect("it has a length and a magic byte");
-        let mut count = RecordCount { next: from, ..Default::default() };
+        let aborted = vec![AbortedTxn {
+            producer_id: blank.producer_id,
+            first_offset: 100,
+            last_offset: 103,
+            last_stable_offset: 104,
+        }];
+        let mut count = RecordCount { next: from, aborted, ..Default::default() };
         for &(attributes, base_offset, records_count) in batches {
             count.add(&BatchHeader {
                 attributes,
@@ -296,6 +370,19 @@ mod tests {
         assert_eq!(count(5, 7, &[(MARKER, 5, 1), (MARKER, 6, 1)]), (0, false));
         assert_eq!(count(2, 6, &[(TRANSACTIONAL, 0, 5), (MARKER, 5, 1)]), (3, false));
         assert_eq!(count(0, 92, &[(PLAIN, 90, 2)]), (2, false));
+    }
+
+    #[test]
+    fn aborted_records_are_no_lag() {
+        let batches = [
+            (TRANSACTIONAL, 97, 2),
+            (MARKER, 99, 1),
+            (TRANSACTIONAL, 100, 3),
+            (MARKER, 103, 1),
+            (TRANSACTIONAL, 104, 5),
+        ];
+        assert_eq!(count(99, 104, &batches[1..4]), (0, false));
+        assert_eq!(count(97, 109, &batches), (7, false));
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub fn count_items(group: &GroupOverview) -> usize {
 #[derive(Clone, Copy, Default)]
 pub struct Lag {
     pub records: i64,
-    /// The age of the oldest record that is to be read next.
+    /// How long the oldest record that is to be read next has waited.
     pub time_ms: Option<i64>,
     pub is_estimate: bool,
     /// Whether partitions with records have no offset to count from.
@@ -43,6 +43,8 @@ pub struct TopicLag {
     /// Whether the lag after some offset is unknown.
     pub is_partial: bool,
     pub history: History,
+    /// The samples of [`Self::unread_max`].
+    pub trend: History,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -53,6 +55,21 @@ pub struct PartitionLag {
     pub backlog: Backlog,
     /// `None` without a log or an offset.
     pub lag: Option<Lag>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RetentionLimit {
+    Size,
+    Time,
+}
+
+impl RetentionLimit {
+    pub fn setting(self) -> &'static str {
+        match self {
+            Self::Size => "retention.bytes",
+            Self::Time => "retention.ms",
+        }
+    }
 }
 
 impl TopicLag {
@@ -70,9 +87,18 @@ impl TopicLag {
                 is_lower_bound: it.records > 0 && partitions.iter().any(PartitionLag::is_unbegun),
                 ..it
             });
-            Self { name, partitions, lag, is_partial, history: History::default() }
+            Self { name, partitions, lag, is_partial, ..Self::default() }
         });
         topics.collect()
+    }
+
+    /// The lag, and all that the partitions without a commit hold. A new consumer works through one
+    /// partition first, so the lag alone can shrink while it falls behind.
+    pub fn unread_max(&self) -> i64 {
+        let unbegun = self.partitions.iter().filter(|it| it.is_unbegun()).filter_map(|it| it.log);
+        unbegun
+            .map(|log| log.end_offset - log.start_offset)
+            .fold(self.lag.unwrap_or_default().records, i64::saturating_add)
     }
 }
 
@@ -98,9 +124,8 @@ impl PartitionLag {
     }
 
     pub fn is_out_of_range(&self) -> bool {
-        self.log
-            .zip(self.position.offset)
-            .is_some_and(|(log, offset)| !(log.start_offset..=log.end_offset).contains(&offset))
+        self.lost_count() > 0
+            || self.log.is_some_and(|log| self.position.offset > Some(log.end_offset))
     }
 
     pub fn has_records(&self) -> bool {
@@ -112,24 +137,38 @@ impl PartitionLag {
         self.has_records() && self.position.owner.is_some() && self.position.offset.is_none()
     }
 
-    /// How many offsets were deleted before the group had read them.
-    pub fn lost_count(&self) -> i64 {
+    /// How many offsets were deleted beyond the committed one.
+    pub fn deleted_count(&self) -> i64 {
         self.log
             .zip(self.position.offset)
             .map_or(0, |(log, offset)| (log.start_offset - offset).max(0))
     }
 
+    /// The same, unless they may all have been markers or aborted records, which many clients never
+    /// commit. What they were has gone with them.
+    pub fn lost_count(&self) -> i64 {
+        let count = self.deleted_count();
+        let Some(producers) = self.log.and_then(|it| it.transactional_producers) else {
+            return count;
+        };
+        // A log forgets a producer long before retention takes its last marker.
+        let may_be_markers = count <= producers.max(1) as i64;
+        let is_waiting = self.position.owner.is_some() && self.backlog.records == 0;
+        if may_be_markers || producers > 0 && is_waiting { 0 } else { count }
+    }
+
     /// In how many milliseconds retention may delete the next record, and by which setting.
-    pub fn deletion(&self, now_ms: i64) -> Option<(i64, &'static str)> {
+    pub fn deletion(&self, now_ms: i64) -> Option<(i64, RetentionLimit)> {
         let log = self.log?;
         let bytes_per_second =
             log.rate * log.size_bytes as f64 / (log.end_offset - log.start_offset).max(1) as f64;
         let room_bytes =
             self.backlog.room_bytes.filter(|room| *room <= 0 || bytes_per_second >= 1.0);
         let by_size = room_bytes.map(|room| {
-            ((room as f64 * 1000.0 / bytes_per_second.max(1.0)) as i64, "retention.bytes")
+            ((room as f64 * 1000.0 / bytes_per_second.max(1.0)) as i64, RetentionLimit::Size)
         });
-        let by_time = self.backlog.expiry_ms.map(|it| (it.saturating_sub(now_ms), "retention.ms"));
+        let by_time =
+            self.backlog.expiry_ms.map(|it| (it.saturating_sub(now_ms), RetentionLimit::Time));
         by_size.into_iter().chain(by_time).min()
     }
 }
@@ -139,6 +178,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn deleted_offsets_are_lost_unless_they_may_have_been_no_records() {
+        let lost = |offset, transactional_producers, owner| {
+            let log = PartitionSurvey {
+                start_offset: 9,
+                end_offset: 9,
+                transactional_producers,
+                ..Default::default()
+            };
+            let position = GroupPartition { offset: Some(offset), owner, ..Default::default() };
+            PartitionLag { position, log: Some(log), ..Default::default() }.lost_count()
+        };
+        assert_eq!(lost(8, None, None), 1, "there are no transactions");
+        assert_eq!(lost(8, Some(0), None), 0, "the marker of a forgotten producer");
+        assert_eq!(lost(4, Some(0), Some(0)), 5);
+        assert_eq!(lost(4, Some(1), None), 5);
+        assert_eq!(lost(4, Some(1), Some(0)), 0, "a member has passed an aborted transaction");
+    }
+
+    #[test]
     fn unread_records_go_by_whichever_limit_comes_first() {
         let deletion = |rate, room_bytes| {
             let log =
@@ -146,9 +204,9 @@ mod tests {
             let backlog = Backlog { expiry_ms: Some(61_000), room_bytes, ..Default::default() };
             PartitionLag { log: Some(log), backlog, ..Default::default() }.deletion(1000)
         };
-        assert_eq!(deletion(5.0, None), Some((60_000, "retention.ms")));
-        assert_eq!(deletion(5.0, Some(2000)), Some((4000, "retention.bytes")));
-        assert_eq!(deletion(0.0, Some(1)), Some((60_000, "retention.ms")));
-        assert_eq!(deletion(0.0, Some(0)), Some((0, "retention.bytes")));
+        assert_eq!(deletion(5.0, None), Some((60_000, RetentionLimit::Time)));
+        assert_eq!(deletion(5.0, Some(2000)), Some((4000, RetentionLimit::Size)));
+        assert_eq!(deletion(0.0, Some(1)), Some((60_000, RetentionLimit::Time)));
+        assert_eq!(deletion(0.0, Some(0)), Some((0, RetentionLimit::Size)));
     }
 }

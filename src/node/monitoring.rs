@@ -36,7 +36,7 @@ impl Monitoring {
         let metadata = broker.applied_metadata.clone();
         let peers = Arc::new(BrokerPeers::new(&broker.env, broker.config.clone(), metadata, pool));
         let lag = LagMeter::start(broker, peers.clone());
-        let console = ConsoleNode::start(broker, authorizer, peers);
+        let console = ConsoleNode::start(broker, authorizer, peers, lag.clone());
         let certificates = context.security.certificates.clone();
         console.certificates.get_or_init(|| Box::new(move || certificates.days_left()));
         let query_turns = Arc::new(Semaphore::new(QUERY_TURNS));

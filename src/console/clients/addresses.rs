@@ -5,7 +5,7 @@
 //! address that is not known to be right.
 
 use super::census::{Census, Client, Sighting};
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use ottla_base::common::BrokerId;
 use ottla_broker::activity::{Address, Subject};
 use ottla_protocol::api::ApiKey;
@@ -72,7 +72,11 @@ pub fn finding(census: &Census, client: &Client) -> Option<Finding> {
         Severity::Fault | Severity::Warning => "Unless it has nothing to send or read,",
         Severity::Note => "It may have had no need to. If it hangs or times out,",
     };
-    Some(severity.finding(fact, format!("{condition} {}", advice(census, client, address))))
+    Some(severity.finding(
+        FindingKind::Address,
+        fact,
+        format!("{condition} {}", advice(census, client, address)),
+    ))
 }
 
 fn advice(census: &Census, client: &Client, address: &Address) -> String {

@@ -61,10 +61,11 @@ impl Query for ActivityQuery {
             |subject: &Subject| visit.allows(AclOperation::Describe, subject.resource());
         for (_, client) in &mut report.clients {
             client.subjects.retain(is_visible);
-            client.errors.retain_mut(|it| {
-                it.failure.subject.as_ref().is_none_or(is_visible)
-                    || conceal_denial(&mut it.failure)
-            });
+            for error in &mut client.errors {
+                if !error.failure.subject.as_ref().is_none_or(is_visible) {
+                    conceal(&mut error.failure);
+                }
+            }
             client.requests.retain(|it| it.subjects.iter().all(is_visible));
         }
         let config = broker.config.load();
@@ -79,15 +80,38 @@ impl Query for ActivityQuery {
     }
 }
 
-/// Takes the name out of a denial, and returns whether it is one. Its viewer is often the very user
-/// who lacks the right, and must not read that nothing has failed.
-fn conceal_denial(failure: &mut Failure) -> bool {
+/// Takes out all that tells of its subject. The rest stays, because the viewer must not read that
+/// nothing has failed.
+fn conceal(failure: &mut Failure) {
     if let Some(Subject::Topic(name) | Subject::Group(name) | Subject::TransactionalId(name)) =
         &mut failure.subject
     {
         name.clear();
     }
-    matches!(failure.cause, Cause::Denial { .. })
+    failure.partition = None;
+    if !matches!(failure.cause, Cause::Denial { .. }) {
+        failure.cause = Cause::Unknown;
+    }
+}
+
+/// Tells the clients whose connections have failed of the later ones that got through.
+fn note_connections(clients: &mut [Client]) {
+    let mut ages_ms = BTreeMap::new();
+    for Client { key, sightings, .. } in &*clients {
+        let lookups =
+            sightings.iter().filter_map(|it| Some(it.now_ms - it.report.lookups_ms.last()?));
+        let Some(age_ms) = lookups.min() else { continue };
+        // A connection may fail before it has named its client.
+        for id in [key.id.clone(), String::new()] {
+            let youngest = ages_ms.entry((key.host, key.listener.clone(), id)).or_insert(age_ms);
+            *youngest = age_ms.min(*youngest);
+        }
+    }
+    for Client { key, errors, .. } in clients {
+        if let Some(age_ms) = ages_ms.get(&(key.host, key.listener.clone(), key.id.clone())) {
+            errors.iter_mut().for_each(|it| it.note_connection(*age_ms));
+        }
+    }
 }
 
 pub struct Census {
@@ -136,6 +160,7 @@ impl Census {
         }
         let mut clients =
             Vec::from_iter(sightings.into_iter().map(|(key, all)| Client::join(visit, key, all)));
+        note_connections(&mut clients);
         clients.sort_by_key(|it| if it.open_connections > 0 { -1 } else { it.age_ms });
         let mut routes = BTreeMap::<_, BTreeSet<_>>::new();
         for client in &clients {

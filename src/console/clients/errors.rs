@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::RECENT_MS;
 use super::census::{CONSUMER_KEYS, Sighting};
 use crate::survey::GroupSurvey;
 use crate::text::NumberText;
@@ -9,7 +10,7 @@ use crate::topics::Example;
 use crate::visit::Visit;
 use ottla_base::common::quoted;
 use ottla_broker::activity::{
-    Cause, ClientKey, ErrorEntry, Failure, FailureKind, SecurityFault, Subject, shorten,
+    Cause, ClientKey, ErrorClass, ErrorEntry, Failure, FailureKind, SecurityFault, Subject, shorten,
 };
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -29,16 +30,21 @@ const PRODUCER_KEYS: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::InitProducerId,
     ApiKey::AddPartitionsToTxn,
+    ApiKey::AddOffsetsToTxn,
     ApiKey::EndTxn,
     ApiKey::TxnOffsetCommit,
 ];
 
 pub struct ClientError {
-    failure: Failure,
+    pub failure: Failure,
     pub api: Option<ApiKey>,
     pub count: u64,
     pub age_ms: i64,
     pub first_age_ms: i64,
+    /// For how long it has kept coming, if it still does.
+    pub lasting_ms: Option<i64>,
+    /// Whether the client may have given up because of it.
+    is_obstacle: bool,
     pub is_routine: bool,
     /// Whether its cause is known to be gone.
     pub is_solved: bool,
@@ -55,17 +61,23 @@ impl ClientError {
             sightings.iter().flat_map(|it| it.report.errors.iter().map(|entry| (it.now_ms, entry)));
         let mut entries = Vec::from_iter(entries);
         entries.sort_by_key(|(now_ms, entry)| now_ms - entry.last_ms);
+        let is_connected = sightings.iter().any(|it| it.report.open_connections > 0);
         let (mut errors, mut positions) = (Vec::new(), BTreeMap::new());
         for (now_ms, entry) in entries {
             let Failure { kind, subject, cause, .. } = &entry.failure;
             let reason = entry.api_key.is_none().then(|| text_of(cause));
             let position =
                 *positions.entry((entry.api_key, kind, subject, reason)).or_insert_with(|| {
-                    errors.push(Self::new(visit, key, entry, now_ms));
+                    let error = Self::new(visit, key, entry, now_ms);
+                    // A client that stays may ask for its missing topic only every few minutes.
+                    let awaits_topic = is_connected && lacks_topic(entry);
+                    errors.push(Self { is_obstacle: error.is_obstacle || awaits_topic, ..error });
                     errors.len() - 1
                 });
             let error = &mut errors[position];
             error.count += entry.count;
+            error.lasting_ms = error.lasting_ms.max(lasting_ms(entry, now_ms));
+            error.is_routine &= error.lasting_ms.is_none();
             error.first_age_ms = error.first_age_ms.max(now_ms - entry.first_ms);
         }
         errors
@@ -74,7 +86,9 @@ impl ClientError {
     fn new(visit: &Visit, key: &ClientKey, entry: &ErrorEntry, now_ms: i64) -> Self {
         let (failure, api) =
             (entry.failure.clone(), entry.api_key.and_then(|it| ApiKey::try_from(it).ok()));
-        let is_solved = is_solved(visit, key, &failure);
+        // That a topic exists solves nothing for a client that is still told otherwise.
+        let is_still_told = lacks_topic(entry) && lasting_ms(entry, now_ms).is_some();
+        let is_solved = !is_still_told && is_solved(visit, key, &failure);
         // So begins every client whose topic is created for it.
         let is_creation = is_solved
             && api == Some(ApiKey::Metadata)
@@ -88,6 +102,8 @@ impl ClientError {
             count: 0,
             age_ms,
             first_age_ms: 0,
+            lasting_ms: None,
+            is_obstacle: is_obstacle(entry),
             is_routine,
             is_solved,
             fact,
@@ -112,14 +128,17 @@ impl ClientError {
         self.api.is_some_and(|api| lists.iter().any(|keys| keys.contains(&api)))
     }
 
-    /// Whether other pages should mention it. The user of an admin tool has seen its error, and a
-    /// client may ask once whether a topic exists.
-    pub fn is_problem(&self) -> bool {
-        let is_question = self.api == Some(ApiKey::Metadata) && self.count < 2;
-        let is_of_application =
-            self.api.is_none() || self.is_in(&[CONSUMER_KEYS, PRODUCER_KEYS, SHARED_KEYS]);
-        let is_grave = self.is_denial() || self.failure.code() == Some(ErrorCode::IllegalSaslState);
-        !self.is_routine && !self.is_solved && (is_grave || is_of_application && !is_question)
+    /// The rule by which an error becomes a finding: it keeps coming, or it has lately stopped the client.
+    pub fn lasts(&self) -> bool {
+        !self.is_solved
+            && (self.lasting_ms.is_some() || self.is_obstacle && self.age_ms < RECENT_MS)
+    }
+
+    /// A failed connection has no user, so the one that succeeds counts as another client.
+    pub fn note_connection(&mut self, age_ms: i64) {
+        if self.api.is_none() && age_ms < self.age_ms {
+            self.is_obstacle = false;
+        }
     }
 
     pub fn is_denial(&self) -> bool {
@@ -137,6 +156,40 @@ impl ClientError {
         self.is_in(&[CONSUMER_KEYS, SHARED_KEYS])
             && subject.is_none_or(|it| it == group || matches!(it, Subject::Topic(_)))
     }
+}
+
+fn lasting_ms(entry: &ErrorEntry, now_ms: i64) -> Option<i64> {
+    match entry.class() {
+        ErrorClass::Answer => None,
+        ErrorClass::Routine if entry.is_overcome => None,
+        _ => entry.streak?.lasting_ms(now_ms),
+    }
+}
+
+fn is_obstacle(entry: &ErrorEntry) -> bool {
+    // A success may have been for another topic, and the ACLs tell exactly when a denial is over.
+    if matches!(entry.failure.cause, Cause::Denial { .. }) {
+        return true;
+    }
+    let is_final = match entry.class() {
+        ErrorClass::Answer | ErrorClass::Routine => false,
+        // Release 0.3.0 does not tell whether an error keeps coming.
+        ErrorClass::Retriable => entry.streak.is_none(),
+        ErrorClass::Final => true,
+    };
+    // The user of an admin tool has seen its error, and anybody may ask once for a topic.
+    let is_unattended = match entry.api_key.and_then(|it| ApiKey::try_from(it).ok()) {
+        None | Some(ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) => true,
+        Some(ApiKey::Metadata) => entry.count > 1,
+        Some(api) => [CONSUMER_KEYS, PRODUCER_KEYS, SHARED_KEYS].iter().any(|it| it.contains(&api)),
+    };
+    is_final && is_unattended && !entry.is_overcome
+}
+
+fn lacks_topic(entry: &ErrorEntry) -> bool {
+    entry.failure.code() == Some(ErrorCode::UnknownTopicOrPartition)
+        && entry.count > 1
+        && !entry.is_overcome
 }
 
 pub fn code_name(code: i16) -> &'static str {
@@ -176,7 +229,7 @@ fn is_solved(visit: &Visit, key: &ClientKey, failure: &Failure) -> bool {
 }
 
 fn is_concealed(failure: &Failure) -> bool {
-    matches!(failure.cause, Cause::Denial { .. })
+    matches!(failure.cause, Cause::Denial { .. } | Cause::Unknown)
         && failure.subject.as_ref().is_some_and(|it| it.resource().name().is_empty())
 }
 
@@ -361,8 +414,57 @@ fn advice_for(code: ErrorCode) -> &'static str {
         E::ProducerFenced | E::InvalidProducerEpoch => {
             "Give each producer its own transactional.id, and end transactions within transaction.timeout.ms."
         }
+        E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
+            "Groups and transactions need a coordinator. Start the missing brokers, or lower offsets.topic.replication.factor or transaction.state.log.replication.factor if its topic cannot be created."
+        }
+        E::InvalidReplicationFactor => {
+            "Start more brokers, or ask for fewer replicas, in the client or in default.replication.factor."
+        }
+        E::ConcurrentTransactions | E::UnstableOffsetCommit => {
+            "It waits for a transaction to end. See Transactions."
+        }
         E::UnknownTopicId => "The topic was deleted. Restart the client if it does not notice.",
-        _ if code.is_retriable() => "Clients try again by themselves. If it lasts, see Cluster.",
+        _ if code.is_retriable() => {
+            "Clients try again by themselves. If it lasts, see Cluster and the broker's log."
+        }
         _ => "Trying again will not help, so change what the client sends.",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// An error that came each second from 0 to `last_ms`.
+    fn entry(api: ApiKey, code: i16, last_ms: i64) -> ErrorEntry {
+        let count = 1 + last_ms / 1000;
+        let entry = json!({
+            "api_key": api as i16, "count": count, "first_ms": 0, "last_ms": last_ms,
+            "failure": {"kind": {"Code": code}, "cause": "Unknown"},
+            "streak": {"first_ms": 0, "last_attempt_ms": last_ms, "attempts": count, "longest_pause_ms": 1000},
+        });
+        serde_json::from_value(entry).unwrap()
+    }
+
+    #[test]
+    fn every_error_that_keeps_coming_lasts_unless_it_is_an_answer() {
+        let answers = [ErrorCode::TopicAlreadyExists as i16, ErrorCode::ElectionNotNeeded as i16];
+        for api in [ApiKey::Produce, ApiKey::FindCoordinator, ApiKey::CreateTopics] {
+            let passes = |code: &i16| lasting_ms(&entry(api, *code, 12_000), 12_000).is_none();
+            assert_eq!(Vec::from_iter((-1..200).filter(passes)), answers);
+        }
+    }
+
+    #[test]
+    fn a_single_error_lasts_only_if_an_application_has_not_got_past_it() {
+        let once = |api, code: ErrorCode| entry(api, code as i16, 0);
+        let refusal = once(ApiKey::Produce, ErrorCode::MessageTooLarge);
+        assert!(is_obstacle(&refusal));
+        assert!(!is_obstacle(&ErrorEntry { is_overcome: true, ..refusal }));
+        assert!(!is_obstacle(&once(ApiKey::Produce, ErrorCode::NotEnoughReplicas)));
+        assert!(!is_obstacle(&once(ApiKey::OffsetCommit, ErrorCode::IllegalGeneration)));
+        assert!(!is_obstacle(&once(ApiKey::CreateTopics, ErrorCode::InvalidConfig)));
     }
 }

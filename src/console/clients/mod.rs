@@ -2,7 +2,8 @@
 //!
 //! - `census.rs` asks all brokers, and joins what they have seen of each client.
 //! - `addresses.rs` finds the clients that never came to the address that they were told.
-//! - `errors.rs` puts an error into sentences. `pages.rs` has the list and the page of a client.
+//! - `errors.rs` decides whether an error lasts, and puts it into sentences.
+//! - `pages.rs` has the list and the page of a client.
 
 mod addresses;
 mod census;
@@ -13,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::node::QueryRoute;
 use crate::page::Route;
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::survey::{GroupSurvey, Survey};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use census::{ActivityQuery, Census, Client};
-use ottla_broker::activity::{Subject, shorten};
+use ottla_broker::activity::{FailureKind, SecurityFault, Subject, shorten};
 
 /// For this long, what has happened to a client is a problem.
 const RECENT_MS: i64 = 600_000;
@@ -27,6 +28,14 @@ const FINDINGS_MAX: usize = 4;
 pub const ROUTES: &[Route] =
     &[Route::get("clients", pages::list), Route::get("client", pages::show)];
 pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<ActivityQuery>()];
+
+/// The findings of clients that agree in this have the same remedy.
+#[derive(PartialEq)]
+enum Trouble<'a> {
+    Address { listener: &'a str },
+    Denial { principal: &'a str, subject: Option<&'a Subject> },
+    Error(FailureKind, Option<SecurityFault>),
+}
 
 /// What the front page says of clients.
 pub fn problems(visit: &Visit) -> Vec<Finding> {
@@ -70,18 +79,18 @@ pub fn findings_of_group(
 pub fn denials_by_group(visit: &Visit) -> BTreeMap<String, Finding> {
     let mut denials = BTreeMap::new();
     for client in Census::take(visit, None).map(|it| it.clients).unwrap_or_default() {
-        for error in client
-            .errors
-            .iter()
-            .filter(|it| it.is_denial() && it.age_ms < RECENT_MS && it.is_problem())
-        {
+        for error in client.errors.iter().filter(|it| it.is_denial() && it.lasts()) {
             for subject in &client.subjects {
                 if let Subject::Group(id) = subject
                     && error.concerns_consumer_in(subject)
                 {
-                    denials
-                        .entry(id.clone())
-                        .or_insert_with(|| Severity::Warning.finding(&error.fact, &error.advice));
+                    denials.entry(id.clone()).or_insert_with(|| {
+                        Severity::Warning.finding(
+                            FindingKind::ClientError,
+                            &error.fact,
+                            &error.advice,
+                        )
+                    });
                 }
             }
         }
@@ -89,33 +98,51 @@ pub fn denials_by_group(visit: &Visit) -> BTreeMap<String, Finding> {
     denials
 }
 
-fn recent_findings(
+fn address_finding<'a>(census: &Census, client: &'a Client) -> Option<(Trouble<'a>, Finding)> {
+    Some((Trouble::Address { listener: &client.key.listener }, addresses::finding(census, client)?))
+}
+
+fn error_finding<'a>(client: &'a Client, error: &'a errors::ClientError) -> (Trouble<'a>, Finding) {
+    let failure = &error.failure;
+    let trouble = if error.is_denial() {
+        Trouble::Denial { principal: &client.key.principal, subject: failure.subject.as_ref() }
+    } else {
+        Trouble::Error(failure.kind, failure.security_fault)
+    };
+    let time = match error.lasting_ms {
+        Some(ms) => format!("for {} now", ms.duration_text()),
+        None => error.age_ms.ago_text(),
+    };
+    let fact = format!("{}, {time}: {}", client.title(), error.fact);
+    let hint = if error.command.is_some() { " The client's page has the command." } else { "" };
+    (
+        trouble,
+        Severity::Warning.finding(FindingKind::ClientError, fact, error.advice.clone() + hint),
+    )
+}
+
+fn recent_findings<'a>(
     census: &Census,
-    client: &Client,
+    client: &'a Client,
     concerns: &dyn Fn(&errors::ClientError) -> bool,
-) -> Vec<Finding> {
-    let errors =
-        client.errors.iter().filter(|it| it.age_ms < RECENT_MS && it.is_problem() && concerns(it));
-    let errors = errors.map(|it| {
-        Severity::Warning.finding(
-            format!("{}, {}: {}", client.title(), it.age_ms.ago_text(), it.fact),
-            it.advice.clone()
-                + if it.command.is_some() { " The client's page has the command." } else { "" },
-        )
-    });
+) -> Vec<(Trouble<'a>, Finding)> {
+    let errors = client.errors.iter().filter(|it| it.lasts() && concerns(it));
+    let errors = errors.map(|it| error_finding(client, it));
     let is_recent = client.open_connections > 0 || client.age_ms < RECENT_MS;
-    let address =
-        addresses::finding(census, client).filter(|it| is_recent && it.severity != Severity::Note);
-    address.into_iter().chain(errors).map(|it| it.at(client.link())).collect()
+    let address = address_finding(census, client)
+        .filter(|(_, it)| is_recent && it.severity != Severity::Note);
+    address.into_iter().chain(errors).map(|(trouble, it)| (trouble, it.at(client.link()))).collect()
 }
 
 /// Keeps the gravest few, and one of those that have the same remedy.
-fn summarize(mut findings: Vec<Finding>) -> Vec<Finding> {
-    findings.sort_by_key(|it| it.severity);
+fn summarize(mut findings: Vec<(Trouble<'_>, Finding)>) -> Vec<Finding> {
+    findings.sort_by_key(|(_, it)| it.severity);
+    let mut troubles = Vec::new();
     let mut shown: Vec<Finding> = Vec::new();
     let mut other_links = BTreeSet::new();
-    for finding in findings {
-        if shown.len() < FINDINGS_MAX && shown.iter().all(|it| it.advice != finding.advice) {
+    for (trouble, finding) in findings {
+        if shown.len() < FINDINGS_MAX && !troubles.contains(&trouble) {
+            troubles.push(trouble);
             shown.push(finding);
         } else {
             other_links.insert(finding.link);
@@ -129,7 +156,11 @@ fn summarize(mut findings: Vec<Finding>) -> Vec<Finding> {
         );
         shown.push(
             Severity::Note
-                .finding(fact, "The list of clients begins with those that fail.")
+                .finding(
+                    FindingKind::Remainder,
+                    fact,
+                    "The list of clients begins with those that fail.",
+                )
                 .at("clients"),
         );
     }

@@ -135,8 +135,9 @@ pub fn show(visit: &Visit) -> PageResult {
     let id = shorten(visit.params.get("id"));
     let census = &Census::take(visit, Some(&id))?;
     let mut clients = Vec::from_iter(census.clients.iter().filter(|it| it.key.id == id));
-    let findings =
-        super::summarize(clients.iter().filter_map(|it| addresses::finding(census, it)).collect());
+    let findings = super::summarize(
+        clients.iter().filter_map(|it| super::address_finding(census, it)).collect(),
+    );
     let mut errors = Vec::from_iter(clients.iter().copied().flat_map(|it| &it.errors));
     errors.sort_by_key(|it| (it.is_routine, it.age_ms));
     let (routine_errors, errors) = errors.into_iter().take(ROWS_MAX).partition(|it| it.is_routine);

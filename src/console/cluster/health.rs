@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::text::{NumberText, link};
 use crate::visit::Visit;
 use ottla_base::common::BrokerId;
@@ -132,6 +132,6 @@ impl Tally<'_> {
             self.partition_count.count_of("partition")
         );
         let link = link("partitions", &[("topic", topic), ("sort", "state")]);
-        Some(health.severity()?.finding(fact, advice).at(link))
+        Some(health.severity()?.finding(FindingKind::Replication, fact, advice).at(link))
     }
 }

@@ -14,7 +14,7 @@ use askama::Template;
 use crate::Frame;
 use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use nodes::Node;
@@ -79,7 +79,9 @@ fn other_problems(visit: &Visit) -> Vec<Finding> {
     if fault_count > 0 && visit.allows(AclOperation::Alter, Resource::Cluster) {
         let fact = format!("A test has set {}.", fault_count.count_of("fault"));
         let advice = "Requests fail or wait on purpose. Clear the faults when the test is over.";
-        findings.push(Severity::Warning.finding(fact, advice).at("testing"));
+        findings.push(
+            Severity::Warning.finding(FindingKind::InjectedFault, fact, advice).at("testing"),
+        );
     }
     findings
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::quorum::Quorum;
 use super::report::{Report, ReportQuery};
 use crate::LocalNode;
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::visit::Visit;
 use ottla_base::common::BrokerId;
 use ottla_metadata::{Endpoint, Image};
@@ -130,6 +130,10 @@ impl Node<'_> {
                  advertised address, and that its console is on.",
             ),
         };
-        Some(severity.finding(format!("Node {} is {}.", self.id, self.state.name()), advice))
+        Some(severity.finding(
+            FindingKind::Node,
+            format!("Node {} is {}.", self.id, self.state.name()),
+            advice,
+        ))
     }
 }

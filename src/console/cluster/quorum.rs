@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::visit::Visit;
 use ottla_metadata::METADATA_TOPIC;
 use ottla_protocol::StrBytes;
@@ -78,12 +78,14 @@ impl Quorum {
     pub fn problem(&self) -> Option<Finding> {
         match self.leader {
             None => Some(Severity::Fault.finding(
+                FindingKind::Controller,
                 "No controller is active, or this node cannot reach it.",
                 "No leader can be elected and no topic changed, and the states of partitions may be \
                  out of date. Bring back a majority of the controllers, and check their disks and \
                  the network between them.",
             )),
             Some(id) if self.members.is_empty() => Some(Severity::Warning.finding(
+                FindingKind::Controller,
                 format!("The active controller, node {id}, did not answer in time."),
                 "If this lasts, check its load, and that a majority of the controllers runs.",
             )),

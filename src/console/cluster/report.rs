@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::Query;
 use crate::page::PageResult;
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use ottla_base::common::BrokerId;
@@ -57,18 +57,22 @@ fn broker_problems(broker: &Broker) -> Vec<Finding> {
     let mut findings = Vec::new();
     if broker.headroom.is_exhausted() {
         findings.push(Severity::Fault.finding(
+            FindingKind::Memory,
             format!("Node {id} has reached its memory ceiling."),
             "It has no room for new partitions, groups or producers. Delete some, or raise \
              ottla.memory.max.bytes or the limit of its container.",
         ));
     }
     if let Some(explanation) = broker.controller.stall().explanation() {
-        findings.push(
-            Severity::Fault.finding(format!("The metadata of node {id} has stalled."), explanation),
-        );
+        findings.push(Severity::Fault.finding(
+            FindingKind::Node,
+            format!("The metadata of node {id} has stalled."),
+            explanation,
+        ));
     }
     if corrupt_count > 0 {
         findings.push(Severity::Fault.finding(
+            FindingKind::Corruption,
             format!("Node {id} has {}.", corrupt_count.count_of("corrupt segment")),
             "Its log names the offsets. Start any other replica that has them, and it repairs itself.",
         ));
@@ -130,9 +134,11 @@ impl Disk {
         } else {
             "It has failed, and the node's log says how. Repair or replace it, and restart the node.".to_owned()
         };
-        Some(
-            severity.finding(format!("The disk of {} on node {id} is {state}.", self.path), advice),
-        )
+        Some(severity.finding(
+            FindingKind::Disk,
+            format!("The disk of {} on node {id} is {state}.", self.path),
+            advice,
+        ))
     }
 }
 
@@ -163,6 +169,7 @@ impl Certificate {
 
     fn problem(&self, id: BrokerId) -> Option<Finding> {
         Some(self.severity()?.finding(
+            FindingKind::Certificate,
             format!(
                 "The certificate of the listener {} on node {id} {}.",
                 self.listener,

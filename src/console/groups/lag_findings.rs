@@ -9,13 +9,13 @@ use crate::node::Query;
 use crate::page::PageResult;
 use crate::parts::Severity::{Fault, Note, Warning};
 use crate::parts::{Finding, FindingKind};
-use crate::survey::GroupSurvey;
+use crate::survey::{GroupSurvey, TypedGroup};
 use crate::text::{LagText, NumberText, link};
 use crate::visit::Visit;
 use ottla_base::common::{ProducerId, quoted};
-use ottla_config::GroupType;
+use ottla_coordinator::group::{GroupOverview, RebalanceReason};
 use ottla_coordinator::txn::TxnFilter;
-use ottla_lag::{PartitionLag, TopicLag};
+use ottla_lag::{PartitionLag, RetentionLimit, TopicLag};
 use ottla_security::{AclOperation, Resource};
 
 /// A record that has waited less than this is simply on its way.
@@ -24,7 +24,8 @@ const DELAY_MS: i64 = 10_000;
 const STALL_MS: i64 = 60_000;
 /// A deletion is near within this time, or once a record has waited four fifths of its life.
 const DELETION_NEAR_MS: i64 = 3_600_000;
-const STALL_ADVICE: &str = "Unless the member has only just started, it is stuck on a record, too slow or paused, or does not commit. Look at its log.";
+/// A partition is crowded if it gets this many times the mean of the others' records.
+const SKEW: f64 = 2.0;
 
 /// What is known of the transactions that hold groups back.
 #[derive(Default)]
@@ -111,7 +112,7 @@ fn is_held(partition: &PartitionLag) -> bool {
 }
 
 fn is_held_for_long(partition: &PartitionLag) -> bool {
-    is_held(partition) && partition.position.owner.is_some() && wait_ms(partition) >= DELAY_MS
+    is_held(partition) && partition.position.owner.is_some() && wait_ms(partition) >= STALL_MS
 }
 
 /// Whether a member has the partition, and nothing in the log keeps it from reading on.
@@ -122,34 +123,35 @@ fn is_readable(partition: &PartitionLag) -> bool {
 /// Whether the next record had already waited when its member last committed.
 fn is_behind(partition: &PartitionLag, now_ms: i64) -> bool {
     let commit_ms = partition.position.commit_ms.unwrap_or(now_ms);
-    let has_waited =
-        partition.backlog.first_ms.is_some_and(|it| commit_ms.saturating_sub(it) >= DELAY_MS / 2);
+    let arrival_ms = partition.backlog.present_ms.or(partition.backlog.first_ms);
+    let has_waited = arrival_ms.is_some_and(|it| commit_ms.saturating_sub(it) >= DELAY_MS / 2);
     has_waited && is_readable(partition)
 }
 
 fn is_deletion_near(partition: &PartitionLag, now_ms: i64) -> bool {
     let waited_ms = wait_ms(partition);
-    // A member that keeps up is in no danger, however short the retention is.
-    let near_ms = if partition.position.owner.is_some() {
-        DELETION_NEAR_MS.min(waited_ms)
-    } else {
-        DELETION_NEAR_MS
-    };
-    let is_read =
-        partition.position.commit_ms.is_some_and(|it| now_ms.saturating_sub(it) < STALL_MS)
-            && waited_ms < DELAY_MS;
-    partition.deletion(now_ms).is_some_and(|(left_ms, _)| {
-        left_ms <= if is_read { waited_ms } else { near_ms.max(waited_ms / 4) }
-    })
+    let has_owner = partition.position.owner.is_some();
+    let has_committed =
+        partition.position.commit_ms.is_some_and(|it| now_ms.saturating_sub(it) < STALL_MS);
+    // A consumer that keeps up is in no danger, however short the retention is.
+    if has_committed && has_owner && !is_behind(partition, now_ms)
+        || (has_owner || has_committed) && waited_ms < DELAY_MS
+    {
+        return false;
+    }
+    let near_ms = if has_owner { DELETION_NEAR_MS.min(waited_ms) } else { DELETION_NEAR_MS };
+    partition.deletion(now_ms).is_some_and(|(left_ms, _)| left_ms <= near_ms.max(waited_ms / 4))
 }
 
 pub fn troubles(
+    group: &GroupOverview,
     topic: &TopicLag,
     transactions: &Transactions,
     now_ms: i64,
 ) -> impl Iterator<Item = Finding> + use<> {
     let unknown = topic.partitions.is_empty().then(|| {
         Warning.finding(
+            FindingKind::Subscription,
             format!("It subscribes to the topic {}, which does not exist.", quoted(&topic.name)),
             "Check the name in the consumer, or create the topic.",
         )
@@ -157,9 +159,8 @@ pub fn troubles(
     let as_warning = |finding| Finding { severity: Warning, ..finding };
     let held = held(topic, transactions, is_held_for_long).map(as_warning);
     let deletion = deletion(topic, now_ms, |it| is_deletion_near(it, now_ms)).map(as_warning);
-    [unknown, lost(topic), beyond_end(topic), held, slow(topic, now_ms), deletion]
-        .into_iter()
-        .flatten()
+    let pace = stalled(group, topic, now_ms).or_else(|| slow(topic, now_ms));
+    [unknown, lost(topic), beyond_end(topic), held, pace, deletion].into_iter().flatten()
 }
 
 fn lost(topic: &TopicLag) -> Option<Finding> {
@@ -167,7 +168,11 @@ fn lost(topic: &TopicLag) -> Option<Finding> {
     let count = topic.partitions.iter().map(PartitionLag::lost_count).fold(0, i64::saturating_add);
     let (offset, log) = first.position.offset.zip(first.log)?;
     Some(Fault.finding(
-        format!("Unread records in {place} are already lost: up to {} deleted before the group got there.", count.count_text() + if count == 1 { " was" } else { " were" }),
+        FindingKind::OffsetRange,
+        format!(
+            "Unread records in {place} are already lost: up to {} deleted before the group got there.",
+            count.count_text() + if count == 1 { " was" } else { " were" }
+        ),
         format!(
             "Its offset {offset} is out of range, since partition {} now begins at {}. A consumer then follows auto.offset.reset, and with “latest” skips the remaining records too. Stop the consumers, then reset the offsets to the earliest.",
             log.index, log.start_offset
@@ -180,7 +185,11 @@ fn beyond_end(topic: &TopicLag) -> Option<Finding> {
         select(topic, |it| it.log.is_some_and(|log| it.position.offset > Some(log.end_offset)))?;
     let (offset, log) = first.position.offset.zip(first.log)?;
     Some(Fault.finding(
-        format!("Its offset is out of range in {place}: it has committed {offset}, but partition {} ends at {}.", log.index, log.end_offset),
+        FindingKind::OffsetRange,
+        format!(
+            "Its offset is out of range in {place}: it has committed {offset}, but partition {} ends at {}.",
+            log.index, log.end_offset
+        ),
         "A consumer then follows auto.offset.reset, and may skip records. Stop the consumers, then reset the offsets.",
     ))
 }
@@ -205,43 +214,57 @@ fn held(
         first.log?.stable_offset, first.position.index
     );
     Some(
-        Note.finding(format!("{name} holds back read_committed consumers in {place}."), advice)
-            .at("transactions"),
+        Note.finding(
+            FindingKind::Transaction,
+            format!("{name} holds back read_committed consumers in {place}."),
+            advice,
+        )
+        .at("transactions"),
     )
 }
 
-fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
-    let silence_ms =
-        |it: &PartitionLag| it.position.commit_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
-    let is_stalled =
-        |it: &PartitionLag| is_readable(it) && wait_ms(it).min(silence_ms(it)) >= STALL_MS;
-    if let Some((first, place)) = select(topic, is_stalled) {
-        let finding = Warning.finding(
-            format!(
-                "It has committed nothing for {} in {place}, although records wait there.",
-                silence_ms(first).duration_text()
-            ),
-            STALL_ADVICE,
-        );
-        return Some(Finding { kind: FindingKind::Stall, ..finding });
-    }
-    let lag = topic.lag.filter(|_| topic.partitions.iter().any(|it| is_behind(it, now_ms)))?;
-    if !topic.history.is_growing() {
-        // A new consumer works through one partition first, so the lag that can be counted even shrinks.
-        let (_, place) =
-            select(topic, |it| it.is_unbegun() && it.log.is_some_and(|log| log.rate > 0.0))?;
-        let fact = format!(
-            "It may be too slow: it is {} behind, and has committed nothing in {place}, where records keep coming.",
-            lag.age_text()
-        );
-        return Some(
-            Warning.finding(fact, "To catch up, process records faster or start more members."),
-        );
-    }
+/// For how long members have had the chance to commit, and have not.
+fn silence_ms(group: &GroupOverview, partition: &PartitionLag, now_ms: i64) -> i64 {
+    let Some(commit_ms) = partition.position.commit_ms else { return 0 };
+    // The first join counts, or a consumer that keeps crashing on one record would always seem new.
+    let join = group
+        .rebalances
+        .iter()
+        .rfind(|it| it.reason == RebalanceReason::Join && it.time_ms > commit_ms);
+    now_ms.saturating_sub(join.map_or(commit_ms, |it| it.time_ms))
+}
+
+fn stalled(group: &GroupOverview, topic: &TopicLag, now_ms: i64) -> Option<Finding> {
+    // A member that has a backlog in several partitions works through one after the other.
+    let has_worked = |it: &&PartitionLag| {
+        it.position.commit_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < STALL_MS)
+            && wait_ms(it) >= STALL_MS
+    };
+    let busy_members =
+        BTreeSet::from_iter(topic.partitions.iter().filter(has_worked).map(|it| it.position.owner));
+    let (first, place) = select(topic, |it| {
+        is_readable(it)
+            && wait_ms(it).min(silence_ms(group, it, now_ms)) >= STALL_MS
+            && !busy_members.contains(&it.position.owner)
+    })?;
+    let silence = silence_ms(group, first, now_ms).duration_text();
     Some(Warning.finding(
+        FindingKind::Stall,
+        format!("It has committed nothing for {silence} in {place}, although records wait there."),
+        "Its member is stuck on a record, too slow or paused, or does not commit. Look at its log.",
+    ))
+}
+
+fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
+    let is_falling_behind =
+        topic.trend.is_growing() && topic.partitions.iter().any(|it| is_behind(it, now_ms));
+    let lag = topic.lag.filter(|_| is_falling_behind)?;
+    Some(Warning.finding(
+        FindingKind::Slowness,
         format!(
-            "It is too slow for {}: its lag has grown to {}, or {}.",
+            "It is too slow for {}: its lag has grown to {}{}, or {}.",
             quoted(&topic.name),
+            if lag.is_lower_bound { "at least " } else { "" },
             lag.records.count_of("record"),
             lag.age_text()
         ),
@@ -249,18 +272,52 @@ fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
     ))
 }
 
-/// A further member helps only where one has several partitions that are behind.
-fn speed_advice(topic: &TopicLag, now_ms: i64) -> String {
-    let behind = Vec::from_iter(
-        topic.partitions.iter().filter(|it| is_behind(it, now_ms)).map(|it| it.position),
-    );
-    if BTreeSet::from_iter(behind.iter().map(|it| it.owner)).len() < behind.len() {
-        return "To catch up, process records faster or start more members.".to_owned();
-    }
-    match select(topic, |it| is_behind(it, now_ms)) {
-Some((_, place)) if behind.len() < topic.partitions.len() => format!("The lag is in {place}. To catch up, process records faster, and have producers spread new ones over all partitions."),
-_ => "To catch up, process records faster. More partitions and members help only with new records.".to_owned(),
+/// What helps a slow group, besides faster consumers.
+#[derive(Debug, PartialEq)]
+pub enum Remedy {
+    MoreMembers,
+    EvenProducers,
+    /// Other members keep up with as many records.
+    FasterMember,
+    MorePartitions,
 }
+
+pub fn remedy(topic: &TopicLag, now_ms: i64) -> Remedy {
+    let is_late =
+        |it: &&PartitionLag| is_behind(it, now_ms) || it.is_unbegun() || wait_ms(it) >= STALL_MS;
+    let (late, others): (Vec<&PartitionLag>, Vec<_>) = topic.partitions.iter().partition(is_late);
+    let mean_rate = |all: &[&PartitionLag]| {
+        all.iter().filter_map(|it| it.log).map(|log| log.rate).sum::<f64>() / all.len() as f64
+    };
+    let late_owners = BTreeSet::from_iter(late.iter().map(|it| it.position.owner));
+    if late_owners.len() < late.len() {
+        Remedy::MoreMembers
+    } else if others.is_empty() {
+        Remedy::MorePartitions
+    } else if mean_rate(&late) > SKEW * mean_rate(&others) {
+        Remedy::EvenProducers
+    } else if others.iter().any(|it| late_owners.contains(&it.position.owner)) {
+        Remedy::MoreMembers
+    } else {
+        Remedy::FasterMember
+    }
+}
+
+fn speed_advice(topic: &TopicLag, now_ms: i64) -> String {
+    let place =
+        select(topic, |it| is_behind(it, now_ms)).map(|(_, place)| place).unwrap_or_default();
+    match remedy(topic, now_ms) {
+        Remedy::MoreMembers => "To catch up, process records faster or start more members.".into(),
+        Remedy::EvenProducers => {
+            format!("Most records go to {place}. To catch up, process them faster, and have producers spread new ones over all partitions.")
+        }
+        Remedy::FasterMember => {
+            format!("The lag is in {place}, and the other members keep up. Look at what reads there.")
+        }
+        Remedy::MorePartitions => {
+            "To catch up, process records faster. More partitions and members help only with new records.".into()
+        }
+    }
 }
 
 /// `in 3 days`
@@ -277,10 +334,10 @@ fn deletion(
     now_ms: i64,
     test: impl Fn(&PartitionLag) -> bool,
 ) -> Option<Finding> {
-    let (left_ms, setting) =
+    let (left_ms, limit) =
         topic.partitions.iter().filter(|it| test(it)).filter_map(|it| it.deletion(now_ms)).min()?;
     let condition =
-        if setting == "retention.bytes" && left_ms > 0 { ", at the present rate" } else { "" };
+        if limit == RetentionLimit::Size && left_ms > 0 { ", at the present rate" } else { "" };
     let fact = format!(
         "Retention can delete unread records of {} {}{condition}.",
         quoted(&topic.name),
@@ -288,8 +345,12 @@ fn deletion(
     );
     Some(
         Note.finding(
+            FindingKind::Retention,
             fact,
-            format!("Let the group catch up before then, or raise the topic's {setting}."),
+            format!(
+                "Let the group catch up before then, or raise the topic's {}.",
+                limit.setting()
+            ),
         )
         .at(link("settings", &[("topic", &topic.name)])),
     )
@@ -297,8 +358,8 @@ fn deletion(
 
 /// What only the group's own page says.
 pub fn notes(
+    group: &GroupOverview,
     topic: &TopicLag,
-    group_type: Option<GroupType>,
     transactions: &Transactions,
     now_ms: i64,
 ) -> Vec<Finding> {
@@ -308,25 +369,36 @@ pub fn notes(
         notes.push(
             Warning
                 .finding(
+                    FindingKind::Replication,
                     format!("No leader has answered for {place}, so the lag there is unknown."),
                     "Without a leader, consumers get nothing.",
                 )
                 .at("cluster"),
         );
     }
-    let is_share = group_type == Some(GroupType::Share);
+    if let Some((_, place)) = select(topic, |it| it.deleted_count() > it.lost_count()) {
+        notes.push(Note.finding(
+            FindingKind::Position,
+            format!("Its offset lies before the start of {place}."),
+            "What was deleted there may have been only markers and aborted records, which many clients never commit. A consumer that starts now follows auto.offset.reset.",
+        ));
+    }
+    let is_share = group.is_share();
     if let Some((_, place)) =
         select(topic, |it| !is_share && it.position.offset.is_none() && it.has_records())
     {
         notes.push(Note.finding(
+            FindingKind::Position,
             format!("It has committed no offset for {place}."),
             "A consumer then starts where auto.offset.reset says. “latest”, the default outside Kafka Streams, skips the records that are already there; “earliest” reads them.",
         ));
     }
     if let Some((lag, (_, place))) = topic.lag.zip(select(topic, |it| is_behind(it, now_ms)))
         && slow(topic, now_ms).is_none()
+        && stalled(group, topic, now_ms).is_none()
     {
         notes.push(Note.finding(
+            FindingKind::Slowness,
             format!("It is {} behind in {place}.", lag.age_text()),
             format!(
                 "If the lag does not shrink, its consumers are too slow. {}",
@@ -341,11 +413,8 @@ pub fn notes(
 }
 
 pub fn is_at_end(partition: &PartitionLag) -> bool {
-    partition.log.is_some_and(|log| match partition.position.offset {
-        Some(offset) => {
-            (log.start_offset..=log.end_offset).contains(&offset)
-                && partition.lag.is_some_and(|it| it.records == 0)
-        }
-        None => !partition.has_records(),
-    })
+    match partition.position.offset {
+        Some(_) => !partition.is_out_of_range() && partition.lag.is_some_and(|it| it.records == 0),
+        None => partition.log.is_some() && !partition.has_records(),
+    }
 }

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use askama::Template;
 
 use super::lag_findings::Transactions;
-use super::{may_see_group, may_see_topic, state_tone, visible_trouble};
+use super::{may_see_group, may_see_members, may_see_topic, visible_trouble};
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::parts::{Chart, Finding};
-use crate::survey::{GroupSurvey, Survey};
+use crate::survey::{GroupSurvey, Survey, TypedGroup};
 use crate::text::{LagText, NumberText};
 use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
@@ -33,7 +33,7 @@ struct ListPage<'a> {
 
 struct GroupRow<'a> {
     group: &'a GroupOverview,
-    tone: &'static str,
+    member_count: Option<usize>,
     topics: Vec<&'a TopicLag>,
     lag: Option<Lag>,
     chart: Chart,
@@ -64,34 +64,32 @@ fn list(visit: &Visit, title: &str, topic: &str) -> PageResult {
     }));
     let (transactions, denials) =
         (Transactions::of(visit, groups.iter().copied()), clients::denials_by_group(visit));
-    let obstacle = |group: &GroupSurvey| {
+    let trouble = |group: &GroupSurvey| {
         let holds = group.topics.iter().filter_map(|it| transactions.problem(it));
-        holds.chain(denials.get(&shorten(&group.overview.id))).min_by_key(|it| it.severity).cloned()
+        let obstacles = holds.chain(denials.get(&shorten(&group.overview.id))).cloned();
+        obstacles.chain(visible_trouble(visit, group, &transactions)).min_by_key(|it| it.severity)
+    };
+    let member_count = |group: &GroupSurvey| {
+        may_see_members(visit, &group.overview).then_some(group.overview.members.len())
     };
     match params.get("sort") {
         "state" => groups.sort_by_cached_key(|&group| {
-            let worst =
-                obstacle(group).map(|it| it.severity).into_iter().chain(group.trouble).min();
+            let worst = trouble(group).map(|it| it.severity);
             (worst.is_none(), worst, &group.overview.state)
         }),
-        "members" => groups.sort_by_key(|it| Reverse(it.overview.members.len())),
+        "members" => groups.sort_by_cached_key(|it| Reverse(member_count(it))),
         "lag" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.records))),
         "time" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.time_ms))),
         _ => {}
     }
     let pager = params.paginate(&mut groups);
-    let rows = Vec::from_iter(groups.into_iter().map(|group| {
-        GroupRow {
-            group: &group.overview,
-            tone: state_tone(&group.overview.state),
-            topics: group.topics.iter().filter(is_shown).collect(),
-            lag: lag(group),
-            chart: Chart::of(group.topics.iter().filter(is_shown).map(|it| &it.history), "Lag"),
-            trouble: obstacle(group)
-                .into_iter()
-                .chain(visible_trouble(visit, group, &transactions))
-                .min_by_key(|it| it.severity),
-        }
+    let rows = Vec::from_iter(groups.into_iter().map(|group| GroupRow {
+        group: &group.overview,
+        member_count: member_count(group),
+        topics: group.topics.iter().filter(is_shown).collect(),
+        lag: lag(group),
+        chart: Chart::of(group.topics.iter().filter(is_shown).map(|it| &it.history), "Lag"),
+        trouble: trouble(group),
     }));
     let may_send = !topic.is_empty() && may_change(visit, AclOperation::Write, topic);
     visit.live_page(title, &ListPage { params, topic, may_send, survey: &survey, rows, pager })

@@ -2,13 +2,14 @@
 
 use super::lag_findings::{is_at_end, select};
 use super::names_text;
-use crate::parts::Finding;
 use crate::parts::Severity::{Note, Warning};
-use crate::survey::{GroupSurvey, TypedGroup};
+use crate::parts::{Finding, FindingKind};
+use crate::survey::{GroupPhase, GroupSurvey, TypedGroup};
 use crate::text::NumberText;
 use ottla_base::common::quoted;
 use ottla_config::GroupType;
 use ottla_coordinator::group::{GroupOverview, Rebalance, RebalanceReason};
+use ottla_lag::PartitionLag;
 
 /// Older rebalances are only listed.
 const RECENT_MS: i64 = 600_000;
@@ -27,7 +28,7 @@ pub fn client_of<'a>(group: &'a GroupOverview, rebalance: &Rebalance) -> Option<
 }
 
 fn is_rebalancing(group: &GroupOverview) -> bool {
-    !matches!(group.state.as_str(), "Stable" | "Empty" | "NotReady")
+    group.phase() == GroupPhase::Rebalance
 }
 
 pub fn troubles(group: &GroupSurvey, now_ms: i64) -> Vec<Finding> {
@@ -37,17 +38,43 @@ pub fn troubles(group: &GroupSurvey, now_ms: i64) -> Vec<Finding> {
     let age_ms = overview.rebalances.first().map_or(0, |it| now_ms - it.time_ms);
     if is_rebalancing(overview) && age_ms >= LONG_REBALANCE_MS {
         findings.push(Warning.finding(
+            FindingKind::Rebalance,
             format!("It has been rebalancing for {}.", age_ms.duration_text()),
             "It waits for a member that is busy or gone, until that one's max.poll.interval.ms or session runs out.",
         ));
     }
-    if overview.state == "NotReady" {
+    if overview.phase() == GroupPhase::NotReady {
         findings.push(Warning.finding(
+            FindingKind::Subscription,
             "No member gets a task, because the topics of its topology are not ready.",
             "Check that the source topics exist, and that joined topics have the same number of partitions.",
         ));
     }
+    if age_ms >= LONG_REBALANCE_MS {
+        findings.extend(starvation(group));
+    }
     findings
+}
+
+/// No client gets an error for this.
+fn starvation(group: &GroupSurvey) -> Option<Finding> {
+    let overview = &group.overview;
+    if overview.phase() != GroupPhase::Stable
+        || overview.members.iter().any(|it| !it.assignment.is_empty())
+    {
+        return None;
+    }
+    let mut subscriptions = overview.members.iter().flat_map(|it| &it.topics);
+    let topic = subscriptions.find(|name| {
+        group.topic(name).is_some_and(|it| it.partitions.iter().any(PartitionLag::has_records))
+    })?;
+    let advice = if overview.is_share() {
+        "Its state cannot be stored. Check that __share_group_state exists and has leaders, and that there are enough brokers for share.coordinator.state.topic.replication.factor."
+    } else {
+        "Check its assignor. Consumers that are older than the topic notice it when they refresh their metadata."
+    };
+    let fact = format!("No member has a partition, although {} has records.", quoted(topic));
+    Some(Warning.finding(FindingKind::Assignment, fact, advice))
 }
 
 fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Finding> {
@@ -57,6 +84,7 @@ fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Fi
     let cause = match rebalance.reason {
         RebalanceReason::SessionTimeout if !group.overview.members.is_empty() => {
             return Some(Warning.finding(
+                FindingKind::MemberRemoval,
                 format!("The member {who} was thrown out {when}, because its heartbeats had stopped."),
                 "It was killed, frozen or cut off. Close consumers before they exit, or their partitions stay unread until the session times out.",
             ));
@@ -74,6 +102,7 @@ fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Fi
     };
     let limit = rebalance.former_member.as_ref()?.poll_interval_ms.duration_text();
     Some(Warning.finding(
+        FindingKind::MemberRemoval,
         format!(
             "The member {who} {cause} it did not poll within its max.poll.interval.ms of {limit}."
         ),
@@ -112,12 +141,45 @@ fn seems_overdue(group: &GroupSurvey, leave: &Rebalance) -> bool {
 
 /// Classic members assign partitions themselves, from metadata that may be minutes old.
 fn unassigned(group: &GroupSurvey) -> Option<Finding> {
-    let is_settled = group.overview.state == "Stable" && group.overview.is_classic();
+    let is_settled = group.overview.phase() == GroupPhase::Stable && group.overview.is_classic();
     let mut read = group.topics.iter().filter(|topic| {
         is_settled && topic.partitions.iter().any(|it| it.position.owner.is_some())
     });
     let (_, place) = read.find_map(|topic| select(topic, |it| it.position.owner.is_none()))?;
-    Some(Note.finding(format!("No member reads {place}."), "Consumers notice new partitions when they refresh their metadata, by default within 5 minutes. Restart them if that is too long."))
+    Some(Note.finding(
+        FindingKind::Assignment,
+        format!("No member reads {place}."),
+        "Consumers notice new partitions when they refresh their metadata, by default within 5 minutes. Restart them if that is too long.",
+    ))
+}
+
+fn idle_members(group: &GroupSurvey) -> Option<Finding> {
+    let overview = &group.overview;
+    let idle = Vec::from_iter(overview.members.iter().filter(|it| it.assignment.is_empty()));
+    if overview.phase() != GroupPhase::Stable
+        || overview.foreign_protocol.is_some()
+        || idle.is_empty()
+    {
+        return None;
+    }
+    let advice = match group.topics.iter().map(|it| it.partitions.len()).sum::<usize>() {
+        0 => "The group subscribes to no topic that exists and that it may describe.".to_owned(),
+        _ if overview.is_share() => {
+            "A share group assigns new partitions within a few heartbeats.".to_owned()
+        }
+        count if count >= overview.members.len() => {
+            "There are enough partitions, so check its subscription and the assignor: “range” shares out each topic by itself.".to_owned()
+        }
+        count => format!(
+            "The group has {} for {}, and each partition goes to one member. Add partitions, or give a consumer that should see all records a group.id of its own.",
+            overview.members.len().count_of("member"),
+            count.count_of("partition")
+        ),
+    };
+    let names = names_text(idle.iter().map(|it| quoted(&it.client_id)));
+    let verb = if idle.len() == 1 { "it gets" } else { "they get" };
+    let fact = format!("No partition is assigned to {names}, so {verb} nothing.");
+    Some(Note.finding(FindingKind::Assignment, fact, advice))
 }
 
 /// What only the group's own page says. It needs all topics of the group.
@@ -125,9 +187,14 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
     let (overview, mut notes) = (&group.overview, Vec::new());
     let partitions = || group.topics.iter().flat_map(|it| &it.partitions);
     if overview.members.is_empty() {
-        notes.push(Note.finding("The group has no members.", "Start a consumer with this group.id. One that assigns partitions to itself can commit here, but is not listed."));
+        notes.push(Note.finding(
+            FindingKind::Assignment,
+            "The group has no members.",
+            "Start a consumer with this group.id. One that assigns partitions to itself can commit here, but is not listed.",
+        ));
     } else if is_rebalancing(overview) {
         notes.push(Note.finding(
+            FindingKind::Rebalance,
             "The group is rebalancing.",
             "Partitions that move are not read until their members have polled again.",
         ));
@@ -136,39 +203,12 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
         overview.members.iter().find(|it| it.topics.is_empty() && !it.regex.is_empty())
     {
         notes.push(Warning.finding(
+            FindingKind::Subscription,
             format!("The pattern {} matches no topic.", quoted(&member.regex)),
             "It must match the whole name of a topic that the consumer may describe.",
         ));
     }
-    let idle = Vec::from_iter(overview.members.iter().filter(|it| it.assignment.is_empty()));
-    if overview.state == "Stable" && overview.foreign_protocol.is_none() && !idle.is_empty() {
-        let advice = match partitions().count() {
-            0 => {
-                "The group subscribes to no topic that exists and that it may describe.".to_owned()
-            }
-            _ if overview.is_share() => {
-                "A share group assigns new partitions within a few heartbeats.".to_owned()
-            }
-            count if count >= overview.members.len() => {
-                "There are enough partitions, so check its subscription and the assignor: “range” shares out each topic by itself.".to_owned()
-            }
-            count => format!(
-                "The group has {} for {}, and each partition goes to one member. Add partitions, or give a consumer that should see all records a group.id of its own.",
-                overview.members.len().count_of("member"),
-                count.count_of("partition")
-            ),
-        };
-        let (names, verb) = (
-            names_text(idle.iter().map(|it| quoted(&it.client_id))),
-            if idle.len() == 1 { "it gets" } else { "they get" },
-        );
-        notes.push(
-            Note.finding(
-                format!("No partition is assigned to {names}, so {verb} nothing."),
-                advice,
-            ),
-        );
-    }
+    notes.extend(idle_members(group));
     notes.extend(unassigned(group));
     if partitions().next().is_some() && partitions().all(is_at_end) {
         let advice = match overview.group_type() {
@@ -179,7 +219,11 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
                 "Its consumers get records as soon as new ones are sent. To read older ones, reset the offsets."
             }
         };
-        notes.push(Note.finding("The group is at the end of all its partitions.", advice));
+        notes.push(Note.finding(
+            FindingKind::Position,
+            "The group is at the end of all its partitions.",
+            advice,
+        ));
     }
     notes
 }

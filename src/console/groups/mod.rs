@@ -1,19 +1,23 @@
 //! Groups of all four kinds.
 //!
 //! - `list.rs`: all groups, and those of one topic. `detail.rs`: one group. `reset.rs`: moving its offsets.
+//! - `queries.rs`: the requests that reset and delete.
 //! - `lag_findings.rs`, `member_findings.rs`: why a consumer gets nothing, from offsets and from members.
 
 mod detail;
 mod lag_findings;
 mod list;
 mod member_findings;
+mod queries;
 mod reset;
+#[cfg(test)]
+mod tests;
 
 use crate::PageError;
 use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
-use crate::parts::{Finding, Severity};
-use crate::survey::{GroupSurvey, GroupsQuery, Survey};
+use crate::parts::{Finding, FindingKind, Severity};
+use crate::survey::{GroupSurvey, GroupsQuery, Survey, TypedGroup};
 use crate::text::{NumberText, link};
 use crate::visit::Visit;
 use lag_findings::{TransactionNames, Transactions};
@@ -34,8 +38,14 @@ pub const ROUTES: &[Route] = &[
     Route::get("group", detail::show),
     Route::get("reset-offsets", reset::preview),
     Route::change("reset-offsets", &["id"], reset::apply),
+    Route::change("delete-group", &["id"], detail::delete),
 ];
-pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<TransactionNames>()];
+pub const QUERIES: &[QueryRoute] = &[
+    QueryRoute::of::<TransactionNames>(),
+    QueryRoute::of::<queries::TimeLookup>(),
+    QueryRoute::change::<queries::OffsetReset>(),
+    QueryRoute::change::<queries::GroupDeletion>(),
+];
 
 /// What the front page says of groups: the worst finding of each.
 pub fn problems(visit: &Visit) -> Vec<Finding> {
@@ -55,7 +65,11 @@ pub fn problems(visit: &Visit) -> Vec<Finding> {
     let mut problems = Vec::from_iter(findings.by_ref().take(PROBLEMS_MAX));
     problems.extend(findings.next().map(|_| {
         Severity::Warning
-            .finding("More groups need attention.", "The list of groups marks them.")
+            .finding(
+                FindingKind::Remainder,
+                "More groups need attention.",
+                "The list of groups marks them.",
+            )
             .at("groups?sort=state")
     }));
     problems
@@ -65,7 +79,10 @@ pub fn problems(visit: &Visit) -> Vec<Finding> {
 fn troubles(group: &GroupSurvey, transactions: &Transactions, now_ms: i64) -> Vec<Finding> {
     let mut findings = member_findings::troubles(group, now_ms);
     findings.extend(
-        group.topics.iter().flat_map(|it| lag_findings::troubles(it, transactions, now_ms)),
+        group
+            .topics
+            .iter()
+            .flat_map(|it| lag_findings::troubles(&group.overview, it, transactions, now_ms)),
     );
     findings.sort_by_key(|it| it.severity);
     findings
@@ -93,10 +110,31 @@ fn may_see_topic(visit: &Visit, name: &str) -> bool {
     visit.allows(AclOperation::Describe, Resource::Topic(name))
 }
 
+/// Only a classic group is described to a user who may not describe all that its members read.
+fn may_see_members(visit: &Visit, group: &GroupOverview) -> bool {
+    let mut topics = group.members.iter().flat_map(|member| {
+        member.topics.iter().chain(member.assignment.iter().map(|(name, _)| name))
+    });
+    group.is_classic() || topics.all(|name| may_see_topic(visit, name))
+}
+
 /// Removes what the user may not describe. Returns whether all topics remain.
 fn restrict(visit: &Visit, group: &mut GroupSurvey) -> bool {
     let count = group.topics.len();
     group.topics.retain(|it| may_see_topic(visit, &it.name));
+    for topic in &mut group.topics {
+        // The time of a deletion would tell the topic's retention.
+        if !visit.allows(AclOperation::DescribeConfigs, Resource::Topic(&topic.name)) {
+            for partition in &mut topic.partitions {
+                partition.backlog.expiry_ms = None;
+                partition.backlog.room_bytes = None;
+            }
+        }
+    }
+    if !may_see_members(visit, &group.overview) {
+        group.overview.members.clear();
+        group.overview.rebalances.clear();
+    }
     for member in &mut group.overview.members {
         if !member.topics.is_empty() {
             member.regex.clear();
@@ -137,13 +175,13 @@ fn find_group(visit: &Visit) -> PageResult<Option<(BrokerId, GroupOverview)>> {
     }
 }
 
-/// The class of a state's badge.
-fn state_tone(state: &str) -> &'static str {
-    match state {
-        "Stable" => "ok",
-        "Empty" => "",
-        _ => "note",
-    }
+fn require_group(visit: &Visit) -> PageResult<(BrokerId, GroupOverview)> {
+    find_group(visit)?.ok_or_else(|| {
+        PageError::not_found(format!(
+            "There is no group {}. Choose one under Groups.",
+            quoted(visit.params.get("id"))
+        ))
+    })
 }
 
 /// `a, b and 3 more`

@@ -4,27 +4,18 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 
-use super::{find_group, may_see_topic, names_text};
+use super::queries::{NewOffsets, OffsetReset, TimeLookup};
+use super::{may_see_members, may_see_topic, names_text, require_group};
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::survey::{TypedGroup, ask_leaders};
-use crate::text::{NumberText, link, parse_time_ms, wire};
+use crate::text::{NumberText, link, parse_time_ms};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{BrokerId, Offset, quoted};
 use ottla_coordinator::group::GroupOverview;
 use ottla_lag::{LogsQuery, PartitionSurvey};
-use ottla_protocol::messages::alter_share_group_offsets::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::offsets::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla_protocol::messages::{
-    AlterShareGroupOffsetsRequest, ListOffsetsRequest, OffsetCommitRequest,
-};
 use ottla_security::{AclOperation, Resource};
-
-type NewOffsets<'a> = BTreeMap<&'a str, BTreeMap<i32, Offset>>;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Target {
@@ -45,9 +36,13 @@ impl Target {
             "latest" => Ok(Self::Offset(Offset::MAX)),
             "offset" => number().map(Self::Offset),
             "shift" => number().map(Self::Shift),
-            "time" => parse_time(params.get("value").trim()).map(|ms| Self::Time(ms.max(0))).ok_or_else(|| {
-                PageError::invalid("Enter a time in UTC as the value, such as 2026-01-31 12:00, or milliseconds since 1970.")
-            }),
+            "time" => parse_time(params.get("value").trim())
+                .map(|ms| Self::Time(ms.max(0)))
+                .ok_or_else(|| {
+                    PageError::invalid(
+                        "Enter a time in UTC as the value, such as 2026-01-31 12:00, or milliseconds since 1970.",
+                    )
+                }),
             _ => Err(PageError::invalid("Choose where to move the offsets.")),
         }
     }
@@ -70,13 +65,23 @@ impl Target {
 fn value_note(params: &Params, changes: &[OffsetChange]) -> Option<String> {
     let target = Target::parse(params).ok()?;
     match params.get("to") {
-"time" => None,
-"offset" | "shift" => {
-let count = changes.iter().filter(|it| target.wanted(it.current, &it.log) != Some(it.new)).count();
-(count > 0).then(|| format!("That offset is out of range in {}, so the nearest one is taken: the earliest or the end.", count.count_of("partition")))
-}
-_ => (!params.get("value").trim().is_empty()).then(|| "The value is ignored. To use it, choose a time, an offset or a shift under “Move to”.".to_owned()),
-}
+        "time" => None,
+        "offset" | "shift" => {
+            let count = changes
+                .iter()
+                .filter(|it| target.wanted(it.current, &it.log) != Some(it.new))
+                .count();
+            (count > 0).then(|| {
+                format!(
+                    "That offset is out of range in {}, so the nearest one is taken: the earliest or the end.",
+                    count.count_of("partition")
+                )
+            })
+        }
+        _ => (!params.get("value").trim().is_empty()).then(|| {
+            "The value is ignored. To use it, choose a time, an offset or a shift under “Move to”.".to_owned()
+        }),
+    }
 }
 
 fn parse_time(text: &str) -> Option<i64> {
@@ -119,16 +124,10 @@ struct ResetPage<'a> {
     may_reset: bool,
 }
 
-fn require_group(visit: &Visit) -> PageResult<(BrokerId, GroupOverview)> {
-    find_group(visit)?.ok_or_else(|| {
-        PageError::not_found(format!(
-            "There is no group {}. Choose one under Groups.",
-            quoted(visit.params.get("id"))
-        ))
-    })
-}
-
-fn members_text(group: &GroupOverview) -> String {
+fn members_text(visit: &Visit, group: &GroupOverview) -> String {
+    if !may_see_members(visit, group) {
+        return "those that read topics which you may not describe".to_owned();
+    }
     names_text(group.members.iter().map(|it| format!("{} on {}", quoted(&it.client_id), it.host)))
 }
 
@@ -142,7 +141,7 @@ pub fn preview(visit: &Visit) -> PageResult {
     let page = ResetPage {
         params,
         group: &group,
-        members: members_text(&group),
+        members: members_text(visit, &group),
         note: value_note(params, &changes),
         error,
         offsets: Vec::from_iter(
@@ -179,9 +178,13 @@ fn plan(visit: &Visit, group: &GroupOverview) -> PageResult<Vec<OffsetChange>> {
         for (&index, partition) in
             topic.partitions.iter().filter(|it| only.is_none_or(|index| index == *it.0))
         {
-            let (leader, log) = partition.leader.zip(logs.get(name, index).map(|it| it.log)).ok_or_else(|| {
-                PageError::unavailable(format!("No leader has answered for partition {index} of {}. See Cluster for what is wrong.", quoted(name)))
-            })?;
+            let (leader, log) =
+                partition.leader.zip(logs.get(name, index).map(|it| it.log)).ok_or_else(|| {
+                    PageError::unavailable(format!(
+                        "No leader has answered for partition {index} of {}. See Cluster for what is wrong.",
+                        quoted(name)
+                    ))
+                })?;
             let current = offsets.get(&(name, index)).copied().flatten();
             let change = target.offset(current, &log).map(|new| OffsetChange {
                 topic: name.to_owned(),
@@ -206,39 +209,27 @@ fn look_up_time(
     visit: &Visit,
     leader: BrokerId,
     changes: &mut [OffsetChange],
-    timestamp: i64,
+    time_ms: i64,
 ) -> PageResult<()> {
-    let topics = changes.chunk_by(|a, b| a.topic == b.topic).map(|changes| ListOffsetsTopic {
-        name: wire(&changes[0].topic),
-        partitions: Vec::from_iter(changes.iter().map(|it| ListOffsetsPartition {
-            partition_index: it.log.index,
-            timestamp,
-            ..Default::default()
-        })),
-    });
-    let request =
-        ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
-    let (response, mut found) = (visit.send_to(leader, &request, 7)?, BTreeMap::new());
-    for topic in &response.topics {
-        for partition in &topic.partitions {
-            PageError::check(partition.error_code, None)?;
-            found.insert((topic.name.to_string(), partition.partition_index), partition.offset);
-        }
+    let mut lookup = TimeLookup { time_ms, partitions: BTreeMap::new() };
+    for change in &*changes {
+        lookup.partitions.entry(change.topic.clone()).or_default().push(change.log.index);
     }
+    let offsets = visit.ask(leader, &lookup)?;
     for change in changes {
-        let offset = found.remove(&(change.topic.clone(), change.log.index));
-        change.new = offset.filter(|it| *it >= 0).unwrap_or(change.new);
+        let offset = offsets.get(&change.topic).and_then(|it| it.get(&change.log.index));
+        change.new = offset.copied().unwrap_or(change.new);
     }
     Ok(())
 }
 
-fn parse_offsets(text: &str) -> Option<NewOffsets<'_>> {
+fn parse_offsets(text: &str) -> Option<NewOffsets> {
     let mut offsets = NewOffsets::new();
     for entry in text.split(' ') {
         let (topic, rest) = entry.split_once(':')?;
         let (index, offset) = rest.split_once(':')?;
         offsets
-            .entry(topic)
+            .entry(topic.to_owned())
             .or_default()
             .insert(index.parse().ok()?, offset.parse().ok().filter(|it| *it >= 0)?);
     }
@@ -255,65 +246,15 @@ pub fn apply(visit: &Visit) -> PageResult {
     if !group.members.is_empty() {
         return Err(PageError::invalid(format!(
             "These members must stop first: {}.",
-            members_text(&group)
+            members_text(visit, &group)
         )));
     }
-    let send = if group.is_share() { alter_share_offsets } else { commit_offsets };
-    let codes = send(visit, coordinator, &group.id, &offsets)?;
-    let count = codes.iter().filter(|code| **code == 0).count();
-    let failure = format!(
-        "{count} of {} could be reset, and the rest were refused. Open the preview again.",
-        codes.len().count_of("offset")
-    );
-    codes.iter().try_for_each(|code| PageError::check(*code, Some(&failure)))?;
+    let reset = OffsetReset { id: group.id.clone(), is_share: group.is_share(), offsets };
+    let count = visit.ask(coordinator, &reset)?;
     Reply::done(
         link("group", &[("id", &group.id)]),
         format!("The offsets of {} are reset.", count.count_of("partition")),
     )
-}
-
-/// Returns the error code of each partition.
-fn commit_offsets(
-    visit: &Visit,
-    coordinator: BrokerId,
-    id: &str,
-    offsets: &NewOffsets<'_>,
-) -> PageResult<Vec<i16>> {
-    let topics = offsets.iter().map(|(name, offsets)| {
-        let partitions = offsets.iter().map(|(&partition_index, &committed_offset)| {
-            OffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }
-        });
-        OffsetCommitRequestTopic {
-            name: wire(name),
-            partitions: partitions.collect(),
-            ..Default::default()
-        }
-    });
-    let request =
-        OffsetCommitRequest { group_id: wire(id), topics: topics.collect(), ..Default::default() };
-    let response = visit.send_to(coordinator, &request, 9)?;
-    Ok(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect())
-}
-
-fn alter_share_offsets(
-    visit: &Visit,
-    coordinator: BrokerId,
-    id: &str,
-    offsets: &NewOffsets<'_>,
-) -> PageResult<Vec<i16>> {
-    let topics = offsets.iter().map(|(&name, offsets)| {
-        let partitions = offsets.iter().map(|(&partition_index, &start_offset)| {
-            AlterShareGroupOffsetsRequestPartition { partition_index, start_offset }
-        });
-        AlterShareGroupOffsetsRequestTopic {
-            topic_name: name.into(),
-            partitions: partitions.collect(),
-        }
-    });
-    let request = AlterShareGroupOffsetsRequest { group_id: id.into(), topics: topics.collect() };
-    let response = visit.send_to(coordinator, &request, 0)?;
-    PageError::check(response.error_code, response.error_message.as_deref())?;
-    Ok(response.responses.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect())
 }
 
 #[cfg(test)]

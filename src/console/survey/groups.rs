@@ -30,8 +30,31 @@ pub struct GroupsAnswer {
     pub is_complete: bool,
 }
 
-/// An overview has its type by name, which is how brokers send it.
+/// What the states of all types of group come to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum GroupPhase {
+    Empty,
+    Stable,
+    /// A streams group lacks topics.
+    NotReady,
+    Rebalance,
+}
+
+impl GroupPhase {
+    /// The class of its badge.
+    pub fn tone(self) -> &'static str {
+        match self {
+            Self::Stable => "ok",
+            Self::Empty => "",
+            Self::NotReady | Self::Rebalance => "note",
+        }
+    }
+}
+
+/// An overview has its type and its state by name, which is how brokers send them.
 pub trait TypedGroup {
+    fn phase(&self) -> GroupPhase;
+
     /// `None` for a classic group.
     fn group_type(&self) -> Option<GroupType>;
 
@@ -45,6 +68,15 @@ pub trait TypedGroup {
 }
 
 impl TypedGroup for GroupOverview {
+    fn phase(&self) -> GroupPhase {
+        match self.state.as_str() {
+            "Empty" => GroupPhase::Empty,
+            "Stable" => GroupPhase::Stable,
+            "NotReady" => GroupPhase::NotReady,
+            _ => GroupPhase::Rebalance,
+        }
+    }
+
     fn group_type(&self) -> Option<GroupType> {
         GroupType::ALL.into_iter().find(|it| it.name() == self.kind)
     }
@@ -130,6 +162,7 @@ impl GroupSurvey {
         for topic in &mut self.topics {
             if let Some(before) = group.and_then(|it| it.topic(&topic.name)) {
                 topic.history = before.history.clone();
+                topic.trend = before.trend.clone();
             }
             let logs = earlier.topic(&topic.name);
             for log in topic.partitions.iter_mut().filter_map(|it| it.log.as_mut()) {

@@ -21,7 +21,7 @@ use ottla_lag::{History, Lag, LogReports, LogsAnswer, LogsQuery, PartitionSurvey
 use ottla_metadata::GROUP_TOPIC;
 use ottla_security::{AclOperation, Resource};
 
-pub use groups::{GroupSurvey, GroupsQuery, TypedGroup};
+pub use groups::{GroupPhase, GroupSurvey, GroupsQuery, TypedGroup};
 pub use sampling::Surveyor;
 
 /// Another broker's [`LogsQuery`] does not come to the console: the crate `lag` answers it.
@@ -32,7 +32,7 @@ impl Query for LogsQuery {
     type Answer = LogsAnswer;
 
     fn answer(&self, visit: &Visit) -> PageResult<LogsAnswer> {
-        Ok(self.read(&visit.broker().replicas))
+        Ok(visit.node.lag.read_logs(self))
     }
 }
 
@@ -49,6 +49,8 @@ pub fn ask_leaders(visit: &Visit, query: &LogsQuery) -> (LogReports, Vec<BrokerI
 pub struct Survey {
     time: Instant,
     duration: Duration,
+    /// The seconds between the samples.
+    pauses: History,
     /// How many partitions, groups, members and offsets it has.
     item_count: usize,
     topics: BTreeMap<String, TopicSurvey>,
@@ -119,6 +121,7 @@ impl Survey {
                 topic.readers.push((position, lag));
                 if is_sample && !read.is_partial {
                     read.history = read.history.with(lag.records as f64);
+                    read.trend = read.trend.with(read.unread_max() as f64);
                 }
             }
             group.trouble = crate::groups::worst_trouble(group, now_ms);
@@ -130,12 +133,22 @@ impl Survey {
         Self {
             time,
             duration: clock.now() - start,
+            pauses: sample.map(|it| it.pauses_with(seconds)).unwrap_or_default(),
             item_count,
             topics,
             groups,
             lacks_groups,
             silent_nodes,
         }
+    }
+
+    fn pauses_with(&self, seconds: Option<f64>) -> History {
+        seconds.map_or_else(|| self.pauses.clone(), |it| self.pauses.with(it))
+    }
+
+    /// How far back a chart of its histories reaches.
+    pub fn span_ms(&self, chart: &Chart) -> i64 {
+        (self.pauses.sum_of_last(chart.step_count) * 1000.0) as i64
     }
 
     /// Returns `None` if no leader has answered for it.

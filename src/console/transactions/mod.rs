@@ -12,7 +12,7 @@ use askama::Template;
 
 use crate::page::{PageResult, Route};
 use crate::params::Pager;
-use crate::parts::{Finding, Severity};
+use crate::parts::{Finding, FindingKind, Severity};
 use crate::query::QueryRoute;
 use crate::text::NumberText;
 use crate::topics::find_topic;
@@ -107,12 +107,14 @@ impl Hold {
         );
         if is_hanging {
             return Some(Severity::Fault.finding(
+                FindingKind::Transaction,
                 format!("A transaction hangs in {place}."),
                 "No coordinator will end it, and read_committed consumers get nothing beyond it. Abort it.",
             ));
         }
         (self.idle_ms >= LONG_TRANSACTION_MS).then(|| {
             Severity::Warning.finding(
+                FindingKind::Transaction,
                 format!("A transaction is open in {place}, and not every coordinator answers."),
                 "It holds back read_committed consumers. Bring back the nodes that are down.",
             )
@@ -154,7 +156,7 @@ impl Transaction {
                 self.state()
             ),
         };
-        Some(Severity::Warning.finding(fact, advice))
+        Some(Severity::Warning.finding(FindingKind::Transaction, fact, advice))
     }
 }
 
