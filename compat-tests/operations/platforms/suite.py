@@ -50,6 +50,10 @@ def check_macos_kits():
     release_kits(cross_build("macos-aarch64", "--debug"), "macosx_1?_0_arm64")
 
 
+def check_intel_macos_kits():
+    release_kits(cross_build("macos-x86_64", "--debug"), "macosx_1*_x86_64")
+
+
 def check_under_qemu(program):
     wrapper = WORK / "ottla"
     wrapper.write_text(f'#!/bin/bash\nexec qemu-aarch64-static -L /usr/aarch64-linux-gnu {shlex.quote(program)} "$@"\n')
@@ -69,6 +73,7 @@ arm64_binary = Shared(cross_build, "linux-aarch64")
 musl_binary = Shared(cross_build, "linux-musl-x86_64", "--debug")
 check("kits: the wheel for x86-64 needs glibc 2.17 and passes its tests", check_x86_64_kits)
 check("kits: the binary for macOS links and is packed", check_macos_kits)
+check("intel-mac: the binary links and is packed", check_intel_macos_kits)
 check("arm64: the binary needs glibc 2.17 and is packed", release_kits, arm64_binary, "manylinux_2_17_aarch64")
 check("arm64: the suites pass under qemu", check_under_qemu, arm64_binary)
 check("musl: the binary is static and is packed", release_kits, musl_binary, "musllinux_1_?_x86_64")
