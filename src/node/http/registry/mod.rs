@@ -2,6 +2,7 @@
 //! running broker, where `access.rs` checks the login and the right before the body is read.
 
 mod access;
+mod cors;
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
@@ -25,9 +26,10 @@ use super::{HttpListener, HttpServer, Peer, TlsSource, text_of};
 use ottla_base::env::{Env, Listener};
 use ottla_broker::Broker;
 use ottla_config::BrokerConfig;
-use ottla_registry::{ApiError, Code, RegistryRequest, RegistryResponse};
+use ottla_registry::{ApiError, Code, RegistryRequest, RegistryResponse, RouteKind};
 
 pub use access::RegistryAccess;
+use cors::{AllowedOrigins, is_preflight};
 
 const OWN_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const JSON_TYPES: [&str; 3] = [OWN_TYPE, "application/vnd.schemaregistry+json", "application/json"];
@@ -51,6 +53,7 @@ pub type BackendSource = Arc<dyn Fn() -> Option<Arc<RegistryBackend>> + Send + S
 struct RegistryContext {
     backends: BackendSource,
     guard: Arc<BrowserGuard>,
+    origins: AllowedOrigins,
 }
 
 pub fn serve(
@@ -65,8 +68,12 @@ pub fn serve(
         [&config.ottla.http_allowed_hosts[..], &[config.registry_host().to_owned()]].concat();
     let address = listener.local_addr().map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
     let guard = BrowserGuard::new(address, &hosts, &env.clock);
-    let router =
-        Router::new().fallback(handle).with_state(Arc::new(RegistryContext { backends, guard }));
+    let origins = AllowedOrigins::new(&config.ottla.registry_allowed_origins);
+    let router = Router::new().fallback(handle).with_state(Arc::new(RegistryContext {
+        backends,
+        guard,
+        origins,
+    }));
     let connections = HttpConnections::for_clients(connections_max).with_grace(CONNECTION_GRACE);
     let listener = HttpListener { listener, tls, env: env.clone(), connections };
     HttpServer::start(listener, router, |tasks, serving| tasks.spawn_data(serving))
@@ -75,16 +82,24 @@ pub fn serve(
 async fn handle(
     State(context): State<Arc<RegistryContext>>,
     ConnectInfo(peer): ConnectInfo<Peer>,
-    request: Request,
+    mut request: Request,
 ) -> Response {
     let accepted = text_of(request.headers(), header::ACCEPT);
     let content_type =
         JSON_TYPES.into_iter().find(|name| accepted.contains(name)).unwrap_or(OWN_TYPE);
-    let answer = context.pass_on(peer, request).await.unwrap_or_else(RegistryResponse::from);
+    let origin = request.headers_mut().remove(header::ORIGIN);
+    let grant = origin.map(|origin| context.origins.grant(origin, &request));
+    let answer = match grant {
+        Some(None) => Err(Code::Forbidden.with("A web page may call the registry only if ottla.registry.allowed.origins names its origin")),
+        Some(Some(_)) if is_preflight(&request) => Ok(Ok(Bytes::new()).into()),
+        _ => context.pass_on(peer, request).await,
+    };
+    let answer = answer.unwrap_or_else(RegistryResponse::from);
     let status = if answer.body.is_empty() { 204 } else { answer.status() };
     let mut response = Response::new(Body::from(answer.body));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     let headers = response.headers_mut();
+    headers.extend(grant.flatten().unwrap_or_default());
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if status == StatusCode::UNAUTHORIZED {
@@ -162,7 +177,7 @@ impl RegistryBackend {
             return Err(Code::BadRequest.with(format!("The URL has over {TARGET_BYTES_MAX} bytes")));
         }
         let mut request = RegistryRequest::parse(head.method.as_str(), target, Bytes::new())?;
-        self.access.authorize(principal, &peer, request.kind())?;
+        self.access.authorize(principal.clone(), &peer, request.kind())?;
         if matches!(request.method(), "POST" | "PUT") {
             let clock = &self.broker.env.clock;
             let body =
@@ -170,6 +185,12 @@ impl RegistryBackend {
             request.body =
                 body.ok_or_else(|| Code::BadRequest.with("The body did not arrive in time"))??;
             check_content_type(text_of(&head.headers, header::CONTENT_TYPE))?;
+        }
+        if request.kind() == RouteKind::Change {
+            // This comes first, because a client that leaves ends this task, but not its change.
+            let method = request.method();
+            let user = principal.to_string();
+            tracing::info!(user, peer = %peer.address, method, path = target, "a change of the registry is requested");
         }
         self.answer(admission.get_or_init(|| Arc::new(request)).clone()).await
     }
