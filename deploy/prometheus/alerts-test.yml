@@ -381,6 +381,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: ottla_registry_load_failed{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_registry_load_failed{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaRegistryCannotLoad
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: The schema registry cannot load its schemas. The body of /health has the reason.
+
+  - interval: 1m
+    input_series:
       - series: ottla_log_directory_stalled{job="ottla", instance="ill"}
         values: "1x30"
       - series: ottla_log_directory_stalled{job="ottla", instance="well"}

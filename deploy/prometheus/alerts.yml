@@ -122,6 +122,13 @@ groups:
         annotations:
           summary: The memory ceiling leaves no room for new producers, groups or partitions.
 
+      - alert: OttlaRegistryCannotLoad
+        expr: ottla_registry_load_failed{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The schema registry cannot load its schemas. The body of /health has the reason.
+
       - alert: OttlaLogDirectoryStalled
         expr: ottla_log_directory_stalled{job="ottla"} > 0
         for: 1m

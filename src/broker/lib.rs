@@ -23,7 +23,7 @@
 //!   coordinators' topics.
 //! - `transactions/`: the check before a transactional write, and the delivery of markers.
 //! - `share_delivery/`: ShareFetch and ShareAcknowledge, and the topics for dead letters.
-//! - `share_state/`: the way to the share coordinators. `registry.rs`: that to the schema registry.
+//! - `share_state/`: the way to the share coordinators. `registry/`: that to the schema registry.
 //! - `throttling.rs`: what a request costs of its client's quotas, and the throttle time.
 //! - `fetch_memory.rs`, `partition_memory.rs`: limits under a memory ceiling.
 //! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.

@@ -188,6 +188,9 @@ impl BrokerServer {
         self.socket_server.open(listeners)?;
         keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.start_mode)));
         self.lifecycle.wait_until_unfenced().await;
+        if keys.registry {
+            keep(env.tasks.spawn_data(broker.clone().maintain_registry()));
+        }
         Ok(())
     }
 

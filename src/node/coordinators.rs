@@ -90,7 +90,7 @@ impl Coordinators {
         let persister = share_persister(context, controller, replicas, share_peers);
         let share_persister = Arc::new(persister.clone());
         groups.connect_share_state(Box::new(move |it| Box::pin(persister.clone().call_all(it))));
-        let limits = context.budget.registry_limits(headroom);
+        let limits = context.budget.registry_limits(headroom, controller.applied_metadata.clone());
         let evaluator = Evaluator::new(env.tasks.clone(), limits);
         Self {
             registry: Registry::new(evaluator, || {

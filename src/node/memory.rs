@@ -1,10 +1,13 @@
 //! Derives limits from the memory ceiling (D12). Long-lived state may use half of the ceiling. The
 //! other half is for requests, responses and the cleaner, whose limits shrink to fit.
 
+use std::sync::Arc;
+
 use super::NodeError;
 use ottla_base::env::{Env, Files, Headroom, container, heap};
 use ottla_broker::{FetchMemoryLimit, PartitionMemoryLimit};
 use ottla_config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
+use ottla_metadata::Publisher;
 use ottla_net::MemoryPool;
 use ottla_replica::ReplicaMemoryLimits;
 
@@ -117,12 +120,17 @@ impl MemoryBudget {
         self.share(32, HTTP_BODY_BYTES_MAX) as usize
     }
 
-    pub(super) fn registry_limits(self, headroom: &Headroom) -> ottla_registry::Limits {
+    pub(super) fn registry_limits(
+        self,
+        headroom: &Headroom,
+        metadata: Arc<Publisher>,
+    ) -> ottla_registry::Limits {
         ottla_registry::Limits {
             list_bytes_max: self.share(32, RESPONSES_BYTES_MAX) as usize,
             state_bytes_max: self.share(4, usize::MAX as u64) as usize,
             headroom: headroom.clone(),
-            given_ids: Default::default(),
+            node_count: self.node_count as usize,
+            saved_highest_id: Arc::new(move |context| metadata.image().highest_schema_id(context)),
         }
     }
 

@@ -7,6 +7,7 @@ use md5::{Digest, Md5};
 use serde::{Deserialize, Deserializer, Serialize};
 use uuid::Uuid;
 
+use crate::size::{MAP_BYTES, TEXT_BYTES, json_bytes};
 use ottla_schema::SchemaType;
 
 /// The property that makes a new version of an unchanged text.
@@ -38,12 +39,44 @@ pub struct Reference {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Metadata {
-    #[serde(deserialize_with = "null_as_empty", skip_serializing_if = "BTreeMap::is_empty")]
-    tags: BTreeMap<String, BTreeSet<String>>,
+    #[serde(deserialize_with = "null_as_empty", skip_serializing_if = "Tags::is_empty")]
+    tags: Tags,
     #[serde(deserialize_with = "texts", skip_serializing_if = "BTreeMap::is_empty")]
     pub properties: BTreeMap<String, String>,
     #[serde(deserialize_with = "null_as_empty", skip_serializing_if = "BTreeSet::is_empty")]
     sensitive: BTreeSet<String>,
+}
+
+type TagsByPath = BTreeMap<String, Vec<String>>;
+
+/// The tags of fields, sorted and kept as JSON, which takes a twentieth of the memory of a tree.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "TagsByPath", into = "TagsByPath")]
+struct Tags(Box<str>);
+
+impl Tags {
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<TagsByPath> for Tags {
+    fn from(mut by_path: TagsByPath) -> Self {
+        if by_path.is_empty() {
+            return Self::default();
+        }
+        for tags in by_path.values_mut() {
+            tags.sort_unstable();
+            tags.dedup();
+        }
+        Self(serde_json::to_string(&by_path).unwrap_or_default().into())
+    }
+}
+
+impl From<Tags> for TagsByPath {
+    fn from(tags: Tags) -> Self {
+        serde_json::from_str(&tags.0).unwrap_or_default()
+    }
 }
 
 fn null_as_empty<'de, D, T>(input: D) -> Result<T, D::Error>
@@ -90,15 +123,31 @@ impl Metadata {
     /// Later layers override earlier ones, entry by entry.
     pub fn merge(layers: [Option<&Self>; 3]) -> Option<Box<Self>> {
         layers.into_iter().flatten().cloned().map(Box::new).reduce(|mut lower, upper| {
-            lower.tags.extend(upper.tags);
+            let mut tags = TagsByPath::from(lower.tags);
+            tags.extend(TagsByPath::from(upper.tags));
+            lower.tags = tags.into();
             lower.properties.extend(upper.properties);
             lower.sensitive.extend(upper.sensitive);
             lower
         })
     }
+
+    fn size_bytes(&self) -> usize {
+        let texts = self.properties.keys().chain(self.properties.values()).chain(&self.sensitive);
+        MAP_BYTES + self.tags.0.len() + texts.map(|it| TEXT_BYTES + it.len()).sum::<usize>()
+    }
 }
 
 impl Content {
+    /// An estimate of its memory.
+    pub fn size_bytes(&self) -> usize {
+        let names = self.references.iter().flat_map(|it| [&it.name, &it.subject]);
+        self.text.len()
+            + names.map(|it| TEXT_BYTES + it.len()).sum::<usize>()
+            + self.metadata.as_deref().map_or(0, Metadata::size_bytes)
+            + self.rule_set.as_ref().map_or(0, json_bytes)
+    }
+
     pub fn property(&self, name: &str) -> Option<&str> {
         self.metadata.as_ref()?.properties.get(name).map(String::as_str)
     }
@@ -113,7 +162,8 @@ impl Content {
         }
         if let Some(metadata) = &self.metadata {
             hash.update([1]);
-            let tags = metadata.tags.iter().flat_map(|(path, tags)| [path].into_iter().chain(tags));
+            let by_path = TagsByPath::from(metadata.tags.clone());
+            let tags = by_path.iter().flat_map(|(path, tags)| [path].into_iter().chain(tags));
             let properties = metadata.properties.iter().flat_map(|(name, value)| [name, value]);
             tags.chain(properties).chain(&metadata.sensitive).for_each(|text| hash.update(text));
         }

@@ -7,8 +7,8 @@
 //! - `request.rs`: a request's route and parameters. `error.rs`: the errors with their codes.
 //! - `api/`: the routes. `client/`: what their callers share. `imports.rs`: the walk through references.
 //! - `subject.rs`, `content.rs`, `config.rs`: names and contexts; a schema's identity; configs and modes.
-//! - `record.rs`: the records. `state.rs`: what they add up to.
-//! - `store.rs`: the state as a machine on its partition's leader. `fuzz.rs`, `tests/`.
+//! - `record.rs`: the records. `state.rs`: what they add up to. `size.rs`: its memory.
+//! - `machine.rs`: the state as a machine. `store.rs`: that on its partition's leader. `fuzz.rs`, `tests/`.
 //!
 //! # Invariants
 //! - An id names one schema of its context, and is not given out again after a deletion.
@@ -24,8 +24,10 @@ mod error;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod imports;
+mod machine;
 mod record;
 mod request;
+mod size;
 mod state;
 mod store;
 mod subject;

@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::config::{Config, ConfigMembers, Mode};
 use crate::content::{Content, Metadata, Reference, StoredSchema};
 use crate::subject::{context_name, context_named, context_of, qualify};
+use ottla_base::common::Offset;
 use ottla_base::machine::{JournalRecord, Record};
 use ottla_schema::SchemaType;
 
@@ -56,6 +57,8 @@ pub struct RegistryRecord {
     pub key: Key,
     pub value: Value,
     pub timestamp_ms: i64,
+    /// Only Redpanda's records have one.
+    pub expected_offset: Option<Offset>,
     /// A large schema is encoded beforehand, and not under the machine's lock.
     pub bytes: JournalRecord,
 }
@@ -74,6 +77,9 @@ struct KeyMembers {
     version: Option<i32>,
     #[serde(skip_deserializing)]
     magic: u8,
+    /// The offset that Redpanda has expected the record to get.
+    #[serde(skip_serializing)]
+    seq: Option<Json>,
 }
 
 #[derive(Deserialize)]
@@ -132,8 +138,21 @@ impl Key {
         to_json(&self.members())
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let members: KeyMembers = serde_json::from_slice(bytes).ok()?;
+    /// The subject or the context.
+    pub fn scope(&self) -> &str {
+        match self {
+            Self::Schema(VersionKey { subject: scope, .. })
+            | Self::DeleteSubject(scope)
+            | Self::ClearSubject(scope)
+            | Self::Config(scope)
+            | Self::Mode(scope)
+            | Self::Context(scope)
+            | Self::HighestId(scope) => scope,
+            Self::Noop => "",
+        }
+    }
+
+    fn from_members(members: KeyMembers) -> Option<Self> {
         let subject: Arc<str> = qualify(&members.subject.unwrap_or_default(), "").into();
         Some(match members.keytype.as_str() {
             "SCHEMA" => Self::Schema(VersionKey { subject, version: members.version? }),
@@ -219,7 +238,7 @@ impl SchemaMembers {
 impl RegistryRecord {
     pub fn new(key: Key, value: Value) -> Self {
         let bytes = JournalRecord { key: Some(key.encode()), value: value.encode(&key) };
-        Self { key, value, timestamp_ms: 0, bytes }
+        Self { key, value, timestamp_ms: 0, expected_offset: None, bytes }
     }
 }
 
@@ -238,13 +257,22 @@ impl Record for RegistryRecord {
 
     /// Any client may write to the topic, so a record that makes no sense is skipped.
     fn decode(bytes: &JournalRecord) -> Result<Option<Self>, String> {
-        let Some(key) = bytes.key.as_deref().and_then(Key::decode) else { return Ok(None) };
+        let key = bytes.key.as_deref().unwrap_or_default();
+        let Ok(members) = serde_json::from_slice::<KeyMembers>(key) else { return Ok(None) };
+        let expected_offset = members.seq.as_ref().and_then(Json::as_i64);
+        let Some(key) = Key::from_members(members) else { return Ok(None) };
         let value = Value::decode(bytes.value.as_deref().unwrap_or_default(), &key);
         let entry = match value {
             Some(value) => Some((key, value)),
             None => id_of_unreadable(&key, bytes),
         };
-        Ok(entry.map(|(key, value)| Self { key, value, timestamp_ms: 0, bytes: bytes.clone() }))
+        Ok(entry.map(|(key, value)| Self {
+            key,
+            value,
+            timestamp_ms: 0,
+            expected_offset,
+            bytes: bytes.clone(),
+        }))
     }
 
     fn set_timestamp(&mut self, timestamp_ms: i64) {

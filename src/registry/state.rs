@@ -10,11 +10,12 @@ use uuid::Uuid;
 use crate::config::{ConfigMembers, LEVEL_MEMBER, Level, Mode};
 use crate::content::{Content, Reference, StoredSchema};
 use crate::record::{Key, RegistryRecord, Value, VersionKey};
+use crate::size::{ENTRY_BYTES, TEXT_BYTES, members_bytes};
 use crate::subject::{GLOBAL_CONTEXT, context_of, is_in_scope, qualify};
 use ottla_base::common::Offset;
+use ottla_base::machine::Position;
 
-/// The memory of a version besides its text.
-const VERSION_BYTES: usize = 1000;
+const LOST_RACE: &str = "it lost a race in Redpanda";
 
 /// The highest id that each context has given out.
 pub type HighestIds = BTreeMap<Arc<str>, i32>;
@@ -27,6 +28,8 @@ pub struct Version {
     /// A soft deletion hides the version, but its id is still served.
     pub is_deleted: bool,
     pub timestamp_ms: i64,
+    /// By how many offsets a record of Redpanda came later than its writer expected.
+    pub lateness: Option<i64>,
 }
 
 /// Whether a search finds the versions that were soft deleted.
@@ -58,7 +61,7 @@ enum Term {
 pub struct State {
     /// The offset after the last record that was applied.
     pub revision: Offset,
-    /// An estimate of the memory of all versions.
+    /// An estimate of the memory of all entries.
     pub size_bytes: usize,
     versions: OrdMap<VersionKey, Arc<Version>>,
     index: OrdSet<(Term, VersionKey)>,
@@ -86,6 +89,12 @@ impl Version {
         Value::Schema { id: self.id, schema: self.schema.clone(), is_deleted }
     }
 
+    /// Redpanda ignores a record that came late. A copy of the topic has other offsets, so here only
+    /// the difference counts, and only between two records that contradict each other.
+    fn has_lost_race_to(&self, other: &Self) -> bool {
+        self.lateness.zip(other.lateness).is_some_and(|(own, other)| own > other)
+    }
+
     fn index_entries(&self) -> impl Iterator<Item = (Term, VersionKey)> {
         let context = shared_context(self.context());
         let own =
@@ -108,8 +117,13 @@ impl Reference {
     }
 }
 
+fn setting_bytes(key: &Key, value: &Value) -> usize {
+    let value_bytes = if let Value::Config(members) = value { members_bytes(members) } else { 0 };
+    3 * TEXT_BYTES + key.scope().len() + value_bytes
+}
+
 impl State {
-    pub fn apply(&mut self, record: &RegistryRecord) {
+    pub fn apply(&mut self, record: &RegistryRecord, position: Position) {
         let RegistryRecord { key, value, timestamp_ms, .. } = record;
         match (key, value) {
             (Key::Schema(key), Value::Schema { id, schema, is_deleted }) => self.insert(Version {
@@ -118,6 +132,7 @@ impl State {
                 schema: schema.clone(),
                 is_deleted: *is_deleted,
                 timestamp_ms: *timestamp_ms,
+                lateness: record.expected_offset.map(|it| position.0.saturating_sub(it)),
             }),
             (Key::Schema(key), _) => self.remove(key),
             (Key::DeleteSubject(subject), Value::Number(highest)) => {
@@ -144,40 +159,85 @@ impl State {
             (Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_) | Key::Noop, _) => {
                 return;
             }
-            (_, Value::Tombstone) => drop(self.settings.remove(key)),
-            _ => drop(self.settings.insert(key.clone(), value.clone())),
+            _ => self.set(key.clone(), value.clone()),
         }
         if let Some(bytes) = record.bytes.key.as_ref().filter(|bytes| **bytes != key.encode()) {
             // The copy lets go of the batch that the key came in.
             let spelling = (key.clone(), Bytes::copy_from_slice(bytes));
-            match value {
-                Value::Tombstone => self.spellings.remove(&spelling),
-                _ => self.spellings.insert(spelling),
-            };
+            let spelling_bytes = 2 * (TEXT_BYTES + bytes.len());
+            if self.spellings.remove(&spelling).is_some() {
+                self.size_bytes -= spelling_bytes;
+            }
+            if !matches!(value, Value::Tombstone) {
+                self.spellings.insert(spelling);
+                self.size_bytes += spelling_bytes;
+            }
         }
     }
 
+    /// Takes the place of [`Self::apply`] for a record that is known to be deleted later.
+    pub fn keep_only_id(&mut self, record: &RegistryRecord) {
+        let context = context_of(record.key.scope());
+        if let Value::Schema { id, .. } = record.value {
+            self.raise_highest_id(context, id);
+            self.unrecorded_contexts.insert(shared_context(context));
+        }
+    }
+
+    fn set(&mut self, key: Key, value: Value) {
+        if let Some(old) = self.settings.remove(&key) {
+            self.size_bytes -= setting_bytes(&key, &old);
+        }
+        if !matches!(value, Value::Tombstone) {
+            self.size_bytes += setting_bytes(&key, &value);
+            self.settings.insert(key, value);
+        }
+    }
+
+    fn skip(&mut self, key: VersionKey, id: i32, reason: &str) {
+        tracing::warn!(subject = &*key.subject, id, "a record is skipped: {reason}");
+        let bytes = ENTRY_BYTES + key.subject.len();
+        if self.skipped.insert(key, id).is_none() {
+            self.size_bytes += bytes;
+        }
+    }
+
+    /// Frees the id of `version`, if all versions that have it for another text never counted.
+    fn take_id_from_losers(&mut self, version: &Version) -> bool {
+        let owners = || self.users_of(version.id, version.context());
+        if !owners().all(|it| it.has_lost_race_to(version)) {
+            return false;
+        }
+        for key in Vec::from_iter(owners().map(|it| it.key.clone())) {
+            self.remove(&key);
+            self.skip(key, version.id, LOST_RACE);
+        }
+        true
+    }
+
     fn insert(&mut self, mut version: Version) {
-        let (subject, id) = (&*version.key.subject, version.id);
+        let id = version.id;
+        let replaced = self.versions.get(&version.key).filter(|it| it.id != id).cloned();
+        if replaced.as_ref().is_some_and(|old| version.has_lost_race_to(old)) {
+            self.raise_highest_id(version.context(), id);
+            return self.skip(version.key, id, LOST_RACE);
+        }
         let is_new_id = id > self.highest_id(version.context());
         let owner = (!is_new_id)
             .then(|| Some(self.users_of(id, version.context()).next()?.schema.clone()))
             .flatten();
         if let Some(other) = owner {
-            if other.content.text != version.content().text {
-                self.skipped.insert(version.key.clone(), id);
-                return tracing::warn!(
-                    subject,
-                    id,
-                    "a record is skipped: its id has another schema"
-                );
-            } else if other.content == *version.content() {
+            if other.content == *version.content() {
                 version.schema = other;
+            } else if other.content.text != version.content().text
+                && !self.take_id_from_losers(&version)
+            {
+                return self.skip(version.key, id, "its id has another schema");
             }
         }
-        if let Some(old_id) = self.versions.get(&version.key).map(|it| it.id).filter(|it| *it != id)
-        {
-            tracing::warn!(subject, old_id, id, "another writer has replaced a version");
+        if let Some(old) = replaced {
+            let subject = &*version.key.subject;
+            tracing::warn!(subject, old_id = old.id, id, "another writer has replaced a version");
         }
         self.remove(&version.key);
         self.size_bytes += self.added_bytes(&version);
@@ -187,7 +247,9 @@ impl State {
     }
 
     fn remove(&mut self, key: &VersionKey) {
-        self.skipped.remove(key);
+        if self.skipped.remove(key).is_some() {
+            self.size_bytes -= ENTRY_BYTES + key.subject.len();
+        }
         let Some(version) = self.versions.remove(key) else { return };
         if version.id == self.highest_id(version.context()) {
             self.unrecorded_contexts.insert(shared_context(version.context()));
@@ -198,14 +260,24 @@ impl State {
 
     /// What a version that is not in the index adds to the size.
     fn added_bytes(&self, version: &Version) -> usize {
-        let is_shared = version.id <= self.highest_id(version.context())
-            && self.users_of(version.id, version.context()).next().is_some();
-        VERSION_BYTES + if is_shared { 0 } else { version.content().text.len() }
+        let context = version.context();
+        let is_shared = version.id <= self.highest_id(context)
+            && self
+                .users_of(version.id, context)
+                .any(|it| Arc::ptr_eq(&it.schema, &version.schema));
+        let content_bytes = if is_shared { 0 } else { version.content().size_bytes() };
+        let references = version.content().references.iter();
+        let terms = references.map(|it| 3 * TEXT_BYTES + context.len() + it.subject.len());
+        ENTRY_BYTES
+            + version.key.subject.len()
+            + context.len()
+            + terms.sum::<usize>()
+            + content_bytes
     }
 
     fn raise_highest_id(&mut self, context: &str, id: i32) {
         if id > self.highest_id(context) {
-            self.settings.insert(Key::HighestId(shared_context(context)), Value::Number(id));
+            self.set(Key::HighestId(shared_context(context)), Value::Number(id));
         }
     }
 
@@ -216,11 +288,11 @@ impl State {
         }
     }
 
-    pub fn highest_ids(&self) -> HighestIds {
-        HighestIds::from_iter(self.settings.iter().filter_map(|entry| match entry {
+    pub fn highest_ids(&self) -> impl Iterator<Item = (Arc<str>, i32)> {
+        self.settings.range(Key::HighestId(Arc::default())..).map_while(|entry| match entry {
             (Key::HighestId(context), Value::Number(id)) => Some((context.clone(), *id)),
             _ => None,
-        }))
+        })
     }
 
     /// All versions, by subject and number.

@@ -1,89 +1,23 @@
-//! The registry on the leader of `_schemas`: a machine that only appends, and the evaluation of
-//! requests beside it, so that no parser runs under its lock or on a thread that serves clients.
+//! The registry on the leader of `_schemas`. Requests are evaluated beside its machine, so that no
+//! parser runs under that one's lock or on a thread that serves clients.
 
-use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, watch};
 
 use crate::api::{self, Answer, Evaluation, Lane, Limits, Outcome, RouteKind};
-use crate::record::{Key, RegistryRecord, Value};
+use crate::machine::{AppendParams, Load, RegistryMachine, Tombstones};
+use crate::record::{RegistryRecord, Value};
 use crate::state::{HighestIds, State};
-use crate::subject::context_of;
 use crate::{ApiError, Code, RegistryRequest};
 use ottla_base::common::{Offset, lock};
-use ottla_base::env::{Env, Instant, Tasks};
+use ottla_base::env::{Env, Tasks};
 use ottla_base::machine::{
-    Context, Decision, Journal, JournalBatch, Leadership, Machine, NotReadyError, Position, Record,
-    ReplayEntry, RequestHandler, Runtime, SubmitError, Ticket,
+    Decision, Journal, JournalBatch, Leadership, NotReadyError, Runtime, SubmitError,
 };
 
 const SMALL_BODY_BYTES: usize = 64 << 10;
 const SMALL_TURNS: usize = 4;
-
-#[derive(Clone)]
-struct RegistryMachine {
-    /// `None` if the log has more than `bytes_max`, which would get the whole broker killed.
-    state: Option<Arc<State>>,
-    bytes_max: usize,
-}
-
-impl Machine for RegistryMachine {
-    type Inputs = ();
-    type Record = RegistryRecord;
-    type Effect = Infallible;
-    type SoftState = ();
-    type Timer = Infallible;
-
-    fn on_elected(&self, _: &Context<'_, ()>) -> ((), Decision<Self>) {
-        ((), Decision::default())
-    }
-
-    fn replay(&mut self, entry: ReplayEntry<&RegistryRecord>, position: Position) {
-        let Some(state) = self.state.as_mut().map(Arc::make_mut) else { return };
-        entry.record.into_iter().for_each(|record| state.apply(record));
-        state.revision = position.0 + 1;
-        if self.state.take_if(|state| state.size_bytes > self.bytes_max).is_some() {
-            tracing::error!("the schemas are not loaded: they exceed half of the memory ceiling");
-        }
-    }
-
-    fn expired_timers(&self, (): &mut (), _: &Context<'_, ()>) -> Vec<Infallible> {
-        Vec::new()
-    }
-
-    fn on_timer(&self, (): &mut (), timer: Infallible, _: &Context<'_, ()>) -> Decision<Self> {
-        match timer {}
-    }
-
-    fn next_deadline(&self, (): &()) -> Option<Instant> {
-        None
-    }
-}
-
-/// Records that were planned for the state at `revision`.
-struct AppendParams {
-    revision: Offset,
-    records: Vec<RegistryRecord>,
-}
-
-impl RequestHandler<AppendParams> for RegistryMachine {
-    /// Whether the state was still that one.
-    type Response = bool;
-
-    fn decide(
-        &self,
-        params: AppendParams,
-        (): &mut (),
-        ticket: Ticket<bool>,
-        cx: &Context<'_, ()>,
-    ) -> Decision<Self> {
-        let is_current = self.state.as_ref().is_some_and(|state| state.revision == params.revision);
-        let mut records = if is_current { params.records } else { Vec::new() };
-        records.iter_mut().for_each(|record| record.set_timestamp(cx.now_ms));
-        Decision::new(records, ticket, is_current)
-    }
-}
 
 impl From<SubmitError> for ApiError {
     fn from(error: SubmitError) -> Self {
@@ -161,29 +95,62 @@ impl Evaluator {
     }
 }
 
+/// Equal requests that are under way, as when all instances of a service start. They take turns,
+/// so that the first one's work serves the others.
+struct EqualRequests {
+    request: Arc<RegistryRequest>,
+    /// The last answer that needed no write, with the state for which it holds.
+    turn: Mutex<Option<(Arc<State>, Answer)>>,
+}
+
 /// The registry on one replica. It is loaded while that leads.
 pub struct Store {
-    runtime: Runtime<RegistryMachine>,
+    env: Env,
+    runtime: std::sync::Mutex<Arc<Runtime<RegistryMachine>>>,
     journal: Arc<dyn Journal>,
     evaluator: Evaluator,
+    equal_requests: std::sync::Mutex<Vec<Weak<EqualRequests>>>,
     /// Without turns, a slow registration could be overtaken again and again.
     write_turn: Mutex<()>,
     /// The state before the last write. It is current until more is committed, however long that takes.
     state_before_write: std::sync::Mutex<Option<(Leadership, Offset, Arc<State>)>>,
 }
 
+fn start_runtime(
+    env: &Env,
+    journal: &Arc<dyn Journal>,
+    limits: &Limits,
+    tombstones: Tombstones,
+) -> Arc<Runtime<RegistryMachine>> {
+    let bytes_max = limits.state_bytes_max.saturating_mul(2);
+    let leadership = *journal.leadership().borrow();
+    let log = journal.clone();
+    let source = Box::new(move || {
+        // Under another leader, the log may have lost those tombstones.
+        let is_same_log = *log.leadership().borrow() == leadership;
+        let tombstones = if is_same_log { tombstones.clone() } else { Tombstones::new() };
+        (RegistryMachine::new(bytes_max, tombstones), log.start_offset())
+    });
+    let on_effect = Box::new(|_, _| ());
+    let runtime = Runtime::with_snapshot_source(
+        source,
+        journal.clone(),
+        env.clone(),
+        Arc::default(),
+        on_effect,
+    );
+    env.tasks.spawn_data(runtime.run());
+    Arc::new(runtime)
+}
+
 impl Store {
     pub fn start(env: &Env, journal: Arc<dyn Journal>, evaluator: Evaluator) -> Self {
-        let bytes_max = evaluator.limits.state_bytes_max.saturating_mul(2);
-        let (machine, on_effect) =
-            (RegistryMachine { state: Some(Arc::default()), bytes_max }, Box::new(|_, _| ()));
-        let runtime =
-            Runtime::new(machine, journal.clone(), env.clone(), Arc::default(), on_effect);
-        env.tasks.spawn_data(runtime.run());
         Self {
-            runtime,
+            env: env.clone(),
+            runtime: start_runtime(env, &journal, &evaluator.limits, Tombstones::new()).into(),
             journal,
             evaluator,
+            equal_requests: Default::default(),
             write_turn: Mutex::default(),
             state_before_write: Default::default(),
         }
@@ -195,15 +162,53 @@ impl Store {
         request: &Arc<RegistryRequest>,
         permission: impl Future<Output = Result<(), ApiError>>,
     ) -> Answer {
-        let state = match self.state_behind_pending_write() {
-            Some(state) => state,
-            None => self.committed_state(request.schema_id()).await?,
+        let equals = (request.method() == "POST").then(|| self.join_equal_requests(request));
+        let mut turn = match &equals {
+            Some(equals) => Some(equals.turn.lock().await),
+            None => None,
         };
-        let mut outcome = self.evaluator.evaluate(&state, request).await?;
-        if outcome.records.is_empty() {
-            return Ok(outcome.body);
+        let state = self.visible_state(request.schema_id()).await?;
+        if let Some(Some((earlier_state, answer))) = turn.as_deref()
+            && Arc::ptr_eq(earlier_state, &state)
+        {
+            return answer.clone();
         }
-        permission.await?;
+        let answer = match self.evaluator.evaluate(&state, request).await {
+            Ok(outcome) if !outcome.records.is_empty() => {
+                permission.await?;
+                return self.write(request, &state, outcome).await;
+            }
+            // Memory may be free for the next one.
+            Err(error) if matches!(error.code, Code::Busy | Code::Store) => return Err(error),
+            result => result.map(|outcome| outcome.body),
+        };
+        if let Some(last_answer) = turn.as_deref_mut() {
+            *last_answer = Some((state, answer.clone()));
+        }
+        answer
+    }
+
+    fn join_equal_requests(&self, request: &Arc<RegistryRequest>) -> Arc<EqualRequests> {
+        let mut all = lock(&self.equal_requests);
+        all.retain(|it| it.strong_count() > 0);
+        let mut others = all.iter().filter_map(Weak::upgrade);
+        let found = others
+            .find(|it| it.request.target == request.target && it.request.body == request.body);
+        found.unwrap_or_else(|| {
+            let equals =
+                Arc::new(EqualRequests { request: request.clone(), turn: Mutex::default() });
+            all.push(Arc::downgrade(&equals));
+            equals
+        })
+    }
+
+    /// Commits the `outcome` that `request` has had on `state`, or a new one if that has moved.
+    async fn write(
+        &self,
+        request: &Arc<RegistryRequest>,
+        state: &State,
+        mut outcome: Outcome,
+    ) -> Answer {
         let _turn = self.write_turn.lock().await;
         let (leadership, committed) = self.journal_position();
         let current = self.committed_state(None).await?;
@@ -212,20 +217,7 @@ impl Store {
         if current.revision != state.revision {
             outcome = self.evaluator.evaluate(&current, request).await?;
         }
-        let new_id =
-            outcome.records.iter().rev().find_map(|record| match (&record.key, &record.value) {
-                (Key::Schema(key), Value::Schema { id, .. }) => {
-                    Some((context_of(&key.subject).into(), *id))
-                }
-                _ => None,
-            });
         self.append(current.revision, outcome.records).await?;
-        if let Some((context, id)) = new_id {
-            lock(&self.evaluator.limits.given_ids)
-                .entry(context)
-                .and_modify(|it| *it = id.max(*it))
-                .or_insert(id);
-        }
         if request.kind() == RouteKind::Change {
             tracing::info!(
                 method = request.method(),
@@ -250,30 +242,56 @@ impl Store {
         known.as_ref().map(|(.., state)| state.clone())
     }
 
-    pub async fn highest_ids(&self) -> Result<HighestIds, ApiError> {
-        Ok(self.committed_state(None).await?.highest_ids())
+    async fn visible_state(&self, only_id: Option<i32>) -> Result<Arc<State>, ApiError> {
+        match self.state_behind_pending_write() {
+            Some(state) => Ok(state),
+            None => self.committed_state(only_id).await,
+        }
     }
 
-    /// Makes sure that none of these ids, nor a lower one, is given out.
-    pub async fn raise_highest_ids(&self, ids: HighestIds) -> Result<(), ApiError> {
-        let state = self.committed_state(None).await?;
-        let higher = ids.into_iter().filter(|(context, id)| *id > state.highest_id(context));
-        let records = higher
-            .map(|(context, id)| RegistryRecord::new(Key::HighestId(context), Value::Number(id)));
-        self.append(state.revision, records.collect()).await
+    /// The highest ids that only the topic knows of. This waits for the load.
+    pub async fn unsaved_highest_ids(&self) -> Result<HighestIds, ApiError> {
+        let state = self.visible_state(None).await?;
+        let saved_id = &self.evaluator.limits.saved_highest_id;
+        Ok(state.highest_ids().filter(|(context, id)| *id > saved_id(context)).collect())
+    }
+
+    /// Changes with each later commit, whoever has written it.
+    pub fn commits(&self) -> watch::Receiver<Offset> {
+        let mut commits = self.journal.committed();
+        commits.mark_unchanged();
+        commits
     }
 
     /// With `only_id`, it does not matter whether the records of other ids are committed.
     async fn committed_state(&self, only_id: Option<i32>) -> Result<Arc<State>, ApiError> {
-        self.runtime.catch_up().await?;
         let matters = |record: Option<&RegistryRecord>| match record.map(|it| &it.value) {
             Some(Value::Schema { id, .. }) => only_id.is_none_or(|wanted| wanted == *id),
             _ => only_id.is_none(),
         };
-        let state = self.runtime.read_last_committed(|it| it.state.clone(), matters).await?;
-        state.ok_or_else(|| {
-            Code::Store.with("The schemas do not fit their leader's memory ceiling; raise it")
-        })
+        loop {
+            let runtime = lock(&self.runtime).clone();
+            runtime.catch_up().await?;
+            match runtime.read_last_committed(|it| it.load.clone(), matters).await? {
+                Load::Complete(state) => return Ok(state),
+                Load::TooLarge => {
+                    return Err(Code::Store.with(
+                        "The schemas do not fit their leader's memory ceiling; raise ottla.memory.max.bytes or the container's limit",
+                    ));
+                }
+                Load::Shrunk(tombstones) => {
+                    let mut current = lock(&self.runtime);
+                    if Arc::ptr_eq(&current, &runtime) {
+                        *current = start_runtime(
+                            &self.env,
+                            &self.journal,
+                            &self.evaluator.limits,
+                            tombstones,
+                        );
+                    }
+                }
+            }
+        }
     }
 
     async fn append(
@@ -281,8 +299,9 @@ impl Store {
         mut revision: Offset,
         records: Vec<RegistryRecord>,
     ) -> Result<(), ApiError> {
+        let runtime = lock(&self.runtime).clone();
         for records in into_batches(records, self.journal.batch_bytes_max())? {
-            match self.runtime.submit(AppendParams { revision, records }).await? {
+            match runtime.submit(AppendParams { revision, records }).await? {
                 (true, end_offset) => revision = end_offset,
                 (false, _) => {
                     return Err(Code::NoLeader.with("Another program is writing to _schemas"));

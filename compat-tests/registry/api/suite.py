@@ -6,10 +6,12 @@ import socket
 import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from pathlib import Path
 
 import local_broker
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import OFFSET_END, Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
 from local_broker import basic
 from verdicts import PATIENCE_SECONDS, expect, main, wait_until
 
@@ -138,10 +140,57 @@ def test_it_serves_what_another_registry_writes_and_leaves_the_writing_to_it():
         wait_until(lambda: broker.register(1) == 161)
 
 
-def test_a_topic_that_would_lose_schemas_is_not_written_to():
-    for topic in "_schemas:1:cleanup.policy=delete", "_schemas:2:cleanup.policy=compact":
-        with Broker("--registry", f"--topic={topic}") as broker:
-            expect(broker.register(1), 42205)
+def test_a_topic_with_retention_and_more_partitions_is_used_and_keeps_its_schemas():
+    with KitBroker(brokers=3, topics=["_schemas:3:cleanup.policy=delete:retention.ms=1000"]) as broker:
+        settings = {"bootstrap.servers": broker.ready["bootstrap"]}
+        admin, producer = AdminClient(settings), Producer(settings)
+        expect(broker.register(1), 1)
+        broker.kit.advance(timedelta(minutes=1))
+        (deletion,) = admin.delete_records([TopicPartition("_schemas", 0, OFFSET_END)]).values()
+        expect(deletion.exception().args[0].name(), "POLICY_VIOLATION")
+        (start,) = admin.list_offsets({TopicPartition("_schemas", 0): OffsetSpec.earliest()}).values()
+        expect([start.result().offset, broker.register(2)], [0, 2])
+        producer.produce("_schemas", "hidden", "key", partition=2)
+        expect([producer.flush(PATIENCE_SECONDS), broker.register(2), broker.register(3)], [0, 2, 42205])
+
+
+def test_ids_outlive_the_topic_and_a_setting_refuses_its_deletion():
+    for brokers in 1, 3:
+        arguments = ["--registry", f"--brokers={brokers}", f"--data-dir={WORK}/deleted{brokers}"]
+        with Broker(*arguments) as broker:
+            expect([broker.register(1), broker.call("POST", "/subjects/:.east:s/versions", fixed(1))["id"]], [1, 1])
+            broker.tool("topics", "--delete", "--topic", "_schemas")
+        with Broker(*arguments, "--topic=other", "--set=ottla.registry.delete.topic.enable=false") as broker:
+            expect([broker.register(2), broker.call("POST", "/subjects/:.east:s/versions", fixed(2))["id"]], [2, 2])
+            admin = AdminClient({"bootstrap.servers": broker.ready["bootstrap"]})
+            results = admin.delete_topics(["_schemas", "other"])
+            expect(results["_schemas"].exception().args[0].name(), "TOPIC_DELETION_DISABLED")
+            expect([results["other"].exception(), broker.call("GET", "/schemas/ids/2")["subject"]], [None, "s2"])
+
+
+def test_monitoring_tells_unasked_while_it_cannot_load():
+    with Broker("--registry", "--topic=_schemas:1:cleanup.policy=compact", f"--set=ottla.memory.max.bytes={64 << 20}") as broker:
+        producer = Producer({"bootstrap.servers": broker.ready["bootstrap"]})
+        for has_failed in True, False:
+            for version in range(1, 41):
+                value = json.dumps({"id": version, "schema": f"{version:900000}"}) if has_failed else None
+                producer.produce("_schemas", value, json.dumps({"keytype": "SCHEMA", "subject": "a", "version": version}))
+            expect(producer.flush(PATIENCE_SECONDS), 0)
+            wait_until(lambda line=f"\nottla_registry_load_failed {has_failed:d}": line in broker.request("GET", "metrics").text)
+            health = broker.request("GET", "health")
+            expect([health.status, "ottla.memory.max.bytes" in health.text], [200, has_failed])
+
+
+def test_pages_of_the_named_origins_may_call_it_and_still_log_in():
+    with Broker("--registry", "--sasl=admin:secret", "--set=ottla.registry.allowed.origins=https://ui.example.com/") as broker:
+        page = {"Origin": "https://ui.example.com"}
+        question = {"Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "authorization"}
+        for method, headers, status in ("OPTIONS", question, 204), ("GET", {}, 401), ("GET", basic("admin:secret"), 200):
+            response = broker.send(method, "/config", None, page | headers)
+            expect([response.status, response.headers["Access-Control-Allow-Origin"]], [status, page["Origin"]])
+            refusal = broker.send(method, "/config", None, {"Origin": "https://ui.example.com.example.org"} | headers)
+            expect([refusal.status, refusal.headers["Access-Control-Allow-Origin"]], [403, None])
+        expect(broker.send("OPTIONS", "/config", None, page | question).headers["Access-Control-Allow-Headers"], "authorization")
 
 
 def test_the_documented_backup_restores_and_a_deleted_topic_frees_no_id():
@@ -190,9 +239,11 @@ def test_a_reset_keeps_schemas_and_a_restore_frees_no_id():
                 broker.kit.restore(snapshot)
                 expect([broker.call("GET", "/subjects"), broker.register(next_id)], [subjects, next_id])
             broker.kit.reset()
-            for snapshot, subjects in (path, ["s1"]), (broker.kit.snapshot("two"), ["s1", "s5"]):
+            later_path = broker.kit.snapshot("two")
+            broker.kit.restore("start")
+            for snapshot, subjects, next_id in (path, ["s1"], 2), (later_path, ["s1", "s5"], 6), (broker.kit.snapshot("none"), [], 6):
                 with KitBroker(from_=snapshot) as fork:
-                    expect(fork.call("GET", "/subjects"), subjects)
+                    expect([fork.call("GET", "/subjects"), fork.register(9)], [subjects, next_id])
 
 
 main({name.removeprefix("test_"): test for name, test in globals().items() if name.startswith("test_")})

@@ -93,6 +93,13 @@ fn delete_records(
     if metadata::is_internal_topic(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
+    if broker.is_schemas_topic(topic) {
+        // The response has no room for a message.
+        tracing::warn!(
+            "DeleteRecords is refused for {topic}: delete subjects in the schema registry, or turn ottla.registry off first"
+        );
+        return Err(ErrorCode::PolicyViolation);
+    }
     let partition = broker.replica(topic, partition);
     let deleted = partition.and_then(|partition| partition.delete_records(before));
     deleted.map_err(|error| error_mapping::replica_code(&error))

@@ -10,6 +10,7 @@ use crate::throttling::throttle_time_ms;
 use crate::{Broker, ControllerApis};
 use ottla_base::common::TopicId;
 use ottla_controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
+use ottla_metadata::SCHEMAS_TOPIC;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -57,8 +58,47 @@ impl ForwardedHandler for DeleteTopicsRequest {
             let error = ControllerError::DeletionDisabled;
             return Self::error_response(call, error_code_for_version(&error, call.header.version));
         }
-        forward(broker, call).await
+        if config.ottla.registry && !config.ottla.registry_delete_topic_enable {
+            return forward_except_schemas(broker, call).await;
+        }
+        let response = forward(broker, call).await;
+        let mut deleted = response.responses.iter().filter(|it| it.error_code == 0);
+        if deleted.any(|it| it.name.as_ref().is_some_and(|name| broker.is_schemas_topic(name))) {
+            tracing::warn!(
+                "{SCHEMAS_TOPIC} was deleted, so older records have lost their schemas; \
+                 ottla.registry.delete.topic.enable=false prevents that"
+            );
+        }
+        response
     }
+}
+
+/// The controller may have other settings, and know nothing of the registry.
+async fn forward_except_schemas(
+    broker: &Broker,
+    call: &Call<DeleteTopicsRequest>,
+) -> DeleteTopicsResponse {
+    let schemas_id = broker.image().topics().id(SCHEMAS_TOPIC).map(|id| id.0);
+    let is_schemas = |name: &TopicName| name.as_str() == SCHEMAS_TOPIC;
+    let mut rest = call.with_request(call.request.clone());
+    rest.request.topic_names.retain(|name| !is_schemas(name));
+    rest.request
+        .topics
+        .retain(|it| !it.name.as_ref().is_some_and(is_schemas) && Some(it.topic_id) != schemas_id);
+    let mut response = forward(broker, &rest).await;
+    if rest.request != call.request {
+        let code = error_code_for_version(&ControllerError::DeletionDisabled, call.header.version);
+        let message = "This topic holds the schemas of the registry. To delete them all, set ottla.registry.delete.topic.enable=true.";
+        // Versions before 5, which librdkafka sends, have no message.
+        tracing::warn!(topic = SCHEMAS_TOPIC, "a deletion is refused. {message}");
+        let refusal = DeletableTopicResult::default()
+            .with_name(Some(TopicName(wire_str(SCHEMAS_TOPIC))))
+            .with_topic_id(schemas_id.unwrap_or_default())
+            .with_error_code(code as i16)
+            .with_error_message(Some(wire_str(message)));
+        response.responses.push(refusal);
+    }
+    response
 }
 
 fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {

@@ -27,6 +27,7 @@ mod share_fetch;
 
 use aborted_txns::AbortedTxns;
 use emptied_groups::EmptiedGroups;
+pub(crate) use gate::GatePass;
 use gate::RequestGate;
 use held_batches::HeldBatches;
 use journal::RequestJournal;

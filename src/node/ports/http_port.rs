@@ -75,7 +75,9 @@ impl ClusterView {
         }
         let stall = self.controller.as_ref().and_then(|client| client.stall().explanation());
         let reporter = self.reporter.as_ref().and_then(Weak::upgrade);
-        let warnings = reporter.as_ref().map(|it| it.warnings()).unwrap_or_default();
+        let mut warnings = reporter.as_ref().map(|it| it.warnings()).unwrap_or_default();
+        let console = self.console.as_ref().and_then(Weak::upgrade);
+        warnings.extend(console.and_then(|it| it.broker.registry_failure()));
         match stall {
             _ if reporter.is_some_and(|it| !it.has_working_dir()) => {
                 http::Health::NoWorkingDirectory(warnings.join("; "))

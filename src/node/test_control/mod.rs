@@ -85,8 +85,6 @@ pub struct TestControl {
     brokers: Mutex<BTreeMap<BrokerId, Arc<Broker>>>,
     /// The end of the newest metadata that a broker had when it stopped, until a call waits for it.
     stopped_metadata_end: AtomicI64,
-    /// The ids that restores have taken out of the registry. One that fails halfway must not lose them.
-    highest_schema_ids: Mutex<ottla_registry::HighestIds>,
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -149,7 +147,6 @@ impl TestControl {
             late_topics: if is_fork { std::mem::take(topics) } else { Vec::new() },
             brokers: Mutex::default(),
             stopped_metadata_end: AtomicI64::default(),
-            highest_schema_ids: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })))
     }

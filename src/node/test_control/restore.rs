@@ -14,7 +14,7 @@ use super::share_groups::GroupShare;
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
 use super::{START_SNAPSHOT, TestControl, TestError};
-use ottla_base::common::{LeaderEpoch, TopicPartition, lock};
+use ottla_base::common::{LeaderEpoch, TopicPartition};
 use ottla_base::env::Env;
 use ottla_broker::Broker;
 use ottla_controller::security::{CopyRecordsParams, SecurityChange};
@@ -92,7 +92,7 @@ impl TestControl {
         let restoring = async {
             running.unload_shares();
             running.settle(true).await?;
-            self.note_highest_schema_ids(running).await?;
+            self.save_highest_schema_ids(running).await?;
             if !is_fork {
                 self.hooks.gate.disconnect_clients();
             }
@@ -110,44 +110,26 @@ impl TestControl {
             let is_in_place = is_fork && self.skips_syncs();
             replace_logs(running, restores, &logs, snapshot, is_in_place).await?;
             shares.extend(shares_at_end(running.list_shares().await?, &shares, &logs));
-            running.replace_groups(offsets, shares).await?;
-            self.raise_highest_schema_ids(running).await
+            running.replace_groups(offsets, shares).await
         };
         let explain = |reason| format!("the restore is incomplete, so repeat it: {reason}");
         restoring.await.map_err(|reason: String| TestError::Failure(explain(reason)))
     }
 
     /// Serializers remember their ids, so no other schema may get one after the restore.
-    async fn note_highest_schema_ids(&self, running: &RunningBrokers<'_>) -> Result<(), String> {
+    async fn save_highest_schema_ids(&self, running: &RunningBrokers<'_>) -> Result<(), String> {
         if !self.config.ottla.registry {
             return Ok(());
         }
-        let ask = |broker: Arc<Broker>, index| async move {
-            if index > 0 {
-                Ok(Default::default())
-            } else {
-                broker.highest_schema_ids().await.map_err(|it| it.message)
+        let save = |broker: Arc<Broker>, index| async move {
+            match index {
+                0 => broker.save_highest_schema_ids().await.map_err(|it| it.message),
+                _ => Ok(()),
             }
         };
-        let current = running.retry(|| running.ask_shards(SCHEMAS_TOPIC, ask)).await?;
-        let mut highest = lock(&self.highest_schema_ids);
-        for (context, id) in current.into_iter().flatten() {
-            highest.entry(context).and_modify(|known| *known = id.max(*known)).or_insert(id);
-        }
+        running.retry(|| running.ask_shards(SCHEMAS_TOPIC, save)).await?;
         running.brokers.iter().for_each(|broker| broker.registry.unload());
         Ok(())
-    }
-
-    async fn raise_highest_schema_ids(&self, running: &RunningBrokers<'_>) -> Result<(), String> {
-        if lock(&self.highest_schema_ids).is_empty() {
-            return Ok(());
-        }
-        running.retry(|| read_applied_image(running, &[SCHEMAS_TOPIC])).await?;
-        let raise = |broker: Arc<Broker>, _| {
-            let ids = lock(&self.highest_schema_ids).clone();
-            async move { broker.raise_highest_schema_ids(ids).await.map_err(|it| it.message) }
-        };
-        running.retry(|| running.ask_shards(SCHEMAS_TOPIC, raise)).await.map(drop)
     }
 
     /// A topic that was on every node of a smaller cluster gets this one's default, if that is more.

@@ -9,9 +9,9 @@ mod reads;
 mod registration;
 mod settings;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -19,12 +19,11 @@ use serde_json::json;
 
 use crate::config::Mode;
 use crate::record::{Key, RegistryRecord, Value, VersionKey};
-use crate::state::{Deleted, HighestIds, State, Version};
+use crate::state::{Deleted, State, Version};
 use crate::subject::{context_of, qualify};
 use crate::{ApiError, Code, RegistryRequest};
 use RouteKind::{Change, Constant, Lookup, Query, Registration};
-use ottla_base::common::lock;
-use ottla_base::env::Headroom;
+use ottla_base::env::{Headroom, Reservation};
 
 const USUAL_BODY_BYTES: usize = 2048;
 
@@ -115,8 +114,10 @@ pub struct Limits {
     pub list_bytes_max: usize,
     pub state_bytes_max: usize,
     pub headroom: Headroom,
-    /// What this process has given out. Tests delete all topics while serializers remember ids.
-    pub given_ids: Arc<Mutex<HighestIds>>,
+    /// How many nodes share the memory ceiling.
+    pub node_count: usize,
+    /// A context's highest id as the metadata has it, where it outlives the topic and its records.
+    pub saved_highest_id: Arc<dyn Fn(&str) -> i32 + Send + Sync>,
 }
 
 /// A request that parses much starts again in the large lane, where it holds up no small ones.
@@ -148,6 +149,7 @@ struct Plan<'a> {
     records: Vec<RegistryRecord>,
     lane: Lane,
     parsed_bytes: Cell<usize>,
+    memory: RefCell<Reservation>,
     /// A limit that was hit. It voids the answer, even if a route has taken it for a mismatch.
     shortage: OnceCell<ApiError>,
 }
@@ -159,7 +161,8 @@ pub fn evaluate(
     lane: Lane,
 ) -> Result<Evaluation, ApiError> {
     let (records, parsed_bytes, shortage) = Default::default();
-    let mut plan = Plan { state, request, limits, lane, records, parsed_bytes, shortage };
+    let memory = RefCell::new(limits.headroom.reservation(limits.node_count));
+    let mut plan = Plan { state, request, limits, lane, records, parsed_bytes, memory, shortage };
     let answer = (request.route.handler)(&mut plan);
     let body = match plan.shortage.take() {
         None => answer?,
@@ -201,9 +204,7 @@ impl<'a> Plan<'a> {
     }
 
     fn highest_id(&self, context: &str) -> i32 {
-        let (stored, given) =
-            (self.state.highest_id(context), lock(&self.limits.given_ids).get(context).copied());
-        stored.max(given.unwrap_or(0))
+        self.state.highest_id(context).max((self.limits.saved_highest_id)(context))
     }
 
     fn qualify(&self, subject: &str) -> String {

@@ -5,7 +5,7 @@ use crate::content::{Content, Reference};
 use crate::imports::collect_imports;
 use crate::state::{Deleted, Version};
 use crate::{ApiError, Code};
-use ottla_schema::{Origin, Schema};
+use ottla_schema::{Origin, Schema, SchemaType};
 
 /// A transitive level has every version of a subject parsed.
 const PARSED_BYTES_MAX: usize = 128 << 20;
@@ -22,6 +22,25 @@ impl<'a> Plan<'a> {
         })
     }
 
+    /// Parses a version to see whether it is the sent schema. Its fingerprint then spares later
+    /// requests the work, so that does not count against this one's limit.
+    pub(super) fn parse_for_lookup(&self, version: &Version) -> Result<Schema, ApiError> {
+        let parsed_bytes = self.parsed_bytes.get();
+        let Content { schema_type, text, .. } = version.content();
+        let schema = match schema_type {
+            // It prints the same without its imports, which may be far larger.
+            SchemaType::Protobuf => {
+                self.charge(text.len())?;
+                Schema::parse(*schema_type, text, &[], Origin::Stored)?
+            }
+            SchemaType::Avro | SchemaType::Json => self.parse_version(version)?,
+        };
+        if self.lane == Lane::Large {
+            self.parsed_bytes.set(parsed_bytes);
+        }
+        Ok(schema)
+    }
+
     pub(super) fn parse(
         &self,
         content: &Content,
@@ -34,7 +53,7 @@ impl<'a> Plan<'a> {
                 Ok((content.text.clone(), self.links(content, version.context(), origin)))
             })?;
         let bytes = content.text.len() + imports.iter().map(|it| it.text.len()).sum::<usize>();
-        self.charge(bytes).map_err(|error| self.shortage.get_or_init(|| error).clone())?;
+        self.charge(bytes)?;
         Ok(Schema::parse(content.schema_type, &content.text, &imports, origin)?)
     }
 
@@ -46,16 +65,27 @@ impl<'a> Plan<'a> {
             Lane::Large => PARSED_BYTES_MAX,
         };
         if total > bytes_max {
-            Err(Code::TooLarge
-                .with(format!("The request compares over {bytes_max} bytes; delete old versions")))
-        } else if self.lane == Lane::Large
-            && self.limits.headroom.is_critical_with((bytes * MEMORY_FACTOR) as u64)
-        {
-            Err(Code::Busy
-                .with(format!("The broker's memory ceiling leaves no room to parse {bytes} bytes")))
-        } else {
-            Ok(())
+            let reason =
+                format!("The request compares over {bytes_max} bytes; delete old versions");
+            return Err(self.give_up(Code::TooLarge.with(reason)));
         }
+        self.reserve_for(bytes)
+    }
+
+    /// Versions are parsed one after the other, so the largest text decides.
+    pub(super) fn reserve_for(&self, bytes: usize) -> Result<(), ApiError> {
+        let mut memory = self.memory.borrow_mut();
+        let needed_bytes = memory.bytes().max(bytes * MEMORY_FACTOR);
+        if self.lane == Lane::Large && memory.resize(needed_bytes).is_err() {
+            let reason =
+                format!("The broker's memory ceiling leaves no room to parse {bytes} bytes");
+            return Err(self.give_up(Code::Busy.with(reason)));
+        }
+        Ok(())
+    }
+
+    fn give_up(&self, error: ApiError) -> ApiError {
+        self.shortage.get_or_init(|| error).clone()
     }
 
     /// Only a new schema may not refer to a deleted version.

@@ -150,7 +150,7 @@ impl<'a> Plan<'a> {
 
 pub(super) fn schema_by_id(plan: &mut Plan<'_>) -> Answer {
     let version = plan.version_with_id()?;
-    let max_id = plan.request.flag("fetchMaxId").then(|| plan.state.highest_id(version.context()));
+    let max_id = plan.request.flag("fetchMaxId").then(|| plan.highest_id(version.context()));
     answer(&VersionView { max_id, ..plan.view(version)? })
 }
 

@@ -113,6 +113,7 @@ fn common_form(schema: &Schema, content: &Content) -> Option<CommonForm> {
 
 impl Candidate {
     fn new(plan: &Plan<'_>, subject: String) -> Result<Self, ApiError> {
+        plan.reserve_for(plan.request.body.len())?;
         let params: SchemaParams = plan.request.json()?;
         let id = params.id.map(|it| it.0).filter(|id| *id >= 0);
         let version = WantedVersion::new(params.version.map(|it| it.0));
@@ -196,7 +197,7 @@ impl Candidate {
         if version.schema.fingerprint.get().is_some_and(|known| *known != form.fingerprint) {
             return false;
         }
-        let parsed = plan.parse_version(version).ok();
+        let parsed = plan.parse_for_lookup(version).ok();
         let Some(other_form) = parsed.and_then(|schema| common_form(&schema, other)) else {
             return false;
         };
@@ -336,8 +337,14 @@ pub(super) fn register(plan: &mut Plan<'_>) -> Answer {
             WantedVersion::Exactly(number) => number,
         },
     };
-    let version =
-        Version { key, id, schema: StoredSchema::new(content), is_deleted: false, timestamp_ms: 0 };
+    let version = Version {
+        key,
+        id,
+        schema: StoredSchema::new(content),
+        is_deleted: false,
+        timestamp_ms: 0,
+        lateness: None,
+    };
     add_version(plan, &version)?;
     receipt(plan, &version)
 }
@@ -373,7 +380,21 @@ fn add_version(plan: &mut Plan<'_>, version: &Version) -> Result<(), ApiError> {
 }
 
 fn receipt(plan: &Plan<'_>, version: &Version) -> Answer {
-    answer(&VersionView { subject: None, ts: None, deleted: None, ..plan.view(version)? })
+    let mut view = VersionView { subject: None, ts: None, deleted: None, ..plan.view(version)? };
+    // Python's client caches this answer for its deserializer, which can read only a descriptor.
+    if view.content.schema_type == SchemaType::Protobuf
+        && plan.request.parameter("format").is_none()
+        && let Some(sent) = plan.request.json::<SchemaParams>()?.schema
+        && is_descriptor(&sent)
+    {
+        view.content.to_mut().text = sent.into();
+    }
+    answer(&view)
+}
+
+/// Base64 has no room for the semicolon or the brace that every declaration needs.
+fn is_descriptor(text: &str) -> bool {
+    !text.trim().is_empty() && !text.contains([';', '{'])
 }
 
 pub(super) fn look_up(plan: &mut Plan<'_>) -> Answer {

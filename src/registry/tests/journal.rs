@@ -185,3 +185,57 @@ fn schemas_beyond_the_memory_are_neither_taken_nor_loaded() {
         }
     });
 }
+
+#[test]
+fn ids_go_on_from_the_saved_one_when_the_topic_has_lost_them() {
+    on_virtual_time(async {
+        let registry =
+            TestRegistry::with(1 << 20, |context| if context.is_empty() { 7 } else { 0 });
+        registry.run(r#"POST /subjects/:.east:a/versions int -> 200 {"id":1}"#).await;
+        assert_eq!(registry.store.unsaved_highest_ids().await, Ok([(":.east:".into(), 1)].into()));
+        registry.run(r#"POST /subjects/a/versions int -> 200 {"id":8}"#).await;
+    });
+}
+
+#[test]
+fn a_record_that_lost_a_race_in_redpanda_takes_no_id_and_no_version_in_any_copy() {
+    let records = [
+        (0, "first", 1, "int"),
+        (0, "late", 2, "long"),
+        (2, "winner", 2, "bytes"),
+        (2, "winner", 1, "int"),
+        (2, "later", 2, "float"),
+        (5, "late", 3, "long"),
+    ];
+    on_virtual_time(async {
+        for first_offset in [0, 100] {
+            let registry = TestRegistry::new();
+            for (seq, subject, id, name) in records {
+                let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "seq": first_offset + seq, "node": id });
+                registry.run(&format!(r#"{key} => {{"id":{id},"schema":"\"{name}\""}}"#)).await;
+            }
+            let script = r#"
+                GET /schemas -> 200 [{"id":1},{"subject":"late","id":3},{"subject":"winner","id":2}]
+                GET /schemas/ids/2/schema -> 200 "bytes""#;
+            registry.run(script).await;
+            registry.run(r#"PUT /config {"compatibility":"FULL"} -> 200"#).await;
+            registry.compacted().run(script).await;
+        }
+    });
+}
+
+#[test]
+fn the_registration_of_a_descriptor_is_answered_with_it() {
+    on_virtual_time(async {
+        let registry = TestRegistry::new();
+        let descriptor = "IgMKAU1iBnByb3RvMw==";
+        for _ in 0..2 {
+            let body = json!({ "schemaType": "PROTOBUF", "schema": descriptor }).to_string();
+            assert_eq!(
+                registry.send("POST", "/subjects/a/versions", body).await.1["schema"],
+                descriptor
+            );
+        }
+        registry.run(r#"GET /schemas/ids/1 -> 200 {"schema":"message M…"}"#).await;
+    });
+}

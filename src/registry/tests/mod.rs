@@ -1,5 +1,6 @@
 //! A registry on a journal in memory, and scripts of requests for it.
 
+mod costs;
 mod journal;
 mod routes;
 
@@ -49,13 +50,21 @@ fn body_of(text: &str) -> String {
 
 impl TestRegistry {
     fn new() -> Self {
+        Self::with(12 << 20, |_| 0)
+    }
+
+    fn with(
+        state_bytes_max: usize,
+        saved_highest_id: impl Fn(&str) -> i32 + Send + Sync + 'static,
+    ) -> Self {
         let (env, journal) = (simulated_env(0), MemoryJournal::new());
         journal.become_leader(1);
         let limits = Limits {
             list_bytes_max: 1 << 20,
-            state_bytes_max: 12 << 20,
+            state_bytes_max,
             headroom: Default::default(),
-            given_ids: Arc::default(),
+            node_count: 1,
+            saved_highest_id: Arc::new(saved_highest_id),
         };
         let store = Store::start(&env, journal.clone(), Evaluator::new(env.tasks.clone(), limits));
         Self { journal, store }

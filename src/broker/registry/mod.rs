@@ -1,5 +1,10 @@
 //! Takes requests for the schema registry to the leader of `_schemas`, and serves them there (D38).
 //! Reads go there too, so that every broker knows a new id at once.
+//!
+//! `write_checks.rs` decides whether the leader may write, and `upkeep.rs` has its background work.
+
+mod upkeep;
+mod write_checks;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,37 +13,42 @@ use bytes::Bytes;
 
 use crate::Broker;
 use crate::auto_create::{create_once, new_topic};
+use crate::test_hooks::GatePass;
 use ottla_base::common::{BrokerId, LeaderEpoch, RetryBackoff, lock};
 use ottla_cluster::BrokerPeers;
-use ottla_coordinator::group::GroupError;
-use ottla_metadata::{GROUP_TOPIC, SCHEMAS_TOPIC};
+use ottla_metadata::SCHEMAS_TOPIC;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::OttlaRegistryRequest;
 use ottla_registry::{
-    ApiError, Code, Evaluator, HighestIds, RegistryRequest, RegistryResponse, RouteKind, Store,
+    ApiError, Code, Evaluator, RegistryRequest, RegistryResponse, RouteKind, Store,
 };
 use ottla_replica::{Partition, PartitionJournal};
 
-/// The group in which the instances of Confluent's registry elect their writer.
-const CONFLUENT_GROUP: &str = "schema-registry";
 /// A request outlasts the replacement of a leader that has vanished.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A broker's part of the registry. Any broker may come to lead the topic, so each has one, which
-/// loads nothing before the first request.
+/// A broker's part of the registry. Any broker may come to lead the topic, so each has one. Where
+/// the registry is off, it loads nothing before another broker asks.
 pub struct Registry {
     evaluator: Evaluator,
     /// Slow registrations must not take the connections of lookups, nor those that they wait for.
     lookup_peers: BrokerPeers,
     other_peers: BrokerPeers,
     store: Mutex<Option<(Arc<Partition>, Arc<Store>)>>,
+    failure: Mutex<Option<String>>,
 }
 
 impl Registry {
     pub fn new(evaluator: Evaluator, peers: impl Fn() -> BrokerPeers) -> Self {
-        Self { evaluator, lookup_peers: peers(), other_peers: peers(), store: Mutex::default() }
+        Self {
+            evaluator,
+            lookup_peers: peers(),
+            other_peers: peers(),
+            store: Mutex::default(),
+            failure: Mutex::default(),
+        }
     }
 
     /// The next request loads the log anew.
@@ -71,19 +81,10 @@ fn no_leader(topic: &str) -> ApiError {
     Code::NoLeader.with(format!("{topic} has no leader"))
 }
 
-fn foreign_writer() -> ApiError {
-    Code::NotPermitted.with(format!(
-        "Another registry writes to {SCHEMAS_TOPIC}: the group {CONFLUENT_GROUP} has members. Send changes to that one, or stop it."
-    ))
-}
-
 impl Broker {
     /// Answers a request of a user who has the right to it.
     pub async fn serve_registry(&self, request: Arc<RegistryRequest>) -> RegistryResponse {
-        let _pass = match &self.test_hooks {
-            Some(hooks) => hooks.gate.admit(ApiKey::OttlaRegistry).await,
-            None => None,
-        };
+        let _pass = self.pass_test_gate().await;
         let clock = &self.env.clock;
         let (deadline, mut backoff) = (clock.deadline_in(TIMEOUT), RetryBackoff::default());
         loop {
@@ -100,6 +101,15 @@ impl Broker {
             }
             clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
         }
+    }
+
+    async fn pass_test_gate(&self) -> Option<GatePass<'_>> {
+        self.test_hooks.as_ref()?.gate.admit(ApiKey::OttlaRegistry).await
+    }
+
+    /// Whether `topic` holds the schemas of a registry that is on.
+    pub(crate) fn is_schemas_topic(&self, topic: &str) -> bool {
+        topic == SCHEMAS_TOPIC && self.config.load().ottla.registry
     }
 
     /// Returns `None` if there is no topic.
@@ -168,13 +178,8 @@ impl Broker {
     fn schema_store(&self) -> Result<Arc<Store>, ApiError> {
         let partition = self.replica(SCHEMAS_TOPIC, 0).map_err(|_| no_leader(SCHEMAS_TOPIC))?;
         let mut current = lock(&self.registry.store);
-        if let Some((old, _)) = current.take_if(|(known, _)| !Arc::ptr_eq(known, &partition))
-            && old.topic_id != partition.topic_id
-        {
-            tracing::warn!("{SCHEMAS_TOPIC} was deleted, so older records have lost their schemas");
-        }
+        current.take_if(|(known, _)| !Arc::ptr_eq(known, &partition));
         let (_, store) = current.get_or_insert_with(|| {
-            self.schemas_topic_defect().inspect(|defect| tracing::warn!("{defect}"));
             let journal =
                 Arc::new(PartitionJournal::new(self.replicas.writer.clone(), partition.clone()));
             (partition, Arc::new(Store::start(&self.env, journal, self.registry.evaluator.clone())))
@@ -186,62 +191,13 @@ impl Broker {
         &self,
         request: &Arc<RegistryRequest>,
     ) -> Result<Bytes, ApiError> {
-        // The box keeps the future of a lookup small.
-        self.schema_store()?
-            .serve(request, async { Box::pin(self.check_registry_may_write()).await })
-            .await
-    }
-
-    /// How the topic could lose or hide schemas.
-    fn schemas_topic_defect(&self) -> Option<&'static str> {
-        if self.image().topic(SCHEMAS_TOPIC)?.partition_count() > 1 {
-            return Some("_schemas must have one partition; only the first is read");
+        // The boxes keep the future of a lookup small.
+        let permission = async { Box::pin(self.check_registry_may_write()).await };
+        let answer = self.schema_store()?.serve(request, permission).await?;
+        if request.kind() == RouteKind::Registration {
+            // Without a controller nobody can delete the topic either, and the upkeep tries again.
+            let _ = Box::pin(self.save_highest_schema_ids()).await;
         }
-        let deletes = self.replica(SCHEMAS_TOPIC, 0).ok()?.config().cleanup_policy.delete;
-        deletes.then_some("Retention would delete schemas; give _schemas cleanup.policy=compact")
-    }
-
-    async fn check_registry_may_write(&self) -> Result<(), ApiError> {
-        self.schemas_topic_defect()
-            .map_or(Ok(()), |defect| Err(Code::NotPermitted.with(defect)))?;
-        let image = self.image();
-        let Some(groups) = image.topic(GROUP_TOPIC) else { return Ok(()) };
-        let shard = groups.partition(self.groups.coordinator_partition(CONFLUENT_GROUP));
-        let coordinator = shard.and_then(|it| it.leader).ok_or_else(|| no_leader(GROUP_TOPIC))?;
-        if coordinator == self.id {
-            return self.check_local_registry_group().await;
-        }
-        let check = OttlaRegistryRequest::default().with_is_group_check(true);
-        match call_peer(&self.registry.lookup_peers, coordinator, &check).await {
-            Ok(response) if response.status() == 200 => Ok(()),
-            Ok(response) if response.has(Code::NotPermitted) => Err(foreign_writer()),
-            _ => Err(Code::NoLeader.with(format!(
-                "Broker {coordinator} does not tell whether the group {CONFLUENT_GROUP} has members"
-            ))),
-        }
-    }
-
-    pub(crate) async fn check_local_registry_group(&self) -> Result<(), ApiError> {
-        match self.groups.describe_groups(vec![CONFLUENT_GROUP.into()]).await.pop() {
-            Some((_, Ok(group))) if !group.members.is_empty() => Err(foreign_writer()),
-            Some((_, Err(GroupError::Retriable(error)))) => Err(Code::NoLeader.with(format!(
-                "The group {CONFLUENT_GROUP} cannot be checked for another registry: {error}"
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// For a test's restore, on the leader.
-    pub async fn highest_schema_ids(&self) -> Result<HighestIds, ApiError> {
-        self.schema_store()?.highest_ids().await
-    }
-
-    /// For a test's restore, on the leader. Where this registry may not write, it gives out no ids.
-    pub async fn raise_highest_schema_ids(&self, ids: HighestIds) -> Result<(), ApiError> {
-        match self.check_registry_may_write().await {
-            Ok(()) => self.schema_store()?.raise_highest_ids(ids).await,
-            Err(error) if error.code == Code::NoLeader => Err(error),
-            Err(_) => Ok(()),
-        }
+        Ok(answer)
     }
 }

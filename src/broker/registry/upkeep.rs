@@ -1,0 +1,99 @@
+//! What the leader of `_schemas` does unasked: it loads the schemas, tells if it cannot, and saves
+//! their highest ids in the metadata log, where no mistake with the topic can reach them.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::{CONTROLLER_WAIT_MAX, TIMEOUT};
+use crate::Broker;
+use ottla_base::common::{Offset, lock};
+use ottla_controller::RaiseSchemaIdsParams;
+use ottla_registry::{ApiError, Code, HighestIds};
+
+/// A backup that is being restored makes many commits, which share a report.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// So many of the longest names fit one batch of the metadata log.
+const CONTEXTS_PER_REPORT: usize = 100;
+
+impl Broker {
+    /// Runs until the broker stops.
+    pub async fn maintain_registry(self: Arc<Self>) {
+        let mut applied = self.applied_metadata.applied_offset();
+        while !self.stopping.is_cancelled() {
+            applied.mark_unchanged();
+            let Ok(commits) = self.run_registry_round().await else {
+                self.env.clock.sleep(RETRY_PAUSE).await;
+                continue;
+            };
+            let commit = async {
+                match commits {
+                    Some(mut commits) => commits.changed().await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = applied.changed() => {}
+                _ = commit => {}
+            }
+            self.env.clock.sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    /// On the leader, this returns what tells of the next commit.
+    async fn run_registry_round(&self) -> Result<Option<watch::Receiver<Offset>>, ApiError> {
+        let _pass = self.pass_test_gate().await;
+        if self.schemas_leadership().and_then(|(leader, _)| leader) != Some(self.id) {
+            self.set_registry_failure(None);
+            return Ok(None);
+        }
+        let store = self.schema_store()?;
+        let commits = store.commits();
+        let clock = &self.env.clock;
+        let ids = clock.timeout_at(clock.deadline_in(TIMEOUT), store.unsaved_highest_ids()).await;
+        let ids = ids.unwrap_or_else(|| {
+            Err(Code::Store.with("Reading _schemas does not end; the log tells if it is damaged"))
+        });
+        self.set_registry_failure(ids.as_ref().err().filter(|error| error.code == Code::Store));
+        self.report_schema_ids(ids?).await?;
+        Ok(Some(commits))
+    }
+
+    /// Why this broker leads `_schemas` and cannot serve it.
+    pub fn registry_failure(&self) -> Option<String> {
+        lock(&self.registry.failure).clone()
+    }
+
+    fn set_registry_failure(&self, error: Option<&ApiError>) {
+        let failure = error.map(|it| format!("The schema registry cannot load. {}", it.message));
+        let mut known = lock(&self.registry.failure);
+        if let Some(failure) = failure.as_ref().filter(|_| known.is_none()) {
+            tracing::error!("{failure}");
+        }
+        *known = failure;
+    }
+
+    /// Returns once the metadata log has the highest ids of the topic, which this broker must lead.
+    pub async fn save_highest_schema_ids(&self) -> Result<(), ApiError> {
+        let ids = self.schema_store()?.unsaved_highest_ids().await?;
+        self.report_schema_ids(ids).await
+    }
+
+    async fn report_schema_ids(&self, ids: HighestIds) -> Result<(), ApiError> {
+        let broker_epoch = self.image().broker(self.id).map_or(-1, |it| it.epoch);
+        let deadline = self.env.clock.deadline_in(CONTROLLER_WAIT_MAX);
+        for ids in Vec::from_iter(ids).chunks(CONTEXTS_PER_REPORT) {
+            let ids = ids.iter().cloned().collect();
+            let report = RaiseSchemaIdsParams { broker: self.id, broker_epoch, ids };
+            let result = self.controller.submit(report, deadline).await;
+            result.map_err(|error| {
+                Code::NoLeader.with(format!("No controller saves the highest id: {error}"))
+            })?;
+        }
+        Ok(())
+    }
+}
