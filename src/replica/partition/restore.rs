@@ -96,6 +96,10 @@ impl Partition {
             if replaced.is_ok() {
                 self.repair_flags.mark_replaced();
                 state.begin_anew(self.broker_id, now, wakeups);
+                // Otherwise a journal would take its next records for committed.
+                if let Some(watches) = self.journal_watches.get() {
+                    watches.committed.send_replace(state.high_watermark());
+                }
             }
             Some(replaced)
         })
