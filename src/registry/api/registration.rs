@@ -37,6 +37,8 @@ struct Candidate {
     /// Why it cannot become a new version. It may still be an old one.
     defect: Option<ApiError>,
     common_form: OnceCell<Option<CommonForm>>,
+    is_normalized: bool,
+    former_text: OnceCell<Option<String>>,
     id: Option<i32>,
     version: WantedVersion,
 }
@@ -92,22 +94,14 @@ impl SchemaParams {
     }
 }
 
-/// The text that equivalent schemas share, whichever release printed them. Avro's has the references
-/// inlined, as serializers send it, and no order among properties.
+/// See [`Schema::common_text`].
 struct CommonForm {
     text: String,
     fingerprint: [u8; 16],
 }
 
-fn common_form(schema: &Schema, content: &Content) -> Option<CommonForm> {
-    let text = match content.schema_type {
-        // The normal form will not do, because it drops some defaults.
-        SchemaType::Avro => {
-            let text = schema.formatted_text("resolved").ok()??;
-            text.parse::<serde_json::Value>().map_or(text, |sorted| sorted.to_string())
-        }
-        _ => schema.text(false).ok()?,
-    };
+fn common_form(schema: &Schema) -> Option<CommonForm> {
+    let text = schema.common_text().ok()?;
     Some(CommonForm { fingerprint: Md5::digest(&text).into(), text })
 }
 
@@ -150,6 +144,8 @@ impl Candidate {
             schema,
             defect,
             common_form: OnceCell::new(),
+            is_normalized: normalize,
+            former_text: OnceCell::new(),
             id,
             version,
         })
@@ -191,18 +187,27 @@ impl Candidate {
         {
             return false;
         }
-        let Some(form) = self.common_form.get_or_init(|| common_form(&self.schema, own)) else {
+        let Some(form) = self.common_form.get_or_init(|| common_form(&self.schema)) else {
             return false;
         };
         if version.schema.fingerprint.get().is_some_and(|known| *known != form.fingerprint) {
             return false;
         }
         let parsed = plan.parse_for_lookup(version).ok();
-        let Some(other_form) = parsed.and_then(|schema| common_form(&schema, other)) else {
+        let Some(other_form) = parsed.and_then(|schema| common_form(&schema)) else {
             return false;
         };
         version.schema.fingerprint.get_or_init(|| other_form.fingerprint);
         other_form.text == form.text
+    }
+
+    /// Whether an earlier release or Confluent's registry would have stored it as `version`.
+    fn was_stored_as(&self, version: &Version) -> bool {
+        let other = version.content();
+        let text = || self.former_text.get_or_init(|| self.schema.former_text(self.is_normalized));
+        self.content.schema_type == other.schema_type
+            && self.content.references == other.references
+            && text().as_deref() == Some(&*other.text)
     }
 
     /// The latest version of the subject that is this schema.
@@ -215,9 +220,10 @@ impl Candidate {
                 .filter(|it| self.version.allows(it.key.version))
         };
         let exact = versions().find(|it| *it.content() == self.content);
-        exact.or_else(|| {
-            versions().find(|it| self.has_metadata_of(it) && self.is_equivalent_to(it, plan))
-        })
+        let alike = || versions().filter(|it| self.has_metadata_of(it));
+        exact
+            .or_else(|| alike().find(|it| self.is_equivalent_to(it, plan)))
+            .or_else(|| alike().find(|it| self.was_stored_as(it)))
     }
 
     /// Says what keeps this from following `versions`, which begin with the latest.

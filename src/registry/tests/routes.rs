@@ -23,6 +23,23 @@ fn equal_schemas_share_an_id_across_subjects() {
 }
 
 #[test]
+fn a_version_in_the_former_normal_form_keeps_its_id() {
+    let [former, source] = ["", r#","default":1"#].map(|default| {
+        let field = format!(r#"{{"name":"f","type":["null","int"]{default}}}"#);
+        format!(r#"{{"schema":{{"type":"record","name":"R","fields":[{field}]}}}}"#)
+    });
+    check(&format!(
+        r#"
+        POST /subjects/a/versions {former}                -> 200 {{"id":1}}
+        POST /subjects/a?normalize=true {source}          -> 200 {{"id":1}}
+        POST /subjects/a/versions?normalize=true {source} -> 200 {{"id":1,"version":1}}
+        POST /subjects/a {source}                         -> 40403
+        POST /subjects/b/versions?normalize=true {source} -> 200 {{"id":2}}
+    "#
+    ));
+}
+
+#[test]
 fn mistakes_get_confluents_codes() {
     check(
         r#"
