@@ -12,9 +12,15 @@ use crate::limits::Budget;
 
 #[rustfmt::skip]
 const NAMES: &[&str] = &[
-    "date", "date-time", "duration", "email", "hostname", "ipv4", "ipv6",
-    "iri", "iri-reference", "json-pointer", "period", "relative-json-pointer", "time", "uri",
-    "uri-reference", "uri-template", "uuid",
+    "date", "date-time", "duration", "email", "hostname", "ipv4", "ipv6", "json-pointer", "period",
+    "relative-json-pointer", "time", "uri", "uri-reference", "uri-template", "uuid",
+];
+/// Each with its counterpart in ASCII.
+const INTERNATIONAL_NAMES: [[&str; 2]; 4] = [
+    ["idn-email", "email"],
+    ["idn-hostname", "hostname"],
+    ["iri", "uri"],
+    ["iri-reference", "uri-reference"],
 ];
 /// The tree of a pattern takes a hundred times its text.
 const REGEX_BYTES_MAX: usize = 16 << 10;
@@ -40,9 +46,8 @@ impl Formats {
         if name == "regex" {
             return Some(Format::Regex);
         }
-        let is_international = matches!(name, "idn-email" | "idn-hostname");
-        let name = if is_international { name.trim_start_matches("idn-") } else { name };
-        let name = NAMES.iter().find(|known| **known == name)?;
+        let counterpart = INTERNATIONAL_NAMES.iter().find(|row| row[0] == name).map(|row| row[1]);
+        let name = NAMES.iter().find(|known| **known == counterpart.unwrap_or(name))?;
         let index = self.indexes.entry(name).or_insert_with(|| {
             let mut compiler = Compiler::new();
             // The default loader reads files, and this one nothing.
@@ -52,7 +57,11 @@ impl Formats {
             compiler.add_resource(&url, json!({"format": name})).expect("a URL");
             compiler.compile(&url, &mut self.schemas).expect("a valid schema")
         });
-        Some(if is_international { Format::International(*index) } else { Format::Other(*index) })
+        Some(if counterpart.is_some() {
+            Format::International(*index)
+        } else {
+            Format::Other(*index)
+        })
     }
 
     pub fn allows(&self, format: Format, text: &str, budget: &mut Budget) -> Result<bool> {
