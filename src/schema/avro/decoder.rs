@@ -109,7 +109,6 @@ impl<'a> Decoder<'a> {
         let is_map = matches!(this.kind, Kind::Map(_));
         self.out.put(if is_map { "{" } else { "[" });
         while let count @ 1.. = self.block_count().ok_or_else(|| damage(this))? {
-            self.out.check_share(count)?;
             for _ in 0..count {
                 self.out.separate();
                 if is_map {

@@ -135,7 +135,10 @@ fn a_wrong_record_is_refused_with_its_field() {
 #[test]
 fn a_record_cannot_claim_endless_output() {
     let nulls = schema("{'type':'array','items':'null'}");
-    assert_refused(nulls.decode(b"\xfe\xff\xff\xff\x7f\0", false), "too long to print");
+    let payload = b"\xfe\xff\xff\xff\x7f\0";
+    assert_refused(nulls.decode_for_reading(payload, ROOM_BYTES), "too long to print");
+    let ints = schema("{'type':'array','items':'int'}");
+    assert_refused(ints.decode_for_reading(payload, ROOM_BYTES), "ends early");
     assert_refused(schema(&holder("R", "'R'")).decode(&[], false), "nested too deeply");
 }
 
