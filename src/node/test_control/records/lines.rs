@@ -16,8 +16,17 @@ use ottla_base::common::{quoted, truncate_chars};
 
 /// Room for the base64 of the largest request that Kafka takes by default.
 pub const LINE_BYTES_MAX: usize = 160 << 20;
-const FIELDS: [&str; 8] =
-    ["topic", "partition", "timestamp", "key", "key_base64", "value", "value_base64", "headers"];
+const FIELDS: [&str; 9] = [
+    "topic",
+    "partition",
+    "timestamp",
+    "key",
+    "key_base64",
+    "value",
+    "value_base64",
+    "headers",
+    "headers_base64",
+];
 const FORM_HINT: &str = "each line must be one whole JSON object, as `jq -c` writes them";
 const ANY_PADDING: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -126,8 +135,17 @@ fn parse_record(object: &str) -> Result<Record, String> {
             return Err(format!("`{name}` is given twice"));
         }
     }
-    let [topic, partition, timestamp, key, key_base64, value, value_base64, headers] =
-        texts.map(|text| text.filter(|text| *text != "null"));
+    let [
+        topic,
+        partition,
+        timestamp,
+        key,
+        key_base64,
+        value,
+        value_base64,
+        headers,
+        headers_base64,
+    ] = texts.map(|text| text.filter(|text| *text != "null"));
     let time = "`timestamp`, in milliseconds since 1970,";
     Ok(Record {
         topic: string("`topic`", topic.ok_or("`topic` is missing")?)?.into_owned(),
@@ -135,7 +153,12 @@ fn parse_record(object: &str) -> Result<Record, String> {
         timestamp: timestamp.map(|text| integer(time, text)).transpose()?,
         key: payload(["`key`", "`key_base64`"], key, key_base64)?,
         value: payload(["`value`", "`value_base64`"], value, value_base64)?,
-        headers: headers.map_or(Ok(Vec::new()), parse_headers)?,
+        headers: match (headers, headers_base64) {
+            (None, None) => Vec::new(),
+            (Some(text), None) => parse_headers(text, content)?,
+            (None, Some(text)) => parse_headers(text, base64_content)?,
+            _ => return Err("`headers` and `headers_base64` exclude each other".to_owned()),
+        },
     })
 }
 
@@ -214,16 +237,23 @@ fn payload(
     if plain.is_some() {
         return Err(format!("{plain_field} and {encoded_field} exclude each other"));
     }
-    // The command `base64` breaks its output into lines.
-    let encoded = string(encoded_field, encoded)?.replace(['\r', '\n'], "");
-    let engine = if encoded.contains(['-', '_']) { &BASE64_URL } else { &BASE64 };
-    engine
-        .decode(encoded)
-        .map(Some)
-        .map_err(|error| format!("{encoded_field} is not base64: {error}"))
+    base64_content(encoded_field, encoded)
 }
 
-fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
+fn base64_content(field: &str, text: &str) -> Result<Option<Vec<u8>>, String> {
+    if text == "null" {
+        return Ok(None);
+    }
+    // The command `base64` breaks its output into lines.
+    let encoded = string(field, text)?.replace(['\r', '\n'], "");
+    let engine = if encoded.contains(['-', '_']) { &BASE64_URL } else { &BASE64 };
+    engine.decode(encoded).map(Some).map_err(|error| format!("{field} is not base64: {error}"))
+}
+
+fn parse_headers(
+    text: &str,
+    read_value: impl Fn(&str, &str) -> Result<Option<Vec<u8>>, String>,
+) -> Result<Vec<Header>, String> {
     let misshapen =
         || r#"`headers` must look like [["name","value"]] or {"name":"value"}"#.to_owned();
     let mut texts = Vec::new();
@@ -241,7 +271,7 @@ fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
         _ => return Err(misshapen()),
     }
     let header = |pair: &[&str]| {
-        Ok((string("a header's name", pair[0])?.into_owned(), content("a header", pair[1])?))
+        Ok((string("a header's name", pair[0])?.into_owned(), read_value("a header", pair[1])?))
     };
     texts.chunks(2).map(header).collect()
 }
@@ -289,6 +319,7 @@ mod tests {
         for fields in [
             r#""key":7,"partition":2,"timestamp":9007199254740993,"headers":[["a",1], ["a","x"],["b",null]]"#,
             r#""key_base64":"Nw==","partition":2.0,"timestamp":"9007199254740993","headers":{"a":"1","a":"x","b":null}"#,
+            r#""key":7,"partition":2,"timestamp":9007199254740993,"headers_base64":[["a","MQ=="],["a","eA"],["b",null]]"#,
         ] {
             let line = format!(r#"{{"value":"v",{fields},"topic":"t"}}"#);
             assert_eq!(parse(line), Ok(vec![record.clone()]), "{fields}");
