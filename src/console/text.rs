@@ -35,6 +35,19 @@ impl Escaper for VisibleText {
     }
 }
 
+/// A text as [`VisibleText`] lets it appear.
+pub fn with_visible_characters(text: &str) -> String {
+    let mut visible = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_hidden(character) {
+            let _ = write!(visible, "\\u{:04x}", u32::from(character));
+        } else {
+            visible.push(character);
+        }
+    }
+    visible
+}
+
 /// Templates wrap the values of loops and macros in references, which `==` would not take.
 pub fn is_same(one: &str, other: &str) -> bool {
     one == other
@@ -49,10 +62,31 @@ pub fn wire(text: &str) -> StrBytes {
     text.to_owned().into()
 }
 
-/// A time without an offset is in UTC.
+/// What to tell a user whose time was refused.
+pub const TIME_FORMS: &str = "Write a time as 2026-01-31 12:00 in UTC, as 2026-01-31 13:00+01:00, or since 1970 as 1769860800s or 1769860800000ms.";
+
+/// Reads a typed time, which is in UTC unless it has an offset. A bare number must be 0 or have the
+/// 13 digits of a record's timestamp, because others could be seconds as well as a compact date.
 pub fn parse_time_ms(text: &str) -> Option<i64> {
-    let time =
-        text.parse::<jiff::Timestamp>().or_else(|_| TimeZone::UTC.to_timestamp(text.parse()?));
+    let text = text.trim();
+    let unit = text.trim_start_matches(|it: char| it.is_ascii_digit());
+    let number = text[..text.len() - unit.len()].parse::<i64>().ok()?;
+    let time = match unit.trim_start() {
+        "" if number != 0 && text.len() != 13 => return None,
+        // This could be meant as an age.
+        "s" | "ms" if number < 100_000_000 => return None,
+        "" | "ms" => jiff::Timestamp::from_millisecond(number),
+        "s" => jiff::Timestamp::from_second(number),
+        _ => {
+            let text = text.replace(" +", "+").replace(" -", "-");
+            let text = text.trim_end_matches(" UTC");
+            match text.parse() {
+                // The parser of times without an offset passes over the name of a zone.
+                Err(_) if !text.contains('[') => TimeZone::UTC.to_timestamp(text.parse().ok()?),
+                time => time,
+            }
+        }
+    };
     Some(time.ok()?.as_millisecond())
 }
 
@@ -203,6 +237,18 @@ mod tests {
             indented,
             "{\n  \"a\": 9223372036854775807,\n  \"a\": [\n    \"\\\",{\",\n    {}\n  ]\n}"
         );
+    }
+
+    #[test]
+    fn a_typed_time_is_understood_or_refused() {
+        let clear = "2026-01-31 12:00|2026-01-31T12:00:00Z|2026-01-31 12:00 UTC|2026-01-31 13:00:00.000+01:00|2026-01-31 07:00 -05:00|1769860800000|1769860800000ms|1769860800 s";
+        for text in clear.split('|') {
+            assert_eq!(parse_time_ms(text), Some(1_769_860_800_000), "{text}");
+        }
+        let unclear = "|2026|20260131|1769860800|202601311200|1769860800000000|-5|12:00|01/02/2026|2026-02-30|2026-01-31 12:00 CET|2026-01-31T12:00[Europe/Berlin]|1769860800000s|30s|yesterday";
+        for text in unclear.split('|') {
+            assert_eq!(parse_time_ms(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -9,12 +9,14 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
 use super::json;
-use super::registry::{CACHE_BYTES_MAX, RegisteredSchema};
+use super::memory::{Charge, Memory, TOO_LARGE};
+use super::registry::RegisteredSchema;
 use crate::PageError;
 use crate::page::PageResult;
 use crate::visit::Visit;
+use ottla_base::env::Shortage;
 use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC, TXN_TOPIC};
-use ottla_protocol::batch::Record;
+use ottla_protocol::batch::{Record, RecordHeader};
 use ottla_protocol::records::json::format_message;
 use ottla_protocol::records::{RecordSchemas, group, share_state, txn};
 use ottla_registry::{SchemaId, Side};
@@ -24,17 +26,23 @@ use ottla_schema::SchemaType;
 const MISSES_MAX: usize = 200;
 /// Records are still shown if the registry's leader is frozen.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(1);
-/// More than any page shows.
-pub const HEX_BYTES_MAX: usize = 1 << 20;
+/// The memory of the schemas that one step keeps at hand.
+const SCHEMA_BYTES_MAX: usize = 8 << 20;
+/// What the JSON of a coordinator's record takes at most, for each of its bytes.
+const INTERNAL_MEMORY_FACTOR: usize = 32;
 
 pub fn bytes_of(record: &Record, side: Side) -> Option<&Bytes> {
     [&record.key, &record.value][side as usize].as_ref()
 }
 
+/// The value of the header that names a side's schema.
+pub fn schema_header(headers: &[RecordHeader], side: Side) -> Option<&[u8]> {
+    headers.iter().rfind(|it| it.key == side.header())?.value.as_deref()
+}
+
 /// The schema that a side seems to name, and the payload for it.
 pub fn framed(record: &Record, side: Side) -> Option<(SchemaId, Cow<'_, [u8]>)> {
-    let header = record.headers.iter().rfind(|it| it.key == side.header());
-    let parts = SchemaId::read(bytes_of(record, side)?, header.and_then(|it| it.value.as_deref()));
+    let parts = SchemaId::read(bytes_of(record, side)?, schema_header(&record.headers, side));
     // Small 64-bit numbers begin like the id 0, which registries do not give.
     parts.filter(|it| it.0 > SchemaId::Number(0))
 }
@@ -90,25 +98,45 @@ pub struct Decoded<'a> {
     pub text: Cow<'a, str>,
     /// Why the schema that the bytes seem to name was not used.
     pub failure: Option<String>,
+    _charge: Option<Charge>,
 }
 
 impl<'a> Decoded<'a> {
-    fn new(encoding: Encoding, text: impl Into<Cow<'a, str>>) -> Self {
-        Self { encoding, text: text.into(), failure: None }
+    pub const NULL: Self =
+        Self { encoding: Encoding::Null, text: Cow::Borrowed(""), failure: None, _charge: None };
+
+    fn new(encoding: Encoding, text: impl Into<Cow<'a, str>>, charge: Charge) -> Self {
+        Self { encoding, text: text.into(), failure: None, _charge: Some(charge) }
     }
 
-    pub fn without_schema(bytes: Option<&'a [u8]>) -> Self {
-        let Some(bytes) = bytes else { return Self::new(Encoding::Null, "") };
-        match as_text(bytes) {
-            Some(text) if json::is_container(text) && json::check(text).is_ok() => {
-                Self::new(Encoding::Json, json::with_letters(text))
-            }
-            Some(text) => Self::new(Encoding::Text, text),
-            None => Self::new(
-                Encoding::Hex,
-                integer(bytes).map_or_else(|| hex(bytes), |it| format!("{it} ({})", hex(bytes))),
-            ),
+    /// Decodes without a schema. All bytes decide the encoding, but only `bytes_max` need become text.
+    pub fn plain(
+        bytes: &'a [u8],
+        format: Format,
+        bytes_max: usize,
+        memory: &Memory,
+    ) -> Result<Self, Shortage> {
+        let start = &bytes[..bytes.len().min(bytes_max)];
+        if format == Format::Detected
+            && let Some(text) = as_text(bytes)
+        {
+            // Checking takes a byte for each open bracket, and the letters no more than the text.
+            let charge = memory.charge(if json::is_container(text) { text.len() } else { 0 })?;
+            return Ok(if json::is_container(text) && json::check(text).is_ok() {
+                let start = start.utf8_chunks().next().map_or("", |it| it.valid());
+                Self::new(Encoding::Json, json::with_letters(start), charge)
+            } else {
+                Self::new(Encoding::Text, text, charge)
+            });
         }
+        let charge = memory.charge(3 * start.len())?;
+        Ok(match (format, integer(bytes)) {
+            (Format::Text, _) => Self::new(Encoding::Text, String::from_utf8_lossy(start), charge),
+            (Format::Detected, Some(integer)) => {
+                Self::new(Encoding::Hex, format!("{integer} ({})", hex(bytes)), charge)
+            }
+            _ => Self::new(Encoding::Hex, hex(start), charge),
+        })
     }
 }
 
@@ -124,44 +152,61 @@ pub fn integer(mut bytes: &[u8]) -> Option<i64> {
     matches!(bytes.len(), 4 | 8).then(|| bytes.get_int(bytes.len()))
 }
 
-pub fn hex(bytes: &[u8]) -> String {
-    let digit = |number: u8| char::from(b"0123456789abcdef"[usize::from(number)]);
-    bytes
-        .iter()
-        .take(HEX_BYTES_MAX)
-        .flat_map(|byte| [' ', digit(byte >> 4), digit(byte & 15)])
-        .skip(1)
-        .collect()
+/// The integer that pages show for bytes that are no text.
+pub fn binary_integer(bytes: &[u8]) -> Option<i64> {
+    integer(bytes).filter(|_| as_text(bytes).is_none())
 }
 
+pub fn hex(bytes: &[u8]) -> String {
+    let digit = |number: u8| char::from(b"0123456789abcdef"[usize::from(number)]);
+    let mut text = String::with_capacity(3 * bytes.len());
+    text.extend(bytes.iter().flat_map(|byte| [' ', digit(byte >> 4), digit(byte & 15)]).skip(1));
+    text
+}
+
+/// `None` if the bytes name no schema, and otherwise their JSON or why there is none.
+type SchemaOutcome = Option<Result<Decoded<'static>, String>>;
 type SchemaLookup<'a> = Box<dyn Fn(SchemaId, Side) -> PageResult<RegisteredSchema> + 'a>;
 
 /// Decodes the records of one topic for one page or step.
 pub struct Decoder<'a> {
     pub format: Format,
+    pub memory: Memory,
     internal_table: Option<fn(i16) -> Option<RecordSchemas>>,
     lookup: SchemaLookup<'a>,
     schemas: BTreeMap<(SchemaId, Side), PageResult<Rc<RegisteredSchema>>>,
     schema_bytes: usize,
+    has_registry: bool,
     misses: [usize; 2],
     /// Set once the registry has refused the user, or has not answered.
-    pub registry_failure: Option<PageError>,
+    registry_failure: Option<PageError>,
+    /// Why a record was not decoded that may well fit its schema.
+    pub lapse: Option<String>,
 }
 
 impl<'a> Decoder<'a> {
-    pub fn new(visit: &'a Visit, topic: &'a str, format: Format) -> Self {
+    pub fn new(visit: &'a Visit, topic: &'a str, format: Format, memory: &'a Memory) -> Self {
         let lookup = move |id, side: Side| {
             let usual = visit.timeout.replace(REGISTRY_TIMEOUT);
-            let found = RegisteredSchema::by_id(visit, id, &side.subject(topic));
+            let found = RegisteredSchema::by_id(visit, id, &side.subject(topic), memory);
             visit.timeout.set(usual);
             found
         };
-        Self::with_lookup(topic, format, Box::new(lookup))
+        Self {
+            has_registry: visit.has_registry(),
+            ..Self::with_lookup(topic, format, memory, Box::new(lookup))
+        }
     }
 
-    pub fn with_lookup(topic: &str, format: Format, lookup: SchemaLookup<'a>) -> Self {
+    pub fn with_lookup(
+        topic: &str,
+        format: Format,
+        memory: &Memory,
+        lookup: SchemaLookup<'a>,
+    ) -> Self {
         Self {
             format,
+            memory: memory.clone(),
             internal_table: match topic {
                 GROUP_TOPIC => Some(group::schemas_for_type),
                 TXN_TOPIC => Some(txn::schemas_for_type),
@@ -171,73 +216,82 @@ impl<'a> Decoder<'a> {
             lookup,
             schemas: BTreeMap::new(),
             schema_bytes: 0,
+            has_registry: true,
             misses: [0; 2],
             registry_failure: None,
+            lapse: None,
         }
     }
 
-    pub fn decode<'r>(&mut self, record: &'r Record, side: Side) -> Decoded<'r> {
-        match (self.format, bytes_of(record, side).map(|it| &it[..])) {
-            (Format::Text, Some(bytes)) => {
-                Decoded::new(Encoding::Text, String::from_utf8_lossy(bytes))
-            }
-            (Format::Hex, Some(bytes)) => Decoded::new(Encoding::Hex, hex(bytes)),
-            (_, bytes) => match self.by_schema(record, side) {
-                Some(Ok(decoded)) => decoded,
-                other => Decoded {
-                    failure: other.and_then(Result::err),
-                    ..Decoded::without_schema(bytes)
-                },
-            },
-        }
-    }
-
-    /// What a search looks at. Most records are their own text, and cost no pass over their bytes.
-    pub fn searchable<'r>(
+    /// `bytes_max` is that of [`Decoded::plain`].
+    pub fn decode<'r>(
         &mut self,
         record: &'r Record,
         side: Side,
-        needs_letters: bool,
-    ) -> Option<Cow<'r, [u8]>> {
-        let bytes = &bytes_of(record, side)?[..];
-        let text = match self.format {
-            Format::Text => None,
-            Format::Hex => Some(hex(bytes).into()),
-            Format::Detected => match self.by_schema(record, side) {
-                Some(Ok(decoded)) => Some(decoded.text),
-                _ if needs_letters => str::from_utf8(bytes).ok().map(json::with_letters),
-                _ => integer(bytes)
-                    .filter(|_| as_text(bytes).is_none())
-                    .map(|it| it.to_string().into()),
-            },
-        };
-        Some(match text {
-            Some(Cow::Owned(text)) => text.into_bytes().into(),
-            Some(Cow::Borrowed(text)) => text.as_bytes().into(),
-            None => bytes.into(),
-        })
+        bytes_max: usize,
+    ) -> Result<Decoded<'r>, Shortage> {
+        let Some(bytes) = bytes_of(record, side) else { return Ok(Decoded::NULL) };
+        let outcome =
+            if self.may_have_schema(record, bytes) { self.by_schema(record, side)? } else { None };
+        match outcome {
+            Some(Ok(decoded)) => Ok(decoded),
+            other => Ok(Decoded {
+                failure: other.and_then(Result::err),
+                ..Decoded::plain(bytes, self.format, bytes_max, &self.memory)?
+            }),
+        }
     }
 
-    fn by_schema(
-        &mut self,
-        record: &Record,
-        side: Side,
-    ) -> Option<Result<Decoded<'static>, String>> {
-        if self.internal_table.is_some() {
-            return Some(Ok(Decoded::new(Encoding::Internal, self.internal_json(record, side)?)));
+    /// A quick test, which spares a search through text the rest. An id begins with 0 or 1.
+    pub fn may_have_schema(&self, record: &Record, bytes: &[u8]) -> bool {
+        self.format == Format::Detected
+            && (matches!(bytes, [0 | 1, ..])
+                || self.internal_table.is_some()
+                || record.headers.iter().any(|it| it.key.starts_with(b"__")))
+    }
+
+    /// Fails only while other pages have the memory.
+    pub fn by_schema(&mut self, record: &Record, side: Side) -> Result<SchemaOutcome, Shortage> {
+        match self.try_schema(record, side) {
+            _ if self.memory.is_contended() => Err(Shortage::Contention),
+            Err(shortage) => Ok(Some(Err(self.note_lapse(PageError::from(shortage).message)))),
+            outcome => outcome,
         }
-        let (id, payload) = framed(record, side)?;
-        Some(self.schema(id, side)?.map_err(|error| error.message).and_then(|found| {
-            let text = if found.schema_type == SchemaType::Json {
-                let text = str::from_utf8(&payload).ok().filter(|it| json::check(it).is_ok());
-                text.map(|it| json::with_letters(it).into_owned())
-                    .ok_or_else(|| "it is not JSON".to_owned())
-            } else {
-                found.schema.decode_plain(&payload).map_err(|error| error.to_string())
-            };
-            let text =
-                text.map_err(|reason| format!("Schema {} does not fit: {reason}.", found.id))?;
-            Ok(Decoded::new(Encoding::Schema(found), text))
+    }
+
+    fn note_lapse(&mut self, reason: String) -> String {
+        self.lapse.insert(reason).clone()
+    }
+
+    fn try_schema(&mut self, record: &Record, side: Side) -> Result<SchemaOutcome, Shortage> {
+        let stored_bytes = bytes_of(record, side).map_or(0, Bytes::len);
+        if self.internal_table.is_some() {
+            let charge = self.memory.charge(INTERNAL_MEMORY_FACTOR * stored_bytes)?;
+            let text = self.internal_json(record, side);
+            return Ok(text.map(|it| Ok(Decoded::new(Encoding::Internal, it, charge))));
+        }
+        // The payload is joined with what follows the id in a header.
+        let joined_bytes =
+            schema_header(&record.headers, side).map_or(0, |it| it.len() + stored_bytes);
+        let _joined = self.memory.charge(joined_bytes)?;
+        let Some((id, payload)) = framed(record, side) else { return Ok(None) };
+        let found = match self.schema(id, side) {
+            Some(Ok(found)) => found,
+            other => return Ok(other.and_then(Result::err).map(|error| Err(error.message))),
+        };
+        let mut charge = self.memory.charge(0)?;
+        let text = if found.schema_type == SchemaType::Json {
+            // Its blanks stay, and it is shown even if it breaks its schema.
+            charge.resize(payload.len())?;
+            let text = str::from_utf8(&payload).ok().filter(|it| json::check(it).is_ok());
+            text.map(|it| json::with_letters(it).into_owned())
+                .ok_or_else(|| "it is not JSON".to_owned())
+        } else {
+            found.schema.decode_plain(&payload).map_err(|error| error.to_string())
+        };
+        Ok(Some(match text {
+            Ok(text) => Ok(Decoded::new(Encoding::Schema(found), text, charge)),
+            Err(reason) => Err(format!("Schema {} does not fit: {reason}.", found.id)),
         }))
     }
 
@@ -257,19 +311,30 @@ impl<'a> Decoder<'a> {
         if let Some(known) = self.schemas.get(&(id, side)) {
             return Some(known.clone());
         }
-        if self.registry_failure.is_some() || self.misses[side as usize] == MISSES_MAX {
+        if self.registry_failure.is_some() {
             return self.registry_failure.clone().map(Err);
         }
-        if self.schema_bytes > CACHE_BYTES_MAX && self.schemas.len() > 1 {
+        if self.misses[side as usize] == MISSES_MAX {
+            if self.has_registry && self.lapse.is_none() {
+                self.lapse = Some(format!(
+                    "After {MISSES_MAX} unknown ids, no more were looked up. Narrow the range, or choose a format."
+                ));
+            }
+            return None;
+        }
+        if self.schema_bytes > SCHEMA_BYTES_MAX && self.schemas.len() > 1 {
             self.schemas.clear();
             self.schema_bytes = 0;
         }
         let found = (self.lookup)(id, side).map(Rc::new);
         match &found {
-            Ok(schema) => self.schema_bytes += schema.size_bytes,
+            Ok(schema) => self.schema_bytes += schema.charge.bytes(),
+            Err(_) if self.memory.is_contended() => return None,
             Err(error) if matches!(error.status, 403 | 503) => {
-                self.registry_failure = Some(error.clone())
+                self.lapse = Some(error.message.clone());
+                self.registry_failure = Some(error.clone());
             }
+            Err(error) if error.status == TOO_LARGE => self.lapse = Some(error.message.clone()),
             Err(_) => self.misses[side as usize] += 1,
         }
         self.schemas.insert((id, side), found.clone());

@@ -3,116 +3,27 @@
 use std::fmt::Write;
 
 use askama::Template;
-use base64::prelude::{BASE64_STANDARD, Engine};
-use serde::{Deserialize, Serialize};
+use bytes::Bytes;
 
+use super::batch::size_bytes;
+use super::dead_letter::DeadLetter;
 use super::decoder::{Decoded, Decoder, Encoding, Format, bytes_of, hex, integer};
-use super::leader_of;
-use super::scan::Preview;
-use super::source::{Fetched, LocalTopic, Source, Status, size_bytes};
-use crate::node::Query;
+use super::json;
+use super::lookup::{self, Origin, StoredRecord};
+use super::memory::{Charge, Memory};
+use super::preview::{Preview, ROW_CHARS_MAX, SHOWN_CHARS_MAX, source_bytes};
+use super::send::writable_topics;
 use crate::page::PageResult;
 use crate::text::{NumberText, indent_json, link};
-use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
-use ottla_base::common::{Offset, truncate_chars};
-use ottla_protocol::batch::{self, BatchBuilder, Record, TimestampType};
+use ottla_base::common::truncate_chars;
+use ottla_protocol::batch::Record;
 use ottla_registry::Side;
-use ottla_security::AclOperation;
 
-const SHOWN_CHARS_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 200;
 /// The dead letters of Connect and Spring have stack traces in their headers.
 const HEADER_CHARS_MAX: usize = 8 << 10;
-
-#[derive(Serialize, Deserialize)]
-pub struct RecordQuery {
-    topic: String,
-    partition: i32,
-    offset: Offset,
-}
-
-#[derive(Serialize, Deserialize)]
-pub struct Origin {
-    pub partition: i32,
-    status: Status,
-    is_append_time: bool,
-    compression: String,
-    producer_id: i64,
-}
-
-impl Query for RecordQuery {
-    const NAME: &'static str = "record";
-    /// The text is the base64 of a batch with only this record.
-    type Answer = (String, Origin);
-
-    fn answer(&self, visit: &Visit) -> PageResult<Self::Answer> {
-        let Self { partition, offset, .. } = *self;
-        let missing = || {
-            PageError::not_found(format!(
-                "Partition {partition} has no record at offset {offset}. Retention or compaction has removed it, or it is not written yet. See the topic for those that it has."
-            ))
-        };
-        let _read_turn = super::take_read_turn(visit);
-        let source = LocalTopic { visit, name: &self.topic };
-        let batch = match source.fetch(partition, offset, 1)? {
-            Fetched::Batches(batches) => batches.into_iter().next().ok_or_else(missing)?,
-            Fetched::OutOfRange => return Err(missing()),
-            Fetched::Throttled => {
-                return Err(PageError::unavailable(
-                    "Your quota for reading is used up. Try again in a moment.",
-                ));
-            }
-        };
-        let mut tail =
-            batch.tail(&(offset..offset.saturating_add(1)), &source).map_err(|error| {
-                PageError::invalid(format!(
-                    "Its batch is damaged or too large to show: {error}. Try a consumer."
-                ))
-            })?;
-        let record = tail.records.pop_back().ok_or_else(missing)?;
-        if !source.has_room(5 * size_bytes(&record)) {
-            return Err(PageError::invalid(
-                "The node is too short of memory to show this record. Read it with a consumer.",
-            ));
-        }
-        let mut copy = BatchBuilder::new(offset);
-        copy.push(
-            record.timestamp,
-            record.key.as_deref(),
-            record.value.as_deref(),
-            &record.headers,
-        );
-        let origin = Origin {
-            partition,
-            status: batch.status,
-            is_append_time: batch.header.timestamp_type() == TimestampType::LogAppendTime,
-            compression: format!("{:?}", batch.header.compression().unwrap_or_default())
-                .to_lowercase(),
-            producer_id: batch.header.producer_id.0,
-        };
-        Ok((BASE64_STANDARD.encode(copy.build()), origin))
-    }
-}
-
-/// Reads the record that the page's link names.
-pub fn read(visit: &Visit) -> PageResult<(Record, Origin)> {
-    let (params, topic) = (&visit.params, find_topic(visit, AclOperation::Read)?);
-    let Some((partition, offset)) = params.number("partition")?.zip(params.number("offset")?)
-    else {
-        return Err(PageError::invalid("The link to a record needs a partition and an offset."));
-    };
-    let query = RecordQuery { topic: params.get("topic").to_owned(), partition, offset };
-    let (copy, origin) = visit.ask(leader_of(&topic, partition)?, &query)?;
-    let record =
-        BASE64_STANDARD.decode(copy).ok().and_then(|it| batch::records(&it.into()).next()?.ok());
-    Ok((
-        record
-            .ok_or_else(|| PageError::unavailable("The leader's answer is damaged. Try again."))?,
-        origin,
-    ))
-}
 
 #[derive(Template)]
 #[template(path = "records/record.html")]
@@ -122,7 +33,8 @@ struct RecordPage<'a> {
     /// The query that names this record.
     address: String,
     record: &'a Record,
-    origin: Origin,
+    origin: &'a Origin,
+    dead_letter: Option<DeadLetter<'a>>,
     size_bytes: usize,
     age_ms: i64,
     may_send: bool,
@@ -139,13 +51,15 @@ struct Payload {
     /// Its id and its link.
     schema: Option<(i32, String)>,
     failure: Option<String>,
+    _charge: Charge,
 }
 
 impl Payload {
-    fn new(record: &Record, side: Side, decoder: &mut Decoder<'_>) -> Self {
+    fn new(record: &Record, side: Side, decoder: &mut Decoder<'_>) -> PageResult<Self> {
         let bytes = bytes_of(record, side).map_or(&[][..], |it| it);
-        let mut decoded = decoder.decode(record, side);
+        let mut decoded = decoder.decode(record, side, source_bytes(SHOWN_CHARS_MAX))?;
         let start = truncate_chars(&decoded.text, SHOWN_CHARS_MAX);
+        let mut charge = decoder.memory.charge(json::LAYOUT_FACTOR * start.len())?;
         let is_hex = matches!(decoded.encoding, Encoding::Hex);
         let is_cut =
             if is_hex { bytes.len() > SHOWN_CHARS_MAX } else { start.len() < decoded.text.len() };
@@ -154,6 +68,7 @@ impl Payload {
             encoding if encoding.is_json() => indent_json(start),
             _ => start.to_owned(),
         };
+        charge.resize(2 * text.len())?;
         decoded.text = text.into();
         let schema = match &decoded.encoding {
             Encoding::Schema(it) => Some((
@@ -163,7 +78,7 @@ impl Payload {
             _ => None,
         };
         let integer = integer(bytes).filter(|_| is_hex);
-        Self {
+        Ok(Self {
             side: side.name(),
             content: Preview::new(&decoded, usize::MAX),
             size_bytes: bytes.len(),
@@ -171,7 +86,8 @@ impl Payload {
             integer,
             schema,
             failure: decoded.failure,
-        }
+            _charge: charge,
+        })
     }
 }
 
@@ -186,54 +102,73 @@ fn hex_dump(bytes: &[u8]) -> String {
     dump
 }
 
+/// Together they are not much longer than a value may be.
+fn header_previews(record: &Record, memory: &Memory) -> PageResult<Vec<[Preview; 2]>> {
+    let mut spare_chars = SHOWN_CHARS_MAX;
+    let mut preview = |bytes: Option<&[u8]>| {
+        let chars_max = spare_chars.clamp(ROW_CHARS_MAX, HEADER_CHARS_MAX);
+        let decode = |it| Decoded::plain(it, Format::Detected, source_bytes(chars_max), memory);
+        let decoded = bytes.map_or(Ok(Decoded::NULL), decode)?;
+        spare_chars = spare_chars.saturating_sub(decoded.text.len().min(chars_max));
+        PageResult::Ok(Preview::new(&decoded, chars_max))
+    };
+    let headers = record.headers.iter().take(HEADERS_MAX);
+    headers.map(|it| Ok([preview(Some(&it.key))?, preview(it.value.as_deref())?])).collect()
+}
+
 pub fn show(visit: &Visit) -> PageResult {
-    let (params, topic) = (&visit.params, visit.params.get("topic"));
-    let (record, origin) = read(visit)?;
-    let mut decoder = Decoder::new(visit, topic, Format::named(params.get("format")));
-    let headers = record.headers.iter().take(HEADERS_MAX).map(|header| {
-        [Some(&header.key[..]), header.value.as_deref()]
-            .map(|it| Preview::new(&Decoded::without_schema(it), HEADER_CHARS_MAX))
-    });
-    let page = RecordPage {
-        params,
-        topic,
-        address: address(params),
-        record: &record,
-        size_bytes: size_bytes(&record),
-        age_ms: visit.now_ms().saturating_sub(record.timestamp),
-        may_send: !origin.status.is_marker() && may_change(visit, AclOperation::Write, topic),
-        origin,
-        payloads: Side::BOTH.map(|side| Payload::new(&record, side, &mut decoder)),
-        headers: headers.collect(),
-    };
-    visit.page(&format!("Offset {} of {topic}", record.offset), &page)
+    let params = &visit.params;
+    let topic = params.get("topic");
+    Memory::lend(visit, |memory| {
+        let StoredRecord { record, origin, .. } = &lookup::read(visit, memory)?;
+        let mut decoder = Decoder::new(visit, topic, Format::named(params.get("format")), memory);
+        let mut payload = |side| Payload::new(record, side, &mut decoder);
+        let page = RecordPage {
+            params,
+            topic,
+            address: lookup::address(params),
+            record,
+            size_bytes: size_bytes(record),
+            age_ms: visit.now_ms().saturating_sub(record.timestamp),
+            may_send: !origin.status.is_marker() && !writable_topics(visit, 1).is_empty(),
+            origin,
+            dead_letter: DeadLetter::of(record).filter(|it| it.topic != topic),
+            payloads: [payload(Side::Key)?, payload(Side::Value)?],
+            headers: header_previews(record, memory)?,
+        };
+        memory.release_unused();
+        visit.page(&format!("Offset {} of {topic}", record.offset), &page)
+    })
 }
 
-/// The query that names the page's topic and record, with its question mark.
-pub fn address(params: &Params) -> String {
-    link("", &["topic", "partition", "offset"].map(|name| (name, params.get(name))))
-        .split_off("./".len())
-}
-
+/// It has the stored bytes, or with `decoded` their JSON by a schema, or the hex that `format` asks for.
 pub fn download(visit: &Visit) -> PageResult {
-    let (params, topic) = (&visit.params, visit.params.get("topic"));
-    let (record, origin) = read(visit)?;
+    let params = &visit.params;
+    let topic = params.get("topic");
     let side = if params.get("part") == "key" { Side::Key } else { Side::Value };
-    let decoded = Decoder::new(visit, topic, Format::Detected).decode(&record, side);
-    let stored = bytes_of(&record, side).cloned().unwrap_or_default();
-    let (bytes, extension) = match decoded.encoding {
-        Encoding::Schema(_) if params.has("decoded") => (decoded.text.into_owned().into(), "json"),
-        Encoding::Json => (stored, "json"),
-        Encoding::Text => (stored, "txt"),
-        _ => (stored, "bin"),
-    };
-    Ok(Reply::Download {
-        file_name: format!(
-            "{topic}-{}-{}-{}.{extension}",
-            origin.partition,
-            record.offset,
-            side.name()
-        ),
-        bytes,
+    Memory::lend(visit, |memory| {
+        let StoredRecord { record, origin, charge } = &lookup::read(visit, memory)?;
+        let stored = bytes_of(record, side).cloned().unwrap_or_default();
+        let decoded = if params.has("decoded") {
+            let mut decoder =
+                Decoder::new(visit, topic, Format::named(params.get("format")), memory);
+            let decoded = decoder.decode(record, side, usize::MAX)?;
+            decoder.lapse.map_or(Ok(decoded), |reason| Err(PageError::invalid(reason)))?
+        } else {
+            Decoded::plain(&stored, Format::Detected, 0, memory)?
+        };
+        let (bytes, extension) = match decoded.encoding {
+            Encoding::Schema(_) | Encoding::Internal => (decoded.text.into_owned().into(), "json"),
+            Encoding::Hex if params.has("decoded") && params.has("format") => {
+                (decoded.text.into_owned().into(), "txt")
+            }
+            Encoding::Json => (stored.clone(), "json"),
+            Encoding::Text => (stored.clone(), "txt"),
+            Encoding::Hex | Encoding::Null => (stored.clone(), "bin"),
+        };
+        let file_name =
+            format!("{topic}-{}-{}-{}.{extension}", origin.partition, record.offset, side.name());
+        let held_bytes = charge.bytes().max(Bytes::len(&bytes));
+        Ok(Reply::Download { file_name, bytes: memory.hand_over(bytes, held_bytes) })
     })
 }

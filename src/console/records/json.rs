@@ -4,8 +4,14 @@ use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
 
+use super::comparison::Comparison;
+
 /// Fields below this depth are not found.
 const DEPTH_MAX: usize = 1000;
+/// A longer string is compared with its escapes. It is longer than any search in either form.
+const UNESCAPED_BYTES_MAX: usize = 16 << 10;
+/// How many times as long a text gets at most by being laid out on lines.
+pub const LAYOUT_FACTOR: usize = 32;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Token {
@@ -52,37 +58,56 @@ pub fn is_container(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '['])
 }
 
-/// Writes `\u00e9` as `é`, because Python's producers escape every letter beyond ASCII.
+/// Writes `\u00e9` as `é`, because Python's producers escape every letter beyond ASCII. The result
+/// is the same JSON, and no longer.
 pub fn with_letters(json: &str) -> Cow<'_, str> {
     if !json.contains("\\u") {
         return json.into();
     }
-    let rewritten =
-        |text: &str| serde_json::to_string(&serde_json::from_str::<String>(text).ok()?).ok();
-    let pieces = tokens(json).map(|(_, text)| {
-        Some(text)
-            .filter(|it| it.contains('\\'))
-            .and_then(rewritten)
-            .map_or(Cow::Borrowed(text), Cow::Owned)
-    });
-    String::from_iter(pieces).into()
+    unescape(json, |it| it >= ' ' && !matches!(it, '"' | '\\')).into()
 }
 
-fn content(token: &str) -> Cow<'_, str> {
-    if token.as_bytes().contains(&b'\\') {
+/// The text that the strings hold, with its quotes and backslashes. The result is not JSON.
+pub fn without_escapes(json: &str) -> String {
+    unescape(json, |it| it >= ' ')
+}
+
+fn unescape(mut rest: &str, is_wanted: fn(char) -> bool) -> String {
+    let mut text = String::with_capacity(rest.len());
+    while let Some(at) = rest.find('\\') {
+        text.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let escape = first_escape(rest);
+        let length = escape.map_or(1, |it| it.1);
+        match escape {
+            Some((character, _)) if is_wanted(character) => text.push(character),
+            _ => text.push_str(&rest[..length]),
+        }
+        rest = &rest[length..];
+    }
+    text + rest
+}
+
+/// The character and the length of the escape with which `text` begins, except for those like `\n`.
+fn first_escape(text: &str) -> Option<(char, usize)> {
+    if let Some(mark @ (b'"' | b'\\' | b'/')) = text.as_bytes().get(1) {
+        return Some((char::from(*mark), 2));
+    }
+    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+    let character = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
+    Some((character, 6 * character.len_utf16()))
+}
+
+/// What a string holds. Any other token is its own content.
+pub fn content(token: &str) -> Cow<'_, str> {
+    if token.len() <= UNESCAPED_BYTES_MAX && token.as_bytes().contains(&b'\\') {
         return serde_json::from_str::<String>(token).map_or(token.into(), Cow::Owned);
     }
     token.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(token).into()
 }
 
-/// Whether two values differ at most in case.
-pub fn is_alike(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|it| it.chars().flat_map(char::to_uppercase));
-    one.eq(other)
-}
-
-/// Whether a field has this value. `path` has a dot before each name, and passes through arrays.
-pub fn has_field(json: &str, path: &str, value: &str) -> bool {
+/// Whether a field passes the comparison. `path` has a dot before each name, and passes through arrays.
+pub fn has_field(json: &str, path: &str, comparison: &Comparison) -> bool {
     // These are the parts of the path that remain at each open bracket, and at the current value.
     let (mut outer, mut rest) = (Vec::<Option<&str>>::new(), Some(path));
     for (token, text) in tokens(json) {
@@ -102,7 +127,9 @@ pub fn has_field(json: &str, path: &str, value: &str) -> bool {
                     }
                 }
             }
-            _ if rest == Some("") && is_alike(&content(text), value) => return true,
+            _ if rest != Some("") => {}
+            _ if text == "null" && comparison.accepts_null() => return true,
+            _ if text != "null" && comparison.accepts(&content(text)) => return true,
             _ => {}
         }
     }
@@ -110,11 +137,7 @@ pub fn has_field(json: &str, path: &str, value: &str) -> bool {
 }
 
 /// A text in pieces with their CSS classes, which `templates/records/colored.html` shows.
-pub fn colored(text: &str, is_json: bool) -> Vec<(&'static str, &str)> {
-    if !is_json {
-        return vec![("", text)];
-    }
-    tokens(text)
+pub fn colored(json: &str) -> impl Iterator<Item = (&'static str, &str)> {
+    tokens(json)
         .map(|(token, text)| (["json-key", "json-string", "json-word", ""][token as usize], text))
-        .collect()
 }

@@ -1,27 +1,20 @@
-//! The list of a topic's records. Each page is one step, and links to the next older and newer ones,
-//! whose rows the script adds to those that it shows.
-
-use std::ops::Range;
+//! The list of a topic's records. Each page is one step, and links to the next one and to newer
+//! records, whose rows the script adds to those that it shows.
 
 use askama::Template;
 
-use super::decoder::Format;
-use super::leader_of;
-use super::search::Search;
-use super::step::{Position, Span, Step, StepQuery};
+use super::batch::Order;
+use super::step::{ROWS_MAX, Step};
+use super::view::{View, order_of};
+use crate::Params;
 use crate::page::PageResult;
-use crate::text::{NumberText, link, parse_time_ms};
+use crate::text::NumberText;
 use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
-use crate::{PageError, Params};
-use ottla_base::common::{Offset, quoted};
 use ottla_metadata::TopicImage;
 use ottla_security::{AclOperation, Resource};
 
 const PAGE_ROWS: usize = 50;
-const FOLLOWED_ROWS: usize = 100;
-/// The fields that every step of a view shares.
-const VIEW_FIELDS: [&str; 7] = ["topic", "q", "partition", "from", "to", "format", "markers"];
 
 #[derive(Template)]
 #[template(path = "records/list.html")]
@@ -30,6 +23,7 @@ struct ListPage<'a> {
     topic: &'a str,
     may_send: bool,
     is_search: bool,
+    is_forward: bool,
     listing: PageResult<Listing>,
 }
 
@@ -41,8 +35,13 @@ struct Listing {
     searched_bytes: usize,
     /// Whether the script should go on without being asked.
     is_short: bool,
-    older: Option<String>,
+    /// Whether this step or an earlier one had a problem.
+    has_gaps: bool,
+    /// Why following has begun again.
+    restart: Option<&'static str>,
+    next: Option<String>,
     newer: String,
+    export: String,
 }
 
 impl Listing {
@@ -55,10 +54,20 @@ impl ListPage<'_> {
     fn is_narrowed(&self) -> bool {
         ["partition", "from", "to"].iter().any(|name| self.params.has(name))
     }
+
+    fn is_later_step(&self) -> bool {
+        self.params.has(if self.is_forward { "after" } else { "before" })
+    }
+
+    /// What the records are that the next step reads.
+    fn direction(&self) -> &'static str {
+        if self.is_forward { "newer" } else { "older" }
+    }
 }
 
 pub fn show(visit: &Visit) -> PageResult {
-    let (params, name) = (&visit.params, visit.params.get("topic"));
+    let params = &visit.params;
+    let name = params.get("topic");
     let topic = find_topic(visit, AclOperation::Describe)?;
     // The tabs and the form stay, so that the user can go on from an error.
     let listing =
@@ -68,127 +77,84 @@ pub fn show(visit: &Visit) -> PageResult {
         params,
         topic: name,
         may_send: may_change(visit, AclOperation::Write, name),
-        is_search: !params.get("q").trim().is_empty(),
+        is_search: ["q", "filter"].iter().any(|name| !params.get(name).trim().is_empty()),
+        is_forward: order_of(params) == Order::OldestFirst,
         listing,
     };
     Ok(visit.frame.render(status, name, false, &page))
 }
 
 fn list(visit: &Visit, topic: &TopicImage) -> PageResult<Listing> {
-    let (params, count) = (&visit.params, topic.partition_count());
-    Search::parse(params.get("q"))?;
-    let Bounds { offsets, times } = Bounds::parse(params.get("from"), params.get("to"))?;
-    let (before, after) =
-        (Cursor::parse(params.get("before"), count)?, Cursor::parse(params.get("after"), count)?);
-    let (mut spans, mut problems) = (Vec::new(), Vec::new());
-    for partition in params.number("partition")?.map_or(0..=count - 1, |it| it..=it) {
-        match leader_of(topic, partition) {
-            Ok(leader) => {
-                let start = after.0[partition as usize].unwrap_or(0).max(offsets.start);
-                let end = before.0[partition as usize].unwrap_or(i64::MAX).min(offsets.end);
-                spans.push(Span { partition, leader: leader.0, offsets: start..end });
-            }
-            Err(error) if error.status == 404 => return Err(error),
-            Err(error) => problems.push(error.message),
-        }
-    }
-    let limit = if params.has("after") {
-        FOLLOWED_ROWS
+    let params = &visit.params;
+    let mut view = View::parse(visit, topic)?;
+    let is_following = params.has("after") && view.order == Order::NewestFirst;
+    let limit = if is_following {
+        ROWS_MAX
     } else {
         params.number("rows")?.unwrap_or(PAGE_ROWS).clamp(1, PAGE_ROWS)
     };
-    let query = StepQuery {
-        topic: params.get("topic").to_owned(),
-        spans,
-        times,
-        search: params.get("q").to_owned(),
-        format: Format::named(params.get("format")),
-        shows_markers: params.has("markers"),
-        limit,
+    let (step, restart) = if is_following {
+        follow(visit, &mut view)?
+    } else {
+        view.check_topic()?;
+        (view.take_step(visit, limit)?, None)
     };
-    let mut step = query.ask_leaders(visit);
-    step.problems.extend(problems);
-    if params.has("after") && step.is_waiting && step.rows.is_empty() {
-        // Nothing is skipped, because the next poll begins at the same offsets.
-        step.positions.clear();
-    }
-    let unread_count = step.count_up_to(|it| it.unread.end);
-    let total_count = params.number("total")?.unwrap_or_else(|| step.count_up_to(|it| it.end));
+    let unread_count = step.unread_count();
+    let total_count = params.number("total")?.unwrap_or(0).max(step.total_count());
     let searched_bytes = step.bytes.saturating_add(params.number("bytes")?.unwrap_or(0));
-    let (view, missing_rows) =
-        (VIEW_FIELDS.map(|name| (name, params.get(name))), limit - step.rows.len());
-    let link_with = |fields: &[(&str, &str)]| link("records", &[&view[..], fields].concat());
-    let older = (unread_count > 0).then(|| {
-        link_with(&[
-            ("before", &before.moved(&step, |it| it.unread.end)),
-            ("rows", &if missing_rows > 0 { missing_rows.to_string() } else { String::new() }),
-            ("total", &total_count.to_string()),
-            ("bytes", &searched_bytes.to_string()),
-        ])
+    let missing_rows = limit - step.rows.len();
+    let has_gaps = params.has("gaps") || !step.problems.is_empty();
+    let next = (unread_count > 0 || step.lacks_positions).then(|| {
+        let (name, cursor) = match view.order {
+            Order::NewestFirst => ("before", view.before.moved(&step, |it| it.unread.end)),
+            Order::OldestFirst => ("after", view.after.moved(&step, |it| it.unread.start)),
+        };
+        view.step_link(
+            "records",
+            &[
+                (name, &cursor.text()),
+                ("rows", &if missing_rows > 0 { missing_rows.to_string() } else { String::new() }),
+                ("total", &total_count.to_string()),
+                ("bytes", &searched_bytes.to_string()),
+                ("gaps", if has_gaps { "on" } else { "" }),
+            ],
+        )
     });
-    let newer = link_with(&[("after", &after.moved(&step, |it| it.end))]);
     Ok(Listing {
+        newer: view
+            .step_link("records", &[("after", &view.after.moved(&step, |it| it.end).text())]),
+        export: view.link("export", &[]),
         step,
         unread_count,
         total_count,
         searched_bytes,
         is_short: missing_rows > 0,
-        older,
-        newer,
+        has_gaps,
+        restart,
+        next,
     })
 }
 
-/// An offset for each partition that has been read. In a link, a dot follows each.
-struct Cursor(Vec<Option<Offset>>);
-
-impl Cursor {
-    fn parse(text: &str, partition_count: i32) -> PageResult<Self> {
-        let words = text.split('.').chain(std::iter::repeat("")).take(partition_count as usize);
-        let offsets: Result<_, _> =
-            words.map(|it| (!it.is_empty()).then(|| it.parse::<Offset>()).transpose()).collect();
-        offsets
-            .map(Self)
-            .map_err(|_| PageError::invalid("This link is damaged. Open Records again."))
+/// Reads what is new. If the offsets have begun again, so does the cursor, and the text says why.
+fn follow(visit: &Visit, view: &mut View<'_>) -> PageResult<(Step, Option<&'static str>)> {
+    let mut restart = None;
+    if view.check_topic().is_err() {
+        view.after.clear();
+        restart =
+            Some("The topic was deleted and created again. The rows below are from the old one.");
     }
-
-    fn moved(self, step: &Step, offset: fn(&Position) -> Offset) -> String {
-        let offsets =
-            (0..).zip(self.0).map(|(index, old)| step.positions.get(&index).map(offset).or(old));
-        offsets.map(|it| it.map(|offset| offset.to_string()).unwrap_or_default() + ".").collect()
+    let mut step = view.take_step(visit, ROWS_MAX)?;
+    let has_shrunk = step.positions.iter().any(|(partition, position)| {
+        position.high_watermark.is_some_and(|end| Some(end) < view.after.get(*partition))
+    });
+    if has_shrunk {
+        view.after.clear();
+        restart = Some("The topic's offsets went back. The rows below are from before that.");
+        step = view.take_step(visit, ROWS_MAX)?;
     }
-}
-
-/// What the fields "From" and "Up to" leave. Each is an offset or a time, and is included.
-pub struct Bounds {
-    pub offsets: Range<Offset>,
-    pub times: Range<i64>,
-}
-
-impl Bounds {
-    pub fn parse(from: &str, to: &str) -> PageResult<Self> {
-        let (mut offsets, mut times) = (0..i64::MAX, i64::MIN..i64::MAX);
-        match (from.trim(), from.trim().parse()) {
-            ("", _) => {}
-            (_, Ok(offset)) => offsets.start = offset,
-            (time, _) => times.start = parse_time(time)?,
-        }
-        match (to.trim(), to.trim().parse::<Offset>()) {
-            ("", _) => {}
-            (_, Ok(offset)) => offsets.end = offset.saturating_add(1),
-            (time, _) => {
-                times.end = parse_time(time)?
-                    + if time.len() == "2026-01-31".len() { 86_400_000 } else { 1 }
-            }
-        }
-        Ok(Self { offsets, times })
+    if step.is_waiting && step.rows.is_empty() {
+        // Nothing is skipped, because the next poll begins at the same offsets.
+        step.positions.clear();
     }
-}
-
-fn parse_time(text: &str) -> PageResult<i64> {
-    parse_time_ms(text).ok_or_else(|| {
-        PageError::invalid(format!(
-            "{} is neither an offset nor a time. Write a time as 2026-01-31 12:00, in UTC.",
-            quoted(text)
-        ))
-    })
+    Ok((step, restart))
 }

@@ -1,30 +1,29 @@
 //! Reads offsets and batches from this broker with the user's requests, and tells what became of them.
 
-use std::collections::{HashMap, HashSet, VecDeque};
-use std::ops::Range;
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::batch::Batch;
+use super::memory::{Charge, Memory};
 use crate::PageError;
 use crate::page::PageResult;
 use crate::text::wire;
 use crate::visit::Visit;
 use ottla_base::common::Offset;
-use ottla_protocol::batch::{self, BatchError, BatchHeader, EndTxnMarker, Record, RecordHeader};
+use ottla_base::env::Shortage;
+use ottla_protocol::batch::{self, BatchError, EndTxnMarker};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::wire::ResponseRecords;
+use ottla_security::{AclOperation, Resource};
+use ottla_storage::LogSlices;
 
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
-/// The decompressed records that are held at once, unless one alone is larger.
-const HELD_BYTES_MAX: usize = 4 << 20;
-const RECORD_BYTES_MAX: usize = 64 << 20;
-/// Each tail is decompressed from the start of its batch, and nothing interrupts that.
-const BATCH_BYTES_MAX: usize = 128 << 20;
 
 /// What a batch is to a consumer with `read_committed`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -75,94 +74,81 @@ impl Status {
     }
 }
 
-#[derive(Clone)]
-pub struct Batch {
-    pub header: BatchHeader,
-    pub bytes: Bytes,
-    pub status: Status,
-}
-
-/// The last records of a batch that fit in memory.
-pub struct BatchTail {
-    pub records: VecDeque<Record>,
-    pub is_whole: bool,
-}
-
-impl Batch {
-    pub fn tail(
-        &self,
-        offsets: &Range<Offset>,
-        source: &dyn Source,
-    ) -> Result<BatchTail, BatchError> {
-        let memory = |record: &Record| {
-            size_of::<Record>()
-                + record.headers.len() * size_of::<RecordHeader>()
-                + size_bytes(record)
-        };
-        let read = |bytes_max| {
-            let (mut tail, mut held_bytes) =
-                (BatchTail { records: VecDeque::new(), is_whole: true }, 0);
-            let mut read_bytes = 0;
-            for (index, record) in (0..).zip(batch::records_with_limit(&self.bytes, bytes_max)) {
-                let record = record?;
-                if record.offset >= offsets.end {
-                    break;
-                }
-                read_bytes += memory(&record);
-                if read_bytes > BATCH_BYTES_MAX {
-                    let reason = "the batch is too large when decompressed";
-                    return Err(BatchError::Invalid(batch::InvalidBatchError::Record {
-                        index,
-                        reason,
-                    }));
-                }
-                if record.offset >= offsets.start {
-                    held_bytes += memory(&record);
-                    while held_bytes > HELD_BYTES_MAX
-                        && let Some(oldest) = tail.records.pop_front()
-                    {
-                        held_bytes -= memory(&oldest);
-                        tail.is_whole = false;
-                    }
-                    tail.records.push_back(record);
-                }
-            }
-            Ok(tail)
-        };
-        read(HELD_BYTES_MAX).or_else(|error| {
-            if source.has_room(4 * RECORD_BYTES_MAX) { read(RECORD_BYTES_MAX) } else { Err(error) }
-        })
-    }
-}
-
-pub fn size_bytes(record: &Record) -> usize {
-    let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    size(&record.key)
-        + size(&record.value)
-        + record.headers.iter().map(|it| it.key.len() + size(&it.value)).sum::<usize>()
-}
-
-pub enum Fetched {
-    /// At least one batch, unless the partition has no more.
-    Batches(Vec<Batch>),
-    OutOfRange,
-    Throttled,
+pub struct FetchedBatches {
+    /// At least one, unless the partition has no more.
+    pub batches: Vec<Batch>,
+    pub charge: Charge,
 }
 
 /// The partitions of a topic.
 pub trait Source {
-    fn fetch(&self, partition: i32, offset: Offset, bytes_max: usize) -> PageResult<Fetched>;
-    /// Whether the memory ceiling allows this much more.
-    fn has_room(&self, bytes: usize) -> bool;
+    /// Returns `None` if the offset is out of range.
+    fn fetch(
+        &self,
+        partition: i32,
+        offset: Offset,
+        bytes_max: usize,
+    ) -> PageResult<Option<FetchedBatches>>;
 }
 
 pub struct LocalTopic<'a> {
-    pub visit: &'a Visit,
-    pub name: &'a str,
+    visit: &'a Visit,
+    name: &'a str,
+    memory: &'a Memory,
 }
 
 impl Source for LocalTopic<'_> {
-    fn fetch(&self, partition: i32, offset: Offset, bytes_max: usize) -> PageResult<Fetched> {
+    fn fetch(
+        &self,
+        partition: i32,
+        offset: Offset,
+        bytes_max: usize,
+    ) -> PageResult<Option<FetchedBatches>> {
+        // A response has its first batch whole, whatever its limit.
+        let first = self.locate_batch(partition, offset).unwrap_or(LogSlices::EMPTY);
+        let size_bytes = first.size_bytes().max(bytes_max);
+        // The broker may copy the batches into its response, which is then copied for the page.
+        let mut charge = match self.memory.charge(2 * size_bytes) {
+            Err(Shortage::Ceiling) if first.size_bytes() > bytes_max => {
+                return self.unfetched(&first).map(Some);
+            }
+            charge => charge?,
+        };
+        let batches = self.send_fetch(partition, offset, bytes_max)?;
+        charge.resize(size_bytes)?;
+        Ok(batches.map(|batches| FetchedBatches { batches, charge }))
+    }
+}
+
+impl<'a> LocalTopic<'a> {
+    pub fn open(visit: &'a Visit, name: &'a str, memory: &'a Memory) -> PageResult<Self> {
+        visit.require(AclOperation::Read, Resource::Topic(name))?;
+        Ok(Self { visit, name, memory })
+    }
+
+    fn locate_batch(&self, index: i32, offset: Offset) -> Option<LogSlices> {
+        let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
+        let plan = partition.with_leader_log(|log, _, _| log.plan_read(offset, Offset::MAX))?;
+        plan.ok()?.locate(1, true).ok()
+    }
+
+    /// A batch without its bytes, which tells a scan what it must skip.
+    fn unfetched(&self, batch: &LogSlices) -> PageResult<FetchedBatches> {
+        let mut batches = Vec::new();
+        let visited = batch.visit_headers(|header, _| {
+            batches.push(Batch { header: *header, bytes: None, status: Status::Readable });
+            false
+        });
+        visited.map_err(PageError::unavailable)?;
+        Ok(FetchedBatches { batches, charge: self.memory.charge(0)? })
+    }
+
+    fn send_fetch(
+        &self,
+        partition: i32,
+        offset: Offset,
+        bytes_max: usize,
+    ) -> PageResult<Option<Vec<Batch>>> {
         let wanted = FetchPartition {
             partition,
             fetch_offset: offset,
@@ -187,26 +173,21 @@ impl Source for LocalTopic<'_> {
             check(response.error_code)?;
             let Some(data) = response.responses.into_iter().flat_map(|it| it.partitions).next()
             else {
-                return Ok(Fetched::Throttled);
+                let throttle = Duration::from_millis(response.throttle_time_ms.max(1) as u64);
+                return Err(PageError::throttled(throttle));
             };
             if ErrorCode::check(data.error_code) == Err(ErrorCode::OffsetOutOfRange) {
-                return Ok(Fetched::OutOfRange);
+                return Ok(None);
             }
             check(data.error_code)?;
             let batches = label_batches(data, &open_before).map_err(PageError::unavailable)?;
             if !batches.is_empty() {
-                return Ok(Fetched::Batches(batches));
+                return Ok(Some(batches));
             }
         }
-        Ok(Fetched::Batches(Vec::new()))
+        Ok(Some(Vec::new()))
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
-        !self.visit.broker().headroom.is_critical_with(bytes as u64)
-    }
-}
-
-impl LocalTopic<'_> {
     /// Each partition's first offset at or after a time, which is -1 if it has none.
     pub fn offsets_at(
         &self,
@@ -291,7 +272,7 @@ fn label_batches(
         } else {
             Status::Readable
         };
-        Ok(Batch { header, bytes, status })
+        Ok(Batch { header, bytes: Some(bytes), status })
     });
     labelled.collect()
 }

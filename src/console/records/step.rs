@@ -6,22 +6,26 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::batch::Order;
 use super::decoder::{Decoder, Format};
+use super::lines::Lines;
+use super::memory::Memory;
 use super::scan::{Lane, Row, Scan, Work};
 use super::search::Search;
-use super::source::{EARLIEST, LATEST, LocalTopic, Source};
-use crate::PageError;
-use crate::node::Query;
+use super::source::{EARLIEST, LATEST, LocalTopic};
 use crate::page::PageResult;
+use crate::query::Query;
 use crate::visit::Visit;
 use ottla_base::common::{BrokerId, Offset};
 
 /// Well below the time for which a page waits for other nodes.
 const STEP_TIME: Duration = Duration::from_millis(700);
-/// What a step usually holds.
-const STEP_MEMORY_BYTES: usize = 4 << 20;
+pub const ROWS_MAX: usize = 100;
+/// No index tells where the last record before some time is. So many offsets of each partition are
+/// read beyond the first record after that time, unless the user asks for all.
+const LATE_OFFSETS: i64 = 100_000;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct StepQuery {
     pub topic: String,
     pub spans: Vec<Span>,
@@ -30,9 +34,23 @@ pub struct StepQuery {
     pub format: Format,
     pub shows_markers: bool,
     pub limit: usize,
+    #[serde(default)]
+    pub options: StepOptions,
 }
 
+/// What nodes of release 0.3 would ignore.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct StepOptions {
+    pub filter: String,
+    pub order: Order,
+    pub seeks_all_late_records: bool,
+}
+
+/// A step with [`StepOptions`], under a name that only those nodes know which heed them.
 #[derive(Serialize, Deserialize)]
+pub struct ExtendedStepQuery(StepQuery);
+
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Span {
     pub partition: i32,
     pub leader: i32,
@@ -47,13 +65,20 @@ pub struct Step {
     pub problems: BTreeSet<String>,
     pub bytes: usize,
     pub is_waiting: bool,
+    /// Whether a leader had to wait before it knew its positions.
+    #[serde(default)]
+    pub lacks_positions: bool,
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct Position {
     pub unread: Range<Offset>,
-    /// Where the step began to read backwards.
+    /// The start of what was unread before the step. Release 0.3 lacks it.
+    pub start: Option<Offset>,
+    /// The end of the same.
     pub end: Offset,
+    /// Release 0.3 lacks it.
+    pub high_watermark: Option<Offset>,
 }
 
 impl Query for StepQuery {
@@ -61,132 +86,199 @@ impl Query for StepQuery {
     type Answer = Step;
 
     fn answer(&self, visit: &Visit) -> PageResult<Step> {
-        let mut step = Step::default();
-        if let Err(error) = self.read(visit, &mut step) {
-            step.problems.insert(error.message);
-        }
-        Ok(step)
+        Ok(self.run(visit, &Memory::of(visit), None))
+    }
+}
+
+impl Query for ExtendedStepQuery {
+    const NAME: &'static str = "records-2";
+    type Answer = Step;
+
+    fn answer(&self, visit: &Visit) -> PageResult<Step> {
+        self.0.answer(visit)
     }
 }
 
 impl StepQuery {
     pub fn ask_leaders(&self, visit: &Visit) -> Step {
+        if self.options == StepOptions::default() {
+            self.gather(visit, self)
+        } else {
+            self.gather(visit, &ExtendedStepQuery(self.clone()))
+        }
+    }
+
+    fn gather(&self, visit: &Visit, query: &impl Query<Answer = Step>) -> Step {
         let mut leaders = BTreeSet::from_iter(self.spans.iter().map(|it| BrokerId(it.leader)));
         let answers = match leaders.first() {
             None => Vec::new(),
             Some(&id) if leaders.len() == 1 => {
-                Vec::from_iter(visit.ask(id, self).map(|step| (id, step)))
+                Vec::from_iter(visit.ask(id, query).map(|step| (id, step)))
             }
-            Some(_) => visit.ask_all(self).by_node,
+            Some(_) => visit.ask_all(query).by_node,
         };
         leaders.retain(|id| answers.iter().all(|it| it.0 != *id));
-        let mut step = Step::merge(answers.into_iter().map(|it| it.1).collect(), self.limit);
-        step.problems.extend(leaders.iter().map(|id| format!("Node {id} did not answer, so the records of its partitions are missing. Check that it runs, and has its console on.")));
+        let parts = answers.into_iter().map(|it| it.1).collect();
+        let mut step = Step::merge(parts, self.limit, self.options.order);
+        step.problems.extend(leaders.iter().map(|id| format!("Node {id} did not answer, so the records of its partitions are missing. Check that it runs this release, and has its console on.")));
         step
     }
 
-    fn read(&self, visit: &Visit, step: &mut Step) -> PageResult<()> {
-        let (id, clock) = (visit.broker().id, &visit.broker().env.clock);
-        let (source, deadline) =
-            (LocalTopic { visit, name: &self.topic }, clock.deadline_in(STEP_TIME));
-        let spans = Vec::from_iter(self.spans.iter().filter(|it| it.leader == id.0));
-        if spans.is_empty() {
-            return Ok(());
-        }
-        let _read_turn = super::take_read_turn(visit);
-        if !source.has_room(STEP_MEMORY_BYTES) {
-            return Err(PageError::unavailable(format!(
-                "Node {id} is too short of memory to show records. Raise its memory ceiling."
-            )));
-        }
-        let mut lanes = self.lanes(&source, &spans)?;
-        let ends = Vec::from_iter(lanes.iter().map(|it| it.unread.end));
-        let mut scan = Scan {
-            source: &source,
-            decoder: Decoder::new(visit, &self.topic, self.format),
-            search: Search::parse(&self.search)?,
-            times: self.times.clone(),
-            shows_markers: self.shows_markers,
-            is_overdue: &|| clock.now() >= deadline,
-            work: Work::default(),
-        };
-        let turn = scan.search.as_ref().map(|_| visit.node.records.search_turns.try_acquire());
-        scan.work.is_waiting = matches!(turn, Some(Err(_)));
-        step.rows = scan.run(&mut lanes, self.limit).into();
-        if scan.search.as_ref().is_some_and(|it| it.has_skipped.get()) {
-            let problem = "Some records are too large for this regular expression, and were not searched. Shorten it, or search for text.";
-            step.problems.insert(problem.to_owned());
-        }
-        (step.bytes, step.is_waiting) = (scan.work.bytes, scan.work.is_waiting);
-        step.problems.extend(
-            scan.decoder
-                .registry_failure
-                .map(|it| format!("Records are not decoded by their schemas. {}", it.message)),
-        );
-        for (Lane { partition, mut unread, failure, .. }, end) in lanes.into_iter().zip(ends) {
-            if let Some(reason) = &failure {
-                step.problems
-                    .insert(format!("Records of partition {partition} are missing. {reason}"));
-                // It must not keep a search from ending.
-                unread.start = unread.end;
+    /// Reads the partitions that this node leads.
+    pub fn run(&self, visit: &Visit, memory: &Memory, lines: Option<&mut Lines>) -> Step {
+        match self.read(visit, memory, lines) {
+            Ok(step) => step,
+            Err(error) if error.is_throttle() || memory.is_contended() => {
+                Step { is_waiting: true, lacks_positions: true, ..Step::default() }
             }
-            if failure.is_none() || unread.end < end {
-                step.positions.insert(partition, Position { unread, end });
-            }
+            Err(error) => Step { problems: [error.message].into(), ..Step::default() },
         }
-        Ok(())
     }
 
-    fn lanes(&self, source: &LocalTopic<'_>, spans: &[&Span]) -> PageResult<Vec<Lane>> {
+    fn read(&self, visit: &Visit, memory: &Memory, lines: Option<&mut Lines>) -> PageResult<Step> {
+        let mut step = Step::default();
+        let clock = &visit.broker().env.clock;
+        let deadline = clock.deadline_in(STEP_TIME);
+        let spans = Vec::from_iter(self.spans.iter().filter(|it| it.leader == visit.broker().id.0));
+        if spans.is_empty() {
+            return Ok(step);
+        }
+        let source = LocalTopic::open(visit, &self.topic, memory)?;
+        let _lanes = memory.charge(2 * spans.len() * size_of::<Lane>())?;
+        let mut lanes = self.lanes(&source, &spans, &mut step)?;
+        let mut scan = Scan {
+            source: &source,
+            decoder: Decoder::new(visit, &self.topic, self.format, memory),
+            search: Search::parse(&self.search, &self.options.filter, memory)?,
+            times: self.times.clone(),
+            order: self.options.order,
+            shows_markers: self.shows_markers && lines.is_none(),
+            lines,
+            is_overdue: &|| clock.now() >= deadline,
+            rows_charge: memory.charge(0)?,
+            work: Work::default(),
+        };
+        let may_be_long =
+            scan.search.is_some() || scan.lines.is_some() || self.times.end < i64::MAX;
+        let turn = may_be_long.then(|| visit.node.records.search_turns.try_acquire());
+        scan.work.is_waiting = matches!(turn, Some(Err(_)));
+        step.rows = scan.run(&mut lanes, self.limit.min(ROWS_MAX)).into();
+        step.bytes = scan.work.bytes;
+        step.is_waiting = scan.work.is_waiting;
+        let lapse = scan.decoder.lapse.take();
+        step.problems
+            .extend(lapse.map(|it| format!("Records are not decoded by their schemas. {it}")));
+        for lane in lanes {
+            step.note_end(lane, self.options.order);
+        }
+        Ok(step)
+    }
+
+    /// Also gives `step` the positions at its start.
+    fn lanes(
+        &self,
+        source: &LocalTopic<'_>,
+        spans: &[&Span],
+        step: &mut Step,
+    ) -> PageResult<Vec<Lane>> {
         let indexes = Vec::from_iter(spans.iter().map(|it| it.partition));
+        // The ends come first, or a record that arrives in between would lie before both.
+        let ends = source.offsets_at(&indexes, LATEST)?;
         let starts = source
             .offsets_at(&indexes, if self.times.start > 0 { self.times.start } else { EARLIEST })?;
-        let ends = source.offsets_at(&indexes, LATEST)?;
-        let cuts = if self.times.end < i64::MAX {
+        let cuts = if self.times.end < i64::MAX && !self.options.seeks_all_late_records {
             source.offsets_at(&indexes, self.times.end.max(0))?
         } else {
             ends.clone()
         };
+        let mut lane = |at: usize, span: &Span| {
+            let high_watermark = ends[at].clone()?;
+            let [start, cut] = [starts[at].clone()?, cuts[at].clone()?]
+                .map(|it| if it < 0 { high_watermark } else { it });
+            let start = start.max(span.offsets.start);
+            let wanted_end = high_watermark.min(span.offsets.end);
+            let end = wanted_end.min(cut.saturating_add(LATE_OFFSETS));
+            if end.max(start) < wanted_end {
+                step.problems.insert(format!(
+                    "Partition {} was skipped from offset {end} on, which is far behind its first record after that time. Late records may still be there. To read it all, choose “All late records”.",
+                    span.partition
+                ));
+            }
+            let position = Position {
+                unread: start..end,
+                start: Some(start),
+                end,
+                high_watermark: Some(high_watermark),
+            };
+            step.positions.insert(span.partition, position);
+            let timestamp = match self.options.order {
+                Order::NewestFirst => source.newest_timestamp(span.partition).unwrap_or(i64::MAX),
+                Order::OldestFirst => i64::MIN,
+            };
+            PageResult::Ok(Lane::new(span.partition, start..end, timestamp))
+        };
         let lanes = spans.iter().enumerate().map(|(at, span)| {
-            let unread = ends[at].clone().and_then(|end| {
-                let [start, cut] = [starts[at].clone()?, cuts[at].clone()?]
-                    .map(|it| if it < 0 { end } else { it });
-                Ok(start.max(span.offsets.start)..cut.min(span.offsets.end))
-            });
-            let timestamp = source.newest_timestamp(span.partition).unwrap_or(i64::MAX);
-            let mut lane = Lane::new(span.partition, unread.clone().unwrap_or_default(), timestamp);
-            lane.failure = unread.err().map(|it| it.message);
-            lane
+            lane(at, span).unwrap_or_else(|error| Lane::failed(span.partition, error.message))
         });
         Ok(lanes.collect())
     }
 }
 
 impl Step {
-    /// Takes the newest rows of all leaders. The others become unread again.
-    fn merge(mut parts: Vec<Self>, limit: usize) -> Self {
+    fn note_end(&mut self, lane: Lane, order: Order) {
+        let Lane { partition, mut unread, failure, omission, .. } = lane;
+        self.problems.extend(omission.map(|(offset, omission)| {
+            format!("Records of partition {partition} were skipped, such as offset {offset}. They are {omission}")
+        }));
+        let mut position = self.positions.remove(&partition);
+        if let Some(reason) = failure {
+            self.problems.insert(format!("Records of partition {partition} are missing. {reason}"));
+            position = position.filter(|it| it.unread != unread);
+            // It must not keep a search from ending.
+            match order {
+                Order::NewestFirst => unread.start = unread.end,
+                Order::OldestFirst => unread.end = unread.start,
+            }
+        }
+        self.positions.extend(position.map(|it| (partition, Position { unread, ..it })));
+    }
+
+    /// Takes the first rows of all leaders. The others become unread again.
+    fn merge(mut parts: Vec<Self>, limit: usize, order: Order) -> Self {
         let mut sum = Self::default();
         for _ in 0..limit {
-            let newest = parts.iter_mut().max_by_key(|it| it.rows.front().map(|row| row.timestamp));
-            sum.rows.extend(newest.and_then(|it| it.rows.pop_front()));
+            let first = parts
+                .iter_mut()
+                .max_by_key(|it| it.rows.front().map(|row| order.rank(row.timestamp)));
+            sum.rows.extend(first.and_then(|it| it.rows.pop_front()));
         }
         for part in parts {
             sum.positions.extend(part.positions);
             sum.problems.extend(part.problems);
             sum.bytes += part.bytes;
             sum.is_waiting |= part.is_waiting;
+            sum.lacks_positions |= part.lacks_positions;
             for row in part.rows.iter().rev() {
-                sum.positions.entry(row.partition).and_modify(|it| it.unread.end = row.offset + 1);
+                sum.positions
+                    .entry(row.partition)
+                    .and_modify(|it| order.rewind(&mut it.unread, row.offset));
             }
         }
         sum
     }
 
-    /// The offsets from the oldest that is wanted up to `end`, in all partitions.
-    pub fn count_up_to(&self, end: fn(&Position) -> Offset) -> i64 {
-        self.positions
-            .values()
-            .map(|it| end(it).saturating_sub(it.unread.start).max(0))
-            .fold(0, i64::saturating_add)
+    /// The offsets that are left, in all partitions.
+    pub fn unread_count(&self) -> i64 {
+        self.count(|it| it.unread.clone())
+    }
+
+    /// The offsets that were left before the step.
+    pub fn total_count(&self) -> i64 {
+        self.count(|it| it.start.unwrap_or(it.unread.start)..it.end)
+    }
+
+    fn count(&self, offsets: fn(&Position) -> Range<Offset>) -> i64 {
+        let ranges = self.positions.values().map(offsets);
+        ranges.map(|it| it.end.saturating_sub(it.start).max(0)).fold(0, i64::saturating_add)
     }
 }

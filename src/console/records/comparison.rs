@@ -1,0 +1,138 @@
+//! Compares a field with a number, a time or a text. Numbers are exact, however many digits they have.
+
+use std::cmp::Ordering;
+
+use crate::PageError;
+use crate::page::PageResult;
+use crate::text::parse_time_ms;
+use ottla_base::common::quoted;
+
+/// A longer text is neither a number nor a time.
+const SCALAR_BYTES_MAX: usize = 1000;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Operator {
+    Equal,
+    Unequal,
+    Less,
+    AtMost,
+    Greater,
+    AtLeast,
+}
+
+impl Operator {
+    /// The operator with which `text` begins, and the rest.
+    pub fn split(text: &str) -> Option<(Self, &str)> {
+        let signs = [
+            ("==", Self::Equal),
+            ("!=", Self::Unequal),
+            ("<>", Self::Unequal),
+            ("<=", Self::AtMost),
+            (">=", Self::AtLeast),
+            ("=", Self::Equal),
+            ("<", Self::Less),
+            (">", Self::Greater),
+        ];
+        signs.into_iter().find_map(|(sign, operator)| Some((operator, text.strip_prefix(sign)?)))
+    }
+}
+
+enum Operand {
+    Number(Decimal),
+    Time(i64),
+    Text(String),
+}
+
+pub struct Comparison {
+    operator: Operator,
+    operand: Operand,
+}
+
+impl Comparison {
+    pub fn with_text(operator: Operator, text: &str) -> Self {
+        Self { operator, operand: Operand::Text(text.to_owned()) }
+    }
+
+    /// Takes a value that was typed without quotes.
+    pub fn parse(operator: Operator, word: &str) -> PageResult<Self> {
+        let is_equality = matches!(operator, Operator::Equal | Operator::Unequal);
+        let operand = if let Some(number) = Decimal::parse(word) {
+            Operand::Number(number)
+        } else if let Some(time_ms) = parse_time_ms(word) {
+            Operand::Time(time_ms)
+        } else if is_equality {
+            Operand::Text(word.to_owned())
+        } else {
+            return Err(PageError::invalid(format!(
+                "{} is neither a number nor a time. To compare it as text, put it in quotes.",
+                quoted(word)
+            )));
+        };
+        Ok(Self { operator, operand })
+    }
+
+    /// A value of another kind than the operand is only unequal to it.
+    pub fn accepts(&self, value: &str) -> bool {
+        let scalar = Some(value).filter(|it| it.len() <= SCALAR_BYTES_MAX);
+        let ordering = match &self.operand {
+            Operand::Number(number) => scalar.and_then(Decimal::parse).map(|it| it.compare(number)),
+            Operand::Time(time_ms) => scalar.and_then(parse_time_ms).map(|it| it.cmp(time_ms)),
+            Operand::Text(text) => Some(capitals(value).cmp(capitals(text))),
+        };
+        match self.operator {
+            Operator::Equal => ordering.is_some_and(Ordering::is_eq),
+            Operator::Unequal => ordering.is_none_or(Ordering::is_ne),
+            Operator::Less => ordering.is_some_and(Ordering::is_lt),
+            Operator::AtMost => ordering.is_some_and(Ordering::is_le),
+            Operator::Greater => ordering.is_some_and(Ordering::is_gt),
+            Operator::AtLeast => ordering.is_some_and(Ordering::is_ge),
+        }
+    }
+
+    /// Null equals the word `null`, and is neither less nor greater than anything.
+    pub fn accepts_null(&self) -> bool {
+        matches!(self.operator, Operator::Equal | Operator::Unequal) && self.accepts("null")
+    }
+}
+
+fn capitals(text: &str) -> impl Iterator<Item = char> {
+    text.chars().flat_map(char::to_uppercase)
+}
+
+/// The number 0.`digits` × 10^`exponent`. Its digits have no zero at either end.
+struct Decimal {
+    /// How it compares with zero.
+    sign: Ordering,
+    exponent: i64,
+    digits: String,
+}
+
+impl Decimal {
+    fn parse(text: &str) -> Option<Self> {
+        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+        let (mantissa, power) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let digits = [whole, fraction].concat();
+        if digits.is_empty() || !digits.bytes().all(|it| it.is_ascii_digit()) {
+            return None;
+        }
+        let digits = digits.trim_start_matches('0');
+        let sign = match digits {
+            "" => Ordering::Equal,
+            _ if text.starts_with('-') => Ordering::Less,
+            _ => Ordering::Greater,
+        };
+        let power = i64::from(power.parse::<i32>().ok()?);
+        let exponent = power + digits.len() as i64 - fraction.len() as i64;
+        Some(Self { sign, exponent, digits: digits.trim_end_matches('0').to_owned() })
+    }
+
+    fn compare(&self, other: &Self) -> Ordering {
+        let magnitude = self.exponent.cmp(&other.exponent).then(self.digits.cmp(&other.digits));
+        self.sign.cmp(&other.sign).then(match self.sign {
+            Ordering::Less => magnitude.reverse(),
+            Ordering::Equal => Ordering::Equal,
+            Ordering::Greater => magnitude,
+        })
+    }
+}
