@@ -13,6 +13,10 @@ def batch_of(broker: RunningBroker, topic: str, lines: list[str]) -> bytes:
     """The first batch that the console producer writes for these lines, to an empty topic."""
     options = ["--command-property", "enable.idempotence=false", "--batch-size", "200000"]
     broker.tool("console-producer", "--topic", topic, *options, input="\n".join(lines))
+    return first_batch(broker, topic)
+
+
+def first_batch(broker: RunningBroker, topic: str) -> bytes:
     log = Path(broker.ready["data_dir"], f"{topic}-0/00000000000000000000.log").read_bytes()
     return log[: 12 + int.from_bytes(log[8:12], "big")]
 
