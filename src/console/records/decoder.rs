@@ -20,7 +20,7 @@ use ottla_protocol::batch::{Record, RecordHeader};
 use ottla_protocol::records::json::format_message;
 use ottla_protocol::records::{RecordSchemas, group, share_state, txn};
 use ottla_registry::{SchemaId, Side};
-use ottla_schema::SchemaType;
+use ottla_schema::{DECODING_BYTES_MAX, SchemaError, SchemaType};
 
 /// Binary data can look like ever new ids. After so many unknown ones, a step asks for no more.
 const MISSES_MAX: usize = 200;
@@ -28,6 +28,8 @@ const MISSES_MAX: usize = 200;
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The memory of the schemas that one step keeps at hand.
 const SCHEMA_BYTES_MAX: usize = 8 << 20;
+/// The room in which a schema first tries to decode, besides some for each byte.
+const DECODING_BYTES_MIN: usize = 128 << 10;
 /// What the JSON of a coordinator's record takes at most, for each of its bytes.
 const INTERNAL_MEMORY_FACTOR: usize = 32;
 
@@ -164,6 +166,27 @@ pub fn hex(bytes: &[u8]) -> String {
     text
 }
 
+/// Lets a schema `decode` in ever more room, until that is enough. `charge` is left with the text.
+pub fn decode_in_room(
+    payload_bytes: usize,
+    charge: &mut Charge,
+    decode: impl Fn(usize) -> Result<String, SchemaError>,
+) -> Result<Result<String, SchemaError>, Shortage> {
+    let mut room_bytes = DECODING_BYTES_MIN + 4 * payload_bytes;
+    loop {
+        charge.resize(room_bytes.min(DECODING_BYTES_MAX))?;
+        match decode(charge.bytes()) {
+            Err(error) if error.is_lack_of_room() && room_bytes < DECODING_BYTES_MAX => {
+                room_bytes *= 2
+            }
+            result => {
+                charge.resize(result.as_ref().map_or(0, String::capacity))?;
+                return Ok(result);
+            }
+        }
+    }
+}
+
 /// `None` if the bytes name no schema, and otherwise their JSON or why there is none.
 type SchemaOutcome = Option<Result<Decoded<'static>, String>>;
 type SchemaLookup<'a> = Box<dyn Fn(SchemaId, Side) -> PageResult<RegisteredSchema> + 'a>;
@@ -287,7 +310,14 @@ impl<'a> Decoder<'a> {
             text.map(|it| json::with_letters(it).into_owned())
                 .ok_or_else(|| "it is not JSON".to_owned())
         } else {
-            found.schema.decode_plain(&payload).map_err(|error| error.to_string())
+            let decode = |room_bytes| found.schema.decode_for_reading(&payload, room_bytes);
+            match decode_in_room(payload.len(), &mut charge, decode)? {
+                Err(error) if error.is_lack_of_room() => {
+                    let reason = "The JSON would be too long. Use a consumer.";
+                    return Ok(Some(Err(self.note_lapse(reason.to_owned()))));
+                }
+                result => result.map_err(|error| error.to_string()),
+            }
         };
         Ok(Some(match text {
             Ok(text) => Ok(Decoded::new(Encoding::Schema(found), text, charge)),

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use similar::TextDiff;
 
-use super::decoder::{Decoder, Encoding, as_text, bytes_of, framed, hex, schema_header};
+use super::decoder::{
+    Decoder, Encoding, as_text, bytes_of, decode_in_room, framed, hex, schema_header,
+};
 use super::json;
 use super::memory::Memory;
 use super::registry::RegisteredSchema;
@@ -131,7 +133,8 @@ impl Draft {
             return Ok(Self::new(side, format, &String::from_utf8_lossy(&payload)));
         }
         let mut charge = memory.charge(0)?;
-        Ok(match found.schema.decode_plain(&payload) {
+        let decode = |room_bytes| found.schema.decode_for_editing(&payload, room_bytes);
+        Ok(match decode_in_room(payload.len(), &mut charge, decode)? {
             Ok(text) if text.len() > EDITED_BYTES_MAX => Self::new(side, DraftFormat::Original, ""),
             Ok(text) => {
                 charge.add(json::LAYOUT_FACTOR * text.len())?;
@@ -194,7 +197,7 @@ impl Draft {
 
     /// What follows the id of a schema.
     pub fn payload(&self, found: &RegisteredSchema, memory: &Memory) -> PageResult<Vec<u8>> {
-        let _encoding = memory.charge(self.text.len())?;
+        let _encoding = memory.charge(found.schema.encoding_bytes(&self.text))?;
         let message = Some(&*self.message).filter(|it| !it.is_empty());
         let payload = found.schema.encode_plain(&self.text, message);
         let payload = payload

@@ -90,3 +90,11 @@ fn the_key_of_a_committed_offset_is_decoded() {
     let key = decoder("__consumer_offsets").decode(&record, Side::Key, usize::MAX).unwrap();
     assert_eq!(key.text, r#"{"group":"g","topic":"t","partition":2,"type":"OffsetCommit"}"#);
 }
+
+#[test]
+fn a_record_that_lacks_the_memory_for_its_schema_is_not_passed_over_in_silence() {
+    let record = record(b"", &[&[0, 0, 0, 0, 7][..], &vec![0; 2 * MIB]].concat(), "");
+    let mut decoder = decoder_in("t", &Machine::with_ceiling(8 * MIB).memory());
+    assert_eq!(decoder.decode(&record, Side::Value, 2).unwrap().text, "00 00");
+    assert!(decoder.lapse.is_some_and(|it| it.contains("memory ceiling")));
+}
