@@ -9,7 +9,7 @@ use super::{may_see_members, may_see_topic, names_text, require_group};
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::survey::{TypedGroup, ask_leaders};
-use crate::text::{NumberText, link, parse_time_ms};
+use crate::text::{NumberText, TIME_FORMS, link, parse_time_ms};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
 use ottla_base::common::{BrokerId, Offset, quoted};
@@ -36,13 +36,11 @@ impl Target {
             "latest" => Ok(Self::Offset(Offset::MAX)),
             "offset" => number().map(Self::Offset),
             "shift" => number().map(Self::Shift),
-            "time" => parse_time(params.get("value").trim())
-                .map(|ms| Self::Time(ms.max(0)))
-                .ok_or_else(|| {
-                    PageError::invalid(
-                        "Enter a time in UTC as the value, such as 2026-01-31 12:00, or milliseconds since 1970.",
-                    )
-                }),
+            "time" => {
+                parse_time_ms(params.get("value")).map(|ms| Self::Time(ms.max(0))).ok_or_else(
+                    || PageError::invalid(format!("Enter a time as the value. {TIME_FORMS}")),
+                )
+            }
             _ => Err(PageError::invalid("Choose where to move the offsets.")),
         }
     }
@@ -82,10 +80,6 @@ fn value_note(params: &Params, changes: &[OffsetChange]) -> Option<String> {
             "The value is ignored. To use it, choose a time, an offset or a shift under “Move to”.".to_owned()
         }),
     }
-}
-
-fn parse_time(text: &str) -> Option<i64> {
-    text.parse().ok().or_else(|| parse_time_ms(text))
 }
 
 struct OffsetChange {
@@ -268,12 +262,5 @@ mod tests {
             [Target::Offset(0), Target::Offset(99), Target::Shift(-5), Target::Shift(i64::MAX)];
         assert_eq!(targets.map(|it| it.offset(Some(20), &log)), [10, 50, 15, 50].map(Some));
         assert_eq!(Target::Shift(1).offset(None, &log), None);
-    }
-
-    #[test]
-    fn a_time_is_in_utc_unless_it_says_otherwise() {
-        let times = ["60000", "1970-01-01 00:01", "1970-01-01T02:01+02:00"];
-        assert_eq!(times.map(parse_time), [Some(60_000); 3]);
-        assert_eq!(parse_time("yesterday"), None);
     }
 }
