@@ -186,7 +186,8 @@ fn text_hint(text: &str) -> String {
     }
     let escape = |character: char| match character {
         '"' | '/' => r"\\".to_owned(),
-        ..='\x7f' => format!(r"(?-i:\\u00){:02x}", u32::from(character)),
+        // With any byte after them, the regex seeks their common start, which is quickest.
+        ..='\x7f' => format!(r"(?-i:\\u00){:02x}(?s-u:.)", u32::from(character)),
         _ => r"\\u".to_owned(),
     };
     let characters = text.chars().flat_map(|it| [it.to_ascii_lowercase(), it.to_ascii_uppercase()]);
