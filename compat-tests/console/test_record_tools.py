@@ -100,7 +100,7 @@ def exported_json_lines_seed_the_same_records(broker, tab):
     values = [None, b"", b"null", b' {"a":"\\u00e9"}\r\n', "\ufeff\u2028\x1b", b"\xff" * 900_000, "after"]
     for partition, (key, headers) in enumerate([(None, HEADERS), (b"", [("é", b"\\")]), (b"\0", [])]):
         broker.write("t", *values, key=key, headers=headers, partition=partition)
-    with Broker("--topic=t:3", f"--seed={export(tab.open('records?topic=t'), 'JSON Lines').path()}") as seeded:
+    with Broker("--test", "--topic=t:3", f"--seed={export(tab.open('records?topic=t'), 'JSON Lines').path()}") as seeded:
         for partition in range(3):
             original, copy = (it.read("t", len(values), partition) for it in (broker, seeded))
             assert len(copy) == len(values) and contents(copy) == contents(original)
