@@ -18,7 +18,7 @@ use ottla_protocol::batch::{
 
 /// The decompressed records that are held at once, unless one alone is larger.
 const HELD_BYTES_MAX: usize = 4 << 20;
-/// The size of a compressed record is not known beforehand, so the room for it doubles from this.
+/// The size of a compressed record is not known beforehand, so the room for it grows from this.
 const RECORD_BYTES_USUAL: usize = 256 << 10;
 const RECORD_BYTES_MAX: usize = 64 << 20;
 /// Each part is decompressed from the start of its batch, and nothing interrupts that.
@@ -112,13 +112,15 @@ impl Batch {
         memory: &Memory,
     ) -> Result<BatchPart, Omission> {
         let mut record_bytes_max = RECORD_BYTES_USUAL;
-        while record_bytes_max <= RECORD_BYTES_MAX {
+        loop {
             if let Some(part) = self.read(offsets, order, memory, record_bytes_max)? {
                 return Ok(part);
             }
-            record_bytes_max *= 2;
+            if record_bytes_max == RECORD_BYTES_MAX {
+                return Err(Omission::Size);
+            }
+            record_bytes_max = (record_bytes_max / 2 * 3).min(RECORD_BYTES_MAX);
         }
-        Err(Omission::Size)
     }
 
     /// Returns `None` if a record, or the list of its headers, exceeds `record_bytes_max`.
@@ -137,15 +139,13 @@ impl Batch {
         let copies = 1 + usize::from(is_compressed) + usize::from(has_window);
         let block_bytes = batch::block_bytes_max(compression, &bytes[HEADER_BYTES..]);
         let mut workspace = memory.charge(block_bytes + copies * record_bytes_max)?;
-        let cost = |record: &Record| {
-            let own_bytes = if is_compressed { size_bytes(record) } else { 0 };
-            own_bytes + record.headers.len() * size_of::<RecordHeader>()
-        };
+        let cost = if is_compressed { decompressed_bytes } else { header_list_bytes };
         let count_max =
             (self.header.records_count as usize).min(HELD_BYTES_MAX / size_of::<Record>());
         let mut charge = memory.charge(count_max * size_of::<Record>())?;
         let list_bytes = charge.bytes();
         let mut records = VecDeque::with_capacity(count_max);
+        let last_offset = self.header.last_offset().min(offsets.end - 1).max(offsets.start);
         let mut is_whole = true;
         let mut held_bytes = 0;
         let mut read_bytes = 0;
@@ -161,6 +161,10 @@ impl Batch {
             if read_bytes > BATCH_BYTES_MAX {
                 return Err(Omission::Size);
             }
+            let is_last = record.offset >= last_offset;
+            if is_last {
+                workspace.resize(workspace.bytes() - copies * record_bytes_max)?;
+            }
             if has_window {
                 workspace.add(record_bytes)?;
             }
@@ -171,17 +175,18 @@ impl Batch {
             while (held_bytes > HELD_BYTES_MAX || records.len() == count_max) && !records.is_empty()
             {
                 is_whole = false;
-                match order {
-                    Order::NewestFirst => {
-                        held_bytes -= records.pop_front().as_ref().map_or(0, cost)
-                    }
-                    Order::OldestFirst => break 'records,
+                if order == Order::OldestFirst {
+                    break 'records;
                 }
+                held_bytes -= records.pop_front().as_ref().map_or(0, cost);
             }
-            if list_bytes + held_bytes > charge.bytes() {
+            if record_bytes > 0 {
                 charge.resize(list_bytes + held_bytes)?;
             }
             records.push_back(record);
+            if is_last {
+                break;
+            }
         }
         Ok(Some(BatchPart { records, is_whole, charge }))
     }
@@ -194,7 +199,16 @@ pub fn size_bytes(record: &Record) -> usize {
         + record.headers.iter().map(|it| it.key.len() + size(&it.value)).sum::<usize>()
 }
 
+/// All that an uncompressed record takes besides its batch.
+fn header_list_bytes(record: &Record) -> usize {
+    record.headers.len() * size_of::<RecordHeader>()
+}
+
+fn decompressed_bytes(record: &Record) -> usize {
+    header_list_bytes(record) + size_bytes(record)
+}
+
 /// What a copy of a record takes, decoded or in a batch.
 pub fn memory_bytes(record: &Record) -> usize {
-    size_of::<Record>() + record.headers.len() * size_of::<RecordHeader>() + size_bytes(record)
+    size_of::<Record>() + decompressed_bytes(record)
 }

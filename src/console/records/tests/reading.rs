@@ -167,7 +167,7 @@ fn a_compressed_record_needs_only_the_memory_for_its_size() {
     let omission = |mib| {
         batch.part(&(0..1), Order::NewestFirst, &Machine::with_ceiling(mib * MIB).memory()).err()
     };
-    assert_eq!([64, 8].map(omission), [None, Some(Omission::Memory(Shortage::Ceiling))]);
+    assert_eq!([28, 8].map(omission), [None, Some(Omission::Memory(Shortage::Ceiling))]);
 }
 
 #[test]
