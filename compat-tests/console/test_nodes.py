@@ -48,8 +48,9 @@ def a_single_node_takes_no_query(broker, _):
 @test(on="one")
 def a_node_takes_only_typed_queries_and_if_read_only_no_change(broker, tab):
     voters = f"--set=controller.quorum.voters=1@127.0.0.1:{reserve_port(broker)},2@127.0.0.1:{reserve_port(broker)}"
+    modes = {1: "true", 2: "read-only"}
     with ThreadPoolExecutor(2) as pool:
-        starts = pool.map(lambda id, mode: Broker(f"--set=node.id={id}", f"--set=ottla.console={mode}", voters), (1, 2), ("true", "read-only"))
+        starts = pool.map(lambda id: Broker(f"--set=node.id={id}", f"--set=ottla.console={modes[id]}", voters), modes)
         writable, read_only = (broker.push(node) for node in starts)
     writable.tool("topics", "--create", "--topic", "t", "--replica-assignment", "2")
     writable.write("t", "kept")

@@ -155,7 +155,8 @@ def the_keyboard_is_enough(broker, tab):
 def changes_nothing(broker, tab, user):
     for path, form in CHANGES.items():
         equal([path, broker.request("POST", path, OWN_PAGE | basic(user), form).status], [path, 403])
-    for path in "", "schemas", "testing", "group?id=g", "reset-offsets?id=g", f"record?{RECORD}", *(f"{view}?topic=t" for view in TOPIC_VIEWS):
+    views = [f"{view}?topic=t" for view in TOPIC_VIEWS]
+    for path in "", "schemas", "testing", "group?id=g", "reset-offsets?id=g", f"record?{RECORD}", *views:
         if tab.page.request.get(tab.root + path).ok:
             offers = tab.open(path).page.locator("main form[method=post], a[href^=send], a[href^=register], a[href*='edit=']")
             equal([path, offers.count()], [path, 0])

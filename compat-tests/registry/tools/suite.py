@@ -234,7 +234,8 @@ def rpk_produces_and_consumes_by_formats_and_offsets(broker):
     headers = [{"key": "from", "value": "ann"}]
     expect(first, {"topic": "mail", "key": "a", "value": "1", "headers": headers, "timestamp": 0, "partition": 1, "offset": 0})
     assert "value" not in json.loads(broker.rpk("topic consume mail -o 1:2"))
-    for options, keys in {":end": "abcd", "1:3": "bc", "-1 -n1": "d", "+2 -n1": "c", "@-1h:end": "abcd", "@:-1h": "", ":end -p0": ""}.items():
+    ranges = {":end": "abcd", "1:3": "bc", "-1 -n1": "d", "+2 -n1": "c", "@-1h:end": "abcd", "@:-1h": "", ":end -p0": ""}
+    for options, keys in ranges.items():
         expect([options, broker.rpk(f"topic consume mail post -f %k -o {options}")], [options, keys])
     expect([broker.rpk(f"topic consume {topics} -g readers -n 2 -f %v") for topics in ("mail post", "-r ^mai")], ["1", '3{"n":4}'])
 

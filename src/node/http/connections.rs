@@ -4,21 +4,24 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 use ottla_base::common::lock;
-use ottla_base::env::{Instant, Stream};
+use ottla_base::env::{Clock, Instant, Stream};
 
 /// At this limit a new connection evicts the oldest one, so that new clients are always served.
 const CONNECTIONS_MAX: usize = 16;
+/// A response holds its memory until it is read, so a peer that reads nothing for this long must go.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct HttpConnections {
@@ -91,13 +94,19 @@ impl HttpConnections {
         victim.and_then(|at| self.open.remove(at)).is_some()
     }
 
-    pub fn register(&mut self, stream: Stream, start: Instant) -> HttpConnection {
+    pub fn register(&mut self, stream: Stream, clock: &Clock) -> HttpConnection {
         let (sender, eviction) = oneshot::channel();
         let state =
             Arc::new(ConnectionState { is_port_full: self.is_full.clone(), ..Default::default() });
-        state.restart_grace(start);
+        state.restart_grace(clock.now());
         self.open.push_back(OpenConnection { eviction: sender, state: state.clone() });
-        HttpConnection { stream, eviction: Some(eviction), state }
+        HttpConnection {
+            stream,
+            eviction: Some(eviction),
+            state,
+            clock: clock.clone(),
+            write_timeout: None,
+        }
     }
 }
 
@@ -107,6 +116,9 @@ pub struct HttpConnection {
     /// Completes on eviction, and is `None` afterwards.
     eviction: Option<oneshot::Receiver<Infallible>>,
     pub state: Arc<ConnectionState>,
+    clock: Clock,
+    /// It runs while a write is blocked.
+    write_timeout: Option<BoxFuture<'static, ()>>,
 }
 
 impl HttpConnection {
@@ -146,8 +158,28 @@ impl AsyncWrite for HttpConnection {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.state.awaits_response.store(false, Ordering::Relaxed);
-        Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_write(cx, buf)
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        this.state.awaits_response.store(false, Ordering::Relaxed);
+        let mut result = Pin::new(this.stream_unless_evicted(cx)?).poll_write_vectored(cx, slices);
+        if result.is_pending() {
+            let clock = this.clock.clone();
+            let timeout = this
+                .write_timeout
+                .get_or_insert_with(|| Box::pin(async move { clock.sleep(WRITE_TIMEOUT).await }));
+            result = timeout.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
+        }
+        if result.is_ready() {
+            this.write_timeout = None;
+        }
+        result
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -169,7 +201,7 @@ mod tests {
     fn a_new_connection_is_not_evicted_within_its_grace() {
         let (start, grace) = (Instant::default(), Duration::from_secs(2));
         let mut connections = HttpConnections::for_clients(1).with_grace(grace);
-        let _open = connections.register(Stream::pair(100).0, start);
+        let _open = connections.register(Stream::pair(100).0, &Clock::stopped());
         assert_eq!([grace / 2, grace].map(|age| connections.make_room(start + age)), [false, true]);
     }
 
@@ -177,7 +209,7 @@ mod tests {
     fn a_protected_connection_stays_and_then_has_its_grace_again() {
         let at = |seconds| Instant::default() + Duration::from_secs(seconds);
         let mut connections = HttpConnections::for_clients(1).with_grace(Duration::from_secs(2));
-        let open = connections.register(Stream::pair(100).0, at(0));
+        let open = connections.register(Stream::pair(100).0, &Clock::stopped());
         open.state.protect();
         assert!(!connections.make_room(at(60)));
         assert!(open.state.is_port_full());
@@ -191,7 +223,7 @@ mod tests {
         let mut connect = || {
             let (client, server) = Stream::pair(100);
             assert!(connections.make_room(Instant::default()));
-            (client, connections.register(server, Instant::default()))
+            (client, connections.register(server, &Clock::stopped()))
         };
         let mut open: Vec<_> = (0..CONNECTIONS_MAX).map(|_| connect()).collect();
         // A closed connection frees its slot, so the next one evicts nothing.
@@ -218,7 +250,7 @@ mod tests {
         let mut connect = || {
             let (client, server) = Stream::pair(100);
             assert!(connections.make_room(Instant::default()));
-            (client, connections.register(server, Instant::default()))
+            (client, connections.register(server, &Clock::stopped()))
         };
         let (mut waiting, mut answered) = (connect(), connect());
         for (client, server) in [&mut waiting, &mut answered] {

@@ -343,7 +343,7 @@ impl axum::serve::Listener for HttpListener {
                     while !self.connections.make_room(clock.now()) {
                         clock.sleep(ROOM_POLL).await;
                     }
-                    let connection = self.connections.register(stream, clock.now());
+                    let connection = self.connections.register(stream, clock);
                     let tls = self.tls.as_ref().map(|source| source());
                     let state = connection.state.clone();
                     let stream = HttpStream::new(connection, tls);
@@ -385,6 +385,8 @@ impl Connected<IncomingStream<'_, HttpListener>> for Peer {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
     use super::*;
     use ottla_base::telemetry::Metrics;
 
@@ -441,6 +443,25 @@ mod tests {
             assert_eq!(response.status().as_u16(), status, "{text}");
             assert_eq!(body(response).await.trim_end(), text);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_is_held_while_it_is_unread_but_not_for_ever() {
+        let env = Env::simulated(0);
+        let (mut client, server) = ottla_base::env::Stream::pair(1000);
+        let mut connections = HttpConnections::default();
+        let mut stream = HttpStream::new(connections.register(server, &env.clock), None);
+        assert!(stream.is_write_vectored(), "hyper would drop the body for a copy");
+        let read_slowly = async {
+            for _ in 0..3 {
+                env.clock.sleep(Duration::from_secs(50)).await;
+                client.read_exact(&mut [0; 1000]).await.unwrap();
+            }
+        };
+        let start = env.clock.now();
+        let (result, ()) = tokio::join!(stream.write_all(&[0; 9000]), read_slowly);
+        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!((env.clock.now() - start).as_secs(), 3 * 50 + 60);
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! HTTPS. The handshake runs in the task of its connection, at the first read, so that one that
 //! stalls keeps nobody from being accepted and is evicted like any other connection.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
@@ -80,6 +80,19 @@ impl AsyncWrite for HttpStream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         Pin::new(ready!(self.get_mut().poll_open(cx))?).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(ready!(self.get_mut().poll_open(cx))?).poll_write_vectored(cx, slices)
+    }
+
+    /// Otherwise hyper copies each body into a buffer that nobody has reserved, and keeps that.
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
