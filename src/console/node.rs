@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
 
 use crate::page::{PageResult, Route, RouteKind};
-pub(crate) use crate::query::{Query, QueryRoute};
 use crate::throttles::Throttles;
 use crate::visit::{Purpose, Visit};
 use crate::{AuditEntry, Frame, PageError, PageMemory, Params, Reply, Target};

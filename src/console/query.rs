@@ -11,13 +11,11 @@ use crate::visit::{Purpose, Visit};
 use crate::{ConsoleNode, PageError};
 use crate::{
     broker_settings, clients, cluster, groups, records, schemas, survey, topics, transactions,
-    visit,
 };
 use ottla_broker::QueryMessage;
 use ottla_security::{ClientIdentity, Principal};
 
 const QUERIES: &[&[QueryRoute]] = &[
-    visit::QUERIES,
     broker_settings::QUERIES,
     clients::QUERIES,
     cluster::QUERIES,

@@ -9,7 +9,6 @@ use askama::DynTemplate;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::page::PageResult;
 use crate::query::{Query, QueryRoute};
@@ -31,8 +30,6 @@ use ottla_security::{AclOperation, ClientIdentity, Resource};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it waits for a broker that it can do without.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
-
-pub const QUERIES: &[QueryRoute] = &[QueryRoute::of::<KafkaRequest>()];
 
 /// The requests that a visit may send without being a change.
 const READ_APIS: &[ApiKey] = &[
@@ -172,7 +169,8 @@ impl Visit {
             .spawn_data(async move { clock.timeout_at(clock.deadline_in(timeout), work).await });
     }
 
-    /// Sends a request to this broker as the user, under the user's ACLs and quotas.
+    /// Sends a request to this broker as the user, under the user's ACLs and quotas. For
+    /// another broker, [`Self::ask`] it a [`Query`] that sends the request there.
     pub fn send<R: PeerRequest>(&self, request: &R, version: i16) -> PageResult<R::Response> {
         let mut frame = BytesMut::new();
         write_request(request, version, 0, PeerPurpose::Console.client_id(), &mut frame)
@@ -215,20 +213,6 @@ impl Visit {
         let response = self.send(request, version);
         self.timeout.set(usual);
         response
-    }
-
-    /// Like [`Self::send`], to any broker. For a large response, send a [`Query`] there instead.
-    pub fn send_to<R: PeerRequest>(
-        &self,
-        id: BrokerId,
-        request: &R,
-        version: i16,
-    ) -> PageResult<R::Response> {
-        let mut frame = BytesMut::new();
-        write_request(request, version, 0, PeerPurpose::Console.client_id(), &mut frame)
-            .map_err(PageError::invalid)?;
-        let response = self.ask(id, &KafkaRequest(frame.into()))?;
-        Ok(read_response::<R>(response.into(), version).map_err(PageError::unavailable)?.1)
     }
 
     pub fn ask<Q: Query>(&self, id: BrokerId, query: &Q) -> PageResult<Q::Answer> {
@@ -372,17 +356,4 @@ fn append_chunks(mut response: Vec<u8>, chunks: &[ResponseChunk]) -> PageResult<
         }
     }
     Ok(response)
-}
-
-/// A request's frame. The answer is the response's, and neither has its size in front.
-#[derive(Serialize, Deserialize)]
-struct KafkaRequest(Vec<u8>);
-
-impl Query for KafkaRequest {
-    const NAME: &'static str = "kafka";
-    type Answer = Vec<u8>;
-
-    fn answer(&self, visit: &Visit) -> PageResult<Vec<u8>> {
-        visit.dispatch(ApiKey::OttlaConsole, Bytes::copy_from_slice(&self.0))
-    }
 }

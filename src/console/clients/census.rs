@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::errors::ClientError;
-use crate::node::Query;
 use crate::page::PageResult;
+use crate::query::Query;
 use crate::text::link;
 use crate::visit::Visit;
 use ottla_base::common::{BrokerId, quoted};

@@ -12,9 +12,9 @@ mod pages;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::node::QueryRoute;
 use crate::page::Route;
 use crate::parts::{Finding, FindingKind, Severity};
+use crate::query::QueryRoute;
 use crate::survey::{GroupSurvey, Survey};
 use crate::text::NumberText;
 use crate::visit::Visit;

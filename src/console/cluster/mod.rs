@@ -12,9 +12,9 @@ mod report;
 use askama::Template;
 
 use crate::Frame;
-use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::parts::{Finding, FindingKind, Severity};
+use crate::query::QueryRoute;
 use crate::text::NumberText;
 use crate::visit::Visit;
 use nodes::Node;

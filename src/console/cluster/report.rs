@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::node::Query;
 use crate::page::PageResult;
 use crate::parts::{Finding, FindingKind, Severity};
+use crate::query::Query;
 use crate::text::NumberText;
 use crate::visit::Visit;
 use ottla_base::common::BrokerId;

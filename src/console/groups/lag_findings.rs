@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::ranges_text;
-use crate::node::Query;
 use crate::page::PageResult;
 use crate::parts::Severity::{Fault, Note, Warning};
 use crate::parts::{Finding, FindingKind};
+use crate::query::Query;
 use crate::survey::{GroupSurvey, TypedGroup};
 use crate::text::{LagText, NumberText, link};
 use crate::visit::Visit;

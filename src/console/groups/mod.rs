@@ -14,9 +14,9 @@ mod reset;
 mod tests;
 
 use crate::PageError;
-use crate::node::QueryRoute;
 use crate::page::{PageResult, Route};
 use crate::parts::{Finding, FindingKind, Severity};
+use crate::query::QueryRoute;
 use crate::survey::{GroupSurvey, GroupsQuery, Survey, TypedGroup};
 use crate::text::{NumberText, link};
 use crate::visit::Visit;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Survey;
-use crate::node::Query;
 use crate::page::PageResult;
 use crate::parts::Severity;
+use crate::query::Query;
 use crate::visit::Visit;
 use ottla_config::GroupType;
 use ottla_coordinator::group::GroupOverview;

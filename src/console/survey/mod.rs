@@ -10,9 +10,9 @@ mod sampling;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::node::{Query, QueryRoute};
 use crate::page::PageResult;
 use crate::parts::Chart;
+use crate::query::{Query, QueryRoute};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use ottla_base::common::{BrokerId, TopicId};
