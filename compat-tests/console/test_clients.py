@@ -79,12 +79,13 @@ def tls_to_a_listener_without_it_is_named(broker, tab):
     tab.finds("clients", "It spoke TLS to the listener")
 
 
-@test("--topic=t", "--set=transaction.state.log.replication.factor=5", on="one three-login")
+@test("--topic=t", "--topic=fine", "--set=transaction.state.log.replication.factor=5", on="one three-login")
 def any_error_is_a_finding_for_as_long_as_it_keeps_coming(broker, tab):
-    broker.call("test/faults", match={"api": "OffsetFetch"}, error="UNSTABLE_OFFSET_COMMIT", count="forever")
-    broker.join("g", "t", client_id="waiter")
+    broker.call("test/faults", match={"api": "Produce", "topic": "t"}, error="NOT_LEADER_OR_FOLLOWER", count="forever")
+    producer = broker.producer(client_id="waiter")
+    broker.repeat(lambda: [producer.produce(topic, "x") for topic in ("t", "fine")], 0.2)
     stop = broker.repeat(lambda: broker.send("FindCoordinator", 2, lambda it: it.error_code, key="billing", key_type=1), 0.5)
-    tab.finds("", "waiter…for … now…It waits for a transaction", "__transaction_state cannot be created…replication factor")
+    tab.finds("", "waiter…for … now…partition 0 of the topic", "__transaction_state cannot be created…replication factor")
     broker.call("test/faults/clear")
     stop()
     eventually(lambda: tab.open("").lacks("waiter", "__transaction_state"))

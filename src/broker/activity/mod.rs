@@ -6,7 +6,7 @@
 //!
 //! Invariants: no record and no credential is kept, and nothing here changes a response. A Produce or
 //! Fetch that succeeds takes no lock and reads no clock, unless it is its connection's first, or
-//! the first after an error, or somebody watches its client.
+//! comes soon after an error, or somebody watches its client.
 
 mod failure;
 mod observer;

@@ -224,7 +224,7 @@ impl ClientObserver {
             _ => Vec::new(),
         };
         if failures.is_empty() {
-            self.enter_success();
+            self.enter_success(reply);
         } else {
             self.working_keys &= !key_bit(self.header.key);
         }
@@ -258,16 +258,28 @@ impl ClientObserver {
         lock(&self.activity.rings).add_request(&mut self.member, entry);
     }
 
-    fn enter_success(&mut self) {
+    fn enter_success(&mut self, reply: &Reply) {
         let key = self.header.key;
         if self.working_keys & key_bit(key) != 0 {
             return;
         }
-        // Lookups ask for other names each time, so each of them counts.
-        self.working_keys |= self.known_keys & key_bit(key);
-        let subjects = self.body.as_ref().map(|body| subjects_of(&self.items_of_request(body)));
-        let subjects = subjects.as_deref().filter(|it| it.len() < REQUEST_ITEMS_MAX);
-        lock(&self.activity.rings).add_success(&self.member, key as i16, subjects);
+        let items = match reply {
+            Reply::Frame { head, rest, .. } if key == ApiKey::Produce => {
+                Some(response_items(&self.header, head, rest, &self.broker.image(), Extent::Sample))
+            }
+            _ => self.body.as_ref().map(|body| self.items_of_request(body)),
+        };
+        let subjects = items.as_deref().map(subjects_of).filter(|it| it.len() < REQUEST_ITEMS_MAX);
+        let now_ms = self.activity.now_ms();
+        if !lock(&self.activity.rings).add_success(
+            &self.member,
+            key as i16,
+            subjects.as_deref(),
+            now_ms,
+        ) {
+            // Lookups ask for other names each time, so each of them counts.
+            self.working_keys |= self.known_keys & key_bit(key);
+        }
     }
 
     fn failures_in(&self, head: &[u8], rest: &[ResponseChunk]) -> Vec<Failure> {

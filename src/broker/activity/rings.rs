@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{
-    ActivityReport, Address, ClientKey, ClientReport, ErrorEntry, Failure, RequestEntry, Streak,
-    Subject,
+    ActivityReport, Address, ClientKey, ClientReport, ErrorClass, ErrorEntry, Failure,
+    RequestEntry, Streak, Subject,
 };
 
 pub const CLIENTS_MAX: usize = 500;
@@ -19,6 +19,10 @@ const LOOKUPS_MAX: usize = 8;
 const RUN_ENTRIES: usize = 8;
 /// A client with an error is kept as if it had been here this much later.
 const ERROR_BONUS_MS: i64 = 3_600_000;
+/// Reading successes takes time, so they are awaited only so long after an error that clients retry,
+/// and so long after any other.
+const RETRY_MS: i64 = 3000;
+const RECOVERY_MS: i64 = 60_000;
 
 #[derive(Default)]
 pub struct Rings {
@@ -188,13 +192,25 @@ impl Rings {
     }
 
     /// Notes the success of a request that names `subjects`. If they are unknown, it counts for all.
-    pub fn add_success(&mut self, member: &Membership, api_key: i16, subjects: Option<&[Subject]>) {
+    /// Returns whether a recent error of that API still awaits a success for its own subject.
+    pub fn add_success(
+        &mut self,
+        member: &Membership,
+        api_key: i16,
+        subjects: Option<&[Subject]>,
+        now_ms: i64,
+    ) -> bool {
+        let mut is_awaited = false;
         for (number, error) in &mut self.errors {
             if *number == member.number && error.api_key == Some(api_key) {
                 let names = subjects.zip(error.failure.subject.as_ref());
                 error.is_overcome |= names.is_none_or(|(all, subject)| all.contains(subject));
+                let wait_ms =
+                    if error.class() == ErrorClass::Final { RECOVERY_MS } else { RETRY_MS };
+                is_awaited |= !error.is_overcome && now_ms - error.last_ms < wait_ms;
             }
         }
+        is_awaited
     }
 
     fn make_room_for_error(&mut self, number: u64, now_ms: i64) {

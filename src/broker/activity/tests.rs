@@ -123,7 +123,7 @@ fn lasts(code: ErrorCode, seconds: &[i64], topic: &str, now: i64) -> bool {
     let mut member = connection("app");
     for second in seconds {
         rings.add_error(&mut member, Some(0), failure(code, 0), second * 1000);
-        rings.add_success(&member, 0, Some(&[Subject::Topic(topic.into())]));
+        rings.add_success(&member, 0, Some(&[Subject::Topic(topic.into())]), second * 1000);
     }
     report_of(&rings, "app").errors[0].streak.unwrap().lasting_ms(now * 1000).is_some()
 }

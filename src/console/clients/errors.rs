@@ -423,6 +423,9 @@ fn advice_for(code: ErrorCode) -> &'static str {
         E::ConcurrentTransactions | E::UnstableOffsetCommit => {
             "It waits for a transaction to end. See Transactions."
         }
+        E::RebalanceInProgress | E::MemberIdRequired | E::StaleMemberEpoch => {
+            "Its group does not come to rest. The group's page has the causes of its rebalances."
+        }
         E::UnknownTopicId => "The topic was deleted. Restart the client if it does not notice.",
         _ if code.is_retriable() => {
             "Clients try again by themselves. If it lasts, see Cluster and the broker's log."
