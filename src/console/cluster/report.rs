@@ -46,10 +46,17 @@ impl Query for ReportQuery {
             Certificate { listener, left_ms, expiry_ms: visit.now_ms().saturating_add(left_ms) }
         }));
         let mut findings = broker_problems(broker);
+        findings.extend(registry_problem(visit));
         findings.extend(disks.iter().filter_map(|it| it.problem(broker.id)));
         findings.extend(certificates.iter().filter_map(|it| it.problem(broker.id)));
         Ok(Report { version: env!("CARGO_PKG_VERSION").to_owned(), disks, certificates, findings })
     }
+}
+
+fn registry_problem(visit: &Visit) -> Option<Finding> {
+    let failure = visit.broker().registry_failure()?;
+    let fact = format!("Node {} serves no schemas.", visit.broker().id);
+    Some(Severity::Fault.finding(FindingKind::Registry, fact, failure))
 }
 
 fn broker_problems(broker: &Broker) -> Vec<Finding> {
