@@ -36,7 +36,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use protobuf::FieldNames;
-pub use record::{DECODING_BYTES_MAX, decoding_bytes};
+pub use record::DECODING_BYTES_MAX;
 use record::{Line, Notation};
 
 /// The longest text of a schema together with its imports, and the longest that is printed.
@@ -241,11 +241,6 @@ impl Schema {
     /// Like [`Self::decode_for_reading`], but fails unless [`Self::encode_plain`] keeps all values.
     pub fn decode_for_editing(&self, payload: &[u8], room_bytes: usize) -> Result<String> {
         self.plain_json(payload, Notation::Exact, room_bytes)
-    }
-
-    /// [`Self::decode_for_reading`] with the largest room.
-    pub fn decode_plain(&self, payload: &[u8]) -> Result<String> {
-        self.decode_for_reading(payload, DECODING_BYTES_MAX)
     }
 
     fn plain_json(&self, payload: &[u8], notation: Notation, room_bytes: usize) -> Result<String> {

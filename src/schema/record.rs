@@ -12,11 +12,6 @@ const BASE_BYTES: usize = 64 << 10;
 /// The room for the longest text. More never helps.
 pub const DECODING_BYTES_MAX: usize = ROOM_SHARES * TEXT_BYTES_MAX;
 
-/// The room that is enough for a payload whose JSON is up to eight times as long.
-pub fn decoding_bytes(payload_bytes: usize) -> usize {
-    (BASE_BYTES + ROOM_SHARES * 8 * payload_bytes).min(DECODING_BYTES_MAX)
-}
-
 /// The most that the tree of a text and its payload take, with the copies of lists that grow.
 pub fn encoding_bytes(json: &str) -> usize {
     let prices = json.bytes().map(|byte| match byte {

@@ -3,7 +3,6 @@
 use super::values::{avro_bytes, avro_long, sized};
 use super::{listed, nested, parse, quoted};
 use crate::SchemaType::{Avro, Json, Protobuf};
-use crate::decoding_bytes;
 
 const PROTO3: &str = "syntax = 'proto3'; message Track { repeated Point points = 1;
     map<string, bool> tags = 2; string note = 3; google.protobuf.Value any = 4; }
@@ -42,10 +41,10 @@ fn decoding_stays_in_its_room_or_says_that_it_lacks_room() {
 }
 
 #[test]
-fn the_usual_room_is_enough_for_a_long_list_of_small_messages() {
+fn a_long_list_of_small_messages_needs_room_only_for_its_text() {
     let payload = [vec![0], sized(1, b"\x08\x01\x10\x02").repeat(10_000)].concat();
     let schema = parse(Protobuf, PROTO3, &[]).unwrap();
-    let json = schema.decode_for_reading(&payload, decoding_bytes(payload.len())).unwrap();
+    let json = schema.decode_for_reading(&payload, 8 * payload.len()).unwrap();
     assert_eq!(json.matches(r#"{"x":1,"y":2}"#).count(), 10_000);
 }
 
