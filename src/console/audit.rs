@@ -16,7 +16,7 @@ impl Target {
     /// Empty values are left out. Unusual ones are quoted, so that none can pose as another field.
     pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
         let words = fields.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
-            let value = truncate_chars(value.trim(), TEXT_CHARS_MAX);
+            let value = truncate_chars(value, TEXT_CHARS_MAX);
             let is_plain = value.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
             if is_plain { format!("{name}={value}") } else { format!("{name}={value:?}") }
         });
