@@ -34,6 +34,8 @@ struct MemoryMeter {
 struct MemorySample {
     state_bytes: u64,
     reserved_bytes: u64,
+    /// What reservations have given back since the last trim. The allocator may still hold it.
+    released_bytes: u64,
     last_reading: Option<Instant>,
     last_trim: Option<Instant>,
     last_warning: Option<Instant>,
@@ -130,7 +132,9 @@ impl Reservation {
         let excess_bytes = self.bytes.saturating_sub(bytes as u64);
         self.bytes -= excess_bytes;
         if let Some(meter) = &self.meter {
-            lock(&meter.sample).reserved_bytes -= excess_bytes;
+            let mut sample = lock(&meter.sample);
+            sample.reserved_bytes -= excess_bytes;
+            sample.released_bytes = sample.released_bytes.saturating_add(excess_bytes);
         }
     }
 }
@@ -187,7 +191,10 @@ impl MemoryMeter {
     }
 
     fn trim(&self, sample: &mut MemorySample) {
-        if self.is_due(&mut sample.last_trim, TRIM_INTERVAL) {
+        // What a large page has just freed would otherwise count as state, and cause a refusal.
+        let has_released_much = sample.released_bytes > self.limit_bytes / 8;
+        if self.is_due(&mut sample.last_trim, TRIM_INTERVAL) || has_released_much {
+            sample.released_bytes = 0;
             heap::trim();
             self.measure(sample);
         }

@@ -62,3 +62,15 @@ fn a_download_stays_reserved_until_it_is_sent() {
     drop(download);
     assert!(machine.memory().charge(90 * MIB).is_ok());
 }
+
+#[test]
+fn what_a_page_has_freed_causes_no_refusal() {
+    let machine = Machine::with_ceiling(256 * MIB);
+    machine.set_resident_mib(100);
+    let page = machine.memory().charge(40 * MIB).unwrap();
+    assert!(machine.memory().charge(100 * MIB).is_err());
+    drop(page);
+    // A trim would bring this about, though the last one was a moment ago.
+    machine.set_resident_mib(20);
+    assert!(machine.memory().charge(100 * MIB).is_ok());
+}
