@@ -7,7 +7,7 @@ use crate::error_mapping::replica_code;
 use crate::items::Item;
 use ottla_net::ConnectionFailure;
 use ottla_protocol::api::ApiKey;
-use ottla_protocol::batch::BatchError;
+use ottla_protocol::batch::{BatchError, RecordErrorKind};
 use ottla_protocol::error::ErrorCode;
 use ottla_replica::{ReplicaClientError, ReplicaError};
 use ottla_security::{AclOperation, Resource};
@@ -130,6 +130,9 @@ impl Failure {
             ReplicaError::Client(Batch(BatchError::TooLarge { size_bytes, max_bytes })) => {
                 Cause::Size { size_bytes, max_bytes }
             }
+            ReplicaError::Client(Batch(BatchError::InvalidRecords(ref errors))) => {
+                errors.listed.first().map_or(Cause::Unknown, |it| Cause::Text(rule_text(it.kind)))
+            }
             _ => Cause::Text(shorten(&error.to_string())),
         };
         let kind = FailureKind::Code(replica_code(error) as i16);
@@ -157,8 +160,32 @@ impl Failure {
         code.try_into().ok()
     }
 
+    /// What tells the failures of connections apart. The sizes and offsets of bad requests do not.
+    pub fn reason(&self) -> impl Iterator<Item = char> {
+        let text = if let Cause::Text(text) = &self.cause { text.as_str() } else { "" };
+        text.chars().filter(|it| self.kind != FailureKind::Disconnection || !it.is_ascii_digit())
+    }
+
     pub(super) fn is_like(&self, other: &Self) -> bool {
         self.kind == other.kind && self.subject == other.subject
+    }
+}
+
+fn rule_text(kind: RecordErrorKind) -> String {
+    match kind {
+        RecordErrorKind::NullKey => {
+            "a record has no key, which a topic with cleanup.policy=compact requires".to_owned()
+        }
+        RecordErrorKind::Timestamp { timestamp, latest, .. } => {
+            let (direction, setting) =
+                if timestamp > latest { ("future", "after") } else { ("past", "before") };
+            format!(
+                "a record's timestamp of {timestamp} ms lies further in the {direction} than message.timestamp.{setting}.max.ms allows"
+            )
+        }
+        RecordErrorKind::AppendTime { .. } => {
+            "a record has the timestamp type LogAppendTime, which only a broker may set".to_owned()
+        }
     }
 }
 
@@ -188,6 +215,8 @@ impl super::ErrorEntry {
             E::GroupIdNotFound if GROUP_QUESTIONS.into_iter().any(is_in) => Answer,
             E::SecurityDisabled if is_in(ApiKey::DescribeAcls) => Answer,
             E::TopicAlreadyExists | E::ElectionNotNeeded => Answer,
+            // Cooperative members go on committing while a rebalance ends.
+            E::IllegalGeneration if is_in(ApiKey::OffsetCommit) => Routine,
             E::MemberIdRequired | E::RebalanceInProgress | E::StaleMemberEpoch => Routine,
             E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
                 Routine

@@ -169,8 +169,16 @@ impl ClientObserver {
         let items = self.items_of_request(&request.body);
         let (subjects, now_ms) = (subjects_of(&items), self.activity.now_ms());
         let addresses = (key == ApiKey::Metadata).then(|| self.addresses());
+        let image = self.broker.image();
         let mut rings = lock(&self.activity.rings);
         rings.add_use(&mut self.member, key as i16, &subjects, now_ms).local_ip = self.local_ip;
+        for subject in &subjects {
+            if let Subject::Topic(name) = subject
+                && image.topic(name).is_some()
+            {
+                rings.add_found_topic(&mut self.member, name, now_ms);
+            }
+        }
         if let Some(addresses) = addresses {
             rings.set_addresses(&mut self.member, addresses, now_ms);
         }

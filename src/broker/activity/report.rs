@@ -79,6 +79,11 @@ pub struct ErrorEntry {
     /// Whether a like request has succeeded since the last of them.
     #[serde(default)]
     pub is_overcome: bool,
+    /// The number of the client's connection that got the last of them, while that is open.
+    pub connection: Option<u64>,
+    /// Whether its topic existed at some time when the client named it.
+    #[serde(default)]
+    pub has_found_topic: bool,
 }
 
 /// A request, or a run of like ones.

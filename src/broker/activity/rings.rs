@@ -7,6 +7,7 @@ use super::{
     ActivityReport, Address, ClientKey, ClientReport, ErrorClass, ErrorEntry, Failure,
     RequestEntry, Streak, Subject,
 };
+use ottla_base::common::java_hash;
 
 pub const CLIENTS_MAX: usize = 500;
 pub const ERRORS_MAX: usize = 256;
@@ -15,6 +16,7 @@ pub const REQUESTS_MAX: usize = 256;
 /// What the subjects of one client may take.
 const SUBJECTS_BYTES_MAX: usize = 640;
 const LOOKUPS_MAX: usize = 8;
+const FOUND_TOPICS_MAX: usize = 16;
 /// A request joins a like one among this many last ones, or an idle consumer would fill the ring.
 const RUN_ENTRIES: usize = 8;
 /// A client with an error is kept as if it had been here this much later.
@@ -39,6 +41,8 @@ pub struct Rings {
 struct ClientEntry {
     number: u64,
     has_error: bool,
+    /// The hashes of the last topics that existed when it named them.
+    found_topics: Vec<u32>,
     addresses: Arc<[Address]>,
     report: ClientReport,
 }
@@ -48,13 +52,15 @@ pub struct Membership {
     pub key: Arc<ClientKey>,
     /// The number of the entry that counts this connection, or 0.
     number: u64,
+    /// Its own number among the connections of that entry.
+    connection: u64,
     entry_ms: i64,
     has_lookup: bool,
 }
 
 impl Membership {
     pub fn new(key: ClientKey) -> Self {
-        Self { key: Arc::new(key), number: 0, entry_ms: 0, has_lookup: false }
+        Self { key: Arc::new(key), number: 0, connection: 0, entry_ms: 0, has_lookup: false }
     }
 
     pub fn has_entered(&self) -> bool {
@@ -78,6 +84,7 @@ impl Rings {
             (member.number, member.entry_ms, member.has_lookup) = (entry.number, now_ms, false);
             entry.report.open_connections += 1;
             entry.report.total_connections += 1;
+            member.connection = entry.report.total_connections;
         }
         entry.report.last_ms = now_ms;
         entry
@@ -123,6 +130,14 @@ impl Rings {
         report
     }
 
+    pub fn add_found_topic(&mut self, member: &mut Membership, name: &str, now_ms: i64) {
+        let hashes = &mut self.entry(member, now_ms).found_topics;
+        let hash = java_hash(name) as u32;
+        hashes.retain(|it| *it != hash);
+        hashes.truncate(FOUND_TOPICS_MAX - 1);
+        hashes.insert(0, hash);
+    }
+
     pub fn add_lookup(&mut self, member: &mut Membership, now_ms: i64) {
         let report = &mut self.entry(member, now_ms).report;
         if !member.has_lookup {
@@ -151,6 +166,9 @@ impl Rings {
             report.open_lookups -= 1;
             report.stays_ms = [report.stays_ms[1], now_ms - member.entry_ms];
         }
+        for (_, error) in self.errors.iter_mut().filter(|it| it.0 == member.number) {
+            error.connection.take_if(|it| *it == member.connection);
+        }
     }
 
     pub fn add_error(
@@ -160,6 +178,11 @@ impl Rings {
         failure: Failure,
         now_ms: i64,
     ) {
+        let client = self.entry(member, now_ms);
+        let has_found_topic = matches!(
+            &failure.subject,
+            Some(Subject::Topic(name)) if client.found_topics.contains(&(java_hash(name) as u32))
+        );
         let mut error = ErrorEntry {
             api_key,
             failure,
@@ -168,19 +191,22 @@ impl Rings {
             last_ms: now_ms,
             streak: Some(Streak::new(now_ms)),
             is_overcome: false,
+            connection: Some(member.connection),
+            has_found_topic,
         };
-        self.entry(member, now_ms).has_error |= !error.is_routine();
+        client.has_error |= !error.is_routine();
         // Only their reasons tell the failures of connections apart.
         let is_like = |it: &ErrorEntry| {
             it.api_key == api_key
                 && it.failure.is_like(&error.failure)
-                && (api_key.is_some() || it.failure.cause == error.failure.cause)
+                && (api_key.is_some() || it.failure.reason().eq(error.failure.reason()))
         };
         let position = self.errors.iter().rposition(|it| it.0 == member.number && is_like(&it.1));
         match position.and_then(|at| self.errors.remove(at)) {
             Some((_, earlier)) => {
                 error.count += earlier.count;
                 error.first_ms = earlier.first_ms;
+                error.has_found_topic |= earlier.has_found_topic;
                 // Any other error does harm each time, also between successes.
                 if !(earlier.is_overcome && earlier.is_routine()) {
                     error.streak = earlier.streak.map(|it| it.with_error(now_ms));

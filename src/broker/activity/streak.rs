@@ -18,6 +18,7 @@ pub struct Streak {
     first_ms: i64,
     last_attempt_ms: i64,
     attempts: u32,
+    /// It fades with each attempt, so that one early pause does not delay the end.
     longest_pause_ms: i64,
 }
 
@@ -34,7 +35,7 @@ impl Streak {
                 first_ms: self.first_ms,
                 last_attempt_ms: now_ms,
                 attempts: self.attempts.saturating_add(1),
-                longest_pause_ms: self.longest_pause_ms.max(pause_ms),
+                longest_pause_ms: pause_ms.max(self.longest_pause_ms * 4 / 5),
             },
         }
     }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use super::rings::{CLIENT_ERRORS_MAX, CLIENTS_MAX, ERRORS_MAX, Membership, REQUESTS_MAX};
 use super::*;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::batch::{BatchError, RecordError, RecordErrorKind, RecordErrors};
 use ottla_protocol::error::ErrorCode;
+use ottla_replica::ReplicaClientError;
 
 fn connection(id: &str) -> Membership {
     let (listener, principal, software) = Default::default();
@@ -137,6 +140,8 @@ fn an_error_lasts_while_it_keeps_coming() {
     assert!(!lasts(&[0, 1, 2, 3, 9], 11), "an election");
     assert!(!lasts(&[0, 0, 0, 30, 30], 30), "two elections");
     assert!(!lasts(&[0, 100, 200], 200), "a rolling restart");
+    assert!(lasts(&[0, 1, 2, 60, 61, 62], 119), "a job that tries three times each minute");
+    assert!(!lasts(&Vec::from_iter([0].into_iter().chain(65..80)), 95), "one early pause");
 }
 
 #[test]
@@ -148,4 +153,55 @@ fn successes_in_between_excuse_only_a_routine_error() {
 #[test]
 fn a_long_name_is_cut_between_characters() {
     assert_eq!(shorten(&"€".repeat(1000)), "€".repeat(TEXT_BYTES_MAX / 3));
+}
+
+#[test]
+fn a_refused_record_is_told_with_the_rule_that_it_breaks() {
+    let at =
+        |timestamp| RecordErrorKind::Timestamp { timestamp, offset: 0, earliest: 3, latest: 5 };
+    for (kind, rule) in
+        [(RecordErrorKind::NullKey, "no key"), (at(9), "after.max.ms"), (at(1), "before.max.ms")]
+    {
+        let listed = vec![RecordError { batch_index: 0, kind }];
+        let error =
+            BatchError::InvalidRecords(RecordErrors { listed, count: 1, null_key_count: 0 });
+        let error = ReplicaError::Client(ReplicaClientError::Batch(error));
+        assert!(String::from_iter(Failure::of_replica("t", 0, &error).reason()).contains(rule));
+    }
+}
+
+#[test]
+fn bad_requests_that_differ_only_in_numbers_count_together() {
+    let mut rings = Rings::default();
+    for reason in ["size 999 is too large", "size 1000 is too large", "size 0 is too small"] {
+        let failure = Failure::of_connection(ottla_net::ConnectionFailure::Request, reason);
+        rings.add_error(&mut connection("app"), None, failure, 0);
+    }
+    assert_eq!(Vec::from_iter(report_of(&rings, "app").errors.iter().map(|it| it.count)), [1, 2]);
+}
+
+#[test]
+fn an_error_knows_whether_its_connection_is_open_and_its_topic_has_existed() {
+    let mut rings = Rings::default();
+    let mut members = [connection("app"), connection("app")];
+    rings.add_found_topic(&mut members[0], "0", 0);
+    for (topic, member) in members.iter_mut().enumerate() {
+        rings.add_error(member, Some(3), failure(ErrorCode::UnknownTopicOrPartition, topic), 0);
+    }
+    rings.leave(&members[0], 0);
+    let errors = report_of(&rings, "app").errors;
+    let facts = errors.iter().map(|it| (it.connection, it.has_found_topic));
+    assert_eq!(Vec::from_iter(facts), [(Some(2), false), (None, true)]);
+}
+
+#[test]
+fn an_old_generation_is_routine_only_in_a_commit() {
+    let is_routine = |api: ApiKey| {
+        let mut rings = Rings::default();
+        let failure = failure(ErrorCode::IllegalGeneration, 0);
+        rings.add_error(&mut connection("app"), Some(api as i16), failure, 0);
+        report_of(&rings, "app").errors[0].is_routine()
+    };
+    assert!(is_routine(ApiKey::OffsetCommit));
+    assert!(!is_routine(ApiKey::Heartbeat));
 }
