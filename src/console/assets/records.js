@@ -130,11 +130,11 @@ if (document.getElementById("records")) {
       if (response.redirected) location.reload();
       const error = page.getElementById("error");
       error?.classList.add("message", "fault");
-      // What an earlier step has left out is still missing from the list.
-      const earlier = signal ? [...byId("problems").querySelectorAll(".warning")].map((it) => it.cloneNode(true)) : [];
+      // What an earlier step has left out or put out of order stays so.
+      const earlier = signal ? [...byId("problems").querySelectorAll(".warning, .note")].map((it) => it.cloneNode(true)) : [];
       const problems = [...(error ? [error] : byId("problems", page).children), ...earlier];
       const distinct = [...new Map(problems.map((it) => [it.textContent, it])).values()];
-      Idiomorph.morph(byId("problems"), distinct.slice(0, 6), { morphStyle: "innerHTML" });
+      Idiomorph.morph(byId("problems"), distinct.slice(0, 7), { morphStyle: "innerHTML" });
       showOffline(false);
       return error ? null : page;
     } catch {

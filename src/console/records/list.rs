@@ -37,6 +37,7 @@ struct Listing {
     is_short: bool,
     /// Whether this step or an earlier one had a problem.
     has_gaps: bool,
+    is_out_of_order: bool,
     /// Why following has begun again.
     restart: Option<&'static str>,
     next: Option<String>,
@@ -124,6 +125,7 @@ fn list(visit: &Visit, topic: &TopicImage) -> PageResult<Listing> {
         newer: view
             .step_link("records", &[("after", &view.after.moved(&step, |it| it.end).text())]),
         export: view.link("export", &[]),
+        is_out_of_order: !is_following && step.is_out_of_order(view.order),
         step,
         unread_count,
         total_count,

@@ -45,7 +45,7 @@ pub struct Lane {
     /// The first record that was left out.
     pub omission: Option<(Offset, Omission)>,
     /// The unread records are taken to come no earlier in the order of the scan.
-    timestamp: i64,
+    pub timestamp: i64,
     /// Found but not yet returned, in the order of the scan.
     rows: VecDeque<Row>,
     /// The offsets of the next window.
@@ -101,6 +101,8 @@ pub struct Work {
     pub bytes: usize,
     /// The user's quota or other pages keep it from reading.
     pub is_waiting: bool,
+    /// The highest rank of the partitions that had their turn when no more could be read.
+    pub postponed_rank: Option<i64>,
     records: usize,
     rows: usize,
     /// It is set only after progress, so that steps come to an end however slow they are.
@@ -120,12 +122,14 @@ impl Scan<'_> {
         let lane_rows_max = (ROWS_MAX / 2 / queue.len().max(1)).max(1);
         let mut rows = Vec::new();
         while rows.len() < limit
-            && let Some((_, at)) = queue.pop()
+            && let Some(((rank, _), at)) = queue.pop()
         {
             let lane = &mut lanes[at];
             if let Some(row) = lane.rows.pop_front() {
                 rows.push(row);
             } else if self.work.is_spent || self.work.is_waiting {
+                // To hold the other rows back would make the next step read the same, and end here too.
+                self.work.postponed_rank.get_or_insert(rank);
                 continue;
             } else {
                 self.read_window(lane, lane_rows_max.min(limit - rows.len()));

@@ -221,6 +221,19 @@ impl<'a> LocalTopic<'a> {
         })?
     }
 
+    /// That with which the batch at `offset` begins. It does the same for reading forward.
+    pub fn first_timestamp(&self, index: i32, offset: Offset) -> Option<i64> {
+        let fetched = self.unfetched(&self.locate_batch(index, offset)?).ok()?;
+        let header = fetched.batches.first()?.header;
+        // A marker has the broker's time, and compaction may have put a deadline in this field.
+        Some(header.base_timestamp).filter(|it| !header.is_control() && *it <= header.max_timestamp)
+    }
+
+    pub fn start_offset(&self, index: i32) -> Option<Offset> {
+        let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
+        partition.with_leader_log(|log, _, _| log.start_offset())
+    }
+
     /// The first offset of each producer's open transaction.
     fn open_transactions(&self, index: i32) -> HashMap<i64, Offset> {
         let partition = self.visit.broker().replicas.topics.partition(self.name, index);

@@ -55,6 +55,22 @@ pub struct Span {
     pub partition: i32,
     pub leader: i32,
     pub offsets: Range<Offset>,
+    /// Whether reading forward must begin at the first of `offsets`, and not just where the log does.
+    #[serde(default)]
+    pub has_fixed_start: bool,
+}
+
+impl Span {
+    /// Names the wanted offsets that lie before the start of the log.
+    pub fn loss(&self, log_start: Offset) -> Option<String> {
+        let lost = self.offsets.start..self.offsets.end.min(log_start);
+        (self.has_fixed_start && !lost.is_empty()).then(|| {
+            format!(
+                "Offsets {} to {} of partition {} were deleted before they could be read, by retention or on request.",
+                lost.start, lost.end - 1, self.partition
+            )
+        })
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -68,6 +84,8 @@ pub struct Step {
     /// Whether a leader had to wait before it knew its positions.
     #[serde(default)]
     pub lacks_positions: bool,
+    /// See [`Work::postponed_rank`]. Release 0.3 lacks it.
+    pub postponed_rank: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -146,6 +164,12 @@ impl StepQuery {
         let source = LocalTopic::open(visit, &self.topic, memory)?;
         let _lanes = memory.charge(2 * spans.len() * size_of::<Lane>())?;
         let mut lanes = self.lanes(&source, &spans, &mut step)?;
+        if self.options.order == Order::OldestFirst && lines.is_none() {
+            for lane in lanes.iter_mut().filter(|it| !it.unread.is_empty()) {
+                let first = source.first_timestamp(lane.partition, lane.unread.start);
+                lane.timestamp = first.unwrap_or(i64::MIN);
+            }
+        }
         let mut scan = Scan {
             source: &source,
             decoder: Decoder::new(visit, &self.topic, self.format, memory),
@@ -165,6 +189,7 @@ impl StepQuery {
         step.rows = scan.run(&mut lanes, self.limit.min(ROWS_MAX)).into();
         step.bytes = scan.work.bytes;
         step.is_waiting = scan.work.is_waiting;
+        step.postponed_rank = scan.work.postponed_rank;
         let lapse = scan.decoder.lapse.take();
         step.problems
             .extend(lapse.map(|it| format!("Records are not decoded by their schemas. {it}")));
@@ -195,6 +220,10 @@ impl StepQuery {
             let high_watermark = ends[at].clone()?;
             let [start, cut] = [starts[at].clone()?, cuts[at].clone()?]
                 .map(|it| if it < 0 { high_watermark } else { it });
+            if start > span.offsets.start {
+                let log_start = source.start_offset(span.partition).unwrap_or(start);
+                step.problems.extend(span.loss(log_start.min(start)));
+            }
             let start = start.max(span.offsets.start);
             let wanted_end = high_watermark.min(span.offsets.end);
             let end = wanted_end.min(cut.saturating_add(LATE_OFFSETS));
@@ -244,7 +273,7 @@ impl Step {
     }
 
     /// Takes the first rows of all leaders. The others become unread again.
-    fn merge(mut parts: Vec<Self>, limit: usize, order: Order) -> Self {
+    pub fn merge(mut parts: Vec<Self>, limit: usize, order: Order) -> Self {
         let mut sum = Self::default();
         for _ in 0..limit {
             let first = parts
@@ -258,6 +287,7 @@ impl Step {
             sum.bytes += part.bytes;
             sum.is_waiting |= part.is_waiting;
             sum.lacks_positions |= part.lacks_positions;
+            sum.postponed_rank = sum.postponed_rank.max(part.postponed_rank);
             for row in part.rows.iter().rev() {
                 sum.positions
                     .entry(row.partition)
@@ -265,6 +295,12 @@ impl Step {
             }
         }
         sum
+    }
+
+    /// Whether a later step may find records that belong before some of these rows.
+    pub fn is_out_of_order(&self, order: Order) -> bool {
+        let is_early = |row: &Row| Some(order.rank(row.timestamp)) < self.postponed_rank;
+        self.rows.iter().any(|row| self.lacks_positions || is_early(row))
     }
 
     /// The offsets that are left, in all partitions.

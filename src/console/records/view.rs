@@ -71,7 +71,14 @@ impl<'a> View<'a> {
                     let start = self.after.get(partition).unwrap_or(0).max(bounds.offsets.start);
                     let end =
                         self.before.get(partition).unwrap_or(i64::MAX).min(bounds.offsets.end);
-                    spans.push(Span { partition, leader: leader.0, offsets: start..end });
+                    let has_fixed_start = self.order == Order::OldestFirst
+                        && (start > 0 || self.after.get(partition).is_some());
+                    spans.push(Span {
+                        partition,
+                        leader: leader.0,
+                        offsets: start..end,
+                        has_fixed_start,
+                    });
                 }
                 Err(error) if error.status == 404 => return Err(error),
                 Err(error) => problems.push(error.message),

@@ -8,6 +8,7 @@ use crate::page::PageResult;
 use crate::records::batch::{Batch, Omission, Order};
 use crate::records::scan::{Lane, Scan, Work};
 use crate::records::source::{FetchedBatches, Source, Status};
+use crate::records::step::{Span, Step};
 use crate::records::view::{Bounds, check_offset};
 use ottla_base::env::Shortage;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, Codec, Compression};
@@ -61,6 +62,10 @@ impl Partitions {
 
     /// Returns the offsets of the rows. As in a link, only what is unread outlasts the step.
     fn step(&self, lanes: &mut [Lane], limit: usize, is_overdue: bool) -> Vec<i64> {
+        self.scan(lanes, limit, is_overdue).rows.iter().map(|row| row.offset).collect()
+    }
+
+    fn scan(&self, lanes: &mut [Lane], limit: usize, is_overdue: bool) -> Step {
         let memory = self.machine.as_ref().map_or_else(unlimited, Machine::memory);
         let mut scan = Scan {
             source: &Reader { topic: self, memory: &memory },
@@ -78,7 +83,7 @@ impl Partitions {
         for lane in lanes {
             *lane = Lane::new(lane.partition, lane.unread.clone(), self.order.rank(i64::MAX));
         }
-        rows.iter().map(|row| row.offset).collect()
+        Step { rows: rows.into(), postponed_rank: scan.work.postponed_rank, ..Step::default() }
     }
 }
 
@@ -180,4 +185,29 @@ fn a_step_skips_nothing_while_other_pages_have_the_memory() {
     assert!(topic.step(&mut lanes, 50, false).is_empty());
     drop(other_page);
     assert_eq!(topic.step(&mut lanes, 50, false), [0]);
+}
+
+#[test]
+fn a_step_tells_if_its_rows_have_overtaken_a_partition_of_any_leader() {
+    let order = Order::OldestFirst;
+    let mut topic = Partitions { order, ..Default::default() };
+    for index in 0..3 {
+        topic.add(index, std::iter::once(i64::from(index)), b"v");
+    }
+    let cut_short = |times: [i64; 2]| {
+        topic.scan(&mut [Lane::new(0, 0..3, times[0]), Lane::new(1, 0..3, times[1])], 50, true)
+    };
+    assert!(cut_short([i64::MIN; 2]).is_out_of_order(order));
+    assert!(!cut_short([0, 1]).is_out_of_order(order));
+    let other = topic.scan(&mut [Lane::new(2, 0..3, 2)], 50, false);
+    assert!(!other.is_out_of_order(order));
+    assert!(Step::merge(vec![cut_short([0, 1]), other], 50, order).is_out_of_order(order));
+}
+
+#[test]
+fn offsets_that_were_deleted_ahead_of_a_reader_are_named() {
+    let span = Span { partition: 2, leader: 1, offsets: 0..100, has_fixed_start: true };
+    assert!(span.loss(280).unwrap().starts_with("Offsets 0 to 99 of partition 2"));
+    assert_eq!(span.loss(0), None);
+    assert_eq!(Span { has_fixed_start: false, ..span }.loss(280), None);
 }
