@@ -24,6 +24,8 @@ use ottla_schema::{DECODING_BYTES_MAX, SchemaError, SchemaType};
 
 /// Binary data can look like ever new ids. After so many unknown ones, a step asks for no more.
 const MISSES_MAX: usize = 200;
+/// Registries count their ids up, so a higher one is more likely the start of random bytes.
+const USUAL_ID_MAX: i32 = 1 << 24;
 /// Records are still shown if the registry's leader is frozen.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The memory of the schemas that one step keeps at hand.
@@ -47,6 +49,14 @@ pub fn framed(record: &Record, side: Side) -> Option<(SchemaId, Cow<'_, [u8]>)> 
     let parts = SchemaId::read(bytes_of(record, side)?, schema_header(&record.headers, side));
     // Small 64-bit numbers begin like the id 0, which registries do not give.
     parts.filter(|it| it.0 > SchemaId::Number(0))
+}
+
+/// How sure it is that bytes which begin like an id are meant as one.
+#[derive(Clone, Copy, PartialEq)]
+enum Framing {
+    Likely,
+    /// They could be a 64-bit number or a UUID, so nothing is amiss if they get no schema.
+    Doubtful,
 }
 
 /// What the user has asked for.
@@ -200,7 +210,9 @@ pub struct Decoder<'a> {
     schemas: BTreeMap<(SchemaId, Side), PageResult<Rc<RegisteredSchema>>>,
     schema_bytes: usize,
     has_registry: bool,
-    misses: [usize; 2],
+    key_subject: String,
+    /// By side and by framing.
+    misses: [[usize; 2]; 2],
     /// Set once the registry has refused the user, or has not answered.
     registry_failure: Option<PageError>,
     /// Why a record was not decoded that may well fit its schema.
@@ -240,7 +252,8 @@ impl<'a> Decoder<'a> {
             schemas: BTreeMap::new(),
             schema_bytes: 0,
             has_registry: true,
-            misses: [0; 2],
+            key_subject: Side::Key.subject(topic),
+            misses: [[0; 2]; 2],
             registry_failure: None,
             lapse: None,
         }
@@ -298,7 +311,7 @@ impl<'a> Decoder<'a> {
             schema_header(&record.headers, side).map_or(0, |it| it.len() + stored_bytes);
         let _joined = self.memory.charge(joined_bytes)?;
         let Some((id, payload)) = framed(record, side) else { return Ok(None) };
-        let found = match self.schema(id, side) {
+        let found = match self.schema_of(record, side, id) {
             Some(Ok(found)) => found,
             other => return Ok(other.and_then(Result::err).map(|error| Err(error.message))),
         };
@@ -337,15 +350,50 @@ impl<'a> Decoder<'a> {
         Some(format!(r#"{},"type":"{kind}"}}"#, fields.strip_suffix('}')?))
     }
 
-    fn schema(&mut self, id: SchemaId, side: Side) -> Option<PageResult<Rc<RegisteredSchema>>> {
+    fn schema_of(
+        &mut self,
+        record: &Record,
+        side: Side,
+        id: SchemaId,
+    ) -> Option<PageResult<Rc<RegisteredSchema>>> {
+        let is_inline = schema_header(&record.headers, side).is_none();
+        let may_be_number = is_inline && integer(bytes_of(record, side)?).is_some();
+        let may_be_random = is_inline && matches!(id, SchemaId::Number(it) if it > USUAL_ID_MAX);
+        let framing =
+            if may_be_number || may_be_random { Framing::Doubtful } else { Framing::Likely };
+        let found = self.schema(id, side, framing)?;
+        match &found {
+            // Keys are often numbers, and their last three bytes fit many a schema by chance.
+            Ok(schema) if may_be_number && side == Side::Key => {
+                let without_context = schema.subject.rsplit(':').next()?;
+                if without_context != self.key_subject {
+                    return None;
+                }
+            }
+            Err(error) if error.status == 403 && framing == Framing::Doubtful => {}
+            Err(error) if matches!(error.status, 403 | 503 | TOO_LARGE) => {
+                self.lapse = Some(error.message.clone())
+            }
+            _ => {}
+        }
+        Some(found)
+    }
+
+    fn schema(
+        &mut self,
+        id: SchemaId,
+        side: Side,
+        framing: Framing,
+    ) -> Option<PageResult<Rc<RegisteredSchema>>> {
         if let Some(known) = self.schemas.get(&(id, side)) {
             return Some(known.clone());
         }
         if self.registry_failure.is_some() {
             return self.registry_failure.clone().map(Err);
         }
-        if self.misses[side as usize] == MISSES_MAX {
-            if self.has_registry && self.lapse.is_none() {
+        let misses = &mut self.misses[side as usize][framing as usize];
+        if *misses == MISSES_MAX {
+            if framing == Framing::Likely && self.has_registry && self.lapse.is_none() {
                 self.lapse = Some(format!(
                     "After {MISSES_MAX} unknown ids, no more were looked up. Narrow the range, or choose a format."
                 ));
@@ -361,11 +409,10 @@ impl<'a> Decoder<'a> {
             Ok(schema) => self.schema_bytes += schema.charge.bytes(),
             Err(_) if self.memory.is_contended() => return None,
             Err(error) if matches!(error.status, 403 | 503) => {
-                self.lapse = Some(error.message.clone());
                 self.registry_failure = Some(error.clone());
             }
-            Err(error) if error.status == TOO_LARGE => self.lapse = Some(error.message.clone()),
-            Err(_) => self.misses[side as usize] += 1,
+            Err(error) if error.status == TOO_LARGE => {}
+            Err(_) => *misses += 1,
         }
         self.schemas.insert((id, side), found.clone());
         Some(found)

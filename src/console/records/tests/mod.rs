@@ -44,7 +44,7 @@ fn decoder_in(topic: &str, memory: &Memory) -> Decoder<'static> {
         let schema = Schema::parse(schema_type, text, &[], Origin::New).unwrap().into();
         let found = RegisteredSchema {
             id: 7,
-            subject: String::new(),
+            subject: "t-key".to_owned(),
             schema_type,
             schema,
             charge: unlimited().charge(0)?,
@@ -97,4 +97,29 @@ fn a_record_that_lacks_the_memory_for_its_schema_is_not_passed_over_in_silence()
     let mut decoder = decoder_in("t", &Machine::with_ceiling(8 * MIB).memory());
     assert_eq!(decoder.decode(&record, Side::Value, 2).unwrap().text, "00 00");
     assert!(decoder.lapse.is_some_and(|it| it.contains("memory ceiling")));
+}
+
+#[test]
+fn a_key_of_eight_bytes_is_a_number_unless_the_schema_is_that_of_the_topic() {
+    let record = record(&[0, 0, 0, 0, 7, 0x80, 0x80, 1], b"", "");
+    let encoding = |topic| decoder(topic).decode(&record, Side::Key, 8).unwrap().encoding.name();
+    assert_eq!(["t", "other"].map(encoding), ["Avro", "hex"]);
+}
+
+#[test]
+fn numbers_and_random_bytes_do_not_count_as_undecoded() {
+    for status in [403, 404] {
+        let lookup = Box::new(move |_, _| Err(PageError { status, message: String::new() }));
+        let mut decoder = Decoder::with_lookup("t", Format::Detected, &unlimited(), lookup);
+        let mut has_lapse = |first_id: i32, payload: &[u8]| {
+            for id in first_id..first_id + 500 {
+                let key = SchemaId::Number(id).prepend_to(payload);
+                decoder.decode(&record(&key, b"", ""), Side::Key, 8).unwrap();
+            }
+            decoder.lapse.is_some()
+        };
+        assert!(!has_lapse(1, &[0; 3]));
+        assert!(!has_lapse(1 << 30, &[0; 11]));
+        assert!(has_lapse(1, &[0; 11]));
+    }
 }
