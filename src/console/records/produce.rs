@@ -15,7 +15,7 @@ use crate::topics::refuse_internal;
 use crate::visit::Visit;
 use ottla_base::common::Offset;
 use ottla_metadata::TopicImage;
-use ottla_protocol::batch::{BatchBuilder, Record, RecordHeader};
+use ottla_protocol::batch::{BatchBuilder, Codec, Compression, Record, RecordHeader};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
@@ -24,6 +24,8 @@ use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 const PRODUCE_MEMORY_FACTOR: usize = 3;
 /// A query holds a record's base64 in its JSON, in its message, and in its frame.
 const QUERY_MEMORY_FACTOR: usize = 4;
+/// What a codec takes at its default level.
+const COMPRESSOR_BYTES: usize = 4 << 20;
 /// Every node takes a query with a record up to this size.
 const SMALL_BYTES_MAX: usize = 1 << 20;
 
@@ -34,6 +36,9 @@ pub struct SendQuery {
     key: Option<Blob>,
     value: Option<Blob>,
     headers: Vec<(Blob, Option<Blob>)>,
+    /// That of the original, as its page names it.
+    #[serde(default)]
+    compression: String,
 }
 
 impl Query for SendQuery {
@@ -52,7 +57,14 @@ impl Query for SendQuery {
             headers: headers.collect(),
         };
         // The query is in memory already, so it must not wait for more.
-        produce_here(visit, &self.topic, self.partition, &record, &Memory::of(visit))
+        produce_here(
+            visit,
+            &self.topic,
+            self.partition,
+            &record,
+            &self.compression,
+            &Memory::of(visit),
+        )
     }
 }
 
@@ -68,11 +80,12 @@ pub fn produce(
     topic: &TopicImage,
     partition: i32,
     record: Record,
+    compression: &str,
     memory: &Memory,
 ) -> PageResult<Offset> {
     let leader = leader_of(topic, partition)?;
     if leader == visit.broker().id {
-        return produce_here(visit, &topic.name, partition, &record, memory);
+        return produce_here(visit, &topic.name, partition, &record, compression, memory);
     }
     let size_bytes = memory_bytes(&record);
     let _query = memory.charge(QUERY_MEMORY_FACTOR * size_bytes)?;
@@ -82,6 +95,7 @@ pub fn produce(
         key: record.key.map(Blob),
         value: record.value.map(Blob),
         headers: record.headers.into_iter().map(|it| (Blob(it.key), it.value.map(Blob))).collect(),
+        compression: compression.to_owned(),
     };
     match visit.ask(leader, &query) {
         // A node closes the connection on a request that exceeds its limit.
@@ -95,19 +109,42 @@ pub fn produce(
     }
 }
 
+/// A record that would exceed `bytes_max` is compressed as its original was.
+pub fn build_batch(
+    record: &Record,
+    compression: &str,
+    bytes_max: usize,
+    memory: &Memory,
+) -> PageResult<Bytes> {
+    let mut batch = BatchBuilder::new(0);
+    batch.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+    let compression = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd]
+        .into_iter()
+        .find(|it| format!("{it:?}").eq_ignore_ascii_case(compression));
+    match compression {
+        Some(compression) if batch.size_bytes() > bytes_max => {
+            let _compressor = memory.charge(COMPRESSOR_BYTES)?;
+            Ok(batch.codec(Codec::with_default_level(compression)).build())
+        }
+        _ => Ok(batch.build()),
+    }
+}
+
 fn produce_here(
     visit: &Visit,
     topic: &str,
     index: i32,
     record: &Record,
+    compression: &str,
     memory: &Memory,
 ) -> PageResult<Offset> {
     refuse_internal(topic)?;
     let _copies = memory.charge(PRODUCE_MEMORY_FACTOR * memory_bytes(record))?;
-    let mut batch = BatchBuilder::new(0);
-    batch.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
-    let size = batch.size_bytes().bytes_text();
-    let partition_data = vec![PartitionProduceData { index, records: Some(batch.build()) }];
+    let partition = visit.broker().replicas.topics.partition(topic, index);
+    let bytes_max = partition.map_or(usize::MAX, |it| it.config().max_message_bytes as usize);
+    let batch = build_batch(record, compression, bytes_max, memory)?;
+    let size = batch.len().bytes_text();
+    let partition_data = vec![PartitionProduceData { index, records: Some(batch) }];
     let topic_data =
         vec![TopicProduceData { name: wire(topic), partition_data, ..Default::default() }];
     let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 8000, topic_data };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use bytes::Bytes;
 
+use super::batch::size_bytes;
 use super::dead_letter::DeadLetter;
 use super::decoder::{Decoder, Format, bytes_of, schema_header};
 use super::draft::{
@@ -19,7 +20,7 @@ use crate::page::PageResult;
 use crate::text::link;
 use crate::topics::{find_topic, may_change, refuse_internal};
 use crate::visit::Visit;
-use crate::{PageError, Reply};
+use crate::{PageError, Params, Reply};
 use ottla_base::common::{key_partition, quoted};
 use ottla_metadata::TopicImage;
 use ottla_protocol::batch::{Record, RecordHeader};
@@ -37,6 +38,7 @@ struct SendPage<'a> {
     topic: &'a str,
     address: String,
     is_copy: bool,
+    fingerprint: String,
     target: &'a str,
     topics: Vec<String>,
     dead_letter: Option<DeadLetter<'a>>,
@@ -59,6 +61,20 @@ fn target_name(visit: &Visit) -> &str {
         "" => visit.params.get("topic"),
         name => name,
     }
+}
+
+/// Tells a record from one that gets its offset later, in a new topic or after a truncation.
+pub fn fingerprint(topic_id: &str, record: &Record) -> String {
+    format!("{topic_id}.{}.{}", record.timestamp, size_bytes(record))
+}
+
+/// Scripts send no fingerprint, and mean whatever is at the offset.
+pub fn is_original(form: &Params, topic_id: &str, record: &Record) -> bool {
+    !form.has("fingerprint") || form.get("fingerprint") == fingerprint(topic_id, record)
+}
+
+fn topic_id(visit: &Visit) -> String {
+    visit.image().topic(visit.params.get("topic")).map(|it| it.id.to_string()).unwrap_or_default()
 }
 
 pub fn show(visit: &Visit) -> PageResult {
@@ -91,6 +107,7 @@ pub fn show(visit: &Visit) -> PageResult {
             topic,
             address: lookup::address(&visit.params),
             is_copy,
+            fingerprint: record.map(|it| fingerprint(&topic_id(visit), it)).unwrap_or_default(),
             target: target_name(visit),
             topics: topics.clone(),
             dead_letter: record.and_then(DeadLetter::of).filter(|it| it.topic != topic),
@@ -121,7 +138,7 @@ pub fn send(visit: &Visit) -> PageResult {
         let _drafts = memory.charge(DRAFTS_BYTES)?;
         let original = match params.has("offset").then(|| lookup::read(visit, memory)).transpose() {
             Err(error) if error.status == 404 => None,
-            original => original?,
+            original => original?.filter(|it| is_original(params, &topic_id(visit), &it.record)),
         };
         let is_original_gone = params.has("offset") && original.is_none();
         let submission = Submission { visit, memory, original };
@@ -129,7 +146,8 @@ pub fn send(visit: &Visit) -> PageResult {
         let index = params
             .number("to_partition")?
             .unwrap_or_else(|| submission.partition(&record, &target));
-        let offset = produce(visit, &target, index, record, memory)?;
+        let compression = submission.original.as_ref().map_or("", |it| &it.origin.compression);
+        let offset = produce(visit, &target, index, record, compression, memory)?;
         let remark = if is_original_gone {
             " Its original was gone, so it was made from the form alone."
         } else {

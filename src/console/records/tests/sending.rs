@@ -4,7 +4,9 @@ use super::*;
 use crate::Params;
 use crate::records::dead_letter::DeadLetter;
 use crate::records::draft::{Draft, are_editable, framed_like, header_lines};
-use ottla_protocol::batch::RecordHeader;
+use crate::records::produce::build_batch;
+use crate::records::send::{fingerprint, is_original};
+use ottla_protocol::batch::{RecordHeader, records};
 
 /// What comes back when a browser sends `original` with a word replaced.
 fn edited(original: &Draft, old: &str, new: &str) -> Draft {
@@ -72,4 +74,30 @@ fn a_dead_letter_names_its_original() {
         assert_eq!(link.unwrap(), "record?topic=jobs&partition=2&offset=4711");
     }
     assert!(DeadLetter::of(&record(b"", b"", "topic=jobs")).is_none());
+}
+
+#[test]
+fn another_record_at_the_same_offset_is_not_the_original() {
+    let record = record(b"k", b"v", "");
+    let form = Params::parse(
+        "send",
+        "",
+        format!("fingerprint={}", fingerprint("old", &record)).as_bytes(),
+    );
+    assert!(is_original(&form, "old", &record));
+    assert!(is_original(&Params::parse("send", "", b""), "new", &record));
+    assert!(!is_original(&form, "new", &record));
+    assert!(!is_original(&form, "old", &Record { timestamp: 1, ..record }));
+}
+
+#[test]
+fn a_copy_that_is_too_large_is_compressed_if_its_original_was() {
+    let record = record(b"k", &[b'v'; 5000], "");
+    let batch = |name, bytes_max| build_batch(&record, name, bytes_max, &unlimited()).unwrap();
+    for name in ["gzip", "snappy", "lz4", "zstd"] {
+        let compressed = batch(name, 1000);
+        assert!(compressed.len() < 1000, "{name}");
+        assert_eq!(records(&compressed).next().unwrap().unwrap().value, record.value);
+        assert_eq!(batch(name, MIB), batch("none", 1000));
+    }
 }
