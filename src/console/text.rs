@@ -1,6 +1,7 @@
 //! How values become text on a page, and a form's text becomes values.
 
 use std::fmt::{self, Write};
+use std::ops::Range;
 
 use askama::filters::{Escaper, Html};
 use jiff::tz::TimeZone;
@@ -88,6 +89,15 @@ pub fn parse_time_ms(text: &str) -> Option<i64> {
         }
     };
     Some(time.ok()?.as_millisecond())
+}
+
+/// The milliseconds that a typed time stands for: all those of a day, or a single one.
+pub fn parse_period_ms(text: &str) -> Option<Range<i64>> {
+    const DAY_MS: i64 = 86_400_000;
+    let start = parse_time_ms(text)?;
+    let is_day =
+        text.contains('-') && text.trim().trim_end_matches(" UTC").len() == "2026-01-31".len();
+    Some(start..start + if is_day { DAY_MS } else { 1 })
 }
 
 /// A relative link. Parameters without a value are left out.

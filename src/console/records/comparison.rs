@@ -1,10 +1,11 @@
 //! Compares a field with a number, a time or a text. Numbers are exact, however many digits they have.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use crate::PageError;
 use crate::page::PageResult;
-use crate::text::parse_time_ms;
+use crate::text::{parse_period_ms, parse_time_ms};
 use ottla_base::common::quoted;
 
 /// A longer text is neither a number nor a time.
@@ -39,7 +40,7 @@ impl Operator {
 
 enum Operand {
     Number(Decimal),
-    Time(i64),
+    Time(Range<i64>),
     Text(String),
 }
 
@@ -53,13 +54,13 @@ impl Comparison {
         Self { operator, operand: Operand::Text(text.to_owned()) }
     }
 
-    /// Takes a value that was typed without quotes.
+    /// Takes a time, or a value that was typed without quotes.
     pub fn parse(operator: Operator, word: &str) -> PageResult<Self> {
         let is_equality = matches!(operator, Operator::Equal | Operator::Unequal);
         let operand = if let Some(number) = Decimal::parse(word) {
             Operand::Number(number)
-        } else if let Some(time_ms) = parse_time_ms(word) {
-            Operand::Time(time_ms)
+        } else if let Some(period) = parse_period_ms(word) {
+            Operand::Time(period)
         } else if is_equality {
             Operand::Text(word.to_owned())
         } else {
@@ -76,7 +77,7 @@ impl Comparison {
         let scalar = Some(value).filter(|it| it.len() <= SCALAR_BYTES_MAX);
         let ordering = match &self.operand {
             Operand::Number(number) => scalar.and_then(Decimal::parse).map(|it| it.compare(number)),
-            Operand::Time(time_ms) => scalar.and_then(parse_time_ms).map(|it| it.cmp(time_ms)),
+            Operand::Time(period) => scalar.and_then(|it| compare_time(it, period)),
             Operand::Text(text) => Some(capitals(value).cmp(capitals(text))),
         };
         match self.operator {
@@ -89,10 +90,31 @@ impl Comparison {
         }
     }
 
+    /// An object or an array as a whole is compared only with null.
+    pub fn accepts_container(&self) -> bool {
+        self.operator == Operator::Unequal && !self.accepts_null()
+    }
+
     /// Null equals the word `null`, and is neither less nor greater than anything.
     pub fn accepts_null(&self) -> bool {
         matches!(self.operator, Operator::Equal | Operator::Unequal) && self.accepts("null")
     }
+}
+
+/// A time within the period is equal to it.
+fn compare_time(value: &str, period: &Range<i64>) -> Option<Ordering> {
+    let time_ms = epoch_time_ms(value).or_else(|| parse_time_ms(value))?;
+    Some(if period.contains(&time_ms) { Ordering::Equal } else { time_ms.cmp(&period.start) })
+}
+
+/// From 2001 to 2286, the count of digits tells seconds from milli-, micro- and nanoseconds.
+fn epoch_time_ms(value: &str) -> Option<i64> {
+    let (whole, fraction) = value.split_once('.').unwrap_or((value, ""));
+    let digits = [whole, fraction, "000"].concat();
+    if !matches!(whole.len(), 10 | 13 | 16 | 19) || !digits.bytes().all(|it| it.is_ascii_digit()) {
+        return None;
+    }
+    digits[..13].parse().ok()
 }
 
 fn capitals(text: &str) -> impl Iterator<Item = char> {

@@ -120,6 +120,9 @@ pub fn has_field(json: &str, path: &str, comparison: &Comparison) -> bool {
             Token::Punctuation => {
                 for byte in text.bytes() {
                     match byte {
+                        b'{' | b'[' if rest == Some("") && comparison.accepts_container() => {
+                            return true;
+                        }
                         b'{' | b'[' if outer.len() == DEPTH_MAX => return false,
                         b'{' | b'[' => outer.push(rest),
                         b'}' | b']' => rest = outer.pop().flatten(),

@@ -10,6 +10,7 @@ use super::json;
 use super::memory::Charge;
 use crate::PageError;
 use crate::page::PageResult;
+use crate::text::parse_time_ms;
 use ottla_base::common::quoted;
 use ottla_registry::Side;
 
@@ -116,9 +117,11 @@ impl Term {
             return Self::of_text(scope, text.ok_or_else(refusal)?);
         };
         let value = value.trim();
+        let is_date = |text: &str| text.contains('-') && parse_time_ms(text).is_some();
         let comparison = match between(value, '"').filter(|it| !it.contains("\" ")) {
+            Some(text) if is_date(text) => Comparison::parse(operator, text)?,
             Some(text) => Comparison::with_text(operator, text),
-            None if is_word(value) => Comparison::parse(operator, value)?,
+            None if is_word(value) || is_date(value) => Comparison::parse(operator, value)?,
             None => return Err(refusal()),
         };
         let field_path = match (path, scope) {

@@ -9,7 +9,7 @@ use super::memory::Memory;
 use super::search::Search;
 use super::step::{Position, Span, Step, StepOptions, StepQuery};
 use crate::page::PageResult;
-use crate::text::{TIME_FORMS, link, parse_time_ms};
+use crate::text::{TIME_FORMS, link, parse_period_ms};
 use crate::visit::Visit;
 use crate::{PageError, Params};
 use ottla_base::common::{Offset, quoted};
@@ -18,7 +18,6 @@ use ottla_metadata::TopicImage;
 /// The fields that every step of a view shares.
 const VIEW_FIELDS: [&str; 10] =
     ["topic", "q", "filter", "partition", "from", "to", "late", "order", "format", "markers"];
-const DAY_MS: i64 = 86_400_000;
 /// An offset that is no further beyond the end than this is surely meant as one.
 const NEAR_OFFSETS: i64 = 10_000;
 
@@ -196,23 +195,19 @@ impl Bounds {
         match (from.trim(), from.trim().parse()) {
             ("", _) => {}
             (_, Ok(offset)) => offsets.start = offset,
-            (time, _) => times.start = parse_time(time)?,
+            (time, _) => times.start = parse_period(time)?.start,
         }
         match (to.trim(), to.trim().parse::<Offset>()) {
             ("", _) => {}
             (_, Ok(offset)) => offsets.end = offset.saturating_add(1),
-            (time, _) => {
-                let is_day =
-                    time.contains('-') && time.trim_end_matches(" UTC").len() == "2026-01-31".len();
-                times.end = parse_time(time)? + if is_day { DAY_MS } else { 1 };
-            }
+            (time, _) => times.end = parse_period(time)?.end,
         }
         Ok(Self { offsets, times })
     }
 }
 
-fn parse_time(text: &str) -> PageResult<i64> {
-    parse_time_ms(text).ok_or_else(|| {
+fn parse_period(text: &str) -> PageResult<Range<i64>> {
+    parse_period_ms(text).ok_or_else(|| {
         PageError::invalid(format!(
             "{} is neither an offset nor a time. {TIME_FORMS}",
             quoted(text)

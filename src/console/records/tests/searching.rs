@@ -123,3 +123,29 @@ fn in_the_search_box_operators_are_text() {
     assert!(finds("n>1 and x", &record(b"", b"if n>1 and x", "")));
     assert!(!finds("n>1", &record(b"", br#"{"n":2}"#, "")));
 }
+
+fn passes(filter: &str, json: &str) -> bool {
+    parse("", filter)
+        .unwrap()
+        .matches(&record(b"", json.as_bytes(), ""), &mut decoder("t"))
+        .unwrap()
+}
+
+#[test]
+fn objects_and_arrays_are_not_null() {
+    let json = r#"{"o":{"n":null},"e":[],"tags":["a"]}"#;
+    assert!(passes("o!=null and e!=null and tags!=null", json));
+    assert!(!passes("o=null or e=null or o.n!=null or tags!=a or n!=null", json));
+}
+
+#[test]
+fn a_time_is_compared_in_any_spelling_and_a_day_as_a_whole() {
+    for time in [r#""2026-01-31T12:00:00Z""#, "1769860800", "1769860800.25", "1769860800000000"] {
+        let json = format!(r#"{{"at":{time}}}"#);
+        let hits = r#"at=2026-01-31|at<=2026-01-31|at>2026-01-30|at<2026-01-31 13:00|at<"2026-01-31 13:00"|at>1769860700s"#;
+        for filter in hits.split('|') {
+            assert!(passes(filter, &json), "{filter} on {time}");
+        }
+        assert!(!passes("at>2026-01-31 or at<2026-01-31 or at!=2026-01-31", &json), "{time}");
+    }
+}
