@@ -65,6 +65,7 @@ pub enum Omission {
     Expression,
     Damage,
     HeaderName,
+    LineLength,
 }
 
 impl From<Shortage> for Omission {
@@ -83,6 +84,7 @@ impl fmt::Display for Omission {
             Self::Expression => {
                 "too large for this regular expression. Shorten it, or search for text."
             }
+Self::LineLength => "too large for an export, or for the memory ceiling. Use a consumer.",
             Self::Damage => "in a damaged batch.",
             Self::HeaderName => "unfit for JSON Lines, where a header's name must be UTF-8.",
         })

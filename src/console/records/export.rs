@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::batch::Order;
 use super::lines::{FileType, Lines};
-use super::memory::{Blob, Memory};
+use super::memory::{Blob, Memory, TOO_LARGE};
 use super::step::{ROWS_MAX, Step, StepQuery};
 use super::view::View;
 use crate::page::PageResult;
@@ -19,6 +19,7 @@ use crate::topics::find_topic;
 use crate::visit::Visit;
 use crate::{PageError, Reply};
 use ottla_base::common::BrokerId;
+use ottla_base::env::Shortage;
 use ottla_security::AclOperation;
 
 /// The lines of a step, unless one alone is longer.
@@ -33,6 +34,8 @@ pub struct ExportQuery {
     file_type: FileType,
     /// What the asking node has reserved memory for.
     bytes_max: usize,
+    /// The size of a line for which either node had no room.
+    refused_line_bytes: Option<usize>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -46,6 +49,7 @@ impl ExportQuery {
     /// The caller has reserved the memory for the lines.
     fn run(&self, visit: &Visit, memory: &Memory) -> ExportPart {
         let mut lines = Lines::new(self.file_type, &self.step.topic, self.bytes_max.min(BYTES_MAX));
+        lines.refused_line_bytes = self.refused_line_bytes;
         let step = self.step.run(visit, memory, Some(&mut lines));
         ExportPart { step, lines: Blob(lines.text.into()), next_line_bytes: lines.next_line_bytes }
     }
@@ -92,19 +96,17 @@ impl Export<'_> {
             return Ok(Bytes::new());
         };
         step.spans.retain(|it| it.leader == leader.0);
-        if self.next_line_bytes > BYTES_MAX {
-            return Err(PageError::invalid(
-                "A record is too large to export. Leave it out, or use a consumer.",
-            ));
-        }
         let bytes_max = self.next_line_bytes.max(STEP_BYTES);
-        let query = ExportQuery { step, file_type: self.file_type, bytes_max };
-        let part = if leader == self.visit.broker().id {
-            let _lines = self.memory.charge(bytes_max)?;
-            query.run(self.visit, self.memory)
-        } else {
-            let _answer = self.memory.charge(bytes_max * Blob::MEMORY_FACTOR)?;
-            self.visit.ask(leader, &query)?
+        let mut query =
+            ExportQuery { step, file_type: self.file_type, bytes_max, refused_line_bytes: None };
+        let part = match self.ask(leader, &query) {
+            Err(error) if error.status == TOO_LARGE && bytes_max > STEP_BYTES => {
+                query.bytes_max = STEP_BYTES;
+                query.refused_line_bytes = Some(bytes_max);
+                self.memory.release_unused();
+                self.ask(leader, &query)?
+            }
+            part => part?,
         };
         for span in query.step.spans.iter().filter(|_| !part.step.lacks_positions) {
             // A partition that has failed is among the problems, and is not tried again.
@@ -130,6 +132,20 @@ impl Export<'_> {
             ],
         ));
         Ok(part.lines.0)
+    }
+
+    fn ask(&self, leader: BrokerId, query: &ExportQuery) -> PageResult<ExportPart> {
+        if query.bytes_max > BYTES_MAX {
+            return Err(Shortage::Ceiling.into());
+        }
+        if leader != self.visit.broker().id {
+            let _answer = self.memory.charge(query.bytes_max * Blob::MEMORY_FACTOR)?;
+            return self.visit.ask(leader, query);
+        }
+        // There must be room to copy the lines afterwards. Until then, reading can use it.
+        let mut lines = self.memory.charge(2 * query.bytes_max)?;
+        lines.resize(query.bytes_max)?;
+        Ok(query.run(self.visit, self.memory))
     }
 
     fn one_step(&mut self, head: &str) -> PageResult<Vec<u8>> {

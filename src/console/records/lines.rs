@@ -46,6 +46,8 @@ pub struct Lines {
     file_type: FileType,
     topic: String,
     bytes_max: usize,
+    /// A line of this size or more is left out, instead of waiting for a step with more room.
+    pub refused_line_bytes: Option<usize>,
     pub text: String,
     /// The size of the line that did not fit any more, or 0.
     pub next_line_bytes: usize,
@@ -57,12 +59,13 @@ impl Lines {
             file_type,
             topic: topic.to_owned(),
             bytes_max,
+            refused_line_bytes: None,
             text: String::new(),
             next_line_bytes: 0,
         }
     }
 
-    /// Returns whether the record's line has fitted.
+    /// Returns false if the record's line must wait for the next step.
     pub fn add(
         &mut self,
         partition: i32,
@@ -76,36 +79,35 @@ impl Lines {
                 let value = decoder.decode(record, Side::Value, usize::MAX)?;
                 let mut charge = decoder.memory.charge(0)?;
                 let headers = shown_headers(record, &decoder.memory, &mut charge)?;
-                Ok(self.append(&CsvLine {
-                    partition,
-                    status,
-                    record,
-                    sides: [key, value],
-                    headers,
-                }))
+                self.append(&CsvLine { partition, status, record, sides: [key, value], headers })
             }
+            // Seeding would commit it.
+            FileType::JsonLines if status == Status::Aborted => Ok(true),
             FileType::JsonLines
                 if record.headers.iter().any(|it| str::from_utf8(&it.key).is_err()) =>
             {
                 Err(Omission::HeaderName)
             }
             FileType::JsonLines => {
-                Ok(self.append(&SeedLine { topic: &self.topic.clone(), partition, record }))
+                self.append(&SeedLine { topic: &self.topic.clone(), partition, record })
             }
         }
     }
 
-    fn append(&mut self, line: &dyn fmt::Display) -> bool {
+    fn append(&mut self, line: &dyn fmt::Display) -> Result<bool, Omission> {
         // Neither writer can fail.
         let mut length = Length(0);
         let _ = write!(length, "{line}");
+        if self.refused_line_bytes.is_some_and(|it| length.0 >= it) {
+            return Err(Omission::LineLength);
+        }
         if self.text.len() + length.0 > self.bytes_max {
             self.next_line_bytes = length.0;
-            return false;
+            return Ok(false);
         }
         self.text.reserve(length.0);
         let _ = write!(self.text, "{line}");
-        true
+        Ok(true)
     }
 }
 

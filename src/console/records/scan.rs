@@ -1,6 +1,6 @@
 //! Reads partitions in growing windows, always the one whose unread records come next in time.
 
-use std::collections::{BinaryHeap, HashMap, VecDeque};
+use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use super::preview::{Preview, ROW_CHARS_MAX, source_bytes};
 use super::search::Search;
 use super::source::{FetchedBatches, Source, Status};
 use crate::page::PageResult;
-use ottla_base::common::{Offset, ProducerId};
+use ottla_base::common::Offset;
 use ottla_base::env::Shortage;
 use ottla_protocol::batch::Record;
 use ottla_registry::Side;
@@ -53,8 +53,6 @@ pub struct Lane {
     bytes_per_offset: usize,
     /// Where a window was given up. Compaction has left a gap above, whose start is sought by halving.
     dense_end: Option<Offset>,
-    /// Each producer's next marker. The broker names no aborted transaction behind an open one.
-    markers: HashMap<ProducerId, Status>,
 }
 
 impl Lane {
@@ -185,15 +183,7 @@ impl Scan<'_> {
         let start = window.batches.first().map_or(start, |it| it.header.base_offset.min(start));
         let growth = (WINDOW_BYTES as f64 / stored_bytes(&window.batches).max(1) as f64).min(4.0);
         lane.width = (((lane.unread.end - start) as f64 * growth) as i64).max(1);
-        while let Some(mut batch) = window.batches.pop() {
-            let producer = batch.header.producer_id;
-            if batch.status.is_marker() {
-                lane.markers.insert(producer, batch.status);
-            } else if batch.status == Status::HeldBack
-                && lane.markers.get(&producer) == Some(&Status::AbortMarker)
-            {
-                batch.status = Status::Aborted;
-            }
+        while let Some(batch) = window.batches.pop() {
             if !self.read_batch(lane, &batch, wanted) {
                 return Ok(());
             }

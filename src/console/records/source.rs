@@ -15,7 +15,9 @@ use ottla_base::common::Offset;
 use ottla_base::env::Shortage;
 use ottla_protocol::batch::{self, BatchError, EndTxnMarker};
 use ottla_protocol::error::ErrorCode;
-use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use ottla_protocol::messages::fetch::{
+    AbortedTransaction, FetchPartition, FetchTopic, PartitionData,
+};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::wire::ResponseRecords;
@@ -171,7 +173,7 @@ impl<'a> LocalTopic<'a> {
             };
             let response = self.visit.send(&request, 12)?;
             check(response.error_code)?;
-            let Some(data) = response.responses.into_iter().flat_map(|it| it.partitions).next()
+            let Some(mut data) = response.responses.into_iter().flat_map(|it| it.partitions).next()
             else {
                 let throttle = Duration::from_millis(response.throttle_time_ms.max(1) as u64);
                 return Err(PageError::throttled(throttle));
@@ -180,6 +182,9 @@ impl<'a> LocalTopic<'a> {
                 return Ok(None);
             }
             check(data.error_code)?;
+            if isolation_level == 0 {
+                data.aborted_transactions = self.aborted_transactions(partition, offset, bytes_max);
+            }
             let batches = label_batches(data, &open_before).map_err(PageError::unavailable)?;
             if !batches.is_empty() {
                 return Ok(Some(batches));
@@ -232,6 +237,25 @@ impl<'a> LocalTopic<'a> {
     pub fn start_offset(&self, index: i32) -> Option<Offset> {
         let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
         partition.with_leader_log(|log, _, _| log.start_offset())
+    }
+
+    /// No response names those that lie behind an open transaction, but the log knows them.
+    fn aborted_transactions(
+        &self,
+        index: i32,
+        offset: Offset,
+        bytes_max: usize,
+    ) -> Option<Vec<AbortedTransaction>> {
+        let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
+        let plan = partition
+            .with_leader_log(|log, _, end| log.plan_read_committed(offset, end, bytes_max))?
+            .ok()?;
+        let aborted = plan.aborted_txns(&plan.locate(bytes_max, true).ok()?).ok()?;
+        let named = aborted.iter().map(|it| AbortedTransaction {
+            producer_id: it.producer_id.0,
+            first_offset: it.first_offset,
+        });
+        Some(named.collect())
     }
 
     /// The first offset of each producer's open transaction.

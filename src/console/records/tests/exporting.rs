@@ -46,3 +46,25 @@ fn a_line_that_does_not_fit_tells_its_size() {
         (0, line(FileType::Csv, &record).unwrap().len())
     );
 }
+
+#[test]
+fn a_line_for_which_there_is_no_room_is_left_out_alone() {
+    let large = record(b"k", &[b'v'; 200], "");
+    let mut lines = Lines::new(FileType::Csv, "t", 100);
+    lines.refused_line_bytes = Some(line(FileType::Csv, &large).unwrap().len());
+    let outcomes = [large, record(b"k", b"v", "")]
+        .map(|it| lines.add(2, Status::Readable, &it, &mut decoder("t")));
+    assert_eq!(outcomes, [Err(Omission::LineLength), Ok(true)]);
+}
+
+#[test]
+fn only_csv_has_aborted_records() {
+    for (file_type, count) in [(FileType::Csv, 1), (FileType::JsonLines, 0)] {
+        let mut lines = Lines::new(file_type, "t", MIB);
+        assert_eq!(
+            lines.add(2, Status::Aborted, &record(b"k", b"v", ""), &mut decoder("t")),
+            Ok(true)
+        );
+        assert_eq!(lines.text.lines().count(), count);
+    }
+}
