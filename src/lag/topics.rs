@@ -55,6 +55,8 @@ pub struct PartitionLag {
     pub backlog: Backlog,
     /// `None` without a log or an offset.
     pub lag: Option<Lag>,
+    /// The first commit of this offset that earlier measurements saw while records waited.
+    pub first_commit_ms: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +94,11 @@ impl TopicLag {
         topics.collect()
     }
 
+    pub fn partition_mut(&mut self, index: i32) -> Option<&mut PartitionLag> {
+        let at = self.partitions.binary_search_by_key(&index, |it| it.position.index).ok()?;
+        self.partitions.get_mut(at)
+    }
+
     /// The lag, and all that the partitions without a commit hold. A new consumer works through one
     /// partition first, so the lag alone can shrink while it falls behind.
     pub fn unread_max(&self) -> i64 {
@@ -121,6 +128,21 @@ impl PartitionLag {
             partition.backlog = backlog;
         }
         partition
+    }
+
+    /// Continues an `earlier` measurement of the same partition.
+    pub fn follow(&mut self, earlier: &Self) {
+        let was_held =
+            earlier.log.is_some_and(|it| earlier.backlog.first_offset == Some(it.stable_offset));
+        let had_work = !was_held && earlier.lag.is_some_and(|it| it.records > 0);
+        if had_work && earlier.position.offset == self.position.offset {
+            self.first_commit_ms = earlier.progress_ms();
+        }
+    }
+
+    /// When the offset may last have moved. Some clients commit the same one again and again.
+    pub fn progress_ms(&self) -> Option<i64> {
+        self.first_commit_ms.or(self.position.commit_ms)
     }
 
     pub fn is_out_of_range(&self) -> bool {

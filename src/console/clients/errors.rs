@@ -61,22 +61,24 @@ impl ClientError {
             sightings.iter().flat_map(|it| it.report.errors.iter().map(|entry| (it.now_ms, entry)));
         let mut entries = Vec::from_iter(entries);
         entries.sort_by_key(|(now_ms, entry)| now_ms - entry.last_ms);
-        let is_connected = sightings.iter().any(|it| it.report.open_connections > 0);
+        let mut subjects = sightings.iter().flat_map(|it| &it.report.subjects);
+        let is_only_member = subjects.any(|it| matches!(it, Subject::Group(_)))
+            && !sightings.iter().any(|it| it.has_used(PRODUCER_KEYS));
         let (mut errors, mut positions) = (Vec::new(), BTreeMap::new());
         for (now_ms, entry) in entries {
-            let Failure { kind, subject, cause, .. } = &entry.failure;
-            let reason = entry.api_key.is_none().then(|| text_of(cause));
+            let Failure { kind, subject, .. } = &entry.failure;
+            let reason = entry.api_key.is_none().then(|| String::from_iter(entry.failure.reason()));
             let position =
                 *positions.entry((entry.api_key, kind, subject, reason)).or_insert_with(|| {
-                    let error = Self::new(visit, key, entry, now_ms);
-                    // A client that stays may ask for its missing topic only every few minutes.
-                    let awaits_topic = is_connected && lacks_topic(entry);
-                    errors.push(Self { is_obstacle: error.is_obstacle || awaits_topic, ..error });
+                    errors.push(Self::new(visit, key, entry, now_ms));
                     errors.len() - 1
                 });
             let error = &mut errors[position];
             error.count += entry.count;
-            error.lasting_ms = error.lasting_ms.max(lasting_ms(entry, now_ms));
+            // Consumers go on asking for a deleted topic. If they still want it, their group says so.
+            if !(is_only_member && lacks_topic(entry) && entry.has_found_topic) {
+                error.lasting_ms = error.lasting_ms.max(lasting_ms(entry, now_ms));
+            }
             error.is_routine &= error.lasting_ms.is_none();
             error.first_age_ms = error.first_age_ms.max(now_ms - entry.first_ms);
         }
@@ -169,6 +171,10 @@ fn lasting_ms(entry: &ErrorEntry, now_ms: i64) -> Option<i64> {
 fn is_obstacle(entry: &ErrorEntry) -> bool {
     // A success may have been for another topic, and the ACLs tell exactly when a denial is over.
     if matches!(entry.failure.cause, Cause::Denial { .. }) {
+        return true;
+    }
+    // A client that stays may ask for its missing topic only every few minutes.
+    if lacks_topic(entry) && entry.connection.is_some() && !entry.has_found_topic {
         return true;
     }
     let is_final = match entry.class() {
@@ -383,6 +389,11 @@ fn connection_sentences(listener: &str, failure: &Failure) -> (String, &'static 
             format!("Its connection was not let in: {reason}."),
             "Let the application reuse its clients, or raise that limit.",
         ),
+        // The first bytes of another protocol also read as a huge size.
+        _ if reason.contains("socket.request.max.bytes") => (
+            format!("The broker closed its connection ({reason})."),
+            "Let it send smaller requests, or raise that limit. If it sends nothing so large, it does not speak Kafka's protocol.",
+        ),
         _ => (
             format!("The broker closed its connection ({reason})."),
             "If this repeats, check that it is a Kafka client with the listener's security.protocol.",
@@ -415,7 +426,7 @@ fn advice_for(code: ErrorCode) -> &'static str {
             "Give each producer its own transactional.id, and end transactions within transaction.timeout.ms."
         }
         E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
-            "Groups and transactions need a coordinator. Start the missing brokers, or lower offsets.topic.replication.factor or transaction.state.log.replication.factor if its topic cannot be created."
+            "Groups and transactions need a coordinator. See Cluster for a missing broker or a full disk. If its topic cannot be created, start more brokers, or lower offsets.topic.replication.factor or transaction.state.log.replication.factor."
         }
         E::InvalidReplicationFactor => {
             "Start more brokers, or ask for fewer replicas, in the client or in default.replication.factor."
@@ -425,6 +436,12 @@ fn advice_for(code: ErrorCode) -> &'static str {
         }
         E::RebalanceInProgress | E::MemberIdRequired | E::StaleMemberEpoch => {
             "Its group does not come to rest. The group's page has the causes of its rebalances."
+        }
+        E::GroupMaxSizeReached => {
+            "Run fewer members, or raise the limit for its kind of group: group.max.size, group.consumer.max.size, group.share.max.size or group.streams.max.size."
+        }
+        E::InvalidTimestamp => {
+            "Check the producer's clock, and that it gives timestamps in milliseconds."
         }
         E::UnknownTopicId => "The topic was deleted. Restart the client if it does not notice.",
         _ if code.is_retriable() => {
@@ -458,6 +475,24 @@ mod tests {
             let passes = |code: &i16| lasting_ms(&entry(api, *code, 12_000), 12_000).is_none();
             assert_eq!(Vec::from_iter((-1..200).filter(passes)), answers);
         }
+    }
+
+    #[test]
+    fn only_an_open_connection_awaits_a_topic_and_only_one_that_it_never_found() {
+        let closed = entry(ApiKey::Metadata, ErrorCode::UnknownTopicOrPartition as i16, 2000);
+        assert!(!is_obstacle(&closed));
+        let open = ErrorEntry { connection: Some(1), ..closed };
+        assert!(is_obstacle(&open));
+        assert!(!is_obstacle(&ErrorEntry { has_found_topic: true, ..open }));
+    }
+
+    #[test]
+    fn advice_names_the_limit_that_was_reached() {
+        let cause = json!({"Text": "frame size 9 is over socket.request.max.bytes"});
+        let failure = serde_json::from_value(json!({"kind": "Disconnection", "cause": cause}));
+        assert!(connection_sentences("A", &failure.unwrap()).1.contains("smaller requests"));
+        assert!(advice_for(ErrorCode::GroupMaxSizeReached).contains("group.max.size"));
+        assert!(advice_for(ErrorCode::CoordinatorNotAvailable).contains("full disk"));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::{
 use crate::page::PageResult;
 use crate::params::Pager;
 use crate::parts::{Chart, Finding, FindingKind};
-use crate::survey::{GroupPhase, GroupSurvey, Survey, TypedGroup, ask_leaders};
+use crate::survey::{GroupPhase, GroupSurvey, Survey, TypedGroup, ask_leaders, confirm_losses};
 use crate::text::{LagText, NumberText};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply, clients};
@@ -63,6 +63,7 @@ pub fn show(visit: &Visit) -> PageResult {
     let (logs, silent_nodes) = ask_leaders(visit, &LogsQuery::of([&overview]));
     let now_ms = visit.now_ms();
     let mut group = GroupSurvey::new(overview, &logs, now_ms);
+    confirm_losses(visit, std::slice::from_mut(&mut group));
     let survey = Survey::recent(visit);
     group.follow(&survey);
     let may_see_members = may_see_members(visit, &group.overview);
@@ -70,7 +71,7 @@ pub fn show(visit: &Visit) -> PageResult {
     let overview = &group.overview;
     let mut findings = findings(visit, &group);
     if has_all_topics {
-        findings.extend(member_findings::notes(&group));
+        findings.extend(member_findings::notes(&group, now_ms));
     }
     findings.sort_by_key(|it| it.severity);
     findings.truncate(FINDINGS_MAX);

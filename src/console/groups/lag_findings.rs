@@ -22,10 +22,12 @@ use ottla_security::{AclOperation, Resource};
 const DELAY_MS: i64 = 10_000;
 /// Twice the longest usual time between commits, which is that of Kafka Streams.
 const STALL_MS: i64 = 60_000;
-/// A deletion is near within this time, or once a record has waited four fifths of its life.
+/// A deletion is near once a record has waited four fifths of its life, or half with only this left.
 const DELETION_NEAR_MS: i64 = 3_600_000;
 /// A partition is crowded if it gets this many times the mean of the others' records.
 const SKEW: f64 = 2.0;
+/// So many restarts without progress are a loop.
+const LOOP_RESTARTS: usize = 3;
 
 /// What is known of the transactions that hold groups back.
 #[derive(Default)]
@@ -128,6 +130,18 @@ fn is_behind(partition: &PartitionLag, now_ms: i64) -> bool {
     has_waited && is_readable(partition)
 }
 
+/// Whether its member keeps committing one offset while records wait.
+fn is_repeating(partition: &PartitionLag) -> bool {
+    let commits = partition.position.commit_ms.zip(partition.progress_ms());
+    commits.is_some_and(|(last_ms, first_ms)| last_ms.saturating_sub(first_ms) >= DELAY_MS)
+}
+
+/// Whether the members read other topics, and only the offsets of this one remain.
+fn is_abandoned(group: &GroupOverview, topic: &TopicLag) -> bool {
+    !group.members.is_empty()
+        && group.members.iter().all(|it| !it.topics.is_empty() && !it.topics.contains(&topic.name))
+}
+
 fn is_deletion_near(partition: &PartitionLag, now_ms: i64) -> bool {
     let waited_ms = wait_ms(partition);
     let has_owner = partition.position.owner.is_some();
@@ -139,7 +153,7 @@ fn is_deletion_near(partition: &PartitionLag, now_ms: i64) -> bool {
     {
         return false;
     }
-    let near_ms = if has_owner { DELETION_NEAR_MS.min(waited_ms) } else { DELETION_NEAR_MS };
+    let near_ms = DELETION_NEAR_MS.min(waited_ms);
     partition.deletion(now_ms).is_some_and(|(left_ms, _)| left_ms <= near_ms.max(waited_ms / 4))
 }
 
@@ -148,7 +162,10 @@ pub fn troubles(
     topic: &TopicLag,
     transactions: &Transactions,
     now_ms: i64,
-) -> impl Iterator<Item = Finding> + use<> {
+) -> Vec<Finding> {
+    if is_abandoned(group, topic) {
+        return Vec::new();
+    }
     let unknown = topic.partitions.is_empty().then(|| {
         Warning.finding(
             FindingKind::Subscription,
@@ -160,7 +177,7 @@ pub fn troubles(
     let held = held(topic, transactions, is_held_for_long).map(as_warning);
     let deletion = deletion(topic, now_ms, |it| is_deletion_near(it, now_ms)).map(as_warning);
     let pace = stalled(group, topic, now_ms).or_else(|| slow(topic, now_ms));
-    [unknown, lost(topic), beyond_end(topic), held, pace, deletion].into_iter().flatten()
+    [unknown, lost(topic), beyond_end(topic), held, pace, deletion].into_iter().flatten().collect()
 }
 
 fn lost(topic: &TopicLag) -> Option<Finding> {
@@ -223,9 +240,9 @@ fn held(
     )
 }
 
-/// For how long members have had the chance to commit, and have not.
+/// For how long members have had the chance to move the offset, and have not.
 fn silence_ms(group: &GroupOverview, partition: &PartitionLag, now_ms: i64) -> i64 {
-    let Some(commit_ms) = partition.position.commit_ms else { return 0 };
+    let Some(commit_ms) = partition.progress_ms() else { return 0 };
     // The first join counts, or a consumer that keeps crashing on one record would always seem new.
     let join = group
         .rebalances
@@ -237,7 +254,7 @@ fn silence_ms(group: &GroupOverview, partition: &PartitionLag, now_ms: i64) -> i
 fn stalled(group: &GroupOverview, topic: &TopicLag, now_ms: i64) -> Option<Finding> {
     // A member that has a backlog in several partitions works through one after the other.
     let has_worked = |it: &&PartitionLag| {
-        it.position.commit_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < STALL_MS)
+        it.progress_ms().is_some_and(|ms| now_ms.saturating_sub(ms) < STALL_MS)
             && wait_ms(it) >= STALL_MS
     };
     let busy_members =
@@ -248,16 +265,50 @@ fn stalled(group: &GroupOverview, topic: &TopicLag, now_ms: i64) -> Option<Findi
             && !busy_members.contains(&it.position.owner)
     })?;
     let silence = silence_ms(group, first, now_ms).duration_text();
+    let what = match first.position.offset {
+        Some(offset) if is_repeating(first) => format!("only the same offset ({offset})"),
+        _ => "nothing".to_owned(),
+    };
     Some(Warning.finding(
         FindingKind::Stall,
-        format!("It has committed nothing for {silence} in {place}, although records wait there."),
+        format!("It has committed {what} for {silence} in {place}, although records wait there."),
         "Its member is stuck on a record, too slow or paused, or does not commit. Look at its log.",
     ))
 }
 
+/// Such a group has no member most of the time.
+pub fn restart_loop(group: &GroupSurvey, now_ms: i64) -> Option<Finding> {
+    use RebalanceReason::{Join, Leave, SessionTimeout};
+    let rebalances = &group.overview.rebalances;
+    let restarts = rebalances
+        .windows(2)
+        .filter(|it| it[0].reason == Join && matches!(it[1].reason, Leave | SessionTimeout));
+    let restarts_ms = Vec::from_iter(restarts.map(|it| it[0].time_ms));
+    let first_ms = *restarts_ms.get(LOOP_RESTARTS - 1)?;
+    let last_ms = restarts_ms[0];
+    let mut partitions = group.topics.iter().flat_map(|it| &it.partitions);
+    let is_over = now_ms - last_ms > STALL_MS.max(last_ms - first_ms);
+    if is_over || partitions.any(|it| it.progress_ms() >= Some(first_ms)) {
+        return None;
+    }
+    let is_stuck = |it: &PartitionLag| {
+        it.progress_ms().is_some() && !is_held(it) && wait_ms(it) >= STALL_MS.max(now_ms - first_ms)
+    };
+    let mut topics = group.topics.iter().filter(|it| !is_abandoned(&group.overview, it));
+    let (first, place) = topics.find_map(|topic| select(topic, is_stuck))?;
+    Some(Warning.finding(
+        FindingKind::Stall,
+        format!("Its consumers keep leaving and joining, and get no further in {place}."),
+        format!(
+            "They may crash on a record, such as the one at offset {} of partition {}. Look at their logs.",
+            first.position.offset?, first.position.index
+        ),
+    ))
+}
+
 fn slow(topic: &TopicLag, now_ms: i64) -> Option<Finding> {
-    let is_falling_behind =
-        topic.trend.is_growing() && topic.partitions.iter().any(|it| is_behind(it, now_ms));
+    let is_falling_behind = topic.trend.is_growing()
+        && topic.partitions.iter().any(|it| is_behind(it, now_ms) && !is_repeating(it));
     let lag = topic.lag.filter(|_| is_falling_behind)?;
     Some(Warning.finding(
         FindingKind::Slowness,
@@ -356,6 +407,19 @@ fn deletion(
     )
 }
 
+fn emptied(topic: &TopicLag) -> Option<Finding> {
+    let (_, place) = select(topic, |it| {
+        it.position.offset.is_none()
+            && !it.has_records()
+            && it.log.is_some_and(|log| log.start_offset > 0)
+    })?;
+    Some(Note.finding(
+        FindingKind::Retention,
+        format!("All records of {place} have been deleted."),
+        "If that is too early, check retention.ms, and that producers give timestamps in milliseconds.",
+    ))
+}
+
 /// What only the group's own page says.
 pub fn notes(
     group: &GroupOverview,
@@ -363,8 +427,15 @@ pub fn notes(
     transactions: &Transactions,
     now_ms: i64,
 ) -> Vec<Finding> {
-    let mut notes =
-        Vec::from_iter(held(topic, transactions, |it| is_held(it) && !is_held_for_long(it)));
+    if is_abandoned(group, topic) {
+        return vec![Note.finding(
+            FindingKind::Subscription,
+            format!("It has offsets for {}, to which no member subscribes.", quoted(&topic.name)),
+            "If it no longer needs that topic, delete those offsets. Otherwise start its consumer before retention takes the records.",
+        )];
+    }
+    let mut notes = Vec::from_iter(emptied(topic));
+    notes.extend(held(topic, transactions, |it| is_held(it) && !is_held_for_long(it)));
     if let Some((_, place)) = select(topic, |it| it.log.is_none()) {
         notes.push(
             Warning
@@ -390,7 +461,7 @@ pub fn notes(
         notes.push(Note.finding(
             FindingKind::Position,
             format!("It has committed no offset for {place}."),
-            "A consumer then starts where auto.offset.reset says. “latest”, the default outside Kafka Streams, skips the records that are already there; “earliest” reads them.",
+            "A consumer then starts where auto.offset.reset says. “latest”, the default outside Kafka Streams, skips the records that are already there; “earliest” reads them. A member that does get records is stuck on one, or does not commit.",
         ));
     }
     if let Some((lag, (_, place))) = topic.lag.zip(select(topic, |it| is_behind(it, now_ms)))

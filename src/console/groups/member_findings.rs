@@ -16,6 +16,8 @@ const RECENT_MS: i64 = 600_000;
 /// An automatic commit can come this long after the last poll.
 const AUTO_COMMIT_MS: i64 = 5500;
 const LONG_REBALANCE_MS: i64 = 20_000;
+/// A new member usually has its first records within this time.
+const FIRST_POLL_MS: i64 = 8000;
 const POLL_ADVICE: &str = "Its partitions are taken away, and what it had not committed is read again. Process records faster, lower max.poll.records, or raise max.poll.interval.ms.";
 
 /// The client id of the member that caused a rebalance, if anything still tells it.
@@ -33,8 +35,7 @@ fn is_rebalancing(group: &GroupOverview) -> bool {
 
 pub fn troubles(group: &GroupSurvey, now_ms: i64) -> Vec<Finding> {
     let overview = &group.overview;
-    let mut recent = overview.rebalances.iter().take_while(|it| now_ms - it.time_ms < RECENT_MS);
-    let mut findings = Vec::from_iter(recent.find_map(|it| removal(group, it, now_ms)));
+    let mut findings = Vec::from_iter(removals(group, now_ms).find(|it| it.severity != Note));
     let age_ms = overview.rebalances.first().map_or(0, |it| now_ms - it.time_ms);
     if is_rebalancing(overview) && age_ms >= LONG_REBALANCE_MS {
         findings.push(Warning.finding(
@@ -77,6 +78,21 @@ fn starvation(group: &GroupSurvey) -> Option<Finding> {
     Some(Warning.finding(FindingKind::Assignment, fact, advice))
 }
 
+fn unmatched_pattern(group: &GroupOverview) -> Option<Finding> {
+    let member = group.members.iter().find(|it| it.topics.is_empty() && !it.regex.is_empty())?;
+    Some(Warning.finding(
+        FindingKind::Subscription,
+        format!("The pattern {} matches no topic.", quoted(&member.regex)),
+        "It must match the whole name of a topic that the consumer may describe.",
+    ))
+}
+
+fn removals(group: &GroupSurvey, now_ms: i64) -> impl Iterator<Item = Finding> {
+    let recent =
+        group.overview.rebalances.iter().take_while(move |it| now_ms - it.time_ms < RECENT_MS);
+    recent.filter_map(move |it| removal(group, it, now_ms))
+}
+
 fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Finding> {
     let who = quoted(client_of(&group.overview, rebalance).unwrap_or(&rebalance.member_id));
     let when = (now_ms - rebalance.time_ms).ago_text();
@@ -86,7 +102,7 @@ fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Fi
             return Some(Warning.finding(
                 FindingKind::MemberRemoval,
                 format!("The member {who} was thrown out {when}, because its heartbeats had stopped."),
-                "It was killed, frozen or cut off. Close consumers before they exit, or their partitions stay unread until the session times out.",
+                "It was killed, frozen or cut off, or its coordinator was down or had a full disk. Close consumers before they exit, or their partitions stay unread until the session times out.",
             ));
         }
         RebalanceReason::JoinTimeout | RebalanceReason::RevocationTimeout => {
@@ -96,6 +112,13 @@ fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Fi
             format!("had to leave {when}, because")
         }
         RebalanceReason::Leave if words.is_empty() && seems_overdue(group, rebalance) => {
+            if is_mere_guess(&group.overview, rebalance) {
+                return Some(Note.finding(
+                    FindingKind::MemberRemoval,
+                    format!("The member {who} left {when}, and had never committed."),
+                    "If it was not closed, check that it polls within max.poll.interval.ms.",
+                ));
+            }
             format!("left {when}, probably because")
         }
         _ => return None,
@@ -110,20 +133,34 @@ fn removal(group: &GroupSurvey, rebalance: &Rebalance, now_ms: i64) -> Option<Fi
     ))
 }
 
+fn join_before<'a>(group: &'a GroupOverview, leave: &Rebalance) -> Option<&'a Rebalance> {
+    let mut joins = group
+        .rebalances
+        .iter()
+        .filter(|it| it.reason == RebalanceReason::Join && it.time_ms <= leave.time_ms);
+    // A member that joins during a rebalance has no entry of its own.
+    joins.clone().find(|it| it.member_id == leave.member_id).or_else(|| joins.next())
+}
+
+/// Some consumers never commit. Of those, only one that leaves a poll interval after its first poll
+/// is suspect.
+fn is_mere_guess(group: &GroupOverview, leave: &Rebalance) -> bool {
+    leave.former_member.as_ref().is_some_and(|member| {
+        let stay_ms_max = i64::from(member.poll_interval_ms) + FIRST_POLL_MS;
+        member.commit_ms.is_none()
+            && join_before(group, leave).is_none_or(|it| leave.time_ms - it.time_ms > stay_ms_max)
+    })
+}
+
 /// Most clients leave without a word when they miss their poll interval. One that closes commits
 /// first, whereas this one had committed nothing for that long although it had work.
 fn seems_overdue(group: &GroupSurvey, leave: &Rebalance) -> bool {
     let Some(member) = leave.former_member.as_ref().filter(|it| it.poll_interval_ms > 0) else {
         return false;
     };
-    let (rebalances, interval_ms) =
-        (&group.overview.rebalances, i64::from(member.poll_interval_ms));
+    let interval_ms = i64::from(member.poll_interval_ms);
     let last_poll_ms = leave.time_ms - interval_ms;
-    let mut joins = rebalances.iter().filter(|it| it.reason == RebalanceReason::Join);
-    let join =
-        joins.clone().find(|it| it.member_id == leave.member_id && it.time_ms <= leave.time_ms);
-    // A member that joins during a rebalance has no entry of its own.
-    let join = join.or_else(|| joins.find(|it| it.time_ms <= leave.time_ms));
+    let join = join_before(&group.overview, leave);
     let was_member = join.is_none_or(|it| it.time_ms <= last_poll_ms + interval_ms / 10);
     let was_silent = member
         .commit_ms
@@ -183,7 +220,7 @@ fn idle_members(group: &GroupSurvey) -> Option<Finding> {
 }
 
 /// What only the group's own page says. It needs all topics of the group.
-pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
+pub fn notes(group: &GroupSurvey, now_ms: i64) -> Vec<Finding> {
     let (overview, mut notes) = (&group.overview, Vec::new());
     let partitions = || group.topics.iter().flat_map(|it| &it.partitions);
     if overview.members.is_empty() {
@@ -199,15 +236,8 @@ pub fn notes(group: &GroupSurvey) -> Vec<Finding> {
             "Partitions that move are not read until their members have polled again.",
         ));
     }
-    if let Some(member) =
-        overview.members.iter().find(|it| it.topics.is_empty() && !it.regex.is_empty())
-    {
-        notes.push(Warning.finding(
-            FindingKind::Subscription,
-            format!("The pattern {} matches no topic.", quoted(&member.regex)),
-            "It must match the whole name of a topic that the consumer may describe.",
-        ));
-    }
+    notes.extend(unmatched_pattern(overview));
+    notes.extend(removals(group, now_ms).find(|it| it.severity == Note));
     notes.extend(idle_members(group));
     notes.extend(unassigned(group));
     if partitions().next().is_some() && partitions().all(is_at_end) {

@@ -84,6 +84,10 @@ fn troubles(group: &GroupSurvey, transactions: &Transactions, now_ms: i64) -> Ve
             .iter()
             .flat_map(|it| lag_findings::troubles(&group.overview, it, transactions, now_ms)),
     );
+    if let Some(finding) = lag_findings::restart_loop(group, now_ms) {
+        findings.retain(|it| it.kind != FindingKind::Stall);
+        findings.push(finding);
+    }
     findings.sort_by_key(|it| it.severity);
     findings
 }

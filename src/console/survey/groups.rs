@@ -17,6 +17,8 @@ use ottla_protocol::records::share_state::SharePartitionKey;
 
 /// An answer takes no further group once it has this many items.
 const ANSWER_ITEMS_MAX: usize = 200_000;
+/// A group without members counts as active for so long after a commit.
+const ACTIVE_MS: i64 = 600_000;
 const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -156,6 +158,32 @@ impl GroupSurvey {
         self.topic(topic).is_some_and(|it| it.partitions.iter().any(PartitionLag::is_out_of_range))
     }
 
+    /// Offsets are read before logs, so an active group may have committed and then deleted in between.
+    pub fn has_doubtful_loss(&self, now_ms: i64) -> bool {
+        let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
+        partitions.any(|it| {
+            let has_committed =
+                it.position.commit_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < ACTIVE_MS);
+            it.deleted_count() > 0 && (it.position.owner.is_some() || has_committed)
+        })
+    }
+
+    /// Takes back the losses that the offsets of a `later` overview have passed.
+    pub fn confirm_losses(&mut self, later: &GroupOverview) {
+        for topic in &mut self.topics {
+            let Ok(at) = later.topics.binary_search_by_key(&&topic.name, |it| &it.0) else {
+                continue;
+            };
+            for position in &later.topics[at].1 {
+                let Some(partition) = topic.partition_mut(position.index) else { continue };
+                let start = partition.log.map(|it| it.start_offset);
+                if partition.deleted_count() > 0 && position.offset >= start {
+                    partition.position.offset = start;
+                }
+            }
+        }
+    }
+
     /// Takes the histories and the rates from an `earlier` survey.
     pub fn follow(&mut self, earlier: &Survey) {
         let group = earlier.group(&self.overview.id);
@@ -163,6 +191,11 @@ impl GroupSurvey {
             if let Some(before) = group.and_then(|it| it.topic(&topic.name)) {
                 topic.history = before.history.clone();
                 topic.trend = before.trend.clone();
+                for old in &before.partitions {
+                    if let Some(partition) = topic.partition_mut(old.position.index) {
+                        partition.follow(old);
+                    }
+                }
             }
             let logs = earlier.topic(&topic.name);
             for log in topic.partitions.iter_mut().filter_map(|it| it.log.as_mut()) {

@@ -46,6 +46,19 @@ pub fn ask_leaders(visit: &Visit, query: &LogsQuery) -> (LogReports, Vec<BrokerI
     (logs, answers.silent_nodes)
 }
 
+/// Reads the offsets again if a loss is in doubt. `groups` are in the order of their ids.
+pub fn confirm_losses(visit: &Visit, groups: &mut [GroupSurvey]) {
+    let now_ms = visit.now_ms();
+    let mut doubtful = groups.iter().filter(|it| it.has_doubtful_loss(now_ms));
+    let Some(first) = doubtful.next() else { return };
+    let only = doubtful.next().is_none().then(|| first.overview.id.clone());
+    for later in visit.ask_all(&GroupsQuery { only }).by_node.iter().flat_map(|it| &it.1.groups) {
+        if let Ok(at) = groups.binary_search_by_key(&&later.id, |it| &it.overview.id) {
+            groups[at].confirm_losses(later);
+        }
+    }
+}
+
 pub struct Survey {
     time: Instant,
     duration: Duration,
@@ -99,6 +112,7 @@ impl Survey {
         let mut item_count: usize = overviews.iter().map(count_items).sum();
         let mut groups =
             Vec::from_iter(overviews.into_iter().map(|it| GroupSurvey::new(it, &logs, now_ms)));
+        confirm_losses(visit, &mut groups);
         let seconds = sample.filter(|_| is_sample).map(|it| (time - it.time).as_secs_f64());
         let mut topics = BTreeMap::new();
         for (name, reports) in logs.topics {
