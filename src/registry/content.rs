@@ -174,17 +174,26 @@ impl Content {
     }
 }
 
+/// What is known of how a text relates to the schema that was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Printing {
+    Exact,
+    /// Another registry or an earlier release has printed it, and may have dropped some meaning.
+    Unknown,
+}
+
 /// The versions that have one id share one of these.
 #[derive(Debug)]
 pub struct StoredSchema {
     pub content: Content,
     pub guid: Uuid,
+    pub printing: Printing,
     /// A hash of what equivalent schemas have in common. It spares lookups the parsing.
     pub fingerprint: OnceLock<[u8; 16]>,
 }
 
 impl StoredSchema {
-    pub fn new(content: Content) -> Arc<Self> {
-        Arc::new(Self { guid: content.guid(), content, fingerprint: OnceLock::new() })
+    pub fn new(content: Content, printing: Printing) -> Arc<Self> {
+        Arc::new(Self { guid: content.guid(), content, printing, fingerprint: OnceLock::new() })
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::config::{Config, ConfigMembers, Mode};
-use crate::content::{Content, Metadata, Reference, StoredSchema};
+use crate::content::{Content, Metadata, Printing, Reference, StoredSchema};
 use crate::subject::{context_name, context_named, context_of, qualify};
 use ottla_base::common::Offset;
 use ottla_base::machine::{JournalRecord, Record};
@@ -16,6 +16,9 @@ use ottla_schema::SchemaType;
 /// With a context behind it, this is the subject of the one record that is Ottla's own. Other
 /// registries take nothing from a `NOOP`.
 const HIGHEST_ID_SUBJECT: &str = "ottla-highest-id";
+/// This follows the JSON of a schema with [`Printing::Exact`]. Other registries pass over a blank,
+/// but may refuse a member that they do not know.
+const EXACT_MARK: &[u8] = b" ";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct VersionKey {
@@ -179,7 +182,11 @@ impl Value {
             (Self::Tombstone, _) => return None,
             (Self::Schema { id, schema, is_deleted }, Key::Schema(key)) => {
                 let content = &schema.content;
-                return Some(to_json(&SchemaValue { key, id: *id, content, deleted: *is_deleted }));
+                let json = to_json(&SchemaValue { key, id: *id, content, deleted: *is_deleted });
+                return Some(match schema.printing {
+                    Printing::Exact => [&json, EXACT_MARK].concat().into(),
+                    Printing::Unknown => json,
+                });
             }
             (Self::Number(number), _) => json!({ key.number_member(): number }),
             (Self::Config(members), _) => json!(members),
@@ -201,7 +208,9 @@ impl Value {
             return Some(Self::Tombstone);
         }
         if let Key::Schema(_) = key {
-            return serde_json::from_slice(bytes).ok().map(SchemaMembers::into_value);
+            let printing =
+                if bytes.ends_with(EXACT_MARK) { Printing::Exact } else { Printing::Unknown };
+            return Some(serde_json::from_slice::<SchemaMembers>(bytes).ok()?.into_value(printing));
         }
         let mut members: ConfigMembers = serde_json::from_slice(bytes).ok()?;
         members.retain(|name, value| {
@@ -223,14 +232,15 @@ impl Value {
 }
 
 impl SchemaMembers {
-    fn into_value(self) -> Value {
-        let schema = StoredSchema::new(Content {
+    fn into_value(self, printing: Printing) -> Value {
+        let content = Content {
             schema_type: self.schema_type.unwrap_or_default(),
             references: self.references.unwrap_or_default(),
             metadata: self.metadata,
             rule_set: self.rule_set,
             text: self.schema,
-        });
+        };
+        let schema = StoredSchema::new(content, printing);
         Value::Schema { id: self.id, schema, is_deleted: self.deleted.unwrap_or(false) }
     }
 }

@@ -9,7 +9,9 @@ use serde_json::json;
 use super::reads::VersionView;
 use super::{Answer, Plan, answer};
 use crate::config::{Config, Mode};
-use crate::content::{Content, Metadata, Number, Reference, StoredSchema, VERSION_PROPERTY};
+use crate::content::{
+    Content, Metadata, Number, Printing, Reference, StoredSchema, VERSION_PROPERTY,
+};
 use crate::record::{Key, Value, VersionKey};
 use crate::state::{Deleted, Version};
 use crate::subject::{check_subject, context_of};
@@ -205,7 +207,8 @@ impl Candidate {
     fn was_stored_as(&self, version: &Version) -> bool {
         let other = version.content();
         let text = || self.former_text.get_or_init(|| self.schema.former_text(self.is_normalized));
-        self.content.schema_type == other.schema_type
+        version.schema.printing == Printing::Unknown
+            && self.content.schema_type == other.schema_type
             && self.content.references == other.references
             && text().as_deref() == Some(&*other.text)
     }
@@ -335,6 +338,8 @@ pub(super) fn register(plan: &mut Plan<'_>) -> Answer {
     }
     candidate.check_mode(plan)?;
     let id = candidate.id.map_or_else(|| candidate.admit(plan, next_version), Ok)?;
+    // The text of an import comes from another registry.
+    let printing = if candidate.id.is_some() { Printing::Unknown } else { Printing::Exact };
     let Candidate { subject, version, content, .. } = candidate;
     let key = VersionKey {
         subject: subject.into(),
@@ -346,7 +351,7 @@ pub(super) fn register(plan: &mut Plan<'_>) -> Answer {
     let version = Version {
         key,
         id,
-        schema: StoredSchema::new(content),
+        schema: StoredSchema::new(content, printing),
         is_deleted: false,
         timestamp_ms: 0,
         lateness: None,

@@ -23,18 +23,22 @@ fn equal_schemas_share_an_id_across_subjects() {
 }
 
 #[test]
-fn a_version_in_the_former_normal_form_keeps_its_id() {
+fn a_version_in_the_former_normal_form_keeps_its_id_and_a_new_one_stands_only_for_itself() {
     let [former, source] = ["", r#","default":1"#].map(|default| {
         let field = format!(r#"{{"name":"f","type":["null","int"]{default}}}"#);
         format!(r#"{{"schema":{{"type":"record","name":"R","fields":[{field}]}}}}"#)
     });
+    let text = &former[r#"{"schema":"#.len()..former.len() - 1];
+    let stored = serde_json::json!({ "id": 1, "schema": text });
     check(&format!(
         r#"
-        POST /subjects/a/versions {former}                -> 200 {{"id":1}}
+        {{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}} => {stored}
         POST /subjects/a?normalize=true {source}          -> 200 {{"id":1}}
         POST /subjects/a/versions?normalize=true {source} -> 200 {{"id":1,"version":1}}
         POST /subjects/a {source}                         -> 40403
         POST /subjects/b/versions?normalize=true {source} -> 200 {{"id":2}}
+        POST /subjects/:.new:a/versions {former}                -> 200 {{"id":1}}
+        POST /subjects/:.new:a/versions?normalize=true {source} -> 200 {{"id":2}}
     "#
     ));
 }
