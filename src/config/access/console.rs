@@ -20,11 +20,6 @@ impl ConsoleAccess {
 }
 
 impl BrokerConfig {
-    /// Whether any client listener needs a login or a certificate.
-    pub fn authenticates_clients(&self) -> bool {
-        self.listeners.client.iter().any(|it| it.protocol.uses_sasl() || self.needs_certificate(it))
-    }
-
     pub fn is_console_read_only(&self) -> bool {
         self.ottla.console.as_deref() == Some("read-only")
     }
@@ -47,7 +42,8 @@ impl BrokerConfig {
                 "This node is only a controller. Open the HTTP port of a broker.",
             );
         }
-        if !keys.http_login_required && !self.authenticates_clients() {
+        let needs_login = |it: &EndPoint| it.protocol.uses_sasl() || self.needs_certificate(it);
+        if !keys.http_login_required && !self.listeners.client.iter().any(needs_login) {
             return ConsoleAccess::Open;
         }
         let named = |it: &&EndPoint| {

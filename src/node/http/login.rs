@@ -86,11 +86,6 @@ impl LoginGuard {
         self.check(Some(credentials), host, None).await.ok()
     }
 
-    /// Whether a request that needs no login has one all the same, with the right to list all groups.
-    pub async fn may_describe(&self, headers: &HeaderMap, host: IpAddr) -> bool {
-        self.check(BasicCredentials::of(headers), host, Some(AclOperation::Describe)).await.is_ok()
-    }
-
     async fn check(
         &self,
         credentials: Option<BasicCredentials>,

@@ -3,7 +3,6 @@
 //!
 //! This file has the routes and the server's lifecycle. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
-//! `group_names` hides the names of groups in it.
 //! `nodes` has the routes of a local cluster. `tls` encrypts a connection. Every request passes
 //! `guard`, which refuses web pages, and then `login`. Only `console/` has rules of its own.
 //! `registry/` is a second server.
@@ -13,7 +12,6 @@
 
 mod connections;
 mod console;
-mod group_names;
 mod guard;
 mod login;
 mod nodes;
@@ -30,8 +28,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::State;
 use axum::extract::connect_info::Connected;
-use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -42,14 +40,13 @@ use tokio::task::JoinHandle;
 use crate::test_control::TestControl;
 use connections::{ConnectionState, HttpConnections};
 pub use console::Console;
-use group_names::GroupAliases;
 use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
 pub use login::{HttpLogin, HttpUsers, StoredCredentials};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
 use ottla_base::env::{Env, Listener, Tasks};
 use ottla_base::telemetry::Scrape;
-use renderer::MetricsRenderer;
+use renderer::{MetricsRenderer, stream_page};
 use tls::HttpStream;
 
 /// Parallel tests each have a call that waits for the journal.
@@ -142,15 +139,11 @@ pub struct HttpSecurity {
     pub address: IpAddr,
     pub allowed_hosts: Vec<String>,
     pub allows_remote_control: bool,
-    /// Whether `/metrics` names groups only after a login.
-    pub hides_group_names: bool,
 }
 
 #[derive(Clone)]
 struct HttpContext {
     renderer: Arc<MetricsRenderer>,
-    aliases: Option<GroupAliases>,
-    login: Option<Arc<LoginGuard>>,
     probe: HealthProbe,
     under_replicated: ReplicationProbe,
     quorum: QuorumProbe,
@@ -175,25 +168,16 @@ pub fn serve(
     security: HttpSecurity,
     console: Arc<Console>,
 ) -> HttpServer {
+    let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control } = security;
     let connections = HttpConnections::for_clients(routes.connections_max());
     let connections = match routes.test_control {
         Some(_) => connections,
         None if console.is_on() => connections.with_grace(CONSOLE_GRACE),
         None => HttpConnections::default(),
     };
-    let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control, .. } = security;
-    let aliases = security.hides_group_names.then(GroupAliases::random);
-    let login = login.map(|it| LoginGuard::new(it, env));
     let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control, .. } = routes;
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let mut router = router(HttpContext {
-        renderer,
-        aliases,
-        login: login.clone(),
-        probe,
-        under_replicated,
-        quorum,
-    });
+    let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
     for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
         router = router.merge(match allows_remote_control {
@@ -201,7 +185,8 @@ pub fn serve(
             false => routes.route_layer(axum::middleware::from_fn(refuse_remote_peers)),
         });
     }
-    if let Some(guard) = login {
+    if let Some(login) = login {
+        let guard = LoginGuard::new(login, env);
         router = router.layer(axum::middleware::from_fn_with_state(guard, require_login));
     }
     // A layer covers only the routes that are there already, so this one comes after them.
@@ -305,18 +290,9 @@ async fn handle_restart(State(context): State<HttpContext>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-async fn handle_metrics(State(context): State<HttpContext>, request: Request) -> Response {
-    let (request, _) = request.into_parts();
-    let mut aliases = context.aliases;
-    if aliases.is_some()
-        && let Some(login) = &context.login
-        && let Some(ConnectInfo(peer)) = request.extensions.get::<ConnectInfo<Peer>>()
-        && login.may_describe(&request.headers, peer.address).await
-    {
-        aliases = None;
-    }
-    match context.renderer.respond(aliases).await {
-        Ok(response) => response,
+async fn handle_metrics(State(context): State<HttpContext>) -> Response {
+    match context.renderer.render().await {
+        Ok(page) => stream_page(page),
         Err(error) => {
             (StatusCode::INTERNAL_SERVER_ERROR, format!("metrics: {error}\n")).into_response()
         }
@@ -395,8 +371,6 @@ mod tests {
         let renderer = Arc::new(MetricsRenderer::new(metrics, ottla_base::env::Tasks::current()));
         State(HttpContext {
             renderer,
-            aliases: None,
-            login: None,
             probe: Arc::new(move || health.clone()),
             under_replicated: Arc::new(|| 0),
             quorum: Arc::new(|| Box::pin(async { QuorumHealth::Ready })),
@@ -466,7 +440,7 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_are_in_prometheus_text_form() {
-        let response = handle_metrics(context_with(Health::Running), Request::default()).await;
+        let response = handle_metrics(context_with(Health::Running)).await;
         let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(content_type.starts_with("text/plain; version=0.0.4"), "{content_type}");
         assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));

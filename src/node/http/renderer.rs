@@ -14,7 +14,6 @@ use tokio::sync::Mutex;
 use tokio::task::JoinError;
 
 use super::MetricsSource;
-use super::group_names::{GroupAliases, Replacements};
 use ottla_base::env::Tasks;
 use ottla_base::telemetry::Scrape;
 
@@ -36,7 +35,7 @@ impl MetricsRenderer {
     ///
     /// Rendering runs on the blocking pool. On the control runtime, a scrape of 100 000 partitions
     /// would stall the controller.
-    async fn render(&self) -> Result<Arc<Scrape>, JoinError> {
+    pub async fn render(&self) -> Result<Arc<Scrape>, JoinError> {
         let page = self.next_page.load_full();
         let guard = self.render_lock.clone().lock_owned().await;
         if let Some(scrape) = page.get() {
@@ -50,31 +49,13 @@ impl MetricsRenderer {
         };
         self.tasks.spawn_blocking(work).await
     }
-
-    /// Renders a page and responds with it, with `aliases` in place of the names of groups.
-    pub async fn respond(&self, aliases: Option<GroupAliases>) -> Result<Response, JoinError> {
-        let page = self.render().await?;
-        let Some(aliases) = aliases else { return Ok(stream_page(page, Replacements::default())) };
-        let guard = self.render_lock.clone().lock_owned().await;
-        let work = move || {
-            let _guard = guard;
-            let replacements = aliases.replacements(&page);
-            stream_page(page, replacements)
-        };
-        self.tasks.spawn_blocking(work).await
-    }
 }
 
 /// Responds with `page`. The text of a piece exists only from when the connection has room for it.
-fn stream_page(page: Arc<Scrape>, mut replacements: Replacements) -> Response {
+pub fn stream_page(page: Arc<Scrape>) -> Response {
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    let length = [(
-        header::CONTENT_LENGTH,
-        page.size_bytes().saturating_add_signed(replacements.growth_bytes),
-    )];
-    let piece =
-        move |index| replacements.pieces.remove(&index).or_else(|| page.render_piece(index));
-    let pieces = (0..).map_while(piece).map(Ok::<_, Infallible>);
+    let length = [(header::CONTENT_LENGTH, page.size_bytes())];
+    let pieces = (0..).map_while(move |index| page.render_piece(index)).map(Ok::<_, Infallible>);
     (content_type, length, Body::from_stream(futures_util::stream::iter(pieces))).into_response()
 }
 

@@ -180,16 +180,12 @@ impl HttpPort {
             };
             tracing::info!("the console is at {scheme}://{host}/");
         }
-        let is_secured = login.is_some() || config.authenticates_clients();
         let security = http::HttpSecurity {
             tls,
             login,
             address: address.ip(),
             allowed_hosts,
             allows_remote_control: keys.http_remote_control,
-            hides_group_names: is_secured
-                && !keys.http_login_required
-                && !keys.http_public_group_names,
         };
         Ok((http::serve(listener, env, routes, security, console), address))
     }

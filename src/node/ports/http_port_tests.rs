@@ -47,7 +47,7 @@ fn serve_nodes(
 ) -> (http::HttpServer, String) {
     let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
     let routes = http::HttpRoutes {
-        metrics: Arc::new(|| "lag{group=\"payroll\"} 7\n".to_owned().into()),
+        metrics: Arc::new(|| String::new().into()),
         probe: Arc::new(|| http::Health::Running),
         under_replicated: Arc::new(|| 0),
         quorum: Arc::new(|| Box::pin(probe_quorum(None))),
@@ -267,31 +267,4 @@ fn only_the_default_port_falls_back_to_a_free_one() {
         let message = reserve(explicit).err().unwrap().into_failure().to_string();
         assert!(message.contains("`--http-port`") && !message.contains("`--port`"), "{message}");
     });
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_secured_broker_names_groups_only_to_those_who_may_list_them() {
-    let with_rights = [&SASL[..], &[AUTHORIZER]].concat();
-    let public = [AUTHORIZER, ("ottla.http.public.group.names", "true")];
-    let table: [(Settings<'_>, _, _); 7] = [
-        (&[], "", true),
-        (&SASL, "", false),
-        (&SASL, "admin:wrong", false),
-        (&[AUTHORIZER], "", false),
-        (&with_rights, "bob:b:2", false),
-        (&with_rights, "admin:a1", true),
-        (&public, "", true),
-    ];
-    for (settings, login, is_named) in table {
-        let env = simulated_env();
-        let (_server, address) = serve(&env, settings);
-        let mut stream = env.net.connect(&address).await.unwrap();
-        let encoded = base64::engine::general_purpose::STANDARD.encode(login);
-        let request = format!("GET /metrics HTTP/1.0\r\nAuthorization: Basic {encoded}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await.unwrap();
-        assert!(response.ends_with("\"} 7\n"), "{response}");
-        assert_eq!(response.contains("payroll"), is_named, "{login} {settings:?}");
-    }
 }

@@ -50,9 +50,6 @@ config_keys! {
     /// Whether `/health` and `/metrics` need a login too, like the routes that change something.
     http_login_required: bool = "false", Any;
         key "ottla.http.login.required", dynamic ReadOnly;
-    /// Whether `/metrics` of a secured broker names groups to a scraper that has not logged in.
-    http_public_group_names: bool = "false", Any;
-        key "ottla.http.public.group.names", dynamic ReadOnly;
     /// The SASL listener whose users may log in over HTTP. Defaults to the first one.
     http_login_listener: Option<String> = null, NotEmpty;
         key "ottla.http.login.listener", dynamic ReadOnly;
