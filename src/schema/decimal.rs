@@ -42,16 +42,16 @@ impl Decimal {
     }
 
     /// The number with its point moved right by `places`, if that is an integer and not too long.
-    pub fn scaled(&self, places: usize) -> Option<BigInt> {
+    pub(crate) fn scaled(&self, places: usize) -> Option<BigInt> {
         let zeros = usize::try_from(self.exponent + places as i64).ok()?;
         (zeros <= NUMBER_BYTES_MAX).then(|| BigInt::from_biguint(self.sign, self.with_zeros(zeros)))
     }
 
-    pub fn is_integer(&self) -> bool {
+    pub(crate) fn is_integer(&self) -> bool {
         self.exponent >= 0
     }
 
-    pub fn is_multiple_of(&self, divisor: &Self, budget: &mut Budget) -> Result<bool> {
+    pub(crate) fn is_multiple_of(&self, divisor: &Self, budget: &mut Budget) -> Result<bool> {
         if self.sign == Sign::NoSign || divisor.sign == Sign::NoSign {
             return Ok(self.sign == Sign::NoSign);
         }

@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use decimal::Decimal;
 use protobuf::FieldNames;
 pub use record::DECODING_BYTES_MAX;
 use record::{Line, Notation};

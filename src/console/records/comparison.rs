@@ -7,6 +7,7 @@ use crate::PageError;
 use crate::page::PageResult;
 use crate::text::{parse_period_ms, parse_time_ms};
 use ottla_base::common::quoted;
+use ottla_schema::Decimal;
 
 /// A longer text is neither a number nor a time.
 const SCALAR_BYTES_MAX: usize = 1000;
@@ -76,8 +77,8 @@ impl Comparison {
     pub fn accepts(&self, value: &str) -> bool {
         let scalar = Some(value).filter(|it| it.len() <= SCALAR_BYTES_MAX);
         let ordering = match &self.operand {
-            Operand::Number(number) => scalar.and_then(Decimal::parse).map(|it| it.compare(number)),
             Operand::Time(period) => scalar.and_then(|it| compare_time(it, period)),
+            Operand::Number(number) => scalar.and_then(Decimal::parse).map(|it| it.cmp(number)),
             Operand::Text(text) => Some(capitals(value).cmp(capitals(text))),
         };
         match self.operator {
@@ -119,42 +120,4 @@ fn epoch_time_ms(value: &str) -> Option<i64> {
 
 fn capitals(text: &str) -> impl Iterator<Item = char> {
     text.chars().flat_map(char::to_uppercase)
-}
-
-/// The number 0.`digits` × 10^`exponent`. Its digits have no zero at either end.
-struct Decimal {
-    /// How it compares with zero.
-    sign: Ordering,
-    exponent: i64,
-    digits: String,
-}
-
-impl Decimal {
-    fn parse(text: &str) -> Option<Self> {
-        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-        let (mantissa, power) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let digits = [whole, fraction].concat();
-        if digits.is_empty() || !digits.bytes().all(|it| it.is_ascii_digit()) {
-            return None;
-        }
-        let digits = digits.trim_start_matches('0');
-        let sign = match digits {
-            "" => Ordering::Equal,
-            _ if text.starts_with('-') => Ordering::Less,
-            _ => Ordering::Greater,
-        };
-        let power = i64::from(power.parse::<i32>().ok()?);
-        let exponent = power + digits.len() as i64 - fraction.len() as i64;
-        Some(Self { sign, exponent, digits: digits.trim_end_matches('0').to_owned() })
-    }
-
-    fn compare(&self, other: &Self) -> Ordering {
-        let magnitude = self.exponent.cmp(&other.exponent).then(self.digits.cmp(&other.digits));
-        self.sign.cmp(&other.sign).then(match self.sign {
-            Ordering::Less => magnitude.reverse(),
-            Ordering::Equal => Ordering::Equal,
-            Ordering::Greater => magnitude,
-        })
-    }
 }
