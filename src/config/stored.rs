@@ -106,8 +106,8 @@ impl TopicConfig {
         if !std::mem::take(&mut self.cleanup_policy.delete) {
             return;
         }
-        let reason = "retention would delete schemas, so it applies only while ottla.registry is \
-                      off; set cleanup.policy=compact";
+        let reason =
+            "retention would delete the schemas of the registry; set cleanup.policy=compact";
         self.ignore_setting(
             "cleanup.policy",
             "delete",

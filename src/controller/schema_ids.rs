@@ -4,7 +4,7 @@ use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, SizeLimitError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::RaiseSchemaIdsParams;
-use ottla_metadata::{Image, highest_schema_id_record};
+use ottla_metadata::Image;
 
 impl ControllerRequest for RaiseSchemaIdsParams {
     const IS_FROM_NODE: bool = true;
@@ -16,10 +16,7 @@ impl ControllerRequest for RaiseSchemaIdsParams {
         _soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let higher =
-            self.ids.iter().filter(|(context, id)| **id > image.highest_schema_id(context));
-        let records =
-            higher.map(|(context, id)| highest_schema_id_record(context.clone(), *id).into());
+        let records = image.schema_id_records(&self.ids).into_iter().map(Into::into);
         let plan = ControllerResult { records: records.collect(), response: Ok(()) };
         if plan.fits_in_batch(cx) {
             plan

@@ -40,5 +40,5 @@ pub use image::{
 };
 pub use log_report::LogReport;
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
-pub use schema_ids::{HIGHEST_SCHEMA_ID_KEY, highest_schema_id_record};
+pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -3,23 +3,51 @@
 //! It is stored as a config of the type BROKER_LOGGER, with the context as the resource's name. Log
 //! levels are no metadata, so no client can reach such a record, and every release keeps it unread.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::{ConfigResource, ConfigResourceType, Image};
+use crate::{ConfigResource, ConfigResourceType, Image, SCHEMAS_TOPIC};
 use ottla_protocol::records::metadata::ConfigRecord;
 
 const KIND: ConfigResourceType = ConfigResourceType::BrokerLogger;
 pub const HIGHEST_SCHEMA_ID_KEY: &str = "ottla.highest.schema.id";
+/// Entries are never removed, so only this many contexts get one of their own.
+const CONTEXTS_MAX: usize = 1000;
+/// The entry that all further contexts share. Their ids have gaps.
+const OTHER_CONTEXTS: &str = "*";
 
 impl Image {
     /// Returns 0 if the context has had no schema.
     pub fn highest_schema_id(&self, context: &str) -> i32 {
-        let configs = self.configs(&ConfigResource { kind: KIND, name: context.into() });
-        configs.and_then(|it| it.get(HIGHEST_SCHEMA_ID_KEY)?.parse().ok()).unwrap_or(0)
+        self.saved_schema_id(context).or_else(|| self.saved_schema_id(OTHER_CONTEXTS)).unwrap_or(0)
+    }
+
+    fn saved_schema_id(&self, entry: &str) -> Option<i32> {
+        let configs = self.configs(&ConfigResource { kind: KIND, name: entry.into() })?;
+        configs.get(HIGHEST_SCHEMA_ID_KEY)?.parse().ok()
+    }
+
+    /// The topic of the registry, if one has ever had a schema in this cluster.
+    pub fn schemas_topic(&self) -> Option<&'static str> {
+        self.configs_of(KIND).next().map(|_| SCHEMAS_TOPIC)
+    }
+
+    /// The records after which no context has a lower id than in `ids`.
+    pub fn schema_id_records(&self, ids: &BTreeMap<Arc<str>, i32>) -> Vec<ConfigRecord> {
+        let has_room = LazyCell::new(|| self.configs_of(KIND).nth(CONTEXTS_MAX - 1).is_none());
+        let mut entries = BTreeMap::<&str, i32>::new();
+        for (context, id) in ids.iter().filter(|(it, id)| **id > self.highest_schema_id(it)) {
+            let has_own = self.saved_schema_id(context).is_some() || *has_room;
+            let highest =
+                entries.entry(if has_own { context } else { OTHER_CONTEXTS }).or_default();
+            *highest = (*highest).max(*id);
+        }
+        entries.into_iter().map(|(name, id)| highest_schema_id_record(name.into(), id)).collect()
     }
 }
 
-pub fn highest_schema_id_record(context: Arc<str>, id: i32) -> ConfigRecord {
+fn highest_schema_id_record(context: Arc<str>, id: i32) -> ConfigRecord {
     ConfigRecord {
         resource_type: KIND as i8,
         resource_name: context,

@@ -90,15 +90,9 @@ impl Replicas {
             config.directories,
             config.on_dir_failed,
         );
-        let lifecycle = Arc::new(ReplicaLifecycle::new(
-            config.broker_id,
-            config.schemas_topic,
-            &env,
-            &metrics,
-            &topics,
-            &log_dirs,
-            unclaimed,
-        ));
+        let lifecycle =
+            ReplicaLifecycle::new(config.broker_id, &env, &metrics, &topics, &log_dirs, unclaimed);
+        let lifecycle = Arc::new(lifecycle.with_schemas_topic(config.schemas_topic));
         let isr_manager = Arc::new(IsrManager::new(&env.clock, &topics));
         let clocks = Arc::new(BrokerClocks::new(&env.clock));
         let replicas = Arc::new(Self {

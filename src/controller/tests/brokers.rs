@@ -471,3 +471,15 @@ fn the_highest_schema_id_of_each_context_only_rises() {
     let highest = ["", ":.east:", ":.west:"].map(|it| fixture.image().highest_schema_id(it));
     assert_eq!(highest, [5, 2, 0]);
 }
+
+#[test]
+fn contexts_beyond_a_thousand_share_one_highest_schema_id() {
+    let mut fixture = ControllerFixture::new(1);
+    for first in (0..1200).step_by(100) {
+        let ids = (first..first + 100).map(|it| (format!(":.{it}:").into(), it + 1)).collect();
+        let request = crate::RaiseSchemaIdsParams { broker: BrokerId(1), broker_epoch: 0, ids };
+        fixture.submit(request).unwrap();
+    }
+    let highest = [":.999:", ":.1000:"].map(|it| fixture.image().highest_schema_id(it));
+    assert_eq!(highest, [1000, 1200]);
+}

@@ -45,7 +45,6 @@ pub struct ReplicaLifecycle {
 impl ReplicaLifecycle {
     pub(crate) fn new(
         broker_id: BrokerId,
-        schemas_topic: Option<&'static str>,
         env: &Env,
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
@@ -54,7 +53,7 @@ impl ReplicaLifecycle {
     ) -> Self {
         Self {
             broker_id,
-            schemas_topic,
+            schemas_topic: None,
             clock: env.clock.clone(),
             metrics: metrics.clone(),
             topics: topics.clone(),
@@ -64,6 +63,10 @@ impl ReplicaLifecycle {
             flushed_topics: Mutex::default(),
             has_new_defaults: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn with_schemas_topic(self, schemas_topic: Option<&'static str>) -> Self {
+        Self { schemas_topic, ..self }
     }
 
     /// Applies one metadata change: deleted topics first, then topic configs, then partitions.
@@ -255,6 +258,9 @@ impl ReplicaLifecycle {
                     topics.extend(self.topics.by_name(&resource.name).as_deref().cloned());
                 }
             }
+            if let Some(name) = delta.after.schemas_topic().xor(delta.before.schemas_topic()) {
+                topics.extend(self.topics.by_name(name).as_deref().cloned());
+            }
         }
         topics.retain(|topic| !topic.is_deleted());
         topics
@@ -310,7 +316,8 @@ impl ReplicaLifecycle {
         let defaults = self.topics.defaults();
         let overrides = image.topic_configs(topic).into_iter().flat_map(|it| it.iter());
         let mut config = defaults.with_stored(overrides.map(|(key, value)| (&**key, &**value)));
-        if self.schemas_topic == Some(topic) {
+        // This broker may lead the topic for the registry of others.
+        if self.schemas_topic.or_else(|| image.schemas_topic()) == Some(topic) {
             config.keep_schemas();
         }
         for ignored in &config.ignored_settings {
