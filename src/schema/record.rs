@@ -123,7 +123,7 @@ const FLOAT_NAN: u32 = 0x7fc0 << 16;
 pub fn double(value: &Json) -> Option<f64> {
     match value.string() {
         Some("NaN") => Some(f64::from_bits(DOUBLE_NAN)),
-        Some(word @ ("Infinity" | "-Infinity")) => word.parse().ok(),
+        Some(word @ ("Infinity" | "-Infinity" | "inf" | "-inf")) => word.parse().ok(),
         Some(word) => Some(f64::from_bits(nan_bits(word)?)).filter(|it| it.is_nan()),
         None => value.number().filter(|it: &f64| it.is_finite()),
     }
@@ -133,7 +133,7 @@ pub fn double(value: &Json) -> Option<f64> {
 pub fn float(value: &Json) -> Option<f32> {
     match value.string() {
         Some("NaN") => Some(f32::from_bits(FLOAT_NAN)),
-        Some(word @ ("Infinity" | "-Infinity")) => word.parse().ok(),
+        Some(word @ ("Infinity" | "-Infinity" | "inf" | "-inf")) => word.parse().ok(),
         Some(word) => {
             Some(f32::from_bits(nan_bits(word)?.try_into().ok()?)).filter(|it| it.is_nan())
         }

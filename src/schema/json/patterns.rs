@@ -110,8 +110,15 @@ impl Patterns {
 /// Only a pattern with a special group, a back reference or a word's edge has several, and backtracks.
 fn piece_count(pattern: &str) -> usize {
     let is_special = |escape: &&str| escape.starts_with(|it| matches!(it, '1'..='9' | 'b' | 'B'));
-    let groups = pattern.matches("(?").count() - pattern.matches("(?:").count();
+    let groups = pattern.split("(?").skip(1).filter(|group| !is_plain_group(group)).count();
     1 + groups + pattern.split('\\').skip(1).filter(is_special).count()
+}
+
+/// Whether what follows `(?` only sets flags or gives a name.
+fn is_plain_group(group: &str) -> bool {
+    let name = group.strip_prefix('<').or_else(|| group.strip_prefix("P<"));
+    group.starts_with([':', 'i', 'm', 's', 'u'])
+        || name.is_some_and(|it| !it.starts_with(['=', '!']))
 }
 
 /// Rewrites a pattern in Rust's dialect. With a `subject` it is right for that text only, and
@@ -120,11 +127,12 @@ fn translation(pattern: &str, subject: Option<&str>) -> String {
     let (mut out, mut rest) = (String::new(), pattern);
     let is_ascii = subject.is_some_and(str::is_ascii);
     let length = subject.map(|subject| subject.chars().count());
-    while let Some(at) = rest.find(['\\', '{']) {
+    while let Some(at) = rest.find(['\\', '{', '[']) {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
         let rewritten = match rest.strip_prefix('\\') {
             Some(escaped) => escape(escaped, is_ascii),
+            None if rest.starts_with('[') => ecma_class(rest),
             None => length.and_then(|length| open_count(rest, length)),
         };
         let (piece, after) = rewritten.unwrap_or_else(|| (rest[..1].to_owned(), &rest[1..]));
@@ -132,6 +140,15 @@ fn translation(pattern: &str, subject: Option<&str>) -> String {
         rest = after;
     }
     out + rest
+}
+
+/// Rewrites the two idioms of ECMA 262 that would open a class without an end.
+fn ecma_class(text: &str) -> Option<(String, &str)> {
+    let any = || text.strip_prefix("[^]").filter(|rest| rest.starts_with(['*', '+', '?', '{']));
+    let no_bracket = text.strip_prefix("[^[").filter(|rest| rest.starts_with(r"\]]"));
+    no_bracket
+        .map(|rest| (r"[^\[".to_owned(), rest))
+        .or_else(|| Some(("(?s:.)".to_owned(), any()?)))
 }
 
 /// Rewrites what follows a backslash, and returns the rest too.
@@ -164,6 +181,9 @@ fn escape(text: &str, is_ascii: bool) -> Option<(String, &str)> {
         "c" => {
             let control = rest.bytes().next().filter(u8::is_ascii_alphabetic)? % 32;
             return Some((format!(r"\x{control:02X}"), &rest[1..]));
+        }
+        "0" if !rest.starts_with(|it: char| it.is_ascii_digit()) => {
+            return Some((r"\x00".to_owned(), rest));
         }
         "<" | ">" => return Some((letter.to_owned(), rest)),
         _ => return Some((format!("\\{letter}"), rest)),

@@ -148,6 +148,8 @@ fn records_are_checked_by_the_rules_of_their_draft() {
         ("{'patternProperties':{'^(?!x-)':false}}", "{'x-a':1}", "{'a':1}"),
         ("{'format':'idn-email'}", "'Zoë@Bücher.example'", "'Zoë'"),
         (r"{'pattern':'^\\S+$'}", "'é'", "'\u{a0}'"),
+        (r"{'pattern':'^[^[\\]]+$'}", "'a'", "'a['"),
+        (r"{'pattern':'^a[^]*[^\\0]$'}", r"'a\nb'", r"'a\u0000'"),
         ("{'format':'iri'}", "'x://bücher.example/é'", "'é'"),
         ("{'format':'regex'}", "'(?=a)'", "'(a'"),
         ("{'multipleOf':0.01}", "19.99", "19.995"),

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use base64::Engine;
-use base64::prelude::{BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE_NO_PAD};
+use base64::alphabet::{STANDARD, URL_SAFE};
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use prost::encoding::WireType;
 
 use super::layout::{Content, Layout, Slot};
@@ -82,7 +83,8 @@ fn unquoted(value: &Json) -> Cow<'_, Json> {
 /// Takes both alphabets of base64, with or without padding.
 pub fn bytes(value: &Json) -> Option<Vec<u8>> {
     let text = value.string()?.trim_end_matches('=');
-    BASE64_STANDARD_NO_PAD.decode(text).or_else(|_| BASE64_URL_SAFE_NO_PAD.decode(text)).ok()
+    let config = NO_PAD.with_decode_allow_trailing_bits(true);
+    [STANDARD, URL_SAFE].iter().find_map(|it| GeneralPurpose::new(it, config).decode(text).ok())
 }
 
 /// See [`Slot::default`]. `text` is the option as the schema spells it.
