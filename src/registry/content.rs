@@ -196,4 +196,12 @@ impl StoredSchema {
     pub fn new(content: Content, printing: Printing) -> Arc<Self> {
         Arc::new(Self { guid: content.guid(), content, printing, fingerprint: OnceLock::new() })
     }
+
+    /// Whether `other` cannot have the same id. Other registries have shared ids by the text alone.
+    pub fn contradicts(&self, other: &Content) -> bool {
+        let own = &self.content;
+        let has_same_setting =
+            own.schema_type == other.schema_type && own.references == other.references;
+        own.text != other.text || (self.printing == Printing::Exact && !has_same_setting)
+    }
 }

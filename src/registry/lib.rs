@@ -8,6 +8,7 @@
 //! - `api/`: the routes. `client/`: what their callers share. `imports.rs`: the walk through references.
 //! - `subject.rs`, `content.rs`, `config.rs`: names and contexts; a schema's identity; configs and modes.
 //! - `record.rs`: the records. `state.rs`: what they add up to. `size.rs`: its memory.
+//! - `repairs.rs`: the records that make it outlast compaction.
 //! - `machine.rs`: the state as a machine. `store.rs`: that on its partition's leader. `fuzz.rs`, `tests/`.
 //!
 //! # Invariants
@@ -26,6 +27,7 @@ pub mod fuzz;
 mod imports;
 mod machine;
 mod record;
+mod repairs;
 mod request;
 mod size;
 mod state;

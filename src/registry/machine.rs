@@ -6,8 +6,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use md5::{Digest, Md5};
 
-use crate::record::{RegistryRecord, Value};
+use crate::record::{Key, RegistryRecord, Value};
 use crate::state::State;
+use crate::subject::context_of;
 use ottla_base::common::Offset;
 use ottla_base::env::Instant;
 use ottla_base::machine::{
@@ -23,8 +24,9 @@ pub type Tombstones = OrdMap<[u8; 16], Position>;
 #[derive(Clone)]
 pub enum Load {
     Complete(Arc<State>),
-    /// The state was dropped, because it would get the whole broker killed.
-    TooLarge,
+    /// The state was dropped, because it would get the whole broker killed. Only each context's
+    /// highest id is still followed.
+    TooLarge(OrdMap<Arc<str>, i32>),
     /// The same, but deletions have followed. A load that knows them beforehand may fit.
     Shrunk(Tombstones),
 }
@@ -51,6 +53,14 @@ impl RegistryMachine {
             && self.tombstones.get(&key_hash(record)).is_some_and(|later| *later > position)
     }
 
+    fn note_id(&mut self, context: &str, id: i32) {
+        let Load::TooLarge(ids) = &mut self.load else { return };
+        let has_room = ids.len() < self.bytes_max / (STATE_BYTES_PER_TOMBSTONE + context.len());
+        if ids.get(context).map_or(has_room || context.is_empty(), |highest| *highest < id) {
+            ids.insert(context.into(), id);
+        }
+    }
+
     fn note_tombstone(&mut self, record: &RegistryRecord, position: Position) {
         let key = key_hash(record);
         let is_new = self.tombstones.get(&key).is_none_or(|known| *known < position);
@@ -75,8 +85,13 @@ impl Machine for RegistryMachine {
     fn replay(&mut self, entry: ReplayEntry<&RegistryRecord>, position: Position) {
         let is_deleted = entry.record.is_some_and(|it| self.is_deleted_later(it, position));
         let Load::Complete(state) = &mut self.load else {
-            if let Some(record) = entry.record.filter(|it| matches!(it.value, Value::Tombstone)) {
-                self.note_tombstone(record, position);
+            let Some(record) = entry.record else { return };
+            match (&record.key, &record.value) {
+                (_, Value::Tombstone) => self.note_tombstone(record, position),
+                (_, Value::Schema { id, .. }) | (Key::HighestId(_), Value::Number(id)) => {
+                    self.note_id(context_of(record.key.scope()), *id);
+                }
+                _ => {}
             }
             return;
         };
@@ -88,7 +103,7 @@ impl Machine for RegistryMachine {
         }
         state.revision = position.0 + 1;
         if state.size_bytes > self.bytes_max {
-            self.load = Load::TooLarge;
+            self.load = Load::TooLarge(state.highest_ids().collect());
         }
     }
 

@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
 use crate::config::{ConfigMembers, LEVEL_MEMBER, Level, Mode};
-use crate::content::{Content, Reference, StoredSchema};
+use crate::content::{Content, Printing, Reference, StoredSchema};
 use crate::record::{Key, RegistryRecord, Value, VersionKey};
 use crate::size::{ENTRY_BYTES, TEXT_BYTES, members_bytes};
 use crate::subject::{GLOBAL_CONTEXT, context_of, is_in_scope, qualify};
@@ -215,6 +215,19 @@ impl State {
         true
     }
 
+    /// Whether other schemas would change their meaning with this version. What another registry
+    /// has written may be replaced, as it was there.
+    fn is_relied_on(&self, version: &Version) -> bool {
+        version.schema.printing == Printing::Exact
+            && self.referrers(&version.key).any(|it| !it.is_deleted)
+    }
+
+    fn schema_with_id_of(&self, version: &Version) -> Option<Arc<StoredSchema>> {
+        let same = self.versions.get(&version.key).filter(|it| it.id == version.id).map(|it| &**it);
+        let owner = same.or_else(|| self.users_of(version.id, version.context()).next())?;
+        Some(owner.schema.clone())
+    }
+
     fn insert(&mut self, mut version: Version) {
         let id = version.id;
         let replaced = self.versions.get(&version.key).filter(|it| it.id != id).cloned();
@@ -222,16 +235,19 @@ impl State {
             self.raise_highest_id(version.context(), id);
             return self.skip(version.key, id, LOST_RACE);
         }
+        if replaced.as_ref().is_some_and(|old| self.is_relied_on(old)) {
+            self.raise_highest_id(version.context(), id);
+            return self.skip(
+                version.key,
+                id,
+                "other schemas refer to the version with its number",
+            );
+        }
         let is_new_id = id > self.highest_id(version.context());
-        let owner = (!is_new_id)
-            .then(|| Some(self.users_of(id, version.context()).next()?.schema.clone()))
-            .flatten();
-        if let Some(other) = owner {
+        if !is_new_id && let Some(other) = self.schema_with_id_of(&version) {
             if other.content == *version.content() {
                 version.schema = other;
-            } else if other.content.text != version.content().text
-                && !self.take_id_from_losers(&version)
-            {
+            } else if other.contradicts(version.content()) && !self.take_id_from_losers(&version) {
                 return self.skip(version.key, id, "its id has another schema");
             }
         }
@@ -398,6 +414,20 @@ impl State {
     pub fn spellings_of(&self, key: &Key) -> impl Iterator<Item = &Bytes> {
         let from_key = self.spellings.range((key.clone(), Bytes::new())..);
         from_key.map_while(move |(other, bytes)| (other == key).then_some(bytes))
+    }
+
+    /// One for each spelling of the key.
+    pub fn tombstones_of(&self, key: &Key) -> impl Iterator<Item = RegistryRecord> {
+        self.spellings_of(key).cloned().chain([key.encode()]).map(move |spelling| {
+            let mut tombstone = RegistryRecord::new(key.clone(), Value::Tombstone);
+            tombstone.bytes.key = Some(spelling);
+            tombstone
+        })
+    }
+
+    /// Whether a skipped record has the key of a version. Each of Redpanda's has a key of its own.
+    pub fn has_shadowed_version(&self) -> bool {
+        self.skipped.keys().filter_map(|key| self.versions.get(key)).any(|it| it.lateness.is_none())
     }
 
     pub fn own_config(&self, scope: &str) -> Option<&ConfigMembers> {

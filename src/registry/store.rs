@@ -8,6 +8,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use crate::api::{self, Answer, Evaluation, Lane, Limits, Outcome, RouteKind};
 use crate::machine::{AppendParams, Load, RegistryMachine, Tombstones};
 use crate::record::{RegistryRecord, Value};
+use crate::repairs::repairs;
 use crate::state::{HighestIds, State};
 use crate::{ApiError, Code, RegistryRequest};
 use ottla_base::common::{Offset, lock};
@@ -251,9 +252,29 @@ impl Store {
 
     /// The highest ids that only the topic knows of. This waits for the load.
     pub async fn unsaved_highest_ids(&self) -> Result<HighestIds, ApiError> {
-        let state = self.visible_state(None).await?;
         let saved_id = &self.evaluator.limits.saved_highest_id;
-        Ok(state.highest_ids().filter(|(context, id)| *id > saved_id(context)).collect())
+        let is_unsaved = |(context, id): &(Arc<str>, i32)| *id > saved_id(context);
+        let error = match self.visible_state(None).await {
+            Ok(state) => return Ok(state.highest_ids().filter(is_unsaved).collect()),
+            Err(error) => error,
+        };
+        let runtime = lock(&self.runtime).clone();
+        match runtime.read_last_committed(|it| it.load.clone(), |_| false).await {
+            Ok(Load::TooLarge(ids)) => Ok(ids.into_iter().filter(is_unsaved).collect()),
+            _ => Err(error),
+        }
+    }
+
+    /// Whether compaction would put a skipped record in a version's place. This waits for the load.
+    pub async fn needs_repair(&self) -> Result<bool, ApiError> {
+        Ok(self.visible_state(None).await?.has_shadowed_version())
+    }
+
+    /// Writes what every change of the registry begins with.
+    pub async fn repair(&self) -> Result<(), ApiError> {
+        let _turn = self.write_turn.lock().await;
+        let state = self.committed_state(None).await?;
+        self.append(state.revision, repairs(&state, &self.evaluator.limits, &[])).await
     }
 
     /// Changes with each later commit, whoever has written it.
@@ -274,7 +295,7 @@ impl Store {
             runtime.catch_up().await?;
             match runtime.read_last_committed(|it| it.load.clone(), matters).await? {
                 Load::Complete(state) => return Ok(state),
-                Load::TooLarge => {
+                Load::TooLarge(_) => {
                     return Err(Code::Store.with(
                         "The schemas do not fit their leader's memory ceiling; raise ottla.memory.max.bytes or the container's limit",
                     ));

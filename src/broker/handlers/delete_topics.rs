@@ -61,6 +61,10 @@ impl ForwardedHandler for DeleteTopicsRequest {
         if config.ottla.registry && !config.ottla.registry_delete_topic_enable {
             return forward_except_schemas(broker, call).await;
         }
+        let names = call.request.topics.iter().filter_map(|it| it.name.as_ref());
+        if names.chain(&call.request.topic_names).any(|name| broker.is_schemas_topic(name)) {
+            Box::pin(broker.save_schema_ids_before_deletion()).await;
+        }
         let response = forward(broker, call).await;
         let mut deleted = response.responses.iter().filter(|it| it.error_code == 0);
         if deleted.any(|it| it.name.as_ref().is_some_and(|name| broker.is_schemas_topic(name))) {

@@ -11,7 +11,7 @@ use super::{CONTROLLER_WAIT_MAX, TIMEOUT};
 use crate::Broker;
 use ottla_base::common::{Offset, lock};
 use ottla_controller::RaiseSchemaIdsParams;
-use ottla_registry::{ApiError, Code, HighestIds};
+use ottla_registry::{ApiError, Code};
 
 /// A backup that is being restored makes many commits, which share a report.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
@@ -54,12 +54,24 @@ impl Broker {
         let store = self.schema_store()?;
         let commits = store.commits();
         let clock = &self.env.clock;
-        let ids = clock.timeout_at(clock.deadline_in(TIMEOUT), store.unsaved_highest_ids()).await;
-        let ids = ids.unwrap_or_else(|| {
-            Err(Code::Store.with("Reading _schemas does not end; the log tells if it is damaged"))
-        });
-        self.set_registry_failure(ids.as_ref().err().filter(|error| error.code == Code::Store));
-        self.report_schema_ids(ids?).await?;
+        let Some(needs_repair) =
+            clock.timeout_at(clock.deadline_in(TIMEOUT), store.needs_repair()).await
+        else {
+            let error =
+                Code::Store.with("Reading _schemas does not end; the log tells if it is damaged");
+            self.set_registry_failure(Some(&error));
+            return Err(error);
+        };
+        let partitions = self.check_other_partitions().await;
+        let mut errors = needs_repair.as_ref().err().into_iter().chain(partitions.as_ref().err());
+        self.set_registry_failure(
+            errors.find(|it| matches!(it.code, Code::Store | Code::NotPermitted)),
+        );
+        self.save_highest_schema_ids().await?;
+        if needs_repair? {
+            self.check_registry_may_write().await?;
+            store.repair().await?;
+        }
         Ok(Some(commits))
     }
 
@@ -77,13 +89,17 @@ impl Broker {
         *known = failure;
     }
 
+    /// The upkeep may be behind, as after a restore. A load that hangs must not keep the topic.
+    pub(crate) async fn save_schema_ids_before_deletion(&self) {
+        let clock = &self.env.clock;
+        let _ = clock
+            .timeout_at(clock.deadline_in(CONTROLLER_WAIT_MAX), self.save_highest_schema_ids())
+            .await;
+    }
+
     /// Returns once the metadata log has the highest ids of the topic, which this broker must lead.
     pub async fn save_highest_schema_ids(&self) -> Result<(), ApiError> {
         let ids = self.schema_store()?.unsaved_highest_ids().await?;
-        self.report_schema_ids(ids).await
-    }
-
-    async fn report_schema_ids(&self, ids: HighestIds) -> Result<(), ApiError> {
         let broker_epoch = self.image().broker(self.id).map_or(-1, |it| it.epoch);
         let deadline = self.env.clock.deadline_in(CONTROLLER_WAIT_MAX);
         for ids in Vec::from_iter(ids).chunks(CONTEXTS_PER_REPORT) {

@@ -30,7 +30,7 @@ impl Broker {
     }
 
     /// Only the first partition is read. Others cannot be removed, and do no harm while empty.
-    async fn check_other_partitions(&self) -> Result<(), ApiError> {
+    pub(super) async fn check_other_partitions(&self) -> Result<(), ApiError> {
         let image = self.image();
         let Some(topic) = image.topic(SCHEMAS_TOPIC) else { return Ok(()) };
         for index in 1..topic.partition_count() {

@@ -55,7 +55,7 @@ impl Query for ReportQuery {
 
 fn registry_problem(visit: &Visit) -> Option<Finding> {
     let failure = visit.broker().registry_failure()?;
-    let fact = format!("Node {} serves no schemas.", visit.broker().id);
+    let fact = format!("Node {} cannot serve all schemas.", visit.broker().id);
     Some(Severity::Fault.finding(FindingKind::Registry, fact, failure))
 }
 

@@ -10,7 +10,6 @@ mod registration;
 mod settings;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,6 +18,7 @@ use serde_json::json;
 
 use crate::config::Mode;
 use crate::record::{Key, RegistryRecord, Value, VersionKey};
+use crate::repairs::repairs;
 use crate::state::{Deleted, State, Version};
 use crate::subject::{context_of, qualify};
 use crate::{ApiError, Code, RegistryRequest};
@@ -170,39 +170,13 @@ pub fn evaluate(
         Some(error) => return Err(error),
     };
     if !plan.records.is_empty() {
-        plan.prepend_repairs();
+        let repairs = repairs(state, limits, &plan.records);
+        plan.records.splice(..0, repairs);
     }
     Ok(Evaluation::Complete(Outcome { body, records: plan.records }))
 }
 
 impl<'a> Plan<'a> {
-    /// Keeps compaction from changing what other writers' records have come to mean.
-    fn prepend_repairs(&mut self) {
-        let (state, planned) = (self.state, std::mem::take(&mut self.records));
-        for context in &state.unrecorded_contexts {
-            self.write(Key::HighestId(context.clone()), Value::Number(state.highest_id(context)));
-        }
-        // A skipped record would replace the version with its key, and would take its id once the
-        // owner's record has moved behind it.
-        let changed = planned
-            .iter()
-            .filter_map(|it| if let Key::Schema(key) = &it.key { Some(key) } else { None });
-        let moved = changed
-            .chain(state.skipped.keys())
-            .filter_map(|key| state.version(key, Deleted::Include));
-        let moved_ids = BTreeSet::from_iter(moved.map(|it| (it.context(), it.id)));
-        for (key, id) in &state.skipped {
-            match state.version(key, Deleted::Include) {
-                Some(own) => self.write(Key::Schema(key.clone()), own.to_value(own.is_deleted)),
-                None if moved_ids.contains(&(context_of(&key.subject), *id)) => {
-                    self.erase(&Key::Schema(key.clone()))
-                }
-                None => {}
-            }
-        }
-        self.records.extend(planned);
-    }
-
     fn highest_id(&self, context: &str) -> i32 {
         self.state.highest_id(context).max((self.limits.saved_highest_id)(context))
     }
@@ -279,10 +253,6 @@ impl<'a> Plan<'a> {
     }
 
     fn erase(&mut self, key: &Key) {
-        for spelling in self.state.spellings_of(key).cloned().chain([key.encode()]) {
-            let mut tombstone = RegistryRecord::new(key.clone(), Value::Tombstone);
-            tombstone.bytes.key = Some(spelling);
-            self.records.push(tombstone);
-        }
+        self.records.extend(self.state.tombstones_of(key));
     }
 }

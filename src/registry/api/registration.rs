@@ -304,8 +304,9 @@ impl Candidate {
 }
 
 fn successor(highest: i32, noun: &str) -> Result<i32, ApiError> {
-    let refusal =
-        || Code::NotPermitted.with(format!("An import has used the highest possible {noun}"));
+    let refusal = || {
+        Code::NotPermitted.with(format!("An import has used the highest possible {noun}. Register in another context, or import with a free {noun}."))
+    };
     highest.checked_add(1).ok_or_else(refusal)
 }
 

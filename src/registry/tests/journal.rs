@@ -183,6 +183,10 @@ fn schemas_beyond_the_memory_are_neither_taken_nor_loaded() {
                 .run(&format!("GET /subjects -> {code} \n POST /subjects/b/versions int -> 50001"))
                 .await;
         }
+        registry
+            .run(r#"{"keytype":"SCHEMA","subject":"c","version":1} => {"id":9,"schema":""}"#)
+            .await;
+        assert_eq!(registry.store.unsaved_highest_ids().await, Ok([("".into(), 9)].into()));
     });
 }
 
@@ -193,7 +197,9 @@ fn ids_go_on_from_the_saved_one_when_the_topic_has_lost_them() {
             TestRegistry::with(1 << 20, |context| if context.is_empty() { 7 } else { 0 });
         registry.run(r#"POST /subjects/:.east:a/versions int -> 200 {"id":1}"#).await;
         assert_eq!(registry.store.unsaved_highest_ids().await, Ok([(":.east:".into(), 1)].into()));
-        registry.run(r#"POST /subjects/a/versions int -> 200 {"id":8}"#).await;
+        for registry in [registry.compacted(), registry] {
+            registry.run(r#"POST /subjects/a/versions int -> 200 {"id":8}"#).await;
+        }
     });
 }
 
@@ -237,5 +243,28 @@ fn the_registration_of_a_descriptor_is_answered_with_it() {
             );
         }
         registry.run(r#"GET /schemas/ids/1 -> 200 {"schema":"message M…"}"#).await;
+    });
+}
+
+#[test]
+fn a_wrong_backup_changes_the_meaning_of_no_id_even_after_compaction() {
+    on_virtual_time(async {
+        let registry = TestRegistry::new();
+        let before = r#"
+            POST /subjects/f/versions {"schema":{"type":"fixed","name":"F","size":1}} -> 200 {"id":1}
+            POST /subjects/g/versions {"schema":["F"],"references":[{"name":"F","subject":"f","version":1}]} -> 200
+            POST /subjects/h/versions int -> 200 {"id":3}
+            {"keytype":"SCHEMA","subject":"f","version":1,"magic":1} => {"id":7,"schema":"\"bytes\""}
+            {"keytype":"SCHEMA","subject":"g","version":1,"magic":1} => {"id":2,"schema":"[\"F\"]"}
+            {"keytype":"SCHEMA","subject":"h","version":1,"magic":1} => {"id":3,"schema":"\"bytes\""}"#;
+        registry.run(before).await;
+        assert_eq!(registry.store.needs_repair().await, Ok(true));
+        assert_eq!(registry.store.repair().await, Ok(()));
+        assert_eq!(registry.store.needs_repair().await, Ok(false));
+        let after = r#"
+            GET /subjects/f/versions/1 -> 200 {"id":1}
+            GET /schemas/ids/2         -> 200 {"references":[{"subject":"f"}]}
+            GET /schemas/ids/3/schema  -> 200 "int""#;
+        registry.compacted().run(after).await;
     });
 }
