@@ -41,5 +41,4 @@ pub use client::definition::{Definition, referenced_subject, subject_route};
 pub use client::framing::{SchemaId, Side, message_path_bytes};
 pub use error::{ApiError, Code};
 pub use request::{RegistryRequest, RegistryResponse};
-pub use state::HighestIds;
 pub use store::{Evaluator, Store};
