@@ -217,6 +217,8 @@ impl super::ErrorEntry {
             E::TopicAlreadyExists | E::ElectionNotNeeded => Answer,
             // Cooperative members go on committing while a rebalance ends.
             E::IllegalGeneration if is_in(ApiKey::OffsetCommit) => Routine,
+            // This is how a consumer learns that one of its topics was deleted.
+            E::UnknownTopicId if is_in(ApiKey::Fetch) || is_in(ApiKey::ShareFetch) => Routine,
             E::MemberIdRequired | E::RebalanceInProgress | E::StaleMemberEpoch => Routine,
             E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
                 Routine

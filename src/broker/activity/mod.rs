@@ -36,6 +36,8 @@ pub use report::{
 };
 pub use streak::Streak;
 
+/// For this long, what has happened to a client is a problem, and a success that ends it is awaited.
+pub const RECENT_MS: i64 = 600_000;
 /// How long requests are recorded after a look at their client. It covers a change of windows.
 const WATCH_MS: i64 = 60_000;
 const WATCH_SLOTS: usize = 251;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{
-    ActivityReport, Address, ClientKey, ClientReport, ErrorClass, ErrorEntry, Failure,
+    ActivityReport, Address, ClientKey, ClientReport, ErrorClass, ErrorEntry, Failure, RECENT_MS,
     RequestEntry, Streak, Subject,
 };
 use ottla_base::common::java_hash;
@@ -21,10 +21,8 @@ const FOUND_TOPICS_MAX: usize = 16;
 const RUN_ENTRIES: usize = 8;
 /// A client with an error is kept as if it had been here this much later.
 const ERROR_BONUS_MS: i64 = 3_600_000;
-/// Reading successes takes time, so they are awaited only so long after an error that clients retry,
-/// and so long after any other.
+/// Reading successes takes time, so they are awaited only so long after an error that clients retry.
 const RETRY_MS: i64 = 3000;
-const RECOVERY_MS: i64 = 60_000;
 
 #[derive(Default)]
 pub struct Rings {
@@ -231,8 +229,7 @@ impl Rings {
             if *number == member.number && error.api_key == Some(api_key) {
                 let names = subjects.zip(error.failure.subject.as_ref());
                 error.is_overcome |= names.is_none_or(|(all, subject)| all.contains(subject));
-                let wait_ms =
-                    if error.class() == ErrorClass::Final { RECOVERY_MS } else { RETRY_MS };
+                let wait_ms = if error.class() == ErrorClass::Final { RECENT_MS } else { RETRY_MS };
                 is_awaited |= !error.is_overcome && now_ms - error.last_ms < wait_ms;
             }
         }

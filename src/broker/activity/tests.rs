@@ -194,14 +194,30 @@ fn an_error_knows_whether_its_connection_is_open_and_its_topic_has_existed() {
     assert_eq!(Vec::from_iter(facts), [(Some(2), false), (None, true)]);
 }
 
+fn is_routine(code: ErrorCode, api: ApiKey) -> bool {
+    let mut rings = Rings::default();
+    rings.add_error(&mut connection("app"), Some(api as i16), failure(code, 0), 0);
+    report_of(&rings, "app").errors[0].is_routine()
+}
+
 #[test]
 fn an_old_generation_is_routine_only_in_a_commit() {
-    let is_routine = |api: ApiKey| {
-        let mut rings = Rings::default();
-        let failure = failure(ErrorCode::IllegalGeneration, 0);
-        rings.add_error(&mut connection("app"), Some(api as i16), failure, 0);
-        report_of(&rings, "app").errors[0].is_routine()
-    };
-    assert!(is_routine(ApiKey::OffsetCommit));
-    assert!(!is_routine(ApiKey::Heartbeat));
+    assert!(is_routine(ErrorCode::IllegalGeneration, ApiKey::OffsetCommit));
+    assert!(!is_routine(ErrorCode::IllegalGeneration, ApiKey::Heartbeat));
+}
+
+#[test]
+fn a_deleted_topic_is_routine_only_for_a_consumer() {
+    assert!(is_routine(ErrorCode::UnknownTopicId, ApiKey::Fetch));
+    assert!(!is_routine(ErrorCode::UnknownTopicId, ApiKey::Produce));
+}
+
+#[test]
+fn a_success_is_awaited_for_as_long_as_the_error_is_a_problem() {
+    let mut rings = Rings::default();
+    let mut member = connection("app");
+    rings.add_error(&mut member, Some(0), failure(ErrorCode::MessageTooLarge, 0), 0);
+    let other = [Subject::Topic("other".into())];
+    assert!(rings.add_success(&member, 0, Some(&other), RECENT_MS - 1));
+    assert!(!rings.add_success(&member, 0, Some(&other), RECENT_MS));
 }

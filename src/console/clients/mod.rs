@@ -19,10 +19,8 @@ use crate::survey::{GroupSurvey, Survey};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use census::{ActivityQuery, Census, Client};
-use ottla_broker::activity::{FailureKind, SecurityFault, Subject, shorten};
+use ottla_broker::activity::{FailureKind, RECENT_MS, SecurityFault, Subject, shorten};
 
-/// For this long, what has happened to a client is a problem.
-const RECENT_MS: i64 = 600_000;
 const FINDINGS_MAX: usize = 4;
 
 pub const ROUTES: &[Route] =

@@ -170,7 +170,7 @@ pub fn troubles(
         Warning.finding(
             FindingKind::Subscription,
             format!("It subscribes to the topic {}, which does not exist.", quoted(&topic.name)),
-            "Check the name in the consumer, or create the topic.",
+            "Check the name in the consumer, or create the topic. A consumer with a pattern drops a deleted topic when it refreshes its metadata.",
         )
     });
     let as_warning = |finding| Finding { severity: Warning, ..finding };
