@@ -389,14 +389,9 @@ fn connection_sentences(listener: &str, failure: &Failure) -> (String, &'static 
             format!("Its connection was not let in: {reason}."),
             "Let the application reuse its clients, or raise that limit.",
         ),
-        // The first bytes of another protocol also read as a huge size.
-        _ if reason.contains("socket.request.max.bytes") => (
-            format!("The broker closed its connection ({reason})."),
-            "Let it send smaller requests, or raise that limit. If it sends nothing so large, it does not speak Kafka's protocol.",
-        ),
         _ => (
             format!("The broker closed its connection ({reason})."),
-            "If this repeats, check that it is a Kafka client with the listener's security.protocol.",
+            "If a size is named, send smaller requests or raise that limit. If it sends nothing so large, check that it is a Kafka client with the listener's security.protocol.",
         ),
     }
 }
