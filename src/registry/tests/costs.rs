@@ -84,12 +84,12 @@ fn equal_registrations_at_once_are_checked_once() {
         // A check that passes ends with the choice of an id.
         let checks = Arc::new(AtomicUsize::new(0));
         let counter = checks.clone();
-        let registry = TestRegistry::with(1 << 20, move |_| {
-            counter.fetch_add(1, Ordering::Relaxed);
+        let registry = TestRegistry::with(1 << 20, move |context| {
+            counter.fetch_add(usize::from(context == ":.c:"), Ordering::Relaxed);
             0
         });
         let requests =
-            (0..30).map(|_| registry.send("POST", "/subjects/a/versions", body_of("int")));
+            (0..30).map(|_| registry.send("POST", "/subjects/:.c:a/versions", body_of("int")));
         assert!(join_all(requests).await.iter().all(|(_, answer)| answer["id"] == 1));
         assert_eq!(checks.load(Ordering::Relaxed), 1);
     });
