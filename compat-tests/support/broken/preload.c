@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #ifdef RIGHT
@@ -65,6 +66,22 @@ ssize_t write(int file, const void *bytes, size_t length) {
 ssize_t send(int socket, const void *bytes, size_t length, int flags) {
     if (has_right(bytes, length)) return write(socket, bytes, length);
     return sendto(socket, bytes, length, flags, NULL, 0);
+}
+
+// A short write is allowed, so each part can go out by itself.
+ssize_t writev(int file, const struct iovec *parts, int count) {
+    for (int index = 0; index < count; index++) {
+        if (parts[index].iov_len > 0) return write(file, parts[index].iov_base, parts[index].iov_len);
+    }
+    return 0;
+}
+
+ssize_t sendmsg(int socket, const struct msghdr *message, int flags) {
+    for (size_t index = 0; index < message->msg_iovlen; index++) {
+        struct iovec part = message->msg_iov[index];
+        if (has_right(part.iov_base, part.iov_len)) return writev(socket, message->msg_iov, (int)message->msg_iovlen);
+    }
+    return syscall(SYS_sendmsg, socket, message, flags);
 }
 #endif
 
