@@ -127,13 +127,30 @@ fn translation(pattern: &str, subject: Option<&str>) -> String {
     let (mut out, mut rest) = (String::new(), pattern);
     let is_ascii = subject.is_some_and(str::is_ascii);
     let length = subject.map(|subject| subject.chars().count());
-    while let Some(at) = rest.find(['\\', '{', '[']) {
+    let mut class_depth = 0_usize;
+    while let Some(at) = rest.find(['\\', '{', '[', ']', '&', '-', '~']) {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
-        let rewritten = match rest.strip_prefix('\\') {
-            Some(escaped) => escape(escaped, is_ascii),
-            None if rest.starts_with('[') => ecma_class(rest),
-            None => length.and_then(|length| open_count(rest, length)),
+        let rewritten = match rest.as_bytes() {
+            [b'\\', b'b', ..] if class_depth > 0 => Some((r"\x08".to_owned(), &rest[2..])),
+            [b'\\', ..] => escape(&rest[1..], is_ascii),
+            [b'[', b'^', b']', b'*' | b'+' | b'?' | b'{', ..] => {
+                Some(("(?s:.)".to_owned(), &rest[3..]))
+            }
+            // Java would open a class without an end here.
+            [b'[', b'\\', b']', b']', ..] if out.ends_with("[^") => {
+                Some((r"\[".to_owned(), &rest[1..]))
+            }
+            [b'[', ..] => {
+                class_depth += 1;
+                None
+            }
+            [b']', ..] => {
+                class_depth = class_depth.saturating_sub(1);
+                None
+            }
+            _ if class_depth > 0 => literal_pair(&out, rest),
+            _ => length.and_then(|length| open_count(rest, length)),
         };
         let (piece, after) = rewritten.unwrap_or_else(|| (rest[..1].to_owned(), &rest[1..]));
         out.push_str(&piece);
@@ -142,13 +159,30 @@ fn translation(pattern: &str, subject: Option<&str>) -> String {
     out + rest
 }
 
-/// Rewrites the two idioms of ECMA 262 that would open a class without an end.
-fn ecma_class(text: &str) -> Option<(String, &str)> {
-    let any = || text.strip_prefix("[^]").filter(|rest| rest.starts_with(['*', '+', '?', '{']));
-    let no_bracket = text.strip_prefix("[^[").filter(|rest| rest.starts_with(r"\]]"));
-    no_bracket
-        .map(|rest| (r"[^\[".to_owned(), rest))
-        .or_else(|| Some(("(?s:.)".to_owned(), any()?)))
+/// Escapes what Rust would take for an operator on classes. Java's `&&` stays if it has both operands.
+fn literal_pair<'a>(before: &str, text: &'a str) -> Option<(String, &'a str)> {
+    let is_first = before.ends_with('[') || before.ends_with("[^");
+    let (pair, rest) = text.split_at_checked(2)?;
+    let literal = match pair {
+        "&&" if is_first || rest.starts_with(']') => r"\&",
+        "--" if is_first => r"\--",
+        "--" => r"-\-",
+        "~~" => r"\~\~",
+        _ => return None,
+    };
+    Some((literal.to_owned(), rest))
+}
+
+/// Rewrites what follows `\u`, if that is a surrogate.
+fn surrogate(text: &str) -> Option<(String, &str)> {
+    let unit = |digits: &str| u16::from_str_radix(digits.get(..4)?, 16).ok();
+    let first = unit(text).filter(|it| (0xD800..=0xDFFF).contains(it))?;
+    let second = text[4..].strip_prefix(r"\u").and_then(unit);
+    match char::decode_utf16([first].into_iter().chain(second)).next()? {
+        Ok(character) => Some((character.to_string(), &text[10..])),
+        // No text has half a pair. The unassigned character before them stands in.
+        Err(_) => Some((r"\uD7FF".to_owned(), &text[4..])),
+    }
 }
 
 /// Rewrites what follows a backslash, and returns the rest too.
@@ -174,9 +208,11 @@ fn escape(text: &str, is_ascii: bool) -> Option<(String, &str)> {
             let (literal, rest) = rest.split_once(r"\E").unwrap_or((rest, ""));
             return Some((regex::escape(literal), rest));
         }
-        // No text has half a surrogate pair. The unassigned character before them stands in.
-        "u" if matches!(u16::from_str_radix(rest.get(..4)?, 16), Ok(0xD800..=0xDFFF)) => {
-            return Some((r"\uD7FF".to_owned(), &rest[4..]));
+        "u" => return surrogate(rest),
+        "b" | "B" if !is_ascii => {
+            let edge =
+                if letter == "b" { "(?<=W)(?!W)|(?<!W)(?=W)" } else { "(?<=W)(?=W)|(?<!W)(?!W)" };
+            return Some((format!("(?:{})", edge.replace('W', "[0-9A-Za-z_]")), rest));
         }
         "c" => {
             let control = rest.bytes().next().filter(u8::is_ascii_alphabetic)? % 32;

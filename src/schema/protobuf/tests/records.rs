@@ -49,6 +49,15 @@ fn values_are_spelled_as_in_java() {
 }
 
 #[test]
+fn bytes_are_read_in_any_spelling_of_base64() {
+    let schema = proto3("message M { bytes x = 1; }");
+    for text in ["+/8=", "+/8", "-_8", "+/9="] {
+        let json = format!(r#"{{"x":"{text}"}}"#);
+        assert_eq!(schema.encode(&json, None).unwrap(), [0, 10, 2, 0xfb, 0xff]);
+    }
+}
+
+#[test]
 fn proto2_has_defaults_groups_and_required_fields() {
     let schema = schema(
         "message M { optional int32 a = 1 [default = 0x10];
