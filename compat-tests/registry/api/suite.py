@@ -10,6 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import local_broker
+import wire
 from confluent_kafka import OFFSET_END, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from local_broker import basic
@@ -166,6 +167,29 @@ def test_ids_outlive_the_topic_and_a_setting_refuses_its_deletion():
             results = admin.delete_topics(["_schemas", "other"])
             expect(results["_schemas"].exception().args[0].name(), "TOPIC_DELETION_DISABLED")
             expect([results["other"].exception(), broker.call("GET", "/schemas/ids/2")["subject"]], [None, "s2"])
+
+
+def test_ids_that_were_just_restored_outlive_a_deletion_by_name_or_id():
+    for field in "name", "topic_id":
+        with Broker("--registry") as broker:
+            producer = Producer({"bootstrap.servers": broker.bootstrap})
+            expect(broker.register(1), 1)
+            (topic,) = wire.call(broker.addresses[0], "Metadata", 12, topics=[{"name": "_schemas"}]).topics
+            key = json.dumps({"keytype": "SCHEMA", "subject": "restored", "version": 1})
+            producer.produce("_schemas", json.dumps({"id": 70, **fixed(70)}), key)
+            expect(producer.flush(PATIENCE_SECONDS), 0)
+            reference = {"name": None, field: getattr(topic, field)}
+            (result,) = wire.call(broker.addresses[0], "DeleteTopics", 6, topics=[reference], timeout_ms=60_000).responses
+            expect([result.error_code, broker.register(2)], [0, 71], field)
+
+
+def test_a_broker_without_the_registry_keeps_the_schemas():
+    data = f"--data-dir={WORK}/without"
+    with Broker("--test", data, "--topic=_schemas:1:cleanup.policy=delete:retention.ms=1000") as broker:
+        expect(broker.register(1), 1)
+    with Broker("--test", data, "--set=ottla.registry=false") as broker:
+        expect(broker.post("test/advance", {"ms": 3_600_000})[0], 200)
+        expect(broker.tool("get-offsets", "--topic=_schemas", "--time=earliest"), "_schemas:0:0\n")
 
 
 def test_monitoring_tells_unasked_while_it_cannot_load():

@@ -58,13 +58,21 @@ impl ForwardedHandler for DeleteTopicsRequest {
             let error = ControllerError::DeletionDisabled;
             return Self::error_response(call, error_code_for_version(&error, call.header.version));
         }
-        if config.ottla.registry && !config.ottla.registry_delete_topic_enable {
-            return forward_except_schemas(broker, call).await;
+        if !config.ottla.registry {
+            return forward(broker, call).await;
         }
-        let names = call.request.topics.iter().filter_map(|it| it.name.as_ref());
-        if names.chain(&call.request.topic_names).any(|name| broker.is_schemas_topic(name)) {
-            Box::pin(broker.save_schema_ids_before_deletion()).await;
+        let schemas_id = broker.image().topics().id(SCHEMAS_TOPIC);
+        let rest = without_schemas(&call.request, schemas_id);
+        if rest == call.request {
+            return forward(broker, call).await;
         }
+        // The controller may have other settings, and know nothing of the registry.
+        if !config.ottla.registry_delete_topic_enable {
+            let mut response = forward(broker, &call.with_request(rest)).await;
+            response.responses.push(refuse_schemas(schemas_id, call.header.version));
+            return response;
+        }
+        Box::pin(broker.save_schema_ids_before_deletion()).await;
         let response = forward(broker, call).await;
         let mut deleted = response.responses.iter().filter(|it| it.error_code == 0);
         if deleted.any(|it| it.name.as_ref().is_some_and(|name| broker.is_schemas_topic(name))) {
@@ -77,32 +85,25 @@ impl ForwardedHandler for DeleteTopicsRequest {
     }
 }
 
-/// The controller may have other settings, and know nothing of the registry.
-async fn forward_except_schemas(
-    broker: &Broker,
-    call: &Call<DeleteTopicsRequest>,
-) -> DeleteTopicsResponse {
-    let schemas_id = broker.image().topics().id(SCHEMAS_TOPIC).map(|id| id.0);
+fn without_schemas(request: &DeleteTopicsRequest, id: Option<TopicId>) -> DeleteTopicsRequest {
     let is_schemas = |name: &TopicName| name.as_str() == SCHEMAS_TOPIC;
-    let mut rest = call.with_request(call.request.clone());
-    rest.request.topic_names.retain(|name| !is_schemas(name));
-    rest.request
-        .topics
-        .retain(|it| !it.name.as_ref().is_some_and(is_schemas) && Some(it.topic_id) != schemas_id);
-    let mut response = forward(broker, &rest).await;
-    if rest.request != call.request {
-        let code = error_code_for_version(&ControllerError::DeletionDisabled, call.header.version);
-        let message = "This topic holds the schemas of the registry. To delete them all, set ottla.registry.delete.topic.enable=true.";
-        // Versions before 5, which librdkafka sends, have no message.
-        tracing::warn!(topic = SCHEMAS_TOPIC, "a deletion is refused. {message}");
-        let refusal = DeletableTopicResult::default()
-            .with_name(Some(TopicName(wire_str(SCHEMAS_TOPIC))))
-            .with_topic_id(schemas_id.unwrap_or_default())
-            .with_error_code(code as i16)
-            .with_error_message(Some(wire_str(message)));
-        response.responses.push(refusal);
-    }
-    response
+    let mut rest = request.clone();
+    rest.topic_names.retain(|name| !is_schemas(name));
+    rest.topics
+        .retain(|it| !it.name.as_ref().is_some_and(is_schemas) && Some(TopicId(it.topic_id)) != id);
+    rest
+}
+
+fn refuse_schemas(id: Option<TopicId>, version: i16) -> DeletableTopicResult {
+    let code = error_code_for_version(&ControllerError::DeletionDisabled, version);
+    let message = "This topic holds the schemas of the registry. To delete them all, set ottla.registry.delete.topic.enable=true.";
+    // Versions before 5, which librdkafka sends, have no message.
+    tracing::warn!(topic = SCHEMAS_TOPIC, "a deletion is refused. {message}");
+    DeletableTopicResult::default()
+        .with_name(Some(TopicName(wire_str(SCHEMAS_TOPIC))))
+        .with_topic_id(id.unwrap_or(TopicId::NONE).0)
+        .with_error_code(code as i16)
+        .with_error_message(Some(wire_str(message)))
 }
 
 fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {
