@@ -87,7 +87,9 @@ impl Term {
             comparison: Comparison::with_text(Operator::Equal, value),
             as_text: Some(term.pattern),
         };
-        let pattern = in_any_case(&format!("{}|{}", field_candidates(path, value), literal(text)))?;
+        // Both forms begin with the last name, because a regex seeks one word faster than two.
+        let typed_form = literal(&text[path.rfind('.').map_or(0, |at| at + 1)..]);
+        let pattern = in_any_case(&format!("{}|{typed_form}", field_candidates(path, value)))?;
         Ok(Self { pattern, field: Some(field), ..term })
     }
 
