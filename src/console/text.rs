@@ -91,9 +91,10 @@ pub fn parse_time_ms(text: &str) -> Option<i64> {
     Some(time.ok()?.as_millisecond())
 }
 
+pub const DAY_MS: i64 = 86_400_000;
+
 /// The milliseconds that a typed time stands for: all those of a day, or a single one.
 pub fn parse_period_ms(text: &str) -> Option<Range<i64>> {
-    const DAY_MS: i64 = 86_400_000;
     let start = parse_time_ms(text)?;
     let is_day =
         text.contains('-') && text.trim().trim_end_matches(" UTC").len() == "2026-01-31".len();

@@ -17,7 +17,7 @@ pub fn repairs(state: &State, limits: &Limits, planned: &[RegistryRecord]) -> Ve
     }
     let mut records = Vec::new();
     for context in contexts {
-        let id = state.highest_id(&context).max((limits.saved_highest_id)(&context));
+        let id = limits.highest_id(state, &context);
         records.push(RegistryRecord::new(Key::HighestId(context), Value::Number(id)));
     }
     // A skipped record would replace the version with its key, and would take its id once the

@@ -411,7 +411,7 @@ impl State {
         self.settings.contains_key(key)
     }
 
-    pub fn spellings_of(&self, key: &Key) -> impl Iterator<Item = &Bytes> {
+    fn spellings_of(&self, key: &Key) -> impl Iterator<Item = &Bytes> {
         let from_key = self.spellings.range((key.clone(), Bytes::new())..);
         from_key.map_while(move |(other, bytes)| (other == key).then_some(bytes))
     }

@@ -69,7 +69,8 @@ impl Broker {
         );
         self.save_highest_schema_ids().await?;
         if needs_repair? {
-            self.check_registry_may_write().await?;
+            partitions?;
+            self.check_registry_group().await?;
             store.repair().await?;
         }
         Ok(Some(commits))

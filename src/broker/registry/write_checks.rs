@@ -74,7 +74,7 @@ impl Broker {
         (answer.error_code == 0).then_some(answer.end_offset)
     }
 
-    async fn check_registry_group(&self) -> Result<(), ApiError> {
+    pub(super) async fn check_registry_group(&self) -> Result<(), ApiError> {
         let image = self.image();
         let Some(groups) = image.topic(GROUP_TOPIC) else { return Ok(()) };
         let shard = groups.partition(self.groups.coordinator_partition(CONFLUENT_GROUP));

@@ -7,14 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::page::PageResult;
 use crate::parts::{Finding, FindingKind, Severity};
 use crate::query::Query;
-use crate::text::NumberText;
+use crate::text::{DAY_MS, NumberText};
 use crate::visit::Visit;
 use ottla_base::common::BrokerId;
 use ottla_broker::Broker;
 use ottla_replica::LogDirDescription;
 use ottla_security::{AclOperation, Resource};
 
-const DAY_MS: i64 = 86_400_000;
 /// The same as in the alert `OttlaCertificateExpires`.
 const EXPIRY_WARNING_MS: i64 = 14 * DAY_MS;
 /// Lower than in the alert, because the disk of a laptop is often nine tenths full.

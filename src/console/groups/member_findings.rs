@@ -7,12 +7,11 @@ use crate::parts::{Finding, FindingKind};
 use crate::survey::{GroupPhase, GroupSurvey, TypedGroup};
 use crate::text::NumberText;
 use ottla_base::common::quoted;
+use ottla_broker::activity::RECENT_MS;
 use ottla_config::GroupType;
 use ottla_coordinator::group::{GroupOverview, Rebalance, RebalanceReason};
 use ottla_lag::PartitionLag;
 
-/// Older rebalances are only listed.
-const RECENT_MS: i64 = 600_000;
 /// An automatic commit can come this long after the last poll.
 const AUTO_COMMIT_MS: i64 = 5500;
 const LONG_REBALANCE_MS: i64 = 20_000;

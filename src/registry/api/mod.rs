@@ -120,6 +120,13 @@ pub struct Limits {
     pub saved_highest_id: Arc<dyn Fn(&str) -> i32 + Send + Sync>,
 }
 
+impl Limits {
+    /// The highest id that a context has ever given out.
+    pub fn highest_id(&self, state: &State, context: &str) -> i32 {
+        state.highest_id(context).max((self.saved_highest_id)(context))
+    }
+}
+
 /// A request that parses much starts again in the large lane, where it holds up no small ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
@@ -178,7 +185,7 @@ pub fn evaluate(
 
 impl<'a> Plan<'a> {
     fn highest_id(&self, context: &str) -> i32 {
-        self.state.highest_id(context).max((self.limits.saved_highest_id)(context))
+        self.limits.highest_id(&self.state, context)
     }
 
     fn qualify(&self, subject: &str) -> String {
