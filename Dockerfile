@@ -1,5 +1,5 @@
 # Builds the image of deploy/image/build on any host: `docker build -t ottla .`, or `podman build --format docker -t ottla .`
-# See docs/containers.md.
+# See docs/reference/image.md.
 
 # Debian or Ubuntu, with Rust and a C compiler. The image's C library and shell come from the same release.
 ARG BASE=docker.io/library/rust:1-slim-bookworm

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
-"""publish.py [RESULTS] : writes a run's figures into docs/performance.md, its charts, docs/sizing.md and README.md.
+"""publish.py [RESULTS] : writes a run's figures into docs/internals/performance.md, its charts, docs/operate/sizing.md and README.md.
 
-The results are kept as docs/performance/results.jsonl, which is also the default."""
+The results are kept as docs/internals/performance/results.jsonl, which is also the default."""
 
 import re
 import sys
@@ -13,7 +13,7 @@ import sizing
 from results import Results, markdown, number
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDER = ROOT / "docs/performance"
+FOLDER = ROOT / "docs/internals/performance"
 # The rows of each table, by the name in its marker. A run without --rows measures these.
 TABLES = {
     "node": "produce-100 produce-100x12 produce-1kx12 produce-lz4 produce-librdkafka produce-java consume-1k alone latency commit".split(),
@@ -97,7 +97,7 @@ def main(source: str = str(FOLDER / "results.jsonl")) -> None:
     results = Results.load(Path(source))
     if missing := [row for row in ROWS if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
         sys.exit(f"these rows failed or were not run: {', '.join(missing)}\nrepeat the run's command with --resume")
-    page, sizes, readme = ROOT / "docs/performance.md", ROOT / "docs/sizing.md", ROOT / "README.md"
+    page, sizes, readme = ROOT / "docs/internals/performance.md", ROOT / "docs/operate/sizing.md", ROOT / "README.md"
     files = {
         page: filled(page, {"conditions": results.describe(), **{name: results.table(rows) for name, rows in TABLES.items()}}),
         sizes: filled(sizes, {"sizes": sizing.table(partial(first_figure, results, "ottla"))}),

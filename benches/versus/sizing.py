@@ -1,4 +1,4 @@
-"""Calculates the table of docs/sizing.md from measured costs. That page states these assumptions."""
+"""Calculates the table of docs/operate/sizing.md from measured costs. That page states these assumptions."""
 
 import math
 from collections.abc import Callable

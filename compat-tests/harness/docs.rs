@@ -1,4 +1,4 @@
-//! Tests that keep the generated sections of `docs/compatibility.md` current. Run them with
+//! Tests that keep the generated sections of `docs/reference/compatibility.md` current. Run them with
 //! `UPDATE_DOCS=1` to rewrite the sections.
 
 use crate::context::{RunContext, Tier};
@@ -11,7 +11,7 @@ use ottla_base::env::generated_docs::assert_current;
 use ottla_protocol::api::{ApiKey, ListenerScope, supported_apis};
 use std::collections::BTreeMap;
 
-const PAGE: &str = "docs/compatibility.md";
+const PAGE: &str = "docs/reference/compatibility.md";
 const RESULT_COLUMNS: &str = "Suite | Runs in | Passed on Kafka | On Ottla | Commit";
 
 /// A row of a table: a suite and the software that it tests.

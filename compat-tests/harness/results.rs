@@ -62,7 +62,7 @@ impl Build {
         let lists_nothing = |arguments: &[&str]| {
             let mut git = Command::new("git");
             git.current_dir(context.repository_dir()).args(arguments);
-            git.args([":!docs/compatibility.md", ":!compat-tests/results.*"]);
+            git.args([":!docs/reference/compatibility.md", ":!compat-tests/results.*"]);
             git.output().is_ok_and(|output| output.status.success() && output.stdout.is_empty())
         };
         self.is_of_a_commit()

@@ -1,5 +1,5 @@
 # Three nodes, each a broker and a controller. Clients in the namespace connect to ottla:9092.
-# It needs Kubernetes 1.28 or later. docs/kubernetes.md explains the probes and the rolling restart.
+# It needs Kubernetes 1.28 or later. docs/operate/kubernetes.md explains the probes and the rolling restart.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-//! The console: pages of HTML that show what a broker sees (docs/console.md, D39).
+//! The console: pages of HTML that show what a broker sees (docs/reference/console.md, D39).
 //!
 //! A page is a blocking function of a [`visit::Visit`], and runs on its node's blocking pool. Each has a
 //! path of one segment and all its state in the query, so every link is relative.

@@ -16,7 +16,7 @@ use ottla_node::{
 /// [`EmbeddedCluster`](crate::EmbeddedCluster), which both have these methods.
 ///
 /// Each call blocks until clients of all nodes see its effect. All fail without [`Builder::test`],
-/// and change nothing if an argument is wrong. `docs/test-control.md` has the details.
+/// and change nothing if an argument is wrong. `docs/reference/test-control.md` has the details.
 ///
 /// ```
 /// use ottla::{EmbeddedBroker, Fault, Record, RequestMatch};

@@ -1,4 +1,4 @@
-//! The schema registry: Confluent's REST API on the records of `_schemas` (docs/registry.md, D38).
+//! The schema registry: Confluent's REST API on the records of `_schemas` (docs/reference/registry.md, D38).
 //!
 //! A route is a pure function from the state and a request to a response and the records to write.
 //! It runs on a copy of the state, and its records are appended only if the state has not moved.

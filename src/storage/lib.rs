@@ -2,7 +2,7 @@
 //!
 //! All calls block. A [`Log`] is owned by its partition and guarded by the partition lock. Reads,
 //! flushes and compaction take a plan or a snapshot under that lock and do their I/O without it.
-//! `docs/data.md` describes the behaviour for operators, including everything a startup deletes.
+//! `docs/reference/files.md` describes the behaviour for operators, including everything a startup deletes.
 //!
 //! # Folders
 //!

@@ -1,4 +1,4 @@
-"""The operator after an event, who starts again what exits, waits, and does only what the logs or docs/operations.md say."""
+"""The operator after an event, who starts again what exits, waits, and does only what the logs or docs/operate/runbooks.md say."""
 
 import re
 import shutil

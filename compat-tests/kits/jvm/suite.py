@@ -238,7 +238,7 @@ def the_manuals_examples_stand_in_the_samples():
         return "".join(text.split())
 
     sources = [squeezed(file.read_text()) for file in HERE.rglob("*.java")]
-    page = (CHECKOUT / "docs/testing-jvm.md").read_text()
+    page = (CHECKOUT / "docs/reference/jvm-kit.md").read_text()
     examples = re.findall(r"(?s)```java\n(.*?)```", page)
     assert examples
     for example in examples:

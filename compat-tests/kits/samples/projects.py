@@ -1,4 +1,4 @@
-"""Sample projects outside the checkout, which get a kit by the commands of docs/testing.md, and the choice of steps."""
+"""Sample projects outside the checkout, which get a kit by the commands of docs/reference/kits.md, and the choice of steps."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from verdicts import Shared, Verdict
 
 HERE = Path(__file__).parent
 REPOSITORY = Path(os.environ["REPOSITORY"])
-PAGE = (REPOSITORY / "docs/testing.md").read_text()
+PAGE = (REPOSITORY / "docs/reference/kits.md").read_text()
 PATIENCE_SECONDS = 600
 # pytest cuts the reason of a failure to the width of the terminal.
 PYTEST = ["env", "COLUMNS=500", "venv/bin/python", "-m", "pytest", "-rA", "--no-fold-skipped"]
@@ -53,7 +53,7 @@ def release(binary, output, *options, code=0):
 
 def examples(language):
     found = re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-    assert found, f"docs/testing.md has no example in {language}"
+    assert found, f"docs/reference/kits.md has no example in {language}"
     return found
 
 

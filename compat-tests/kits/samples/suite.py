@@ -50,7 +50,7 @@ def the_other_examples_stand_in_tests():
         for example in examples(language):
             assert any(lines(example) in source for source in sources), f"no test has this example:\n{example}"
     for example in re.findall(r"^```python\n(.*?)^```$", (REPOSITORY / "README.md").read_text(), re.MULTILINE | re.DOTALL):
-        assert example in examples("python"), f"README's example is not one of docs/testing.md:\n{example}"
+        assert example in examples("python"), f"README's example is not one of docs/reference/kits.md:\n{example}"
 
 
 SAMPLES = {

@@ -63,7 +63,7 @@ def expect_same(actual, expected):
 
 def check_settings(built, reference):
     expected = settings_of(reference)
-    # docs/containers.md names these two differences.
+    # docs/reference/image.md names these two differences.
     del expected["Labels"]["org.opencontainers.image.version"]
     del expected["Healthcheck"]["StartInterval"]
     expect_same(settings_of(built), expected)

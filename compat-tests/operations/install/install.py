@@ -1,4 +1,4 @@
-"""Each way to install Ottla, as docs/install.md tells it. Every test runs in an empty folder of its own."""
+"""Each way to install Ottla, as docs/start/install.md tells it. Every test runs in an empty folder of its own."""
 
 import functools
 import json
@@ -85,7 +85,7 @@ def the_tarball_installs_a_unit_that_systemd_accepts(binary: Path) -> None:
 
     run("tar", "xf", release_file(binary, ".tar.gz"), "--strip-components=1")
     assert "Yann Collet" in Path(NOTICES).read_text(), "LZ4's copyright is missing"
-    for source, target in re.findall(r"sudo install (.+) /(\S+)", Path("docs/install.md").read_text()):
+    for source, target in re.findall(r"sudo install (.+) /(\S+)", Path("docs/start/install.md").read_text()):
         run("install", *shlex.split(source), f"root/{target}")
     assert "Creating user 'ottla'" in run("systemd-sysusers", f"--root={Path.cwd()}/root", "--dry-run")
     unit = Path("root/etc/systemd/system/ottla.service")
@@ -122,14 +122,14 @@ def each_kit_has_a_readme_with_the_examples_of_the_manual(binary: Path) -> None:
         "go": run("unzip", "-p", module, "*/README.md"),
         "jvm": run("unzip", "-p", jar, "META-INF/README.md"),
     }
-    manual = (REPOSITORY / "docs/testing.md").read_text()
+    manual = (REPOSITORY / "docs/reference/kits.md").read_text()
     for kit, packed_text in packed_texts.items():
         readme = (REPOSITORY / "kits" / kit / "README.md").read_text()
         assert readme in packed_text, f"the package for {kit} lacks its README"
         examples = re.findall(r"(?s)```.*?```", readme)
         assert examples, f"the README for {kit} has no example"
         for example in examples:
-            assert example in manual, f"docs/testing.md lacks {example}"
+            assert example in manual, f"docs/reference/kits.md lacks {example}"
 
 
 TESTS = [

@@ -1,4 +1,4 @@
-//! What only Linux has, and what other systems do instead (docs/platforms.md).
+//! What only Linux has, and what other systems do instead (docs/reference/platforms.md).
 //!
 //! The feature `portable` selects their side on Linux too, so that it can be tested there. Each
 //! function has Linux's way first. Code elsewhere that must differ asks [`IS_PORTABLE`].

@@ -275,7 +275,7 @@ mod tests {
                 aliases += &format!("| `{alias}` | {kind} | {labels} | `{name}` |\n");
             }
         }
-        assert_current("docs/metrics.md", "metrics", &metrics);
-        assert_current("docs/metrics.md", "aliases", &aliases);
+        assert_current("docs/reference/metrics.md", "metrics", &metrics);
+        assert_current("docs/reference/metrics.md", "aliases", &aliases);
     }
 }

@@ -10,7 +10,7 @@
 //! To add a metric, add a row to `table.rs`. Prefer `scraped!`, and supply the value from a
 //! [`Metrics::on_scrape`] callback, as `replica/gauges.rs` and `node/gauges/` do. Otherwise use
 //! `counted!` and update its field, in the same place as any log line. If the name is one of
-//! Kafka's, check `compat-tests/operations/metrics/differences`. Then regenerate `docs/metrics.md` by running
+//! Kafka's, check `compat-tests/operations/metrics/differences`. Then regenerate `docs/reference/metrics.md` by running
 //! the tests with `UPDATE_DOCS=1`.
 //!
 //! Each module takes its own measurements and defines its own events. This one reads no clock

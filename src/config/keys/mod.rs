@@ -6,7 +6,7 @@
 //!   in which Kafka 3 differs.
 //! - `table` has the macros, `key` and `duration` parse values, and `value` converts them to field
 //!   types.
-//! - `reference` generates the reference in `docs/settings.md`.
+//! - `reference` generates the reference in `docs/reference/settings.md`.
 
 pub(crate) mod broker;
 pub(crate) mod dialect;

@@ -1,4 +1,4 @@
-//! Generates the reference in `docs/settings.md` from the key tables, and tests that it is
+//! Generates the reference in `docs/reference/settings.md` from the key tables, and tests that it is
 //! current.
 
 use crate::keys::topic::UNUSED_TOPIC_KEYS;
@@ -11,7 +11,7 @@ use super::{group, known};
 use crate::per_listener::{is_security_key, is_store_key};
 use ottla_base::env::generated_docs::assert_current;
 
-const PAGE: &str = "docs/settings.md";
+const PAGE: &str = "docs/reference/settings.md";
 
 /// At least this many keys must share a prefix for them to be abbreviated as `prefix.*`.
 const WILDCARD_KEYS_MIN: usize = 4;

@@ -1,4 +1,4 @@
-//! What a test may do to the brokers of this process, under `--test` (docs/test-control.md).
+//! What a test may do to the brokers of this process, under `--test` (docs/reference/test-control.md).
 //!
 //! A [`TestControl`] knows the brokers that run, be it a single node or those of a local cluster.
 //! Its calls take turns with each other and with the starts and stops of nodes. A caller must poll

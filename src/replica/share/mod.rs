@@ -1,5 +1,5 @@
 //! The leaders' half of share groups (KIP-932): hands out records under locks, and takes their
-//! acknowledgements. `docs/queues.md` describes the behaviour.
+//! acknowledgements. `docs/reference/share-groups.md` describes the behaviour.
 //!
 //! - `manager.rs` keeps the sessions. `acknowledge.rs` and `fetch.rs` serve their requests.
 //! - `table.rs` has the share partitions, and expires their locks.

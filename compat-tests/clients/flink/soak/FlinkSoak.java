@@ -200,7 +200,7 @@ public final class FlinkSoak {
         }
     }
 
-    /** Kafka can lose the markers that it has yet to write when it is killed (docs/oddities.md). Ottla is given no such time. */
+    /** Kafka can lose the markers that it has yet to write when it is killed (docs/internals/oddities.md). Ottla is given no such time. */
     private static void awaitMarkers() throws Exception {
         Set<TransactionState> prepared = Set.of(TransactionState.PREPARE_COMMIT, TransactionState.PREPARE_ABORT);
         try (Admin admin = Kit.admin()) {

@@ -5,7 +5,7 @@ use crate::tls::adapters::WallClock;
 use crate::tls::trust::PeerRole;
 use crate::tls::{KeyStore, TrustStore, server_name};
 
-/// What Kafka admits and Ottla refuses, with the reason. docs/differences.md has them all.
+/// What Kafka admits and Ottla refuses, with the reason. docs/reference/differences.md has them all.
 #[rustfmt::skip]
 const STRICTER: [(&str, &str); 17] = [
     ("root-expired",                 "has expired"),

@@ -37,7 +37,7 @@ impl SimCluster {
         self.run_recovery(node, executes).await.expect("a metadata log")
     }
 
-    /// Follows `docs/operations.md` up to the start of the survivor, which it returns.
+    /// Follows `docs/operate/runbooks.md` up to the start of the survivor, which it returns.
     pub async fn recover_newest_controller(&mut self) -> Option<NodeId> {
         let controllers = self.topology.controllers.clone();
         self.kill(&controllers).await;
@@ -99,7 +99,7 @@ fn the_newest_backup_that_starts_last_keeps_its_metadata_aside_and_follows() {
     });
 }
 
-/// These are the steps of "Backup and restore" in `docs/operations.md`.
+/// These are the steps of "Backup and restore" in `docs/operate/runbooks.md`.
 #[test]
 fn the_documented_restore_has_all_that_the_newest_backup_has() {
     run(three_nodes(), async |cluster| {
