@@ -31,7 +31,7 @@ def measure_steps(name, count_max, measure, kind, work, scale):
         broker = MeteredBroker(kind, work)
         for label, cost_ms in measure(broker, count):
             unit = "ms" if "wall time" in label else "ms CPU"
-            yield Figure(f"{counts[0]} {name}: {label}", unit, cost_ms, variant=f"×{10**step}")
+            yield Figure(f"{name}: {label}", unit, cost_ms, variant=f"with {count:,}".replace(",", " "))
         broker.discard()
 
 

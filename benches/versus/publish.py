@@ -30,12 +30,14 @@ TABLES = {
     "image": ["image"],
 }
 ROWS = [row for rows in TABLES.values() for row in rows]
+# These figures are within the noise, or tell a user nothing.
+UNPUBLISHED = re.compile(r"idle memory above|restore, new disk|without the bare decompression|/\?|without the registry")
 # A chart has the first figure of each row of these tables, if that is in CPU-s/GB.
 CHARTS = {
     "node": ("One node: seconds of CPU per GB (less is better)", ["node", "tls"]),
     "replication": ("Three nodes together: seconds of CPU per GB (less is better)", ["replication"]),
 }
-# README has the first figure of these rows.
+# README has the first figure of these rows, for the binary that its command builds.
 HEADLINES = {
     "start": "from exec to the first Metadata response",
     "idle": "resident memory when idle",
@@ -43,7 +45,6 @@ HEADLINES = {
     "latency": "end-to-end latency at 1 000 records/s, median",
     "replicated-java": "three nodes and replicas: producing with the Java client's defaults",
     "replicated-latency": "three nodes and replicas: from Produce to its response, median",
-    "replicated-failover": "three nodes and replicas: from `kill -9` of a leader to an acknowledged write",
 }
 
 
@@ -53,7 +54,7 @@ def headlines(results: Results) -> str:
         row = results.rows[row_name]
         name, line = next(iter(row.lines.items()))
         table.append([label])
-        for broker in "kafka", "ottla":
+        for broker in "kafka", "cargo":
             median = row.median(name, broker)
             table[-1].append(row.reason_for_gap(broker) if median is None else f"{number(median)} {line['unit']}")
     return markdown(table)
@@ -67,7 +68,7 @@ def first_figure(results: Results, broker: str, row_name: str) -> float:
 def opening_figures(results: Results) -> dict[str, str]:
     """The figures of README's first sentences."""
     figures = {}
-    for broker in "ottla", "kafka":
+    for broker in "cargo", "kafka":
         start_ms, mib = first_figure(results, broker, "start"), first_figure(results, broker, "idle")
         figures[f"{broker}-start"] = f"{start_ms:.0f} ms" if start_ms < 1000 else f"{start_ms / 1000:.1f} s"
         figures[f"{broker}-idle"] = f"{mib:.0f} MiB"
@@ -97,6 +98,8 @@ def main(source: str = str(FOLDER / "results.jsonl")) -> None:
     results = Results.load(Path(source))
     if missing := [row for row in ROWS if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
         sys.exit(f"these rows failed or were not run: {', '.join(missing)}\nrepeat the run's command with --resume")
+    for row in results.rows.values():
+        row.lines = {name: line for name, line in row.lines.items() if not UNPUBLISHED.search(name)}
     page, sizes, readme = ROOT / "docs/internals/performance.md", ROOT / "docs/operate/sizing.md", ROOT / "README.md"
     files = {
         page: filled(page, {"conditions": results.describe(), **{name: results.table(rows) for name, rows in TABLES.items()}}),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from results import markdown, number
 
 # What producers write, in GB/s, and the brokers that share it.
-CLUSTERS = {"10 MB/s": (0.01, 3), "1 GB/s": (1.0, 12), "10 GB/s": (10.0, 60)}
+CLUSTERS = {"10 MB/s": (0.01, 3), "100 MB/s": (0.1, 3), "300 MB/s": (0.3, 6)}
 REPLICAS, GROUPS = 3, 2
 SENDS = REPLICAS - 1 + GROUPS
 RETENTION_S, CACHE_S = 86_400, 60
