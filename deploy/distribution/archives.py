@@ -36,7 +36,7 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def write_tarball(release: Release, folder: Path, scratch: Path) -> None:
-    extras = ["README.md", "CHANGELOG.md", "SECURITY.md", "docs"]
+    extras = ["README.md", "CHANGELOG.md", "SECURITY.md", "docs", "examples"]
     extras += ["deploy/systemd", "deploy/kubernetes", "deploy/prometheus", "deploy/grafana"]
     completions = scratch / "completions"
     completions.mkdir()
