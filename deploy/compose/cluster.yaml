@@ -50,7 +50,6 @@ services:
     volumes: ["data-3:/var/lib/kafka/data"]
 
   # Partitions are placed on the brokers that are up, so topics are created when all three are.
-  # This one has a single replica, to show the difference: its partitions wait for a node that is down.
   topics:
     image: ottla:latest
     depends_on:

@@ -1,0 +1,3 @@
+#!/bin/bash
+# setup-migration.sh : MirrorMaker's jars, in the cache
+exec "$COMPAT_TESTS/clients/connect/setup.sh"
