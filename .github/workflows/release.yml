@@ -1,5 +1,6 @@
 # This workflow has never been run on GitHub. `.ci/lint` checks it with actionlint.
-# A tag vVERSION gives a draft of a GitHub release with all packages. Nothing goes to a registry. docs/start/install.md has the steps.
+# A tag vVERSION gives a draft of a GitHub release with all packages. Nothing goes to a registry.
+# docs/internals/releasing.md has the steps.
 name: Release
 
 on:
