@@ -1,0 +1,31 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <parent><groupId>example</groupId><artifactId>examples</artifactId><version>1</version></parent>
+  <artifactId>flink</artifactId>
+
+  <properties>
+    <main.class>example.UppercaseJob</main.class>
+    <flink.version>2.2.1</flink.version>
+    <flink.connector.kafka.version>5.0.0-2.2</flink.connector.kafka.version>
+  </properties>
+
+  <dependencies>
+    <!-- This comes first, so that Maven picks its version of slf4j-api. -->
+    <dependency>
+      <groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>${slf4j.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.flink</groupId><artifactId>flink-streaming-java</artifactId><version>${flink.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.flink</groupId><artifactId>flink-clients</artifactId><version>${flink.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.flink</groupId><artifactId>flink-connector-base</artifactId><version>${flink.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.flink</groupId><artifactId>flink-connector-kafka</artifactId><version>${flink.connector.kafka.version}</version>
+    </dependency>
+  </dependencies>
+</project>
