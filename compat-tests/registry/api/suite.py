@@ -218,7 +218,7 @@ def test_pages_of_the_named_origins_may_call_it_and_still_log_in():
 
 
 def test_the_documented_backup_restores_and_a_deleted_topic_frees_no_id():
-    page = (Path(__file__).parents[3] / "docs/reference/registry.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/registry.md").read_text().replace("\\\n", "")
     script = "\n".join(line for line in page.splitlines() if "--topic _schemas" in line).replace("ottla tools", f"'{BINARY}' tools")
     with Broker("--registry") as old, Broker("--registry") as new:
         expect([old.register(1), old.register(2)], [1, 2])
