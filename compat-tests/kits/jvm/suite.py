@@ -11,7 +11,7 @@ import zipfile
 from pathlib import Path
 
 import verdicts
-from samples import CHECKOUT, HERE, QUICK_JVM, VERSION, Sample
+from samples import CHECKOUT, HERE, PINS, QUICK_JVM, VERSION, Sample
 from verdicts import Shared, Verdict, check_each, is_selected
 
 WORK = Path(os.environ["WORK"]).resolve()
@@ -243,7 +243,10 @@ def the_manuals_examples_stand_in_the_samples():
     assert examples
     for example in examples:
         assert any(squeezed(example) in source for source in sources), example
-    assert set(re.findall(r"ottla-test(?::|</artifactId><version>)([\w.-]+)", page)) == {VERSION}
+    pom = (CHECKOUT / "examples/spring/pom.xml").read_text()
+    for text in pom, (CHECKOUT / "docs/reference/kits.md").read_text():
+        assert set(re.findall(r"ottla-test(?::|</artifactId><version>)([\w.-]+)", text)) == {VERSION}
+    assert f"<version>{PINS['SPRING_BOOT_4']}</version>" in pom, "examples/spring must use the pinned Spring Boot"
 
 
 PARTS = {

@@ -16,6 +16,7 @@ from verdicts import Shared, Verdict
 HERE = Path(__file__).parent
 REPOSITORY = Path(os.environ["REPOSITORY"])
 PAGE = (REPOSITORY / "docs/reference/kits.md").read_text()
+RECIPES = (REPOSITORY / "examples/pytest/test_failures.py").read_text()
 PATIENCE_SECONDS = 600
 # pytest cuts the reason of a failure to the width of the terminal.
 PYTEST = ["env", "COLUMNS=500", "venv/bin/python", "-m", "pytest", "-rA", "--no-fold-skipped"]
@@ -54,7 +55,7 @@ def release(binary, output, *options, code=0):
 def examples(language):
     found = re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     assert found, f"docs/reference/kits.md has no example in {language}"
-    return found
+    return [*found, RECIPES] if language == "python" else found
 
 
 @dataclass
