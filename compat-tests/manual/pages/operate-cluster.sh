@@ -1,0 +1,1 @@
+operate-backup.sh
