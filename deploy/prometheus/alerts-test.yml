@@ -16,6 +16,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: The broker does not answer scrapes.
+              runbook: docs/operate/troubleshooting.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -30,6 +31,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: The broker has started more than twice in 15 minutes.
+              runbook: docs/operate/troubleshooting.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -44,6 +46,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: A log directory has failed. Repair its disk, then restart the broker.
+              runbook: docs/operate/troubleshooting.md#a-disk-fails
 
   - interval: 1m
     input_series:
@@ -58,6 +61,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: Some partitions have no leader and serve nobody.
+              runbook: docs/operate/runbooks.md#a-partition-is-offline
 
   - interval: 1m
     input_series:
@@ -72,6 +76,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: Some partitions have fewer in-sync replicas than min.insync.replicas.
+              runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
   - interval: 1m
     input_series:
@@ -86,6 +91,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: Requests fail for a full or failing disk.
+              runbook: docs/operate/runbooks.md#a-disk-is-full
 
   - interval: 1m
     input_series:
@@ -100,6 +106,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: Requests fail for a full or failing disk.
+              runbook: docs/operate/runbooks.md#a-disk-is-full
 
   - interval: 1m
     input_series:
@@ -114,6 +121,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: A partition of __consumer_offsets cannot be loaded, so its groups stand still.
+              runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
   - interval: 1m
     input_series:
@@ -128,6 +136,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: A partition of __share_group_state cannot be loaded, so its queues stand still.
+              runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
   - interval: 1m
     input_series:
@@ -142,6 +151,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Dead letters cannot be written, which will stop their queue. The broker's log says why.
+              runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
   - interval: 1m
     input_series:
@@ -156,6 +166,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: Records are corrupt or missing, and no other replica supplies them. The log names them.
+              runbook: docs/operate/runbooks.md#a-segment-is-corrupt
 
   - interval: 1m
     input_series:
@@ -170,6 +181,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Some partitions cannot be compacted and keep growing. The log names them.
+              runbook: docs/operate/troubleshooting.md#a-disk-fails
 
   - interval: 1m
     input_series:
@@ -184,6 +196,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: An overdue transaction holds back read_committed consumers. Run kafka-transactions find-hanging.
+              runbook: docs/operate/runbooks.md#a-transaction-hangs
 
   - interval: 1m
     input_series:
@@ -202,6 +215,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Over 90 % of the file descriptors are in use. Raise the limit.
+              runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
   - interval: 1m
     input_series:
@@ -216,6 +230,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: The threads that serve clients are busy over 90 % of the time.
+              runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
   - interval: 1m
     input_series:
@@ -230,6 +245,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: A request met a bug in Ottla. Please report it with the log.
+              runbook: docs/operate/troubleshooting.md#a-request-panics
 
   - interval: 1m
     input_series:
@@ -244,6 +260,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Some partitions that this broker leads have a replica out of sync.
+              runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
   - interval: 1m
     input_series:
@@ -258,6 +275,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: This broker stays over 100 000 records behind the leader of a partition.
+              runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
   - interval: 1m
     input_series:
@@ -272,6 +290,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Followers keep dropping out of the ISRs of this broker's partitions.
+              runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
   - interval: 1m
     input_series:
@@ -286,6 +305,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: A replica that may lack committed records was elected.
+              runbook: docs/operate/troubleshooting.md#records-were-truncated
 
   - interval: 1m
     input_series:
@@ -300,6 +320,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, listener: SSL, severity: warning }
             exp_annotations:
               summary: A listener's certificate expires within two weeks, or has expired.
+              runbook: docs/reference/security.md#renewing-certificates
 
   - interval: 1m
     input_series:
@@ -314,6 +335,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: A running consumer is over 15 minutes behind. ottla_group_lag_seconds names its group.
+              runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
   - interval: 1m
     input_series:
@@ -332,6 +354,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, logDirectory: /data, severity: warning }
             exp_annotations:
               summary: A log directory's disk has under 10 % free. Add space, or lower the retention of large topics.
+              runbook: docs/operate/runbooks.md#a-disk-is-full
 
   # This alert is about the cluster, which loses its active controller after 20 minutes.
   - interval: 1m
@@ -350,6 +373,7 @@ tests:
           - exp_labels: { job: ottla, severity: critical }
             exp_annotations:
               summary: No controller is active, so no leader can be elected.
+              runbook: docs/operate/troubleshooting.md#no-controller-is-active
 
   - interval: 1m
     input_series:
@@ -364,6 +388,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Committed records were cut from a log. The folder __ottla_cut_records may have their last copy.
+              runbook: docs/operate/troubleshooting.md#records-were-truncated
 
   - interval: 1m
     input_series:
@@ -378,6 +403,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: The memory ceiling leaves no room for new producers, groups or partitions.
+              runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
   - interval: 1m
     input_series:
@@ -392,6 +418,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: The schema registry cannot load its schemas. The body of /health has the reason.
+              runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
   - interval: 1m
     input_series:
@@ -406,6 +433,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: critical }
             exp_annotations:
               summary: The disk of a log directory does not answer.
+              runbook: docs/operate/troubleshooting.md#a-disk-fails
 
   - interval: 1m
     input_series:
@@ -420,6 +448,7 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Records cannot be read from a log directory.
+              runbook: docs/operate/troubleshooting.md#a-disk-fails
 
   - interval: 1m
     input_series:
@@ -434,3 +463,4 @@ tests:
           - exp_labels: { job: ottla, instance: ill, severity: warning }
             exp_annotations:
               summary: Other brokers cannot reach a broker.
+              runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync

@@ -7,18 +7,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The broker does not answer scrapes.
+          runbook: docs/operate/troubleshooting.md#a-node-is-down
 
       - alert: OttlaRestartsOften
         expr: changes(process_start_time_seconds{job="ottla"}[15m]) > 2
         labels: { severity: warning }
         annotations:
           summary: The broker has started more than twice in 15 minutes.
+          runbook: docs/operate/troubleshooting.md#a-node-is-down
 
       - alert: OttlaLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount{job="ottla"} > 0
         labels: { severity: critical }
         annotations:
           summary: A log directory has failed. Repair its disk, then restart the broker.
+          runbook: docs/operate/troubleshooting.md#a-disk-fails
 
       - alert: OttlaPartitionsOffline
         expr: kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla"} > 0
@@ -26,6 +29,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Some partitions have no leader and serve nobody.
+          runbook: docs/operate/runbooks.md#a-partition-is-offline
 
       - alert: OttlaUnderMinIsr
         expr: kafka_server_replicamanager_underminisrpartitioncount{job="ottla"} > 0
@@ -33,6 +37,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Some partitions have fewer in-sync replicas than min.insync.replicas.
+          runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
       - alert: OttlaUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions{job="ottla"} > 0
@@ -40,6 +45,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Some partitions that this broker leads have a replica out of sync.
+          runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
       - alert: OttlaFollowerLags
         expr: max without (clientId) (kafka_server_replicafetchermanager_maxlag{job="ottla"}) > 100000
@@ -47,6 +53,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: This broker stays over 100 000 records behind the leader of a partition.
+          runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
       # One restart shrinks many ISRs at once, so this counts the occasions.
       - alert: OttlaIsrFlaps
@@ -54,12 +61,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Followers keep dropping out of the ISRs of this broker's partitions.
+          runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
       - alert: OttlaUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla"}[15m]) > 0
         labels: { severity: critical }
         annotations:
           summary: A replica that may lack committed records was elected.
+          runbook: docs/operate/troubleshooting.md#records-were-truncated
 
       - alert: OttlaNoActiveController
         expr: sum without (instance, node_id) (kafka_controller_kafkacontroller_activecontrollercount{job="ottla"}) < 1
@@ -67,6 +76,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No controller is active, so no leader can be elected.
+          runbook: docs/operate/troubleshooting.md#no-controller-is-active
 
       # The series of an error begins with its first occurrence, which increase() does not see.
       - alert: OttlaStorageErrors
@@ -79,6 +89,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Requests fail for a full or failing disk.
+          runbook: docs/operate/runbooks.md#a-disk-is-full
 
       - alert: OttlaGroupCoordinatorFailed
         expr: kafka_server_group_coordinator_metrics_state_failed_num_partitions{job="ottla"} > 0
@@ -86,6 +97,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A partition of __consumer_offsets cannot be loaded, so its groups stand still.
+          runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
       - alert: OttlaShareCoordinatorFailed
         expr: kafka_server_share_coordinator_metrics_state_failed_num_partitions{job="ottla"} > 0
@@ -93,6 +105,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A partition of __share_group_state cannot be loaded, so its queues stand still.
+          runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
       - alert: OttlaDeadLettersWait
         expr: ottla_share_partition_waiting_dead_letters{job="ottla"} > 0
@@ -100,6 +113,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Dead letters cannot be written, which will stop their queue. The broker's log says why.
+          runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
       - alert: OttlaSegmentCorrupt
         expr: ottla_log_corrupt_segments{job="ottla"} > 0
@@ -107,6 +121,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Records are corrupt or missing, and no other replica supplies them. The log names them.
+          runbook: docs/operate/runbooks.md#a-segment-is-corrupt
 
       - alert: OttlaCommittedRecordsCut
         expr: ottla_log_directory_cut_records_bytes{job="ottla"} > 0
@@ -114,6 +129,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Committed records were cut from a log. The folder __ottla_cut_records may have their last copy.
+          runbook: docs/operate/troubleshooting.md#records-were-truncated
 
       - alert: OttlaMemoryCeilingReached
         expr: ottla_memory_ceiling_reached{job="ottla"} > 0
@@ -121,6 +137,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The memory ceiling leaves no room for new producers, groups or partitions.
+          runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
       - alert: OttlaRegistryCannotLoad
         expr: ottla_registry_load_failed{job="ottla"} > 0
@@ -128,6 +145,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The schema registry cannot load its schemas. The body of /health has the reason.
+          runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
       - alert: OttlaLogDirectoryStalled
         expr: ottla_log_directory_stalled{job="ottla"} > 0
@@ -135,6 +153,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The disk of a log directory does not answer.
+          runbook: docs/operate/troubleshooting.md#a-disk-fails
 
       - alert: OttlaLogDirectoryUnreadable
         expr: max_over_time(ottla_log_directory_unreadable{job="ottla"}[15m]) > 0
@@ -142,6 +161,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Records cannot be read from a log directory.
+          runbook: docs/operate/troubleshooting.md#a-disk-fails
 
       - alert: OttlaBrokerUnreachable
         expr: ottla_unreachable_from_brokers{job="ottla"} > 0
@@ -149,6 +169,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Other brokers cannot reach a broker.
+          runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
       - alert: OttlaCompactionFails
         expr: sum without (logDirectory) (kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla"}) > 0
@@ -156,6 +177,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Some partitions cannot be compacted and keep growing. The log names them.
+          runbook: docs/operate/troubleshooting.md#a-disk-fails
 
       - alert: OttlaTransactionHangs
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount{job="ottla"} > 0
@@ -163,6 +185,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: An overdue transaction holds back read_committed consumers. Run kafka-transactions find-hanging.
+          runbook: docs/operate/runbooks.md#a-transaction-hangs
 
       - alert: OttlaConsumerLags
         expr: ottla_group_max_lag_seconds{job="ottla"} > 900
@@ -170,6 +193,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A running consumer is over 15 minutes behind. ottla_group_lag_seconds names its group.
+          runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
       - alert: OttlaDiskRunsOut
         expr: ottla_log_directory_free_bytes{job="ottla"} / ottla_log_directory_capacity_bytes{job="ottla"} < 0.1
@@ -177,6 +201,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A log directory's disk has under 10 % free. Add space, or lower the retention of large topics.
+          runbook: docs/operate/runbooks.md#a-disk-is-full
 
       - alert: OttlaDescriptorsRunOut
         expr: process_open_fds{job="ottla"} / process_max_fds{job="ottla"} > 0.9
@@ -184,12 +209,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Over 90 % of the file descriptors are in use. Raise the limit.
+          runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
       - alert: OttlaCertificateExpires
         expr: ottla_tls_certificate_days_left{job="ottla"} < 14
         labels: { severity: warning }
         annotations:
           summary: A listener's certificate expires within two weeks, or has expired.
+          runbook: docs/reference/security.md#renewing-certificates
 
       - alert: OttlaThreadsSaturated
         expr: kafka_network_socketserver_networkprocessoravgidlepercent{job="ottla"} < 0.1
@@ -197,9 +224,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The threads that serve clients are busy over 90 % of the time.
+          runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
       - alert: OttlaHandlerPanicked
         expr: increase(ottla_handler_panics_total{job="ottla"}[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: A request met a bug in Ottla. Please report it with the log.
+          runbook: docs/operate/troubleshooting.md#a-request-panics
