@@ -100,7 +100,7 @@ def restore(scene: Scene) -> Remains:
 
 
 def restore_as_documented(scene: Scene) -> None:
-    """Follows "Backup and restore" in docs/operate/runbooks.md. Whatever any copy has must be served."""
+    """Follows docs/operate/backup.md. Whatever any copy has must be served."""
     restore(scene)
     scene.ledger.excuse_loss(Remains.SERVED)
     operator = Operator(scene.cluster)
