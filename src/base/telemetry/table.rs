@@ -303,7 +303,7 @@ scraped! {
     gauge GroupLag["group", "topic"]: "ottla_group_lag_records";
     /// The age of the oldest record that a group is to read next.
     gauge GroupLagTime["group", "topic"]: "ottla_group_lag_seconds";
-    /// The greatest such age in the partitions that are assigned to a member, or 0.
+    /// The age of the oldest unread record in the partitions assigned to any group's members, or 0.
     gauge GroupLagTimeMax: "ottla_group_max_lag_seconds";
     /// Pairs of group and topic whose lag is left out, because there are too many or a leader is silent.
     gauge GroupLagsOmitted: "ottla_group_lags_omitted";
@@ -344,7 +344,7 @@ scraped! {
     gauge LogDirectoryFree["logDirectory"]: "ottla_log_directory_free_bytes";
     /// The size of the disk of a log directory that is online.
     gauge LogDirectoryCapacity["logDirectory"]: "ottla_log_directory_capacity_bytes";
-    /// Bytes of committed records that were cut from logs, and stay until an operator removes them.
+    /// Bytes of committed records that were truncated from logs, and stay until an operator removes them.
     gauge CutRecords["logDirectory"]: "ottla_log_directory_cut_records_bytes";
     /// 1 if a log directory's disk has left a call unanswered for `ottla.disk.stall.timeout.ms`.
     gauge LogDirectoryStalled["logDirectory"]: "ottla_log_directory_stalled";
@@ -426,7 +426,7 @@ scraped! {
     /// Recent average throttle time of a user or client id, in milliseconds.
     gauge QuotaThrottleTime["clientId", "resource", "user"]: "kafka_server_quota_throttle_time";
 
-    /// Groups on this broker by protocol: classic, consumer.
+    /// Groups on this broker by protocol: classic, consumer, share, streams.
     gauge Groups["protocol"]: "kafka_server_group_coordinator_metrics_protocol_{protocol}_group_count",
         alias gauge "kafka_server_groupcoordinatormetrics_group_count";
     /// Classic groups by state: empty, preparingrebalance, completingrebalance, stable, dead.

@@ -36,7 +36,8 @@ config_keys! {
     /// Partition count of `__consumer_offsets`. Do not change it once the topic exists.
     offsets_topic_num_partitions: i32 = "50", AtLeast(1);
         key "offsets.topic.num.partitions", dynamic ReadOnly;
-    /// Replication factor of `__consumer_offsets`.
+    /// Replication factor of `__consumer_offsets`. If it is not set, the topic grows to three
+    /// replicas as brokers join.
     offsets_topic_replication_factor: i16 = "3", AtLeast(1);
         key "offsets.topic.replication.factor", dynamic ReadOnly;
     /// Segment size of `__consumer_offsets`.

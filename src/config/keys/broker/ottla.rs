@@ -66,8 +66,8 @@ config_keys! {
     /// Port of the schema registry. 0 picks a free port, and -1 opens none.
     registry_port: i32 = "8081", Between(-1, 65_535);
         key "ottla.registry.port", dynamic ReadOnly;
-    /// The client listener whose TLS and logins the schema registry has. Defaults to the one that
-    /// asks the most of clients.
+    /// The client listener whose TLS and authentication the schema registry uses. Defaults to the
+    /// one with the strictest security.
     registry_listener: Option<String> = null, NotEmpty;
         key "ottla.registry.listener", dynamic ReadOnly;
     /// The origins, such as `https://tools.example.com`, whose pages may call the schema registry.
@@ -111,8 +111,8 @@ config_keys! {
     /// Rate at which the background scan checks the logs for corruption. 0 disables the scan.
     log_scan_bytes_per_second: i64 = "4194304", AtLeast(0);
         key "ottla.log.scan.bytes.per.second", dynamic ReadOnly;
-    /// Least time between the starts of two rounds of that scan. The first begins this long after
-    /// startup, but after a minute at the latest.
+    /// Minimum time between the starts of two background scans for corruption. The first begins
+    /// this long after startup, but after a minute at the latest.
     log_scan_interval_ms: i64 = "86400000", AtLeast(1);
         key "ottla.log.scan.interval.ms", dynamic ReadOnly;
     /// The broker's memory ceiling. A lower container limit takes precedence. -1 disables the

@@ -31,7 +31,8 @@ config_keys! {
     server_callback_handler_class: Option<ClassName> = null, Any;
         key "sasl.server.callback.handler.class", dynamic ReadOnly;
     /// Kafka's `OAuthBearerLoginCallbackHandler` makes this node fetch its own token from
-    /// `sasl.oauthbearer.token.endpoint.url`. It needs the same prefix.
+    /// `sasl.oauthbearer.token.endpoint.url`. It needs the prefix
+    /// `listener.name.NAME.oauthbearer.`.
     login_callback_handler_class: Option<ClassName> = null, Any;
         key "sasl.login.callback.handler.class", dynamic ReadOnly;
     /// Where the keys that sign tokens are published: an `https`, `http` or `file` URL.

@@ -15,7 +15,8 @@ config_keys! {
     /// Id of the codec that compresses `__share_group_state`.
     state_topic_compression_codec: i32 = "0", Any;
         key "share.coordinator.state.topic.compression.codec", dynamic ReadOnly;
-    /// `min.insync.replicas` of `__share_group_state`.
+    /// `min.insync.replicas` of `__share_group_state`. If it is not set, it becomes 2 once the
+    /// topic has three replicas.
     state_topic_min_isr: i16 = "2", AtLeast(1);
         key "share.coordinator.state.topic.min.isr", dynamic ReadOnly;
     /// Partition count of `__share_group_state`. Do not change it once the topic exists.
@@ -24,7 +25,8 @@ config_keys! {
     /// Interval between deletions of the obsolete records of `__share_group_state`.
     state_topic_prune_interval_ms: i32 = "300000", AtLeast(1);
         key "share.coordinator.state.topic.prune.interval.ms", dynamic ReadOnly, internal;
-    /// Replication factor of `__share_group_state`.
+    /// Replication factor of `__share_group_state`. If it is not set, the topic grows to three
+    /// replicas as brokers join.
     state_topic_replication_factor: i16 = "3", AtLeast(1);
         key "share.coordinator.state.topic.replication.factor", dynamic ReadOnly;
     /// Segment size of `__share_group_state`.

@@ -23,10 +23,12 @@ config_keys! {
     /// Partition count of `__transaction_state`. Do not change it once the topic exists.
     state_log_num_partitions: i32 = "50", AtLeast(1);
         key "transaction.state.log.num.partitions", dynamic ReadOnly;
-    /// Replication factor of `__transaction_state`.
+    /// Replication factor of `__transaction_state`. If it is not set, the topic grows to three
+    /// replicas as brokers join.
     state_log_replication_factor: i16 = "3", AtLeast(1);
         key "transaction.state.log.replication.factor", dynamic ReadOnly;
-    /// `min.insync.replicas` of `__transaction_state`.
+    /// `min.insync.replicas` of `__transaction_state`. If it is not set, it becomes 2 once the
+    /// topic has three replicas.
     state_log_min_isr: i32 = "2", AtLeast(1);
         key "transaction.state.log.min.isr", dynamic ReadOnly;
     /// Segment size of `__transaction_state`.

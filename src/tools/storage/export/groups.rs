@@ -30,7 +30,7 @@ pub fn check_tombstones(files: &Files, dir: &NodeDir) -> ToolResult {
             return Err(dir.error(format!(
                 "Kafka would not load {}, because of the way in which an earlier Ottla deleted the \
                  share or streams group {}. Start Ottla and let it compact that partition, as \
-                 docs/reference/other-images.md describes",
+                 docs/guides/migration.md describes",
                 partition.display(),
                 quoted(&group_id)
             )));
