@@ -8,6 +8,7 @@ from textwrap import dedent
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 BLOCK = re.compile(r"^(?: *<!-- test: (\w+) ?([^\n]*?) -->\n+)?( *)```(\w*)\n(.*?)^\3```$", re.MULTILINE | re.DOTALL)
+COLOR = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class Mode(Enum):
@@ -50,7 +51,7 @@ def blocks_of(page):
 
 def missing_line(expected, output):
     """The first expected line that the output lacks. Order and the width of blanks do not count, and `...` stands for any text."""
-    lines = [" ".join(line.split()) for line in output.splitlines()]
+    lines = [" ".join(line.split()) for line in COLOR.sub("", output).splitlines()]
     for wanted in filter(str.strip, expected.splitlines()):
         pattern = ".*".join(re.escape(" ".join(part.split())) for part in wanted.split("..."))
         found = next((line for line in lines if re.fullmatch(pattern, line)), None)

@@ -67,6 +67,8 @@ def main(page):
     if setting.exists():
         has_succeeded, log = terminal.run(0, setting.read_text())
         assert has_succeeded, f"{setting.name} fails: {tail(log)}"
+    # A broker would take the suites' pinned versions for settings.
+    terminal.run("pins", "export -n ${!KAFKA_@}")
     for block in blocks_of(page):
         try:
             terminal.follow(block)

@@ -85,7 +85,7 @@ fn a_majority_that_flushes_every_record_serves_at_once_after_a_power_loss() {
     });
 }
 
-/// This is the advice of "Backup and restore" in `docs/operate/runbooks.md`.
+/// This is the advice of `docs/operate/backup.md`.
 #[test]
 fn a_snapshot_of_a_node_that_flushes_every_record_does_not_lead_without_its_registration() {
     let mut topology = Topology::new(&[4], &[1, 2, 3]).replicated(3, 2);

@@ -99,7 +99,7 @@ fn the_newest_backup_that_starts_last_keeps_its_metadata_aside_and_follows() {
     });
 }
 
-/// These are the steps of "Backup and restore" in `docs/operate/runbooks.md`.
+/// These are the steps of `docs/operate/backup.md`.
 #[test]
 fn the_documented_restore_has_all_that_the_newest_backup_has() {
     run(three_nodes(), async |cluster| {
