@@ -63,12 +63,12 @@ def expect_output(expected, log):
 
 def main(page):
     terminal = Terminal()
+    # A broker would take the suites' pinned versions for settings.
+    terminal.run("pins", "export -n ${!KAFKA_@}")
     setting = Path(__file__).parent / "pages" / f"{page.parent.name}-{page.stem}.sh"
     if setting.exists():
         has_succeeded, log = terminal.run(0, setting.read_text())
         assert has_succeeded, f"{setting.name} fails: {tail(log)}"
-    # A broker would take the suites' pinned versions for settings.
-    terminal.run("pins", "export -n ${!KAFKA_@}")
     for block in blocks_of(page):
         try:
             terminal.follow(block)

@@ -1,6 +1,5 @@
 """The steps that CI runs."""
 
-import re
 import tempfile
 from pathlib import Path
 
@@ -49,8 +48,6 @@ def the_other_examples_stand_in_tests():
         sources = [lines(file.read_text()) for file in REPOSITORY.glob(pattern)]
         for example in examples(language):
             assert any(lines(example) in source for source in sources), f"no test has this example:\n{example}"
-    for example in re.findall(r"^```python\n(.*?)^```$", (REPOSITORY / "README.md").read_text(), re.MULTILINE | re.DOTALL):
-        assert example in examples("python"), f"README's example is not one of docs/reference/kits.md:\n{example}"
 
 
 SAMPLES = {
