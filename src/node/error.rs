@@ -186,7 +186,8 @@ impl NodeError {
             Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",
             Self::EmptyDirectory { .. } => {
                 "mount its disk; if it is a new disk, start once without it in `log.dirs`; the \
-                 partitions of the absent directory stay offline until that returns"
+                 partitions of the absent directory are fetched again if they have other \
+                 replicas, and otherwise stay offline until it returns"
             }
             Self::NoMetadata { .. } | Self::ForeignMetadata { .. } => {
                 "mount its disk, or correct `metadata.log.dir` or `log.dirs`"
