@@ -169,7 +169,7 @@ impl NodeError {
             }
             Self::LeftCluster { .. } => {
                 "put back `zookeeper.connect` or `controller.quorum.*`; to run alone, give another \
-                 `--data-dir`"
+                 `--data-dir`, or an empty volume"
             }
             Self::UnknownToCluster { .. } => {
                 "to go back to this directory's cluster, stop the controllers, move the directories \
