@@ -38,6 +38,12 @@ class Cluster:
     def cpu_s(self):
         return sum(node.cpu_s() for node in self.nodes)
 
+    def bytes_from_disk(self):
+        return sum(node.bytes_from_disk() for node in self.nodes)
+
+    def segment_files(self, topic):
+        return [path for node in self.nodes for path in node.segment_files(topic)]
+
     def start(self):
         """Returns the milliseconds from exec until each broker lists all three."""
         start_time = time.perf_counter()

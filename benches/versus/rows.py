@@ -35,6 +35,7 @@ class Row:
     families: tuple[str, ...]
     stage: str | None = None
     runs_max: int | None = None
+    has_own_warm_up: bool = False
 
 
 def is_rate(unit: str) -> bool:

@@ -54,7 +54,7 @@ class Schedule:
         for _ in range(ATTEMPTS):
             result.lines, result.unsettled = {}, []
             warm_costs: dict[str, float] = {}
-            for kind in kinds if row.stage else []:
+            for kind in kinds if row.stage and not row.has_own_warm_up else []:
                 with self.noting_failure(kind, result):
                     if kind.family == "kafka":
                         warm_costs[kind.name] = self.warm_up(row, kind, result)

@@ -24,6 +24,7 @@ import groups
 import growth
 import lifecycle
 import loads
+import production
 import publish
 import replication
 import scripts
@@ -39,6 +40,7 @@ from schedule import Schedule, log
 # Rows run in this order within their stage. --rows accepts the name of a set, too.
 ROW_SETS = {
     "loads": {**loads.ROWS, **commit.ROWS, **cold.ROWS, **sizes.ROWS},
+    "production": production.ROWS,
     "security": security.ROWS,
     "groups": groups.ROWS,
     "shares": shares.ROWS,

@@ -1,0 +1,186 @@
+"""The loads that production has: many clients, many partitions, and a busy disk. `benches/fleet` generates them."""
+
+import json
+import mmap
+import os
+import re
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+import cold
+import loads
+from rows import WITH_KAFKA, Figure, Row
+from schedule import log
+
+SECONDS = 20
+PERCENTILES = ["p50", "p90", "p99", "p99.9", "p100"]
+ROLLING_TOPIC = {"segment_bytes": "100000000", "retention_bytes": "100000000"}
+
+SUSTAINED_SECONDS = 300
+SUSTAINED_P99_MS = 50
+# The search for the highest rate moves by this factor, and gives up below this many records a second.
+RATE_STEP = 1.25
+RATE_MIN = 100
+# The memory that is left for the page cache, and the records that all nodes keep together.
+CACHE_BYTES = 2 << 30
+RETAINED_BYTES = 4 * CACHE_BYTES
+
+
+@dataclass(frozen=True)
+class Fleet:
+    """The options of `benches/fleet`."""
+
+    rate: int
+    partitions: int = 1
+    producers: int = 1
+    consumers: int = 1
+    size: int = 1000
+    linger_ms: int = 0
+    sessions: bool = True
+    lz4: bool = False
+
+
+CROWD = Fleet(2000, partitions=100, producers=200, consumers=10, lz4=True)
+NARROW = Fleet(200, partitions=3)
+WIDE = replace(NARROW, partitions=3000)
+SMALL = Fleet(500, size=100)
+BULK = Fleet(10_000, partitions=12, consumers=0, size=10_000, linger_ms=5)
+SUSTAINED = replace(BULK, rate=2500, consumers=1)
+
+
+@cache
+def program() -> str:
+    return subprocess.check_output(Path(__file__).parents[1] / "fleet/build", text=True).strip()
+
+
+@contextmanager
+def topic_of(broker: Any, name: str, partitions: int, **configs: str) -> Iterator[str]:
+    broker.create_topic(name, partitions, **configs)
+    loads.wait_until_quiet(broker, steps_max=1200)
+    yield name
+    broker.delete_topic(name)
+
+
+@contextmanager
+def running(fleet: Fleet, broker: Any, topic: str, seconds: float) -> Iterator[subprocess.Popen[str]]:
+    """Begins when the ramp-up is over."""
+    options = {"brokers": f"127.0.0.1:{broker.port}", "topic": topic, "seconds": max(1, round(seconds)), **asdict(fleet)}
+    command = [program(), *(f"-{name.replace('_', '-')}={value}" for name, value in options.items())]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout and process.stdout.readline() == "measuring\n", "the fleet did not start"
+            yield process
+        finally:
+            process.kill()
+
+
+def result_of(process: subprocess.Popen[str]) -> dict[str, float]:
+    return dict(json.loads(process.communicate()[0]))
+
+
+def complete_result_of(process: subprocess.Popen[str]) -> dict[str, float]:
+    result = result_of(process)
+    if result["missing"]:
+        raise RuntimeError(f"{result['missing']} records did not arrive")
+    return result
+
+
+def figures_of(name: str, fleet: Fleet, broker: Any, topic: str, seconds: float) -> Iterator[Figure]:
+    """The cores come first, because they tell better than a latency when Kafka is warm."""
+    with running(fleet, broker, topic, seconds) as process:
+        start_time = time.monotonic()
+        before_s = broker.cpu_s()
+        result = complete_result_of(process)
+        yield Figure(name, "cores", (broker.cpu_s() - before_s) / (time.monotonic() - start_time))
+    yield from (Figure(f"{name}, {percentile}", "ms", result[percentile]) for percentile in PERCENTILES)
+
+
+def measure_fleet(name: str, fleet: Fleet, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    with topic_of(broker, f"fleet-{run_id}", fleet.partitions) as topic:
+        yield from figures_of(name, fleet, broker, topic, SECONDS * scale)
+
+
+def measure_beside_bulk(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    """All nodes write to one disk, so they share the rate."""
+    bulk = replace(BULK, rate=BULK.rate // len(broker.nodes))
+    segment_s = int(ROLLING_TOPIC["segment_bytes"]) * bulk.partitions / (bulk.rate * bulk.size)
+    # In this time each partition rolls and deletes at least one segment.
+    seconds = 2.5 * segment_s * scale
+    with (
+        topic_of(broker, f"bulk-{run_id}", bulk.partitions, **ROLLING_TOPIC) as bulk_topic,
+        topic_of(broker, f"small-{run_id}", SMALL.partitions) as small_topic,
+        running(bulk, broker, bulk_topic, seconds + 3) as neighbour,
+    ):
+        yield from figures_of(name, SMALL, broker, small_topic, seconds)
+        yield Figure(f"{name}: the large records, p99", "ms", complete_result_of(neighbour)["p99"])
+
+
+def measure_beside_cold(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    records = max(100_000, int(cold.RECORDS * scale / 2))
+    with topic_of(broker, f"stored-{run_id}", 1) as topic:
+        loads.client(broker, "-P", topic, cold.SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
+        os.sync()
+        reader = cold.Reader(broker, topic, records, cold=True)
+        reader.start()
+        try:
+            yield from measure_beside_bulk(name, broker, scale, run_id)
+        finally:
+            rate = reader.stop()
+        yield Figure(f"{name}: the cold reader", "MB/s", rate)
+
+
+def take_spare_memory() -> mmap.mmap:
+    available_kib = re.findall(r"MemAvailable:\s+(\d+)", Path("/proc/meminfo").read_text())[0]
+    return mmap.mmap(-1, max(1, 1024 * int(available_kib) - CACHE_BYTES), mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
+
+
+def measure_sustained(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    """Raises the rate in short trials, which also warm Kafka, and then lowers it until a long one holds."""
+    retention_bytes = RETAINED_BYTES // len(broker.nodes) // SUSTAINED.partitions
+    configs = ROLLING_TOPIC | {"retention_bytes": str(retention_bytes)}
+
+    def holds(rate: float, seconds: float) -> bool:
+        loads.wait_until_quiet(broker)
+        with running(replace(SUSTAINED, rate=int(rate)), broker, topic, seconds * scale) as process:
+            result = result_of(process)
+        log(f"{name}, {broker.name}: {rate * SUSTAINED.size / 1e6:.0f} MB/s for {seconds * scale:.0f} s, p99 {result['p99']:.1f} ms")
+        return result["p99"] < SUSTAINED_P99_MS and not result["missing"]
+
+    rate = SUSTAINED.rate / len(broker.nodes)
+    with topic_of(broker, f"sustained-{run_id}", SUSTAINED.partitions, **configs) as topic:
+        holds(rate, 3 * SECONDS)
+        with take_spare_memory():
+            # One trial can fail by chance.
+            while holds(rate * RATE_STEP, SECONDS) or holds(rate * RATE_STEP, SECONDS):
+                rate *= RATE_STEP
+            while not holds(rate, SUSTAINED_SECONDS):
+                rate /= RATE_STEP
+                if rate < RATE_MIN:
+                    raise RuntimeError("it holds no rate")
+    yield Figure(name, "MB/s", rate * SUSTAINED.size / 1e6)
+
+
+def rows_on(stage: str, suffix: str, prefix: str) -> dict[str, Row]:
+    def row(name: str, measure: Any, *arguments: Fleet) -> Row:
+        return Row(prefix + name, partial(measure, prefix + name, *arguments), WITH_KAFKA, stage, runs_max=3)
+
+    sustained = row(f"the highest rate with p99 under {SUSTAINED_P99_MS} ms", measure_sustained)
+    rows = {
+        "crowd": row("200 producers and 10 consumers", measure_fleet, CROWD),
+        "narrow": row("a consumer of 3 partitions", measure_fleet, NARROW),
+        "wide": row("a consumer of 3 000 partitions", measure_fleet, WIDE),
+        "wide-sessionless": row("a consumer of 3 000 partitions, no session", measure_fleet, replace(WIDE, rate=50, sessions=False)),
+        "busy-disk": row("small records on a busy disk", measure_beside_bulk),
+        "cold-disk": row("small records on a busy disk with cold reads", measure_beside_cold),
+        "sustained": replace(sustained, runs_max=1, has_own_warm_up=True),
+    }
+    return {name + suffix: row for name, row in rows.items()}
+
+
+ROWS = rows_on("node", "", "") | rows_on("cluster", "-3", "three nodes: ")
