@@ -70,6 +70,12 @@ impl<S: Role> Dispatcher<S> {
         rule(&mut call.request, access)
     }
 
+    /// See [`Authorizer::revision`]. An injected error must reach every partition of a session.
+    #[inline]
+    fn access_revision(&self) -> Option<u64> {
+        self.authorizer().map_or(Some(0), |it| it.revision()).filter(|_| self.injected.is_none())
+    }
+
     /// The time at which a request starts, or `None` if there is no quota to measure it for.
     #[inline]
     pub(super) fn start_measuring(&self) -> Option<Instant> {
@@ -248,7 +254,8 @@ impl Dispatcher {
         let mut meter = self.meter(&call, start);
         // This rule only edits the request.
         let _ = self.authorize(&mut call, authorize_fetch_session);
-        let begun = meter.excluding_waits(pin!(fetch::begin(broker, &call))).await;
+        let revision = self.access_revision();
+        let begun = meter.excluding_waits(pin!(fetch::begin(broker, &call, revision))).await;
         let (mut params, pending) = match begun {
             Ok(fetch) => fetch,
             Err(response) => {

@@ -54,6 +54,11 @@ impl Disks {
         self.by_dir.get(dir_index).map_or(&self.missing, |(disk, _)| disk)
     }
 
+    #[inline]
+    pub fn any_refuses_requests(&self) -> bool {
+        self.by_dir.iter().any(|(disk, _)| disk.refuses_requests())
+    }
+
     pub fn run_job<R: Send + 'static>(
         &self,
         dir_index: usize,

@@ -95,6 +95,11 @@ pub trait Authorizer: Send + Sync {
     /// Whether `client` may write to at least one topic name (KIP-679).
     fn allows_writing_any_topic(&self, client: &ClientIdentity) -> bool;
 
+    /// A number that changes whenever a decision may have. Without one, no decision may be reused.
+    fn revision(&self) -> Option<u64> {
+        None
+    }
+
     /// False if `client` is certain to be denied everything.
     fn may_allow_anything(&self, _client: &ClientIdentity) -> bool {
         true

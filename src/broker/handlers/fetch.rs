@@ -24,7 +24,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
-    FollowerFetch, IsolationLevel, LogReadInfo, ParkingParams, ReplicaClientError, ReplicaError,
+    FollowerFetch, IsolationLevel, LogReadInfo, ParkingTerms, ReplicaClientError, ReplicaError,
     SessionTicket, TopicRef,
 };
 
@@ -40,13 +40,15 @@ pub struct PendingFetch<'a> {
     _permit: Option<FetchPermit<'a>>,
 }
 
-/// Resolves the request's topics and merges it into its fetch session.
+/// Resolves the request's topics and merges it into its fetch session. Without an
+/// `access_revision`, the result has the session's idle partitions too.
 ///
 /// # Errors
 /// Returns the response to a request with an invalid isolation level or session.
 pub async fn begin<'a>(
     broker: &'a Broker,
     call: &Call<FetchRequest>,
+    access_revision: Option<u64>,
 ) -> Result<(FetchParams, PendingFetch<'a>), FetchResponse> {
     let request = &call.request;
     let version = call.header.version;
@@ -62,10 +64,11 @@ pub async fn begin<'a>(
         _ => None,
     };
     let begun_at = clock.now();
+    let parking = access_revision.and_then(|it| parking_terms(broker, request, isolation, it));
     let context = broker
         .replicas
         .fetch_sessions
-        .begin_fetch(session_params(broker, call), begun_at)
+        .begin_fetch(session_params(broker, call, parking), begun_at)
         .map_err(|error| error_response(error_mapping::fetch_session_code(&error)))?;
     let requested =
         if context.ticket.creates_session() { context.partitions.clone() } else { Vec::new() };
@@ -175,7 +178,11 @@ fn other_brokers_in_rack(broker: &Broker, rack: &str) -> Vec<BrokerId> {
 }
 
 #[inline]
-fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSessionParams<'a> {
+fn session_params<'a>(
+    broker: &Broker,
+    call: &'a Call<FetchRequest>,
+    parking: Option<ParkingTerms>,
+) -> FetchSessionParams<'a> {
     let request = &call.request;
     let by_topic_id = call.header.version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
@@ -185,7 +192,7 @@ fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSes
             broker.replicas.topics.resolve_name(name)
         }
     };
-    let mut requested = Vec::with_capacity(request.topics.len());
+    let mut requested = Vec::with_capacity(partition_count(request));
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
         let topic: TopicRef = topic(name, *topic_id);
         requested.extend(partitions.iter().map(|partition| FetchPartition {
@@ -209,18 +216,28 @@ fn session_params<'a>(broker: &Broker, call: &'a Call<FetchRequest>) -> FetchSes
         owner: &call.session.principal().name,
         by_topic_id,
         privileged: is_follower(request),
-        parking: parking_params(request),
+        parking,
         partitions: requested,
         forgotten: forgotten.collect(),
     }
 }
 
-/// A follower's idle partitions are parked unless it asks for a minimum size. Unparking one ends
-/// the wait, however few bytes there are.
-fn parking_params(request: &FetchRequest) -> Option<ParkingParams> {
-    let follower = BrokerId(request.replica_state.replica_id);
-    (follower.0 >= 0 && request.min_bytes <= 1)
-        .then(|| ParkingParams { follower, duration_max: max_wait(request) })
+#[inline]
+fn parking_terms(
+    broker: &Broker,
+    request: &FetchRequest,
+    isolation: IsolationLevel,
+    access_revision: u64,
+) -> Option<ParkingTerms> {
+    let duration_max = is_follower(request).then(|| max_wait(request));
+    let may_park = match duration_max {
+        // Unparking a follower's partition ends the wait, however few bytes there are.
+        Some(it) => {
+            !it.is_zero() && request.min_bytes <= 1 && request.replica_state.replica_id >= 0
+        }
+        None => !broker.replicas.reader.has_refusing_disk(),
+    };
+    may_park.then_some(ParkingTerms { isolation, access_revision, duration_max })
 }
 
 fn known_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
@@ -269,13 +286,16 @@ fn to_response(
         Vec::with_capacity(call.request.topics.len().min(result.partitions.len()));
     let mut last: Option<TopicRef> = None;
     let mut has_errors = false;
-    for (fetched, records) in result.partitions.into_iter().zip(records) {
-        let FetchedPartition { topic, partition, result } = fetched;
+    let mut unsent = result.partitions.into_iter();
+    for records in records {
+        let Some(FetchedPartition { topic, partition, result }) = unsent.next() else { break };
         if !last.as_ref().is_some_and(|last| last.is_same(&topic)) {
+            let count =
+                1 + unsent.as_slice().iter().take_while(|it| it.topic.is_same(&topic)).count();
             responses.push(FetchableTopicResponse {
                 topic: wire_str(topic.name()),
                 topic_id: topic.id().0,
-                partitions: Vec::new(),
+                partitions: Vec::with_capacity(count),
             });
             last = Some(topic);
         }

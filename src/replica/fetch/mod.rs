@@ -7,7 +7,7 @@
 //! 3. `records.rs` verifies the slices if necessary, and copies the small ones into memory. `net`
 //!    sends the others directly from their files.
 //!
-//! `parking.rs` leaves a follower's idle partitions out of its fetches, and `list_offsets.rs` serves
+//! `parking.rs` leaves a session's idle partitions out of its fetches, and `list_offsets.rs` serves
 //! ListOffsets. `batches.rs` reads for share groups.
 //!
 //! Records are located and read without holding the partition's lock, and so are the aborted
@@ -36,7 +36,7 @@ use ottla_storage::DiskError;
 
 pub(super) use batches::{BatchReadParams, LocatedBatches};
 pub use list_offsets::ListOffsetParams;
-pub use parking::ParkingParams;
+pub use parking::ParkingTerms;
 pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
 pub(super) use records::COPIED_BYTES_MAX;
 pub(super) use session::FetchSessionCache;
@@ -83,6 +83,12 @@ impl ReplicaReader {
             isr_manager: isr_manager.clone(),
             leader_throttle: ReplicationThrottle::new(&env.clock),
         }
+    }
+
+    /// Whether a disk hangs. Its partitions then fail their reads, but cannot return their tickets.
+    #[inline]
+    pub fn has_refusing_disk(&self) -> bool {
+        self.log_dirs.disks.any_refuses_requests()
     }
 
     /// Handles a failure to read records that [`ReplicaReader::fetch`] had located.

@@ -1,4 +1,4 @@
-//! Broker 1 leads twenty partitions, and the test fetches them as broker 2.
+//! Broker 1 leads twenty partitions, and the test fetches them as broker 2 or as a consumer.
 
 use uuid::Uuid;
 
@@ -14,6 +14,8 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 struct Session {
     id: i32,
     epoch: i32,
+    /// A session without it is that of the follower.
+    consumer_min_bytes: Option<i32>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -31,20 +33,26 @@ impl Session {
             Vec::from_iter(positions.iter().map(|&(index, offset)| (index, offset, 999)));
         let mut partitions = node.fetch_params(&positions).partitions;
         partitions.iter_mut().for_each(|partition| partition.log_start_offset = 0);
+        let is_follower = self.consumer_min_bytes.is_none();
         let params = FetchSessionParams {
             id: self.id,
             epoch: self.epoch,
             owner: &"node".into(),
             by_topic_id: false,
-            privileged: true,
-            parking: Some(ParkingParams { follower: BrokerId(2), duration_max: MAX_WAIT }),
+            privileged: is_follower,
+            parking: Some(ParkingTerms {
+                isolation: IsolationLevel::ReadUncommitted,
+                access_revision: 0,
+                duration_max: is_follower.then_some(MAX_WAIT),
+            }),
             partitions,
             forgotten: Vec::new(),
         };
         let (sessions, start) = (&node.replicas.fetch_sessions, node.env.clock.now());
         let context = sessions.begin_fetch(params, start).unwrap();
         let params = FetchParams {
-            reader: node.follower_reader(2),
+            reader: if is_follower { node.follower_reader(2) } else { FetchReader::LeaderOnly },
+            min_bytes: self.consumer_min_bytes.unwrap_or(1),
             max_wait: MAX_WAIT,
             partitions: context.partitions.clone(),
             parked: context.parked,
@@ -55,7 +63,7 @@ impl Session {
         self.id =
             sessions.finish_fetch(context.ticket, &mut result, context.partitions, now).unwrap();
         self.epoch += 1;
-        result.partitions.retain(|it| it.result.as_ref().unwrap().size_bytes() > 0);
+        result.partitions.retain(|it| it.result.as_ref().is_ok_and(|read| read.size_bytes() > 0));
         let with_records = result.partitions.iter().map(|it| it.partition).collect();
         Round { read_count, with_records, wait: now - start }
     }
@@ -65,13 +73,20 @@ async fn append(node: &TestNode, index: i32) {
     node.replicas.writer.produce(node.produce_params(1, vec![(index, batch(&["v"]))])).await;
 }
 
-/// The follower has just received a record of partition 0, and all others are parked.
 async fn parked_session() -> (TestNode, Session) {
+    parked(Session::default(), &[1, 2]).await
+}
+
+async fn parked_consumer() -> (TestNode, Session) {
+    parked(Session { consumer_min_bytes: Some(1), ..Session::default() }, &[1]).await
+}
+
+/// The client has just received a record of partition 0, and all others are parked.
+async fn parked(mut session: Session, replicas: &[i32]) -> (TestNode, Session) {
     let mut node = TestNode::new();
     let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
-    let partitions = (0..PARTITIONS).map(|index| partition_record(1, index, 1, &[1, 2]));
+    let partitions = (0..PARTITIONS).map(|index| partition_record(1, index, 1, replicas));
     node.apply([MetadataRecord::Topic(topic)].into_iter().chain(partitions));
-    let mut session = Session::default();
     session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;
     append(&node, 0).await;
     assert_eq!(session.fetch(&node, &[]).await.read_count, 1);
@@ -80,19 +95,20 @@ async fn parked_session() -> (TestNode, Session) {
 
 #[tokio::test(start_paused = true)]
 async fn a_fetch_reads_only_the_partitions_that_were_written_before_or_during_it() {
-    let (node, mut session) = parked_session().await;
-    append(&node, 7).await;
-    let expected = Round { read_count: 1, with_records: vec![7], wait: Duration::ZERO };
-    assert_eq!(session.fetch(&node, &[(0, 1)]).await, expected);
+    for (node, mut session) in [parked_session().await, parked_consumer().await] {
+        append(&node, 7).await;
+        let expected = Round { read_count: 1, with_records: vec![7], wait: Duration::ZERO };
+        assert_eq!(session.fetch(&node, &[(0, 1)]).await, expected);
 
-    let wait = Duration::from_millis(30);
-    let later_append = async {
-        node.env.clock.sleep(wait).await;
-        append(&node, 0).await;
-    };
-    let (round, ()) = tokio::join!(session.fetch(&node, &[(7, 1)]), later_append);
-    assert_eq!(round, Round { read_count: 1, with_records: vec![0], wait });
-    assert_eq!(node.replicas.fetch_sessions.partition_count(), PARTITIONS as usize);
+        let wait = Duration::from_millis(30);
+        let later_append = async {
+            node.env.clock.sleep(wait).await;
+            append(&node, 0).await;
+        };
+        let (round, ()) = tokio::join!(session.fetch(&node, &[(7, 1)]), later_append);
+        assert_eq!(round, Round { read_count: 1, with_records: vec![0], wait });
+        assert_eq!(node.replicas.fetch_sessions.partition_count(), PARTITIONS as usize);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,4 +141,43 @@ async fn a_change_of_the_isr_or_of_the_log_start_ends_the_parking() {
     node.apply([partition_change(1, 5, -2, Some(&[1]))]);
     let expected = Round { read_count: 2, with_records: vec![], wait: Duration::ZERO };
     assert_eq!(session.fetch(&node, &[(1, 1)]).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_waits_for_its_minimum_in_partitions_that_were_parked() {
+    let (node, mut session) = parked_consumer().await;
+    session.consumer_min_bytes = Some(3 * batch(&["v"]).len() as i32);
+    let pause = Duration::from_millis(30);
+    let appends = async {
+        for index in [4, 9, 4] {
+            node.env.clock.sleep(pause).await;
+            append(&node, index).await;
+        }
+    };
+    let (round, ()) = tokio::join!(session.fetch(&node, &[(0, 1)]), appends);
+    assert_eq!(round, Round { read_count: 2, with_records: vec![4, 9], wait: 3 * pause });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parked_partition_is_served_before_one_that_has_had_its_turn() {
+    let (node, mut session) = parked_consumer().await;
+    for index in [0, 9, 4] {
+        append(&node, index).await;
+    }
+    assert_eq!(session.fetch(&node, &[(0, 1)]).await.with_records, [4, 9, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seek_a_new_log_start_and_a_lost_leadership_end_a_consumers_parking() {
+    let (mut node, mut session) = parked_consumer().await;
+    assert_eq!(session.fetch(&node, &[(0, 1)]).await.read_count, 0);
+    assert_eq!(session.fetch(&node, &[(0, 0)]).await.with_records, [0]);
+    for _ in 0..100 {
+        assert_eq!(session.fetch(&node, &[(0, 1)]).await.read_count, 0);
+    }
+    assert!(node.partition(0).ticket_count() <= 4);
+    node.partition(0).delete_records(1).unwrap();
+    node.apply([partition_change(1, 5, -1, None)]);
+    let expected = Round { read_count: 2, with_records: vec![], wait: Duration::ZERO };
+    assert_eq!(session.fetch(&node, &[]).await, expected);
 }

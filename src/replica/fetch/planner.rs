@@ -10,11 +10,14 @@ use super::ReplicaReader;
 use super::parking::ParkedPartitions;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::partition::{
-    FetchReader, FetchWaiter, FollowerFetch, IsolationLevel, LogReadInfo, Partition,
-    PartitionReadParams, retry_if_segment_deleted,
+    FetchReader, FollowerFetch, IsolationLevel, LogReadInfo, Partition, PartitionReadParams,
+    ReturnedTickets, Ticket, retry_if_segment_deleted,
 };
 use crate::topics::TopicRef;
 use ottla_base::common::{LeaderEpoch, Offset};
+
+/// A task yields after 128 units of tokio's budget, and locating records takes one.
+const IDLE_READS_PER_BUDGET_UNIT: usize = 16;
 
 /// The parameters of a Fetch request, including the partitions implied by its session.
 pub struct FetchParams {
@@ -48,7 +51,11 @@ pub struct FetchPartition {
 }
 
 impl FetchPartition {
-    fn read_params<'a>(&self, fetch: &'a FetchParams, max_bytes: usize) -> PartitionReadParams<'a> {
+    pub(super) fn read_params<'a>(
+        &self,
+        fetch: &'a FetchParams,
+        max_bytes: usize,
+    ) -> PartitionReadParams<'a> {
         PartitionReadParams {
             reader: &fetch.reader,
             isolation: fetch.isolation,
@@ -66,10 +73,6 @@ impl FetchPartition {
         read.high_watermark.min(self.fetch_offset) > self.high_watermark
             || (0..read.log_start_offset).contains(&self.log_start_offset)
     }
-
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        self.partition == other.partition && self.topic.is_same(&other.topic)
-    }
 }
 
 /// The result of a Fetch request: one entry per partition, in request order.
@@ -82,7 +85,9 @@ impl FetchResult {
     /// withhold them.
     pub fn count_as_sent(&self) {
         for fetched in &self.partitions {
-            if let (TopicRef::Known(topic), Ok(read)) = (&fetched.topic, &fetched.result) {
+            if let (TopicRef::Known(topic), Ok(read)) = (&fetched.topic, &fetched.result)
+                && read.slices.is_some()
+            {
                 topic.counters.bytes_out.inc_by(read.size_bytes() as u64);
             }
         }
@@ -96,14 +101,27 @@ pub struct FetchedPartition {
     pub result: Result<LogReadInfo, ReplicaError>,
 }
 
-/// The result of one pass over all partitions of a request.
+/// What a fetch has found. After a wait it reads only the partitions that are due.
 struct FetchPlan {
     result: FetchResult,
+    /// Indexes of the partitions that had records or an error, or whose tickets have returned.
+    due: Vec<usize>,
+    /// `None` if the fetch may not wait.
+    returned: Option<Arc<ReturnedTickets>>,
+    parked: Option<ParkedPartitions>,
+    totals: FetchTotals,
+}
+
+/// The sums of the latest pass. An idle partition adds nothing to them.
+#[derive(Default)]
+struct FetchTotals {
     bytes: usize,
+    /// As in Kafka, a negative limit fails only the first partition.
+    remaining_bytes: i32,
     /// An existing partition returned an error or a diverging epoch, so the fetch must not wait.
     must_respond_now: bool,
-    /// How many of the requested partitions have a local replica that the fetch could wait on.
-    local_partitions: usize,
+    /// How many partitions have no local replica that the fetch could wait on.
+    absent_partitions: usize,
     backlog: FetchBacklog,
 }
 
@@ -115,14 +133,6 @@ struct FetchBacklog {
     bytes: usize,
     /// Some partition is being read from a segment older than the active one.
     is_behind: bool,
-}
-
-/// How much may be read from one partition.
-#[derive(Clone, Copy)]
-struct ReadLimit {
-    bytes: i32,
-    /// Return the first batch in full even if it exceeds the limit.
-    min_one_batch: bool,
 }
 
 impl ReplicaReader {
@@ -140,20 +150,22 @@ impl ReplicaReader {
         if let FetchReader::Follower(follower) = &params.reader {
             self.record_progress(follower, &params);
         }
-        if let Some(parked) = &params.parked {
-            parked.park_from(&mut params.partitions);
+        let mut parked = params.parked.take();
+        let parking = parked.as_mut().map_or(Ok(0), |it| it.park_from(&mut params));
+        if parking.is_err() {
+            params.max_wait = Duration::ZERO;
         }
-        let mut plan = self.plan_fetch(&params, None).await;
-        if params.by_topic_id && plan.local_partitions < params.partitions.len() {
+        let parked_count = parking.unwrap_or(0);
+        let mut plan = FetchPlan::new(&params, parked);
+        self.plan_fetch(&params, &mut plan).await;
+        if params.by_topic_id && plan.totals.absent_partitions > 0 {
             self.reject_recreated_topics(&mut plan);
         }
-        let result = match params.max_wait.is_zero() || plan.is_satisfied(&params) {
-            true => plan.result,
-            false => {
-                drop(plan);
-                self.wait_for_data(&mut params).await
-            }
-        };
+        let can_wait = plan.totals.absent_partitions < parked_count + params.partitions.len();
+        if can_wait && !plan.totals.is_enough(&params) {
+            self.wait_for_data(&mut params, &mut plan).await;
+        }
+        let result = plan.result;
         match params.reader {
             FetchReader::Follower(_) | FetchReader::Repair => self.count_replicated(&result),
             _ => self.count_fetched(&result),
@@ -185,145 +197,131 @@ impl ReplicaReader {
                 && self.topics.by_name(&topic.name).is_some_and(|current| current.id != topic.id)
             {
                 fetched.result = Err(ReplicaClientError::InconsistentTopicId.into());
-                plan.must_respond_now = true;
+                plan.totals.must_respond_now = true;
             }
         }
     }
 
-    async fn wait_for_data(&self, params: &mut FetchParams) -> FetchResult {
+    async fn wait_for_data(&self, params: &mut FetchParams, plan: &mut FetchPlan) {
+        let Some(returned) = plan.returned.clone() else { return };
         let deadline = self.clock.deadline_in(params.max_wait);
         let _gauge_guard = self.delayed_requests.enter();
-        let mut waiter =
-            params.parked.as_ref().map_or_else(FetchWaiter::default, ParkedPartitions::waiter);
-        // Plan again to register the waiter. Records may have arrived since the first pass.
-        let mut plan = self.plan_fetch(params, Some(&mut waiter)).await;
-        let initial_partitions = plan.local_partitions;
-        while !plan.ends_wait(params, initial_partitions) {
-            // The plan keeps segment files open, so drop it before waiting.
-            drop(plan);
-            let woken = self.clock.timeout_at(deadline, waiter.notified()).await;
-            let watched_count = params.partitions.len();
-            if let Some(parked) = &params.parked {
-                parked.unpark_into(&mut params.partitions);
-                if woken.is_none() {
+        let is_follower = matches!(params.reader, FetchReader::Follower(_));
+        let absent_before = plan.totals.absent_partitions;
+        let mut is_over = false;
+        while !is_over
+            && !plan.totals.is_enough(params)
+            && plan.totals.absent_partitions <= absent_before
+        {
+            plan.close_files();
+            is_over = self.clock.timeout_at(deadline, returned.notify.notified()).await.is_none();
+            if let Some(parked) = &mut plan.parked {
+                let count_before = params.partitions.len();
+                is_over |= parked.take_tickets(&mut params.partitions, &mut plan.due).is_err();
+                if is_over && is_follower {
                     parked.unpark_uncommitted_into(&mut params.partitions);
                 }
+                // Only a new request tells the leader how far the follower is in such a partition.
+                is_over |= is_follower && params.partitions.len() > count_before;
+            } else {
+                plan.due.extend(returned.take().into_iter().map(|number| number as usize));
             }
-            plan = self.plan_fetch(params, None).await;
-            // The waiter would not notice later records of a partition that was parked.
-            if woken.is_none() || params.partitions.len() > watched_count {
-                break;
-            }
+            plan.due.sort_unstable();
+            plan.due.dedup();
+            self.plan_fetch(params, plan).await;
+            // Changes that bring no records must not keep the fetch waiting for ever.
+            is_over |= !plan.totals.is_enough(params) && self.clock.now() >= deadline;
         }
-        plan.result
     }
 
-    /// Locates the records of every partition, and registers `waiter` with each if one is given.
-    async fn plan_fetch(
+    /// Reads the partitions that are due, and those that have no result yet.
+    async fn plan_fetch(&self, params: &FetchParams, plan: &mut FetchPlan) {
+        plan.totals = FetchTotals { remaining_bytes: params.max_bytes, ..FetchTotals::default() };
+        let unread = plan.result.partitions.len()..params.partitions.len();
+        for index in std::mem::take(&mut plan.due).into_iter().chain(unread) {
+            let request = &params.partitions[index];
+            let ticket = plan.ticket(index, params);
+            let result = self.read_partition(params, request, &mut plan.totals, ticket);
+            let is_idle = result.as_ref().is_ok_and(|read| is_at_end(read, params));
+            if !is_idle && !plan.totals.is_enough(params) {
+                plan.due.push(index);
+            }
+            match plan.result.partitions.get_mut(index) {
+                Some(fetched) => fetched.result = result,
+                None => plan.result.partitions.push(FetchedPartition {
+                    topic: request.topic.clone(),
+                    partition: request.partition,
+                    result,
+                }),
+            }
+            // Thousands of partitions take milliseconds, so yield to other requests in between.
+            if !is_idle || index.is_multiple_of(IDLE_READS_PER_BUDGET_UNIT) {
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+    }
+
+    /// Locates a partition's records, and adds them to `totals`.
+    fn read_partition(
         &self,
         params: &FetchParams,
-        mut waiter: Option<&mut FetchWaiter>,
-    ) -> FetchPlan {
-        let mut plan = FetchPlan {
-            result: FetchResult { partitions: Vec::with_capacity(params.partitions.len()) },
-            bytes: 0,
-            must_respond_now: false,
-            local_partitions: 0,
-            backlog: FetchBacklog::default(),
+        request: &FetchPartition,
+        totals: &mut FetchTotals,
+        mut ticket: Option<Ticket>,
+    ) -> Result<LogReadInfo, ReplicaError> {
+        let replica = match &request.topic {
+            TopicRef::Known(topic) if !topic.is_deleted() => topic.partition(request.partition),
+            TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown_partition()),
+            TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
         };
-        let mut remaining_bytes = params.max_bytes;
+        totals.absent_partitions += usize::from(replica.is_err());
+        let result = replica.and_then(|partition| {
+            retry_if_segment_deleted(|| {
+                self.locate_records(&partition, params, request, totals, ticket.take())
+            })
+        });
+        totals.remaining_bytes =
+            params.max_bytes.saturating_sub_unsigned(totals.bytes as u32).max(0);
         let is_follower = matches!(params.reader, FetchReader::Follower(_));
-        for request in &params.partitions {
-            // Thousands of partitions take milliseconds, so yield to other requests in between.
-            tokio::task::coop::consume_budget().await;
-            let replica = match &request.topic {
-                TopicRef::Known(topic) if !topic.is_deleted() => topic.partition(request.partition),
-                TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown_partition()),
-                TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
-            };
-            let limit = ReadLimit {
-                bytes: request.partition_max_bytes.min(remaining_bytes),
-                min_one_batch: plan.bytes == 0,
-            };
-            let result = match replica {
-                Ok(partition) => {
-                    plan.local_partitions += 1;
-                    let waiter = waiter.as_deref_mut();
-                    self.locate_records(&partition, params, request, limit, waiter).map(
-                        |(read, backlog)| {
-                            plan.backlog.bytes += backlog.bytes;
-                            plan.backlog.is_behind |= backlog.is_behind;
-                            read
-                        },
-                    )
-                }
-                Err(error) => Err(error),
-            };
-            match &result {
-                Ok(read) => {
-                    plan.bytes += read.size_bytes();
-                    remaining_bytes =
-                        remaining_bytes.saturating_sub_unsigned(read.size_bytes() as u32);
-                    plan.must_respond_now |= read.diverging_epoch.is_some()
-                        || read.preferred_replica.is_some()
-                        || (is_follower && request.has_news_for_follower(read));
-                }
-                // As in Kafka, an unknown topic does not prevent a consumer from waiting for the
-                // others. A follower may just have heard of a new topic first, and asks again soon.
-                Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
-                | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId))
-                    if !is_follower => {}
-                Err(_) => plan.must_respond_now = true,
-            }
-            remaining_bytes = remaining_bytes.max(0);
-            let topic = request.topic.clone();
-            let partition = request.partition;
-            plan.result.partitions.push(FetchedPartition { topic, partition, result });
-        }
-        plan
+        totals.must_respond_now |= match &result {
+            Ok(read) => read.is_redirect() || (is_follower && request.has_news_for_follower(read)),
+            // As in Kafka, an unknown topic does not prevent a consumer from waiting for the
+            // others. A follower may just have heard of a new topic first, and asks again soon.
+            Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
+            | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => is_follower,
+            Err(_) => true,
+        };
+        result
     }
 
     fn locate_records(
         &self,
-        partition: &Arc<Partition>,
+        partition: &Partition,
         params: &FetchParams,
         request: &FetchPartition,
-        limit: ReadLimit,
-        mut waiter: Option<&mut FetchWaiter>,
-    ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
-        retry_if_segment_deleted(|| {
-            self.try_locate_records(partition, params, request, limit, waiter.take())
-        })
-    }
-
-    fn try_locate_records(
-        &self,
-        partition: &Arc<Partition>,
-        params: &FetchParams,
-        request: &FetchPartition,
-        limit: ReadLimit,
-        waiter: Option<&mut FetchWaiter>,
-    ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
-        let read_params = request.read_params(params, limit.bytes.max(0) as usize);
-        let (mut read, plan) = partition.plan_read(&read_params, waiter)?;
-        let Some(plan) = plan else { return Ok((read, FetchBacklog::default())) };
-        let bytes = usize::try_from(limit.bytes)
-            .map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
-        let located = plan.locate(bytes, limit.min_one_batch);
+        totals: &mut FetchTotals,
+        ticket: Option<Ticket>,
+    ) -> Result<LogReadInfo, ReplicaError> {
+        let limit = request.partition_max_bytes.min(totals.remaining_bytes);
+        let read_params = request.read_params(params, limit.max(0) as usize);
+        let (mut read, plan) = partition.plan_read(&read_params, ticket)?;
+        let Some(plan) = plan else { return Ok(read) };
+        let bytes =
+            usize::try_from(limit).map_err(|_| ReplicaClientError::NegativeFetchSize(limit))?;
+        let min_one_batch = totals.bytes == 0;
         let on_error = |error| self.handle_read_error(partition, error);
-        let slices = located.map_err(on_error)?;
+        let slices = plan.locate(bytes, min_one_batch).map_err(on_error)?;
         if let Some(aborted) = &mut read.aborted_transactions {
             *aborted = plan.aborted_txns(&slices).map_err(on_error)?;
         }
         let partition_limit = usize::try_from(request.partition_max_bytes).unwrap_or(0);
-        let backlog = FetchBacklog {
-            bytes: slices.available_bytes().min(partition_limit),
-            is_behind: plan.starts_in_older_segment(),
-        };
+        totals.backlog.bytes += slices.available_bytes().min(partition_limit);
+        totals.backlog.is_behind |= plan.starts_in_older_segment();
+        totals.bytes += slices.size_bytes();
         if !slices.is_empty() {
             read.slices = Some(slices);
         }
-        Ok((read, backlog))
+        Ok(read)
     }
 
     fn count_replicated(&self, result: &FetchResult) {
@@ -335,36 +333,72 @@ impl ReplicaReader {
     }
 
     fn count_fetched(&self, result: &FetchResult) {
-        for fetched in &result.partitions {
-            let TopicRef::Known(topic) = &fetched.topic else { continue };
-            match &fetched.result {
-                Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) => continue,
-                Err(ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_))) => {
-                    topic.count_uncached(&self.metrics.failed_fetch_requests, 1);
+        for run in result.partitions.chunk_by(|a, b| a.topic.is_same(&b.topic)) {
+            let TopicRef::Known(topic) = &run[0].topic else { continue };
+            let mut count = run.len() as u64;
+            for error in run.iter().filter_map(|fetched| fetched.result.as_ref().err()) {
+                match error {
+                    ReplicaError::Retriable(RetriableReplicaError::UnknownPartition) => count -= 1,
+                    ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_)) => {
+                        topic.count_uncached(&self.metrics.failed_fetch_requests, 1);
+                    }
+                    _ => {}
                 }
-                Ok(_) | Err(_) => {}
             }
-            topic.counters.fetch_requests.inc();
+            topic.counters.fetch_requests.inc_by(count);
         }
     }
 }
 
+/// Whether there was nothing to read, whatever the limits. A read does not tell where a log ends, so
+/// this never holds for a replica.
+#[inline]
+fn is_at_end(read: &LogReadInfo, params: &FetchParams) -> bool {
+    match (&params.reader, params.isolation) {
+        (FetchReader::Follower(_) | FetchReader::Repair, _) => false,
+        (_, IsolationLevel::ReadUncommitted) => read.fetch_offset >= read.high_watermark,
+        (_, IsolationLevel::ReadCommitted) => read.fetch_offset >= read.last_stable_offset,
+    }
+}
+
 impl FetchPlan {
-    fn is_satisfied(&self, params: &FetchParams) -> bool {
-        let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);
-        let cannot_wait = self.local_partitions == 0 && params.parked.is_none();
-        self.must_respond_now || cannot_wait || self.bytes >= min_bytes
+    #[inline]
+    fn new(params: &FetchParams, parked: Option<ParkedPartitions>) -> Self {
+        let returned = || parked.as_ref().map_or_else(Arc::default, |it| it.returned.clone());
+        Self {
+            result: FetchResult { partitions: Vec::with_capacity(params.partitions.len()) },
+            due: Vec::new(),
+            returned: (!params.max_wait.is_zero()).then(returned),
+            parked,
+            totals: FetchTotals::default(),
+        }
     }
 
-    /// Whether a waiting fetch completes. `initial_partitions` is the value that
-    /// `local_partitions` had when the wait began.
-    fn ends_wait(&self, params: &FetchParams, initial_partitions: usize) -> bool {
+    /// The ticket for the partition at `index`, unless it is clear that the fetch will not wait.
+    #[inline]
+    fn ticket(&self, index: usize, params: &FetchParams) -> Option<Ticket> {
+        let owner = self.returned.as_ref().filter(|_| !self.totals.is_enough(params))?;
+        let number = self.parked.as_ref().map_or(index as u64, |it| it.read_positions[index]);
+        Some(Ticket::new(owner, number))
+    }
+
+    /// Located records keep their segment files open, which a wait must not.
+    fn close_files(&mut self) {
+        for index in &self.due {
+            if let Ok(read) = &mut self.result.partitions[*index].result {
+                read.slices = None;
+            }
+        }
+    }
+}
+
+impl FetchTotals {
+    #[inline]
+    fn is_enough(&self, params: &FetchParams) -> bool {
         let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);
-        let FetchBacklog { bytes, is_behind } = self.backlog;
-        self.is_satisfied(params)
-            || self.local_partitions < initial_partitions
-            || is_behind
-            || bytes >= min_bytes
+        self.must_respond_now
+            || self.backlog.is_behind
+            || self.bytes.max(self.backlog.bytes) >= min_bytes
     }
 }
 

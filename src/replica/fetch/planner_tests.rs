@@ -186,7 +186,7 @@ async fn a_long_poll_ends_on_data_an_error_or_its_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_fetch_wakes_on_append_and_deregisters_when_dropped() {
+async fn a_waiting_fetch_wakes_on_append_and_the_tickets_of_ended_ones_do_not_pile_up() {
     let node = TestNode::with_topic(&[]);
     let params = || {
         let requested = node.fetch_params(&[(0, 0, 9999), (1, 0, 9999)]);
@@ -201,16 +201,12 @@ async fn a_waiting_fetch_wakes_on_append_and_deregisters_when_dropped() {
     node.produce(vec![(0, small.clone())]).await;
     let result = poll_once(fetch.as_mut()).await.expect("woken");
     assert_eq!(summarize_fetch(&result), [("ok", 2 * small.len()), ("ok", small.len())]);
-    for index in [0, 1] {
-        assert!(!node.partition(index).has_waiters());
-    }
-    {
+    for _ in 0..100 {
         let params = FetchParams { min_bytes: 99_999, ..params() };
         let mut dropped = Box::pin(node.replicas.reader.fetch(params));
         assert!(poll_once(dropped.as_mut()).await.is_none());
-        assert!(node.partition(0).has_waiters());
+        assert!((1..=4).contains(&node.partition(0).ticket_count()));
     }
-    assert!(!node.partition(0).has_waiters());
 }
 
 /// The case's name, its (partition, offset, limit) triples, min bytes, max bytes, and whether the

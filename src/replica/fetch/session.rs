@@ -11,12 +11,12 @@ use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
-use super::parking::{ParkedPartition, ParkedPartitions, ParkingParams};
+use super::parking::{ParkedPartitions, Parking, ParkingTerms};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
 use crate::error::{ReplicaClientError, ReplicaError};
-use crate::partition::ReturnedTickets;
+use crate::partition::SentOffsets;
 use crate::topics::TopicRef;
-use ottla_base::common::{Offset, TopicId, TopicName, lock};
+use ottla_base::common::{TopicId, TopicName, lock};
 use ottla_base::env::{Instant, Random};
 
 /// A session that is unused for this long can be evicted by any new session. An active session that
@@ -52,7 +52,8 @@ pub struct FetchSessionParams<'a> {
     pub by_topic_id: bool,
     /// The request comes from a follower, whose session may evict those of consumers.
     pub privileged: bool,
-    pub parking: Option<ParkingParams>,
+    /// Without terms, the fetch reads all partitions of its session.
+    pub parking: Option<ParkingTerms>,
     /// The added or changed partitions, or all partitions in a full fetch.
     pub partitions: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
@@ -100,7 +101,7 @@ struct NewSession {
     privileged: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum TopicKey {
     Name(TopicName),
     Id(TopicId),
@@ -125,14 +126,11 @@ pub(super) struct FetchSession {
     created: Instant,
     pub last_used: Instant,
     /// The partitions in serving order. One that returned records moves to the back, for fairness.
-    pub partitions: BTreeMap<u64, CachedPartition>,
-    /// The other partitions, oldest first. A key is the number of the partition's ticket.
-    pub parked: BTreeMap<u64, ParkedPartition>,
-    /// `None` until the session first parks.
-    pub returned: Option<Arc<ReturnedTickets>>,
-    /// Each partition's key in `partitions` or `parked`.
+    pub partitions: BTreeMap<u64, Box<CachedPartition>>,
+    pub parking: Parking,
+    /// Each partition's key in `partitions` or `parking`.
     positions: HashMap<PartitionKey, u64, ahash::RandomState>,
-    pub next_position: u64,
+    next_position: u64,
 }
 
 /// One partition of a session, with the offsets that were last sent to the client.
@@ -140,8 +138,7 @@ pub(super) struct CachedPartition {
     pub request: FetchPartition,
     /// The latest request has named it.
     pub is_changed: bool,
-    pub high_watermark: Offset,
-    log_start_offset: Offset,
+    pub sent: SentOffsets,
 }
 
 impl FetchSession {
@@ -149,30 +146,26 @@ impl FetchSession {
         self.positions.len()
     }
 
+    pub fn position_of(&self, request: &FetchPartition) -> Option<u64> {
+        self.positions
+            .get(&partition_key(&request.topic, request.partition, self.by_topic_id))
+            .copied()
+    }
+
     fn add(&mut self, request: FetchPartition, fetched: Option<&FetchedPartition>) {
-        let key = partition_key(&request.topic, request.partition, self.by_topic_id);
-        if !self.parked.is_empty()
-            && let Some(&position) = self.positions.get(&key)
-        {
-            self.unpark(position);
-        }
-        if let Some(cached) =
-            self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
-        {
+        let position = self.position_of(&request);
+        position.inspect(|position| self.unpark(*position));
+        if let Some(cached) = position.and_then(|position| self.partitions.get_mut(&position)) {
             (cached.request, cached.is_changed) = (request, true);
             // A follower that has cut its log or changed its epoch did not take over the offsets of
             // the last response. Its fetches do not wait until it has them.
             if self.privileged {
-                cached.high_watermark = -1;
+                cached.sent = SentOffsets::NONE;
             }
             return;
         }
-        let mut cached = CachedPartition {
-            request,
-            is_changed: false,
-            high_watermark: -1,
-            log_start_offset: -1,
-        };
+        let mut cached =
+            Box::new(CachedPartition { request, is_changed: false, sent: SentOffsets::NONE });
         if let Some(fetched) = fetched {
             cached.update_response_state(fetched);
         }
@@ -182,7 +175,7 @@ impl FetchSession {
     fn forget(&mut self, key: &PartitionKey) {
         if let Some(position) = self.positions.remove(key) {
             self.partitions.remove(&position);
-            self.parked.remove(&position);
+            self.parking.remove(position);
         }
     }
 
@@ -191,22 +184,18 @@ impl FetchSession {
     }
 
     fn move_to_back(&mut self, position: u64) {
-        if let Some(cached) = self.partitions.remove(&position) {
+        if position + 1 < self.next_position
+            && let Some(cached) = self.partitions.remove(&position)
+        {
             self.push_back(cached);
         }
     }
 
-    /// Returns the partition's new position.
-    pub fn push_back(&mut self, cached: CachedPartition) -> u64 {
-        let position = self.assign_position(&cached);
-        self.partitions.insert(position, cached);
-        position
-    }
-
     /// Gives the partition a position that none has had before.
-    pub fn assign_position(&mut self, cached: &CachedPartition) -> u64 {
+    pub fn push_back(&mut self, cached: Box<CachedPartition>) -> u64 {
         let key = partition_key(&cached.request.topic, cached.request.partition, self.by_topic_id);
         self.positions.insert(key, self.next_position);
+        self.partitions.insert(self.next_position, cached);
         self.next_position += 1;
         self.next_position - 1
     }
@@ -217,17 +206,11 @@ impl CachedPartition {
     fn update_response_state(&mut self, fetched: &FetchedPartition) -> bool {
         let Ok(read) = &fetched.result else {
             // Make sure the partition is sent again once the error clears, even if unchanged.
-            self.high_watermark = -1;
+            self.sent = SentOffsets::NONE;
             return true;
         };
-        let changed = self.high_watermark != read.high_watermark
-            || self.log_start_offset != read.log_start_offset;
-        self.high_watermark = read.high_watermark;
-        self.log_start_offset = read.log_start_offset;
-        changed
-            || read.size_bytes() > 0
-            || read.diverging_epoch.is_some()
-            || read.preferred_replica.is_some()
+        let before = std::mem::replace(&mut self.sent, SentOffsets::of(read));
+        before != self.sent || read.size_bytes() > 0 || read.is_redirect()
     }
 }
 
@@ -303,7 +286,9 @@ impl FetchSessionCache {
     /// The partitions of a consumer's session, which are none if it does not exist.
     pub fn partitions_of(&self, id: i32) -> Vec<FetchPartition> {
         let Some(session) = self.find(id) else { return Vec::new() };
-        lock(&session).partitions.values().map(|cached| cached.request.clone()).collect()
+        let session = lock(&session);
+        let all = session.parking.partitions().chain(session.partitions.values().map(Box::as_ref));
+        all.map(|cached| cached.request.clone()).collect()
     }
 
     /// Applies the request to its session and returns the partitions to fetch.
@@ -347,6 +332,7 @@ impl FetchSessionCache {
         if session.by_topic_id != by_topic_id {
             return Err(FetchSessionError::TopicIdMismatch { id });
         }
+        session.bump_epoch();
         let size_before = session.size();
         partitions.iter().for_each(|request| session.add(request.clone(), None));
         for (topic, partition) in &forgotten {
@@ -361,10 +347,9 @@ impl FetchSessionCache {
             return Ok(FetchContext { partitions, parked: None, ticket });
         }
         session.last_used = now;
-        session.bump_epoch();
         session.unpark_due(parking, now);
         let (epoch, has_grown) = (session.epoch, session.size() > size_before);
-        let parked = ParkedPartitions::of(&shared, &mut session, parking);
+        let parked = ParkedPartitions::of(&shared, &session);
         let partitions: Vec<_> =
             session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
@@ -449,8 +434,7 @@ impl FetchSessionCache {
             created: now,
             last_used: now,
             partitions: BTreeMap::new(),
-            parked: BTreeMap::new(),
-            returned: None,
+            parking: Parking::default(),
             positions: HashMap::with_hasher(self.hasher.clone()),
             next_position: 0,
         };
@@ -473,10 +457,7 @@ fn deduplicate(
     by_topic_id: bool,
     hasher: &ahash::RandomState,
 ) -> Vec<FetchPartition> {
-    let repeats = |index: usize| {
-        partitions[..index].iter().any(|earlier| earlier.is_same(&partitions[index]))
-    };
-    if partitions.len() <= 8 && !(1..partitions.len()).any(repeats) {
+    if is_free_of_repeats(&partitions, by_topic_id) {
         return partitions;
     }
     let mut indexes = HashMap::with_capacity_and_hasher(partitions.len(), hasher.clone());
@@ -491,6 +472,21 @@ fn deduplicate(
         }
     }
     unique
+}
+
+/// A quick test that most requests pass, because they list a topic's partitions in ascending runs.
+fn is_free_of_repeats(partitions: &[FetchPartition], by_topic_id: bool) -> bool {
+    let continues = |a: &FetchPartition, b: &FetchPartition| {
+        a.partition < b.partition && a.topic.is_same(&b.topic)
+    };
+    if partitions.is_sorted_by(continues) {
+        return true;
+    }
+    let key = |it: &FetchPartition| partition_key(&it.topic, it.partition, by_topic_id);
+    let runs = partitions.chunk_by(continues).map(|run| key(&run[0])..=key(&run[run.len() - 1]));
+    let mut runs = Vec::from_iter(runs);
+    runs.sort_unstable_by(|a, b| a.start().cmp(b.start()));
+    runs.is_sorted_by(|a, b| a.end() < b.start())
 }
 
 /// Retains the partitions that the response must include. `partitions` has one entry per partition

@@ -3,6 +3,7 @@
 use super::*;
 use crate::error::ReplicaError;
 use crate::partition::LogReadInfo;
+use ottla_base::common::Offset;
 
 fn sessions(slots: usize) -> FetchSessionCache {
     let evicted = ottla_base::telemetry::Metrics::new().fetch_sessions_evicted;

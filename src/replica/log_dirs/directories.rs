@@ -70,7 +70,7 @@ pub struct LogDirectories {
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     dirs: Vec<ManagedLogDir>,
-    pub(super) disks: Arc<Disks>,
+    pub(crate) disks: Arc<Disks>,
     unopened_paths: Vec<String>,
     had_clean_shutdown: bool,
     flushed_topics: BTreeSet<TopicId>,

@@ -8,7 +8,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::parking::ParkingTicket;
 use ottla_base::common::{BrokerId, NO_OFFSET, Offset};
 use ottla_base::env::Instant;
 use ottla_metadata::PartitionRegistration;
@@ -39,8 +38,6 @@ pub(super) struct Follower {
     leader_end_at_last_fetch: Option<Offset>,
     /// The latest time at which the leader had nothing that this follower now lacks.
     last_caught_up: Instant,
-    /// Present while the follower's fetch session has parked this partition.
-    ticket: Option<ParkingTicket>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,7 +101,6 @@ impl Followers {
         for follower in &mut self.followers {
             let is_member = partition.isr.contains(&follower.id);
             follower.membership = if is_member { Membership::Member } else { Membership::Outside };
-            follower.ticket = None;
         }
     }
 
@@ -126,24 +122,9 @@ impl Followers {
         awaited.map(|follower| follower.end_offset).min().unwrap_or(Offset::MAX)
     }
 
-    /// Parks the partition if `id` is in the ISR and has all of `log`. Returns whether it did.
-    pub fn park(
-        &mut self,
-        id: BrokerId,
-        log: &Range<Offset>,
-        ticket: impl FnOnce() -> ParkingTicket,
-    ) -> bool {
-        let mut followers = self.followers.iter_mut();
-        let follower =
-            followers.find(|it| it.id == id && it.has_all_of(log) && self.isr.contains(&id));
-        follower.map(|follower| follower.ticket = Some(ticket())).is_some()
-    }
-
-    /// Unparks the partition for the followers whose logs no longer equal `log`.
-    pub fn unpark(&mut self, log: &Range<Offset>) {
-        for follower in self.followers.iter_mut().filter(|follower| !follower.has_all_of(log)) {
-            follower.ticket = None;
-        }
+    /// Whether `id` is in the ISR and has all of `log`.
+    pub fn is_up_to_date(&self, id: BrokerId, log: &Range<Offset>) -> bool {
+        self.isr.contains(&id) && self.get(id).is_some_and(|it| it.has_all_of(log))
     }
 
     /// Returns whether [`Self::next_step`] has something new to do.
@@ -267,7 +248,6 @@ impl Follower {
             last_fetch: now,
             leader_end_at_last_fetch: None,
             last_caught_up: now,
-            ticket: None,
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::Partition;
 use super::state::PartitionState;
+use super::tickets::Tickets;
 use super::waiters::PendingWakeups;
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, lock};
@@ -138,7 +139,10 @@ impl Partition {
         let result = operation(&mut state, &mut wakeups);
         #[cfg(any(test, feature = "testing"))]
         self.expose_change(before, &state);
-        drop(state);
+        match state.tickets {
+            Some(_) => Tickets::unlock(state),
+            None => drop(state),
+        }
         wakeups.send();
         result
     }

@@ -7,7 +7,6 @@
 //! - `follow.rs`: what a follower does with its leader's responses.
 //! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
 //! - `log_report.rs`: how far the log goes, for an election.
-//! - `parking.rs`: lets the fetches of a follower skip the partition until it has new records.
 //! - `offsets.rs`: offset queries and DeleteRecords.
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
 //! - `purges.rs`: when compaction may remove tombstones and markers.
@@ -15,7 +14,7 @@
 //! - `restore.rs`: a test's reset, snapshot and restore.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
 //! - `stats.rs`: snapshots for metrics and DescribeLogDirs.
-//! - `waiters.rs`: requests that wait for an offset to advance.
+//! - `tickets.rs`: tells fetches of changes. `waiters.rs`: other requests that wait for an offset.
 //!
 //! A partition knows nothing about other partitions, and only the index of its log directory. It
 //! returns disk errors to its caller, which handles them after the lock is released, because taking
@@ -30,7 +29,6 @@ mod locking;
 mod log_report;
 mod maintenance;
 mod offsets;
-mod parking;
 mod purges;
 mod read;
 mod repair;
@@ -40,6 +38,7 @@ mod role;
 mod snapshot;
 mod state;
 mod stats;
+mod tickets;
 mod waiters;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -73,11 +72,10 @@ pub(super) use future_log::{FutureLog, MoveError};
 pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
-pub(super) use parking::{ParkingPosition, ReturnedTickets};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
-pub(super) use read::{FetchWaiter, LeaderOffsets, PartitionReadParams, retry_if_segment_deleted};
+pub(super) use read::{LeaderOffsets, PartitionReadParams, SentOffsets, retry_if_segment_deleted};
 pub(super) use repair::RewritePermit;
 pub(super) use role::ReplicaRole;
 #[cfg(any(test, feature = "testing"))]
@@ -85,6 +83,8 @@ pub use snapshot::{ReplicaChange, ReplicaSnapshot};
 pub(super) use state::flushes_every_append;
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
+pub(super) use tickets::{ReturnedTickets, Ticket};
+pub(super) use waiters::WaiterRegistration;
 
 /// The cell through which config changes reach an open log.
 pub type SharedLogConfig = Arc<ArcSwap<LogConfig>>;
@@ -354,6 +354,11 @@ impl Partition {
 impl Partition {
     pub fn with_log_mut<R>(&self, change: impl FnOnce(&mut Log) -> R) -> R {
         self.with_state(|state, _| change(state.online_log().expect("the log is online")))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn ticket_count(&self) -> usize {
+        self.with_state(|state, _| state.tickets.as_ref().map_or(0, |it| it.count()))
     }
 
     pub fn has_waiters(&self) -> bool {

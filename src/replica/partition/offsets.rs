@@ -181,7 +181,7 @@ impl Partition {
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReplicaError> {
         let config = self.config.load();
         self.with_state(|state, wakeups| {
-            // Waiting followers are to learn the new start offset at once.
+            // Skipping records that cannot be repaired raises the high watermark.
             if state.followers().is_some() {
                 state.waiters_mut().wake_all(wakeups);
             }
@@ -203,7 +203,6 @@ impl Partition {
             log.advance_start_offset(before).map_err(ReplicaError::from_storage_error)?;
             let start_offset = log.start_offset();
             state.set_high_watermark(high_watermark);
-            state.unpark_followers();
             Ok(start_offset)
         })
     }

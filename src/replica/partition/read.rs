@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use tokio::sync::Notify;
-use tokio::sync::futures::Notified;
 
 use super::Partition;
 use super::followers::FollowerProgress;
 use super::state::{PartitionState, last_stable_offset};
+use super::tickets::{Ticket, Tickets, WatchedOffset};
 use super::waiters::{WaitCondition, WaiterRegistration};
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
-use ottla_base::env::Instant;
+use ottla_base::env::{Instant, try_lock};
 use ottla_config::is_throttled_replica;
 use ottla_metadata::BrokerRegistration;
 use ottla_storage::{AbortedTxn, Log, LogSlices, ReadPlan};
@@ -104,27 +104,28 @@ pub struct LogReadInfo {
 }
 
 impl LogReadInfo {
+    /// Whether the client is told to read at another offset or from another replica.
+    pub(crate) fn is_redirect(&self) -> bool {
+        self.diverging_epoch.is_some() || self.preferred_replica.is_some()
+    }
+
     pub fn size_bytes(&self) -> usize {
         self.slices.as_ref().map_or(0, LogSlices::size_bytes)
     }
 }
 
-/// A waiting fetch. It stays registered with each of its partitions until it is dropped.
-#[derive(Default)]
-pub struct FetchWaiter {
-    notify: Arc<Notify>,
-    registrations: Vec<WaiterRegistration>,
+/// What a fetch session has last told its client of a partition.
+#[derive(Clone, Copy, PartialEq)]
+pub struct SentOffsets {
+    pub high_watermark: Offset,
+    pub log_start: Offset,
 }
 
-impl FetchWaiter {
-    /// A waiter that others can wake too, through `notify`.
-    pub fn with_notify(notify: Arc<Notify>) -> Self {
-        Self { notify, registrations: Vec::new() }
-    }
+impl SentOffsets {
+    pub const NONE: Self = Self { high_watermark: -1, log_start: -1 };
 
-    /// Completes when one of the partitions has new readable records, or loses its leader or log.
-    pub fn notified(&self) -> Notified<'_> {
-        self.notify.notified()
+    pub fn of(read: &LogReadInfo) -> Self {
+        Self { high_watermark: read.high_watermark, log_start: read.log_start_offset }
     }
 }
 
@@ -151,29 +152,54 @@ impl Partition {
     }
 
     /// Has `notify` woken whenever there may be more to read, or the leadership ends.
-    pub(crate) fn watch_reads(self: &Arc<Self>, notify: Arc<Notify>) -> FetchWaiter {
+    pub(crate) fn watch_reads(self: &Arc<Self>, notify: Arc<Notify>) -> WaiterRegistration {
         let condition = WaitCondition::HighWatermark { above: 0 };
-        let registration = self
-            .with_state(|state, _| WaiterRegistration::new(self, state, condition, notify.clone()));
-        FetchWaiter { notify, registrations: vec![registration] }
+        self.with_state(|state, _| WaiterRegistration::new(self, state, condition, notify))
     }
 
-    /// Plans a read. If `waiter` is given, it is registered in the same critical section, so that it
-    /// is woken by any record that this read does not see.
+    /// Plans a read. A `ticket` returns with the first change that this read does not see.
     #[inline]
     pub(crate) fn plan_read(
-        self: &Arc<Self>,
+        &self,
         params: &PartitionReadParams<'_>,
-        waiter: Option<&mut FetchWaiter>,
+        ticket: Option<Ticket>,
     ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
         self.with_state(|state, _| {
-            let planned = self.plan_read_locked(state, params)?;
-            if let Some(waiter) = waiter {
-                let condition = wait_condition(params, &planned.0);
-                let notify = waiter.notify.clone();
-                waiter.registrations.push(WaiterRegistration::new(self, state, condition, notify));
+            let planned = self.plan_read_locked(state, params);
+            // No append would give a throttled follower anything.
+            let is_withheld = matches!(
+                (params.reader, &planned),
+                (FetchReader::Follower(it), Ok((read, _))) if read.is_throttled && it.is_over_quota
+            );
+            if !is_withheld && let Some(ticket) = ticket {
+                leave_ticket(state, params, ticket);
             }
-            Ok(planned)
+            planned
+        })
+    }
+
+    /// Takes `ticket` if the reader has nothing to learn here, and returns whether it did.
+    pub(crate) fn park(
+        &self,
+        params: &PartitionReadParams<'_>,
+        sent: SentOffsets,
+        ticket: Ticket,
+    ) -> bool {
+        // The caller holds its session's lock, and a partition that is in use is hardly idle.
+        let Some(state) = try_lock(&self.state) else { return false };
+        self.run_locked(state, |state, _| {
+            let is_idle = match params.reader {
+                FetchReader::Follower(follower) => is_replicated_to(state, follower.id, params),
+                _ if state.high_watermark() != sent.high_watermark => false,
+                _ => matches!(
+                    self.plan_read_locked(state, params),
+                    Ok((read, None)) if SentOffsets::of(&read) == sent && !read.is_redirect()
+                ),
+            };
+            if is_idle {
+                leave_ticket(state, params, ticket);
+            }
+            is_idle
         })
     }
 
@@ -268,10 +294,7 @@ impl Partition {
             (_, IsolationLevel::ReadUncommitted) => high_watermark,
             (_, IsolationLevel::ReadCommitted) => last_stable_offset,
         };
-        if fetch_offset >= max_offset
-            || read.diverging_epoch.is_some()
-            || preferred_replica.is_some()
-        {
+        if fetch_offset >= max_offset || read.is_redirect() {
             return Ok((read, None));
         }
         let plan = match isolation {
@@ -369,26 +392,26 @@ fn select_replica(
     candidates.max_by_key(|follower| follower.end_offset).map(|follower| follower.id)
 }
 
-/// What ends the wait of a fetch for this partition. A parked partition is not read at all, so it
-/// has no waiter, and its ticket wakes the follower's fetch instead.
-fn wait_condition(params: &PartitionReadParams<'_>, read: &LogReadInfo) -> WaitCondition {
-    let offset = params.fetch_offset;
-    match (params.reader, params.isolation) {
-        (FetchReader::Follower(follower), _) => WaitCondition::Replicable {
-            end_above: if read.is_throttled && follower.is_over_quota {
-                Offset::MAX
-            } else {
-                offset
-            },
-            high_watermark_above: params.high_watermark,
-        },
-        (_, IsolationLevel::ReadUncommitted) => {
-            WaitCondition::HighWatermark { above: read.high_watermark.max(offset) }
-        }
-        (_, IsolationLevel::ReadCommitted) => {
-            WaitCondition::LastStable { above: read.last_stable_offset.max(offset) }
-        }
+fn is_replicated_to(
+    state: &mut PartitionState,
+    follower: BrokerId,
+    params: &PartitionReadParams<'_>,
+) -> bool {
+    let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else { return false };
+    let offsets = log.start_offset()..log.end_offset();
+    params.fetch_offset == offsets.end
+        && state.followers().is_some_and(|it| it.is_up_to_date(follower, &offsets))
+}
+
+#[inline]
+fn leave_ticket(state: &mut PartitionState, params: &PartitionReadParams<'_>, ticket: Ticket) {
+    if !matches!(params.reader, FetchReader::Follower(_)) {
+        return Tickets::leave(state, WatchedOffset::HighWatermark, ticket);
     }
+    if params.high_watermark < params.fetch_offset {
+        Tickets::leave(state, WatchedOffset::HighWatermark, ticket.clone());
+    }
+    Tickets::leave(state, WatchedOffset::LogEnd, ticket);
 }
 
 /// Retries a read whose segment files were deleted before they could be opened. The next attempt

@@ -38,7 +38,6 @@ impl Partition {
             if state.log_mut().is_some_and(|log| log.advance_start_offset(offset).unwrap_or(false))
             {
                 state.set_high_watermark(high_watermark);
-                state.unpark_followers();
                 state.waiters_mut().wake_all(wakeups);
             }
         });

@@ -8,6 +8,7 @@ use super::future_log::FutureLog;
 use super::maintenance::{FlushRound, FlushScope};
 use super::purges::{CopySource, may_purge};
 use super::role::ReplicaRole;
+use super::tickets::Tickets;
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
@@ -36,6 +37,8 @@ pub(super) struct PartitionState {
     /// lead until it has caught up with another leader.
     damaged_from: Option<Offset>,
     waiters: Waiters,
+    /// `None` until a fetch has waited here.
+    pub tickets: Option<Box<Tickets>>,
     /// The number of records appended since the last full flush was requested.
     unflushed_records: i64,
     /// The time from which `flush.ms` is measured.
@@ -78,6 +81,7 @@ impl PartitionState {
             resignation_count: 0,
             damaged_from,
             waiters: Waiters::default(),
+            tickets: None,
             unflushed_records: 0,
             last_flush: None,
             is_removed: false,
@@ -134,7 +138,6 @@ impl PartitionState {
         let is_new_epoch = role.leader_epoch > self.role.leader_epoch;
         let begins_epoch = role.is_leader && (is_new_epoch || !self.role.is_leader);
         self.resignation_count += u32::from(self.role.is_leader && !role.is_leader);
-        // Consumers may wait at a follower too, and they must all learn of a new epoch.
         if is_new_epoch || self.role.is_leader != role.is_leader {
             self.waiters.wake_all(wakeups);
         }
@@ -413,30 +416,13 @@ impl PartitionState {
         &mut self.waiters
     }
 
-    /// Call it when the start or the end of a leader's log has moved.
-    #[inline]
-    pub fn unpark_followers(&mut self) {
-        if let (Some(followers), Some(log)) = (&mut self.followers, &self.log) {
-            followers.unpark(&(log.start_offset()..log.end_offset()));
-        }
-    }
-
     #[inline]
     pub fn wake_satisfied_waiters(&mut self, config: &TopicConfig, wakeups: &mut PendingWakeups) {
-        self.unpark_followers();
         if self.waiters.is_empty() {
             return;
         }
-        let high_watermark = self.high_watermark;
-        let watermarks = Watermarks {
-            high_watermark,
-            last_stable: self
-                .log
-                .as_mut()
-                .map_or(high_watermark, |log| last_stable_offset(log, high_watermark)),
-            durable: self.acknowledgeable_end_offset(config),
-            log_end: self.log.as_deref().map_or(high_watermark, Log::end_offset),
-        };
+        let durable = self.acknowledgeable_end_offset(config);
+        let watermarks = Watermarks { high_watermark: self.high_watermark, durable };
         self.waiters.wake_satisfied(&watermarks, wakeups);
     }
 }

@@ -1,4 +1,4 @@
-//! Requests that wait for a partition's offsets to advance. This replaces Kafka's purgatories.
+//! Writes and share partitions that wait for an offset to advance. Fetches use `tickets.rs`.
 //!
 //! A waiter registers under the partition's lock, so it cannot miss an update. Wakeups are
 //! collected under the lock and sent after it is released.
@@ -18,17 +18,9 @@ pub(super) enum WaitCondition {
     HighWatermark {
         above: Offset,
     },
-    LastStable {
-        above: Offset,
-    },
     /// The records satisfy acks=1: they are written, and flushed if `flush.messages=1`.
     Durable {
         above: Offset,
-    },
-    /// A follower has something to fetch: records, or a high watermark that it has asked for.
-    Replicable {
-        end_above: Offset,
-        high_watermark_above: Offset,
     },
 }
 
@@ -36,20 +28,14 @@ pub(super) enum WaitCondition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Watermarks {
     pub high_watermark: Offset,
-    pub last_stable: Offset,
     pub durable: Offset,
-    pub log_end: Offset,
 }
 
 impl WaitCondition {
     fn is_met(self, watermarks: &Watermarks) -> bool {
         match self {
             Self::HighWatermark { above } => watermarks.high_watermark > above,
-            Self::LastStable { above } => watermarks.last_stable > above,
             Self::Durable { above } => watermarks.durable > above,
-            Self::Replicable { end_above, high_watermark_above } => {
-                watermarks.log_end > end_above || watermarks.high_watermark > high_watermark_above
-            }
         }
     }
 }
@@ -109,14 +95,14 @@ impl PendingWakeups {
 }
 
 /// An entry in a partition's waiters. Dropping it takes the partition's lock to remove the entry.
-pub(super) struct WaiterRegistration {
+pub struct WaiterRegistration {
     partition: Arc<Partition>,
     key: usize,
 }
 
 impl WaiterRegistration {
     /// `state` must be the locked state of `partition`.
-    pub fn new(
+    pub(super) fn new(
         partition: &Arc<Partition>,
         state: &mut PartitionState,
         condition: WaitCondition,

@@ -20,7 +20,7 @@ use super::persister::PersisterError;
 use super::states::RecordStates;
 use crate::error::ReplicaError;
 use crate::fetch::ListOffsetParams;
-use crate::partition::{FetchWaiter, IsolationLevel, LeaderOffsets, OffsetSpec, Partition};
+use crate::partition::{IsolationLevel, LeaderOffsets, OffsetSpec, Partition, WaiterRegistration};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Instant;
 use ottla_base::env::lock_isolated;
@@ -73,7 +73,7 @@ struct PartitionInner {
     write_waiters: Vec<RoundWaiter>,
     session_count: usize,
     /// Connects `wakeup` to the log while there are sessions.
-    log_watch: Option<FetchWaiter>,
+    log_watch: Option<WaiterRegistration>,
     expired_count: i64,
     /// The highest end of a backlog that was too small for a fetch, since the last release.
     declined_end: Offset,

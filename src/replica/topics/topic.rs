@@ -200,6 +200,7 @@ impl TopicRef {
         }
     }
 
+    #[inline]
     pub fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Known(a), Self::Known(b)) => Arc::ptr_eq(a, b),

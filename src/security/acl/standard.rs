@@ -1,6 +1,6 @@
 //! The decisions of Kafka's `StandardAuthorizer`, and the log of its denials.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ pub struct StandardAuthorizer {
     /// See [`Self::announce_acls`].
     announced_acls: ArcSwapOption<AclSet>,
     has_caught_up: AtomicBool,
+    revision: AtomicU64,
     clock: Clock,
     log_window: Mutex<LogWindow>,
 }
@@ -55,6 +56,7 @@ impl StandardAuthorizer {
             acls: ArcSwap::default(),
             announced_acls: ArcSwapOption::empty(),
             has_caught_up: AtomicBool::new(false),
+            revision: AtomicU64::new(0),
             clock,
             log_window: Mutex::default(),
         }
@@ -64,6 +66,7 @@ impl StandardAuthorizer {
     pub fn set_acls(&self, acls: &AclSet) {
         if !self.acls.load().is_same(acls) {
             self.acls.store(Arc::new(acls.clone()));
+            self.revision.fetch_add(1, Ordering::Release);
         }
     }
 
@@ -72,6 +75,7 @@ impl StandardAuthorizer {
     pub fn announce_acls(&self, acls: &AclSet) {
         if self.announced_acls.load().as_ref().is_none_or(|announced| !announced.is_same(acls)) {
             self.announced_acls.store(Some(Arc::new(acls.clone())));
+            self.revision.fetch_add(1, Ordering::Release);
         }
     }
 
@@ -109,6 +113,10 @@ impl StandardAuthorizer {
 }
 
 impl Authorizer for StandardAuthorizer {
+    fn revision(&self) -> Option<u64> {
+        Some(self.revision.load(Ordering::Acquire))
+    }
+
     fn allows(
         &self,
         client: &ClientIdentity,

@@ -207,6 +207,38 @@ fn a_waiting_fetch_returns_nothing_that_was_written_after_a_revocation() {
 }
 
 #[test]
+fn an_idle_fetch_session_is_told_that_it_has_lost_its_permission() {
+    with_acls(&[], &["ALLOW User:alice * READ TOPIC t"], async |node| {
+        let alice = DispatchClient::user(node, "alice");
+        let id =
+            alice.call(&fetch_request(node, &["t"]).with_session_epoch(0), 12).await.session_id;
+        let in_session =
+            |epoch| FetchRequest::default().with_session_id(id).with_session_epoch(epoch);
+        assert_eq!(summarize(&alice.call(&in_session(1), 12).await), []);
+        revoke_all(node).await;
+        assert_eq!(summarize(&alice.call(&in_session(2), 12).await), [(TOPIC_DENIED, false)]);
+    });
+}
+
+#[test]
+fn a_fetch_session_with_a_denied_topic_still_wakes_for_another() {
+    with_acls(&[], &["ALLOW User:alice * READ TOPIC t"], async |node| {
+        let alice = DispatchClient::user(node, "alice");
+        let full = fetch_request(node, &["secret", "t"]).with_session_epoch(0);
+        let request = FetchRequest::default()
+            .with_session_id(alice.call(&full, 12).await.session_id)
+            .with_session_epoch(1)
+            .with_min_bytes(1)
+            .with_max_wait_ms(60_000);
+        let (response, ()) = tokio::join!(alice.call(&request, 12), async {
+            node.broker().env.clock.sleep(Duration::from_secs(1)).await;
+            DispatchClient::user(node, "admin").call(&produce_request(node, &["t"]), 12).await;
+        });
+        assert_eq!(summarize(&response), [(0, true), (TOPIC_DENIED, false)]);
+    });
+}
+
+#[test]
 fn a_fetch_session_is_neither_used_nor_closed_nor_evicted_by_another_user() {
     let settings = [("max.incremental.fetch.session.cache.slots", "8")];
     with_acls(&settings, &["ALLOW User:* * READ TOPIC t"], async |node| {

@@ -209,7 +209,7 @@ impl ClusterClient {
         Some(metadata)
     }
 
-    async fn call_broker<R: Request>(
+    pub async fn call_broker<R: Request>(
         &mut self,
         broker: NodeId,
         request: &R,

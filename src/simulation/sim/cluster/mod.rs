@@ -11,6 +11,7 @@
 //! - `invariants.rs`, `partitions.rs`: the checks that look into the nodes.
 //! - `client.rs`: routing and retries. `topics.rs`, `offsets.rs`, `txns.rs`: the clients' actions,
 //!   each with its model. Add new actions here. `operator.rs`: elections and reassignments.
+//! - `sessions.rs`: a consumer that notices a lost wakeup.
 //! - `seeds.rs`: the tests of random runs. `scenarios.rs`, `replication_scenarios.rs`,
 //!   `capacity_scenarios.rs`, `coordinator_scenarios.rs`, `disk_scenarios.rs`,
 //!   `election_scenarios.rs`, `health_scenarios.rs`, `repair_scenarios.rs`: the tests of particular faults.
@@ -51,6 +52,7 @@ mod repair_scenarios;
 mod replication_scenarios;
 mod scenarios;
 mod seeds;
+mod sessions;
 mod shares;
 mod topics;
 mod topology;
@@ -94,6 +96,7 @@ impl ClusterModel {
 /// The clients that work while faults are injected.
 struct Workload {
     owners: [JoinHandle<()>; 2],
+    consumer: JoinHandle<()>,
     committer: JoinHandle<OffsetCommitter>,
     producer: JoinHandle<TxnProducer>,
 }
@@ -104,6 +107,7 @@ impl Workload {
         Self {
             owners: ["left", "right"]
                 .map(|name| tasks.spawn_data(TopicOwner::new(cluster.client(), name).run())),
+            consumer: tasks.spawn_data(sessions::consume(cluster.client())),
             committer: tasks.spawn_data(OffsetCommitter::new(cluster.client()).run()),
             producer: tasks.spawn_data(TxnProducer::new(cluster.client()).run()),
         }
@@ -115,6 +119,7 @@ impl Workload {
         for owner in self.owners {
             owner.await.expect("finished");
         }
+        self.consumer.await.expect("finished");
         self.committer.await.expect("finished").verify().await;
         self.producer.await.expect("finished").verify().await;
         topics::verify_all(&mut cluster.client()).await;
