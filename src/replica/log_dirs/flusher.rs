@@ -2,6 +2,7 @@
 //!
 //! Each log directory has one flusher thread, which takes all queued partitions at once and
 //! flushes them together (group commit). The simulation has no threads and uses a task instead.
+//! Write-behind is the exception: it takes one log at a time, and other flushes go in between.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -64,6 +65,7 @@ impl FlushTimer {
 struct FlushQueue {
     /// At most one entry per partition.
     pending: BTreeMap<(TopicId, i32), PendingFlush>,
+    next_write_behind: (TopicId, i32),
     /// Begins with the first of these flushes that an acknowledgement waits for.
     call: Option<TimedCall<Arc<CallTimer>>>,
     is_closed: bool,
@@ -82,6 +84,27 @@ impl FlushQueue {
         if self.call.is_none() && flushes_every_append(&partition.config()) {
             self.call = Some(partition.disk().begin_long_call());
         }
+    }
+
+    fn take_all_but_write_behinds(&mut self) -> Vec<PendingFlush> {
+        let mut batch = Vec::new();
+        self.pending.retain(|_, flush| {
+            let can_wait = flush.scope == FlushScope::WriteBehind;
+            if !can_wait {
+                batch.push(flush.clone());
+            }
+            can_wait
+        });
+        batch
+    }
+
+    /// The logs take turns, in the order of their keys.
+    fn take_write_behind(&mut self) -> Option<PendingFlush> {
+        let mut turns = self.pending.range(self.next_write_behind..).chain(&self.pending);
+        let (&(topic_id, index), _) =
+            turns.find(|(_, flush)| flush.scope == FlushScope::WriteBehind)?;
+        self.next_write_behind = (topic_id, index + 1);
+        self.pending.remove(&(topic_id, index))
     }
 
     fn requeue(&mut self, deferred: Vec<PendingFlush>) {
@@ -122,7 +145,7 @@ impl Flusher {
         Self(Arc::new(FlusherInner::default()))
     }
 
-    /// Waits for a flush that is under way, and then flushes what is queued. Blocks on the disk.
+    /// Waits for a flush that is under way, and then runs the next round. Blocks on the disk.
     pub fn run_once(&self, files: &Files, on_failure: &FlushFailureCallback) {
         if !self.0.flush_queued(files, on_failure) {
             self.0.wake();
@@ -153,10 +176,15 @@ impl FlusherInner {
     fn flush_queued(&self, files: &Files, on_failure: &FlushFailureCallback) -> bool {
         let _turn = lock(&self.turn);
         let mut queue = lock(&self.queue);
-        let _call = queue.call.take();
-        let batch = Vec::from_iter(std::mem::take(&mut queue.pending).into_values());
+        let call = queue.call.take();
+        let batch = queue.take_all_but_write_behinds();
+        let write_behind = queue.take_write_behind();
         drop(queue);
-        let deferred = flush_together(files, &batch, on_failure, self.timer.as_ref());
+        let flush =
+            |batch: &[PendingFlush]| flush_together(files, batch, on_failure, self.timer.as_ref());
+        let mut deferred = flush(&batch);
+        drop(call);
+        deferred.extend(flush(write_behind.as_slice()));
         let is_done = deferred.is_empty();
         lock(&self.queue).requeue(deferred);
         is_done
@@ -200,6 +228,8 @@ async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFa
         }
         if !is_done {
             env.clock.sleep(RETRY_BACKOFF).await;
+        }
+        if !lock(&inner.queue).pending.is_empty() {
             inner.wake_task.notify_one();
         }
     }
@@ -216,6 +246,9 @@ fn flush_together(
     timer: Option<&FlushTimer>,
 ) -> Vec<PendingFlush> {
     let mut deferred = Vec::new();
+    if pending.is_empty() {
+        return deferred;
+    }
     let mut planned: Vec<&PendingFlush> = Vec::with_capacity(pending.len());
     let mut plans: Vec<FlushPlan> = Vec::with_capacity(pending.len());
     for flush in pending {
@@ -255,4 +288,37 @@ fn flush_together(
         }
     }
     deferred
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{TestNode, batch};
+    use ottla_base::common::Offset;
+    use ottla_storage::Log;
+
+    /// Appends five batches of almost a megabyte to each partition.
+    async fn grow(node: &TestNode, indexes: &[i32]) {
+        let large = batch(&[&"v".repeat(900_000)]);
+        for _ in 0..5 {
+            node.produce(indexes.iter().map(|index| (*index, large.clone())).collect()).await;
+        }
+    }
+
+    fn flush_once(node: &TestNode) -> [Offset; 2] {
+        node.run_flusher();
+        [0, 1].map(|index| node.partition(index).with_log(Log::durable_until).unwrap())
+    }
+
+    #[tokio::test]
+    async fn logs_that_near_a_roll_are_flushed_as_they_grow_and_take_turns() {
+        let node = TestNode::with_topic(&[("segment.bytes", "32000000")]);
+        node.use_manual_flusher();
+        grow(&node, &[0, 1]).await;
+        assert_eq!(flush_once(&node), [0, 0], "small logs are left to the kernel");
+        grow(&node, &[0, 1]).await;
+        assert_eq!(flush_once(&node), [10, 0]);
+        grow(&node, &[0]).await;
+        assert_eq!(flush_once(&node), [10, 10]);
+        assert_eq!(flush_once(&node), [15, 10]);
+    }
 }

@@ -117,7 +117,12 @@ impl Partition {
             let info = write_batch(log, params, epoch)
                 .map_err(|error| AppendError::Storage { error, log_start_offset })?;
 
-            let due_flush = state.record_append(batch.header.records_count, info.rolled, config);
+            let due_flush = state.record_append(
+                batch.header.records_count,
+                batch.bytes.len(),
+                info.rolled,
+                config,
+            );
             self.advance_high_watermark(state, wakeups);
 
             let last_offset = info.last_offset;

@@ -166,7 +166,8 @@ impl Partition {
             state.wake_satisfied_waiters(&config, wakeups);
 
             let count = i32::try_from(end_offset - position.end_offset).unwrap_or(i32::MAX);
-            let due_flush = (count > 0).then(|| state.record_append(count, has_rolled, &config));
+            let due_flush = (count > 0)
+                .then(|| state.record_append(count, records.batches.len(), has_rolled, &config));
             let was_damaged = state.damaged_from().is_some_and(|from| from >= position.end_offset);
             let is_repaired = was_damaged && result.is_ok() && end_offset >= records.high_watermark;
             if was_damaged {

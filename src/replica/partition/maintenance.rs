@@ -17,6 +17,8 @@ use ottla_storage::{
 pub enum FlushScope {
     /// Everything before the active segment. This follows each segment roll.
     SealedSegments,
+    /// Everything appended so far, in the background, so that the next roll has little to flush.
+    WriteBehind,
     /// Everything appended so far.
     WholeLog,
 }

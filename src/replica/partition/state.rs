@@ -18,6 +18,12 @@ use ottla_config::TopicConfig;
 use ottla_metadata::{LOST_DIRECTORY_ID, LogReport};
 use ottla_storage::{DiskError, FlushPlan, Log};
 
+/// Flushing whole segments at their rolls fills the disk's queue, and appends to any log then wait
+/// behind it for the file system's metadata. So a log is flushed whenever it has grown by this much.
+const WRITE_BEHIND_BYTES: usize = 4 << 20;
+/// A log below this fraction of a segment is left to the kernel, because it may never roll.
+const WRITE_BEHIND_SEGMENT_DIVISOR: u64 = 4;
+
 pub(super) struct PartitionState {
     /// `None` if the log is offline, not created yet, or closed.
     log: Option<Box<Log>>,
@@ -41,6 +47,8 @@ pub(super) struct PartitionState {
     pub tickets: Option<Box<Tickets>>,
     /// The number of records appended since the last full flush was requested.
     unflushed_records: i64,
+    /// Counts up to [`WRITE_BEHIND_BYTES`].
+    appended_bytes: usize,
     /// The time from which `flush.ms` is measured.
     last_flush: Option<Instant>,
     /// The topic was deleted, or the replica was reassigned to another broker.
@@ -83,6 +91,7 @@ impl PartitionState {
             waiters: Waiters::default(),
             tickets: None,
             unflushed_records: 0,
+            appended_bytes: 0,
             last_flush: None,
             is_removed: false,
             has_dir_failed: false,
@@ -429,11 +438,11 @@ impl PartitionState {
 
 /// The flush policy.
 impl PartitionState {
-    /// Counts appended records and returns the flush that is now due: the whole log once
-    /// `flush.messages` is reached, or else the sealed segments after a roll.
+    /// Counts appended records and returns the flush that is now due.
     pub fn record_append(
         &mut self,
         record_count: i32,
+        size_bytes: usize,
         has_rolled: bool,
         config: &TopicConfig,
     ) -> Option<FlushScope> {
@@ -441,6 +450,14 @@ impl PartitionState {
         if self.unflushed_records >= config.flush_messages.max(1) {
             self.unflushed_records = 0;
             return Some(FlushScope::WholeLog);
+        }
+        self.appended_bytes += size_bytes;
+        if self.appended_bytes >= WRITE_BEHIND_BYTES {
+            self.appended_bytes = 0;
+            let bytes_min = config.segment_bytes as u64 / WRITE_BEHIND_SEGMENT_DIVISOR;
+            if self.log().is_some_and(|log| log.size_bytes() >= bytes_min) {
+                return Some(FlushScope::WriteBehind);
+            }
         }
         has_rolled.then_some(FlushScope::SealedSegments)
     }
@@ -460,7 +477,7 @@ impl PartitionState {
         let Some(log) = &mut self.log else { return Ok(None) };
         let end_offset = match scope {
             FlushScope::SealedSegments => log.active_base_offset(),
-            FlushScope::WholeLog => {
+            FlushScope::WriteBehind | FlushScope::WholeLog => {
                 self.unflushed_records = 0;
                 log.end_offset()
             }

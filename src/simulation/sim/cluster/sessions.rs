@@ -29,7 +29,8 @@ async fn run_session(client: &mut ClusterClient) -> Option<()> {
     let isolation_level = client.below(2) as i8;
     let mut positions = Positions::new();
     for topic in client.metadata(broker).await?.topics.iter().filter(|it| !it.is_internal) {
-        positions.extend(topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), 0)));
+        positions
+            .extend(topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), 0)));
     }
     let mut changes = positions.clone();
     let mut session_id = 0;
