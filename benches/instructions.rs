@@ -11,6 +11,7 @@ mod cores;
 mod node;
 mod rights;
 mod support;
+mod tail;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Command, ExitCode};
@@ -101,10 +102,16 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let tail = tail::Tail::named(case);
+    let partitions = tail.map_or(1, |it| it.partitions);
     runtime.block_on(async {
         // The node times more of its requests the slower they come, as they do on a busy machine.
-        let node = node::start_node(dir.path(), 1, Net::default(), Clock::stopped()).await?;
+        let node =
+            node::start_node(dir.path(), partitions, Net::default(), Clock::stopped()).await?;
         let dispatch = Dispatcher::new(node.broker().clone(), None);
+        if let Some(tail) = tail {
+            return tail.run(&dispatch, requests).await.map(|()| ExitCode::SUCCESS);
+        }
         let full = produce_frame(PRODUCE_VERSION, 0, &batch(RECORDS, RECORD_BYTES, Codec::NONE));
         let compressed = |codec| {
             produce_frame(
@@ -133,8 +140,8 @@ fn run_case(args: &[String]) -> Result<ExitCode, String> {
     })
 }
 
-/// Serves one request, which must produce its response without waiting.
-async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
+/// Serves one request, which must not defer its response, and returns the start of that.
+async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<Bytes, String> {
     let (header, body) = parse_and_guard(frame);
     let name: Arc<str> = "PLAINTEXT".into();
     let incoming = IncomingRequest {
@@ -146,7 +153,7 @@ async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
         session: Session::anonymous(),
     };
     match dispatch.call(incoming).await {
-        RequestProgress::Done(Reply::Frame { .. }) => Ok(()),
+        RequestProgress::Done(Reply::Frame { head, .. }) => Ok(head),
         _ => Err("the request did not complete immediately".to_owned()),
     }
 }

@@ -12,7 +12,7 @@ use ottla_protocol::header::RequestHeader;
 /// A fixed timestamp, so that batches are identical in every run.
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const TOPIC: &str = "measured";
-const TOPIC_NAME: TopicName = TopicName(StrBytes::from_static_str(TOPIC));
+pub const TOPIC_NAME: TopicName = TopicName(StrBytes::from_static_str(TOPIC));
 /// The first version with compact fields, as today's clients send them.
 pub const PRODUCE_VERSION: i16 = 9;
 
@@ -53,7 +53,7 @@ pub fn parse_and_guard(mut frame: Bytes) -> (RequestHeader, Bytes) {
     (header, frame)
 }
 
-fn frame<R: Request>(request: &R, version: i16) -> Bytes {
+pub fn frame<R: Request>(request: &R, version: i16) -> Bytes {
     let header = kafka_protocol::messages::RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
