@@ -242,14 +242,16 @@ fn take_bytes(bytes: &mut Bytes, size: usize) -> Result<Bytes, FieldError> {
 }
 
 macro_rules! fixed_size {
-    ($($type:ty: $get:ident $put:ident;)*) => {$(
+    ($($type:ty: $get:ident;)*) => {$(
         impl WireValue for $type {
+            #[inline]
             fn read(bytes: &mut Bytes, _: WireFormat) -> Result<Self, DecodeError> {
                 bytes.$get().map_err(|_| FieldError::Truncated.into())
             }
 
             fn write<O: WireOutput>(&self, out: &mut O, _: WireFormat) -> Result<(), EncodeError> {
-                out.buffer().$put(*self);
+                // Unlike `put_i32` and its like, this is inlined, and so calls no memcpy.
+                out.buffer().extend_from_slice(&self.to_be_bytes());
                 Ok(())
             }
         }
@@ -257,12 +259,12 @@ macro_rules! fixed_size {
 }
 
 fixed_size! {
-    i8: try_get_i8 put_i8;
-    i16: try_get_i16 put_i16;
-    u16: try_get_u16 put_u16;
-    i32: try_get_i32 put_i32;
-    i64: try_get_i64 put_i64;
-    f64: try_get_f64 put_f64;
+    i8: try_get_i8;
+    i16: try_get_i16;
+    u16: try_get_u16;
+    i32: try_get_i32;
+    i64: try_get_i64;
+    f64: try_get_f64;
 }
 
 impl WireValue for bool {
@@ -339,7 +341,7 @@ impl WireValue for Bytes {
         format: WireFormat,
     ) -> Result<(), EncodeError> {
         write_length(value.map(Bytes::len), out, format)?;
-        if let Some(bytes) = value {
+        if let Some(bytes) = value.filter(|bytes| !bytes.is_empty()) {
             out.put_shared(bytes);
         }
         Ok(())
