@@ -5,14 +5,14 @@
 //! Write-behind is the exception: it takes one log at a time, and other flushes go in between.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::partition::{FlushScope, Partition, flushes_every_append};
 use ottla_base::common::{TopicId, lock};
-use ottla_base::env::{CallTimer, Clock, Env, Files, Instant, TimedCall};
+use ottla_base::env::{CallTimer, Clock, Disk, Env, Files, Instant, TimedCall};
 use ottla_base::telemetry::Metrics;
 use ottla_storage::{DiskError, FlushPlan, run_flush_plans};
 
@@ -150,6 +150,11 @@ impl Flusher {
         if !self.0.flush_queued(files, on_failure) {
             self.0.wake();
         }
+    }
+
+    /// Waits for a flush that is under way, unless `disk` stalls. No other begins while the result lives.
+    pub(super) fn pause(&self, disk: &Disk) -> Option<MutexGuard<'_, ()>> {
+        disk.lock_unless_stalled(&self.0.turn)
     }
 
     /// Queues a flush. It also covers records that are appended before the flush begins.
@@ -292,6 +297,7 @@ fn flush_together(
 
 #[cfg(test)]
 mod tests {
+    use crate::log_dirs::CleanShutdown;
     use crate::testing::{TestNode, batch};
     use ottla_base::common::Offset;
     use ottla_storage::Log;
@@ -307,6 +313,14 @@ mod tests {
     fn flush_once(node: &TestNode) -> [Offset; 2] {
         node.run_flusher();
         [0, 1].map(|index| node.partition(index).with_log(Log::durable_until).unwrap())
+    }
+
+    #[tokio::test]
+    async fn no_flush_is_under_way_while_the_logs_are_closed() {
+        let node = TestNode::with_topic(&[]);
+        let flusher = node.use_manual_flusher();
+        let _shutdown = CleanShutdown::new(&node.replicas.log_dirs);
+        assert!(flusher.0.turn.try_lock().is_err());
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! The clean shutdown of the log directories, which lets the next startup skip recovery.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use super::directories::LogDirectories;
 use ottla_base::common::{Offset, TopicPartition};
@@ -11,6 +11,8 @@ pub struct CleanShutdown<'a> {
     log_dirs: &'a LogDirectories,
     /// Per directory, the closed logs or the first error.
     closed: Vec<Result<ClosedLogs, DiskError>>,
+    /// A log's last flush leaves out what a running one has taken on, such as its leader epochs.
+    _flusher_pauses: Vec<MutexGuard<'a, ()>>,
 }
 
 #[derive(Default)]
@@ -22,6 +24,9 @@ struct ClosedLogs {
 impl<'a> CleanShutdown<'a> {
     pub fn new(log_dirs: &'a Arc<LogDirectories>) -> Self {
         log_dirs.reveal_stalls();
+        let pauses =
+            log_dirs.opened().iter().filter_map(|dir| dir.flusher()?.pause(dir.storage().disk()));
+        let _flusher_pauses = pauses.collect();
         let closed = log_dirs.opened().iter().map(|dir| match dir.storage().disk().is_stalled() {
             true => Err(DiskError {
                 operation: "close",
@@ -30,7 +35,7 @@ impl<'a> CleanShutdown<'a> {
             }),
             false => Ok(ClosedLogs::default()),
         });
-        Self { log_dirs, closed: closed.collect() }
+        Self { log_dirs, closed: closed.collect(), _flusher_pauses }
     }
 
     /// Whether the directory is stalled, and is left to the next startup's recovery.
