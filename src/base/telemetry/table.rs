@@ -92,7 +92,7 @@ counted! {
     counter bytes_rejected["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesrejected_total";
     /// Partition appends attempted by producers and coordinators.
     counter produce_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalproducerequests_total";
-    /// Partitions requested in Fetch requests.
+    /// Partitions read for Fetch requests. A fetch session skips its idle ones.
     counter fetch_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalfetchrequests_total";
     /// Failed appends, excluding leadership, size, checksum and storage errors.
     counter failed_produce_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedproducerequests_total";
