@@ -28,6 +28,8 @@ jobs:
       script: |
         tuned=$(deploy/tuned-build)
         OTTLA_BINARY=$tuned compat-tests/run
+        # The exit code 3 says that the chosen suites have passed.
+        OTTLA_BINARY=$tuned compat-tests/run --only containers,jvm,torture || [ $? = 3 ]
         for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64; do
           kit_binaries+=("--kit-binary=$(deploy/cross-build "$platform")")
         done
@@ -44,7 +46,6 @@ jobs:
       runner: ubuntu-24.04-arm
       script: |
         tuned=$(deploy/tuned-build)
-        # The exit code 3 says that the chosen suites have passed.
         OTTLA_BINARY=$tuned compat-tests/run --only differential,formats,restart,security,containers || [ $? = 3 ]
         deploy/release "${GITHUB_REF_NAME#v}" --binary "$tuned" --only image --only tarball --output target/assets
       keep: target/assets
