@@ -14,7 +14,8 @@ WORK = Path(os.environ["WORK"])
 # What depends on the processor: codecs, checksums, compression, cryptography and file formats; and three nodes with three clients.
 # These suites assert nothing that emulation would change, such as the broker's memory or its system calls.
 ARM64_SUITES = ["differential", "kcat", "franz-go", "formats", "compaction", "security", "test-restore"]
-# These add what differs in docs/reference/platforms.md: sockets, files after a crash, the fetches of replicas, and the ports of stopped nodes.
+# These add what differs in docs/reference/platforms.md: sockets, files after a crash, the fetches of replicas,
+# and the ports of stopped nodes.
 PORTABLE_SUITES = [*ARM64_SUITES, "probes", "restart", "torture", "cluster", "kits"]
 # What depends on the C library: sockets, files, threads, signals and the codecs in C.
 MUSL_SUITES = ["kcat", "franz-go", "formats"]
