@@ -126,7 +126,9 @@ def measure_beside_cold(name: str, broker: Any, scale: float, run_id: str) -> It
     with topic_of(broker, f"stored-{run_id}", 1) as topic:
         loads.client(broker, "-P", topic, cold.SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
         os.sync()
-        reader = cold.Reader(broker, topic, records, cold=True)
+        # A cluster writes one record to see that a new topic is ready.
+        probe_records = 1 if len(broker.nodes) > 1 else 0
+        reader = cold.Reader(broker, topic, records + probe_records, cold=True)
         reader.start()
         try:
             yield from measure_beside_bulk(name, broker, scale, run_id)
