@@ -185,7 +185,7 @@ pub fn evaluate(
 
 impl<'a> Plan<'a> {
     fn highest_id(&self, context: &str) -> i32 {
-        self.limits.highest_id(&self.state, context)
+        self.limits.highest_id(self.state, context)
     }
 
     fn qualify(&self, subject: &str) -> String {
