@@ -79,8 +79,10 @@ class Broker:
     name = family = ""
     # Files are deleted promptly, so that the next run has the disk and reuses their page cache.
     SETTINGS = {"log.segment.delete.delay.ms": 1000, "group.initial.rebalance.delay.ms": 0}
-    # A broker that several rows share gets these too, because each run waits for that deletion, and some need retention.
-    SHARED_SETTINGS = {"log.segment.delete.delay.ms": 100, "log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 5000}
+    # A broker that several rows share gets these too, because each run waits for that deletion.
+    SHARED_SETTINGS = {"log.segment.delete.delay.ms": 100, "log.initial.task.delay.ms": 0}
+    # Some rows need retention by size. Retention by time would delete prepared records, whose timestamps are old.
+    SHARED_SETTINGS |= {"log.retention.check.interval.ms": 5000, "log.retention.ms": -1}
     # Tracks every broker, so that none outlives the benchmark.
     instances = []
 
