@@ -31,12 +31,12 @@ jobs:
         # The exit code 3 says that the chosen suites have passed.
         OTTLA_BINARY=$tuned compat-tests/run --only containers,jvm,torture || [ $? = 3 ]
         for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64; do
-          kit_binaries+=("--kit-binary=$(deploy/cross-build "$platform")")
+          kit_binaries+=("--kit-binary=$(deploy/tuned-build --kit "$platform")")
         done
         deploy/release "${GITHUB_REF_NAME#v}" --binary "$tuned" "${kit_binaries[@]}" --output target/assets
         compat-tests/kits/check-wheel target/assets
       keep: target/assets
-      minutes: 240
+      minutes: 330
 
   arm64:
     needs: results

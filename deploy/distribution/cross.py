@@ -25,18 +25,21 @@ class Profile(Enum):
 
 
 def cross_binary(platform: Platform, profile: Profile = Profile.RELEASE) -> Path:
+    options = [f"--profile={profile.name.lower()}", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
+    run(*cross_command(platform, "zigbuild"), *options)
+    return FOLDER / platform.rust_target / profile.value / "ottla"
+
+
+def cross_command(platform: Platform, action: str) -> list[str]:
     """The first call installs the tools, and Rust's library for the platform."""
     tools = install_tools(FOLDER, TOOLS)
     run("rustup", "--quiet", "target", "add", platform.rust_target)
-    options = [f"--profile={profile.name.lower()}", "--locked", "--package=ottla", f"--target-dir={FOLDER}"]
+    command = ["env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", action]
     if platform.system == "macos":
-        options += [f"--target={platform.rust_target}", f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']"]
-    elif platform == MUSL_X86_64:
-        options.append(f"--target={platform.rust_target}")
-    else:
-        options.append(f"--target={platform.rust_target}.{OLDEST_GLIBC}")
-    run("env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", "zigbuild", *options)
-    return FOLDER / platform.rust_target / profile.value / "ottla"
+        return [*command, f"--target={platform.rust_target}", f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']"]
+    if platform == MUSL_X86_64:
+        return [*command, f"--target={platform.rust_target}"]
+    return [*command, f"--target={platform.rust_target}.{OLDEST_GLIBC}"]
 
 
 def install_tools(folder: Path, packages: tuple[str, ...]) -> Path:

@@ -1,4 +1,6 @@
-"""training.py BINARY COUNTS: puts everyday load on a binary, which leaves its counts in that folder.
+"""training.py BINARY COUNTS FLEET: puts everyday load on a binary, which leaves its counts in that folder.
+
+FLEET is the program of `benches/fleet`.
 
 The compiler optimizes for size what does not run here. It takes the most frequent code for hot, so
 most requests are small: the loops over large ones would outweigh the path around them.
@@ -48,6 +50,13 @@ LOADS = [
     *(Load(codec, 10_000, 100, {"batch.size": 2_000, "compression.type": codec}) for codec in ("gzip", "snappy", "zstd")),
     Load("transactions", 2_000, 100, {"transactional.id": "training", "linger.ms": 0}, has_keys=True),
 ]
+# These are the production loads of `benches/versus` at lower rates, as the partitions of each topic and the fleet's options.
+FLEETS = {
+    "crowd": (100, ["-producers=200", "-consumers=10", "-rate=1000"]),
+    "wide": (500, ["-rate=200"]),
+    "sessionless": (50, ["-rate=50", "-sessions=false"]),
+    "bulk": (2, ["-rate=1000", "-size=10000", "-linger-ms=5"]),
+}
 
 
 @contextmanager
@@ -122,11 +131,22 @@ def run_tools(binary: str, ready: dict[str, str]) -> None:
         subprocess.run(command, input=b"record\n" * 4_000, env=environment, stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT_S)
 
 
-def main(binary: str, folder: str) -> None:
+def run_fleets(binary: str, counts: str, fleet: str, replicas: int) -> None:
+    topics = [f"--topic={topic}:{partitions}:{replicas}" for topic, (partitions, _) in FLEETS.items()]
+    arguments = [f"--brokers={replicas}", "--set=log.segment.bytes=20000000", *topics]
+    with tempfile.TemporaryDirectory() as data, broker(binary, counts, f"--data-dir={data}", *arguments) as ready:
+        for topic, (partitions, options) in FLEETS.items():
+            command = [fleet, f"-brokers={ready['bootstrap']}", f"-topic={topic}", f"-partitions={partitions}", "-seconds=4", *options]
+            subprocess.run(command, stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT_S)
+
+
+def main(binary: str, folder: str, fleet: str) -> None:
     with tempfile.TemporaryDirectory() as data, broker(binary, f"{folder}/start.profraw", f"--data-dir={data}") as ready:
         Producer({"bootstrap.servers": ready["bootstrap"], "log_level": 2}).list_topics(timeout=TIMEOUT_S)
         time.sleep(IDLE_S)
     counts = f"{folder}/%p.profraw"
+    for replicas in 1, 3:
+        run_fleets(binary, counts, fleet, replicas)
     for replicas, arguments in ((1, []), (1, SECURITY), (3, ["--brokers=3"])):
         topics = [f"--topic={load.topic}:{2 * replicas}:{replicas}" for load in LOADS]
         with tempfile.TemporaryDirectory() as data:
