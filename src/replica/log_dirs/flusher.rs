@@ -154,6 +154,8 @@ impl Flusher {
 
     /// Waits for a flush that is under way, unless `disk` stalls. No other begins while the result lives.
     pub(super) fn pause(&self, disk: &Disk) -> Option<MutexGuard<'_, ()>> {
+        // The thread takes its next turn at once, for as long as anything is queued.
+        lock(&self.0.queue).pending.retain(|_, flush| flush.scope != FlushScope::WriteBehind);
         disk.lock_unless_stalled(&self.0.turn)
     }
 
@@ -316,11 +318,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_flush_is_under_way_while_the_logs_are_closed() {
-        let node = TestNode::with_topic(&[]);
+    async fn no_write_behind_runs_or_is_waited_for_while_the_logs_are_closed() {
+        let node = TestNode::with_topic(&[("segment.bytes", "16000000")]);
         let flusher = node.use_manual_flusher();
+        grow(&node, &[0, 1]).await;
+        let queue_length = || flusher.0.queue.lock().unwrap().pending.len();
+        assert_eq!(queue_length(), 2);
         let _shutdown = CleanShutdown::new(&node.replicas.log_dirs);
         assert!(flusher.0.turn.try_lock().is_err());
+        assert_eq!(queue_length(), 0);
     }
 
     #[tokio::test]
