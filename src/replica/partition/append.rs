@@ -124,6 +124,10 @@ impl Partition {
                 config,
             );
             self.advance_high_watermark(state, wakeups);
+            let is_marker = matches!(params.source, AppendSource::Marker { .. });
+            if is_marker {
+                state.forget_replicated_transactions();
+            }
 
             let last_offset = info.last_offset;
             let pending_ack = unmet_condition(state, acks, last_offset, config).map(|condition| {
@@ -133,7 +137,7 @@ impl Partition {
                     registration,
                     acks,
                     last_offset,
-                    is_marker: matches!(params.source, AppendSource::Marker { .. }),
+                    is_marker,
                     resignation_count: state.resignation_count(),
                 }
             });

@@ -403,8 +403,14 @@ impl PartitionState {
     pub fn set_high_watermark(&mut self, offset: Offset) {
         let Some(log) = &mut self.log else { return };
         self.high_watermark = offset.clamp(log.start_offset(), log.end_offset());
-        // This also forgets the completed transactions that are now replicated.
-        last_stable_offset(log, self.high_watermark);
+        self.forget_replicated_transactions();
+    }
+
+    /// Reads do this too, but a partition may have no reader.
+    pub fn forget_replicated_transactions(&mut self) {
+        if let Some(log) = &mut self.log {
+            last_stable_offset(log, self.high_watermark);
+        }
     }
 
     pub fn followers(&self) -> Option<&Followers> {

@@ -40,6 +40,8 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let end = JournalBatch { mode: marker, records: Vec::new(), timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 3, end), Ok(4));
     assert_eq!(*journal.committed().borrow(), 4);
+    let remembered = node.partition(0).with_log_mut(|log| log.first_unstable_offset(0));
+    assert_eq!(remembered, None, "a committed transaction is forgotten even if nobody reads");
     let entry = |offset, kind, record| JournalEntry {
         position: Position(offset),
         timestamp_ms: NOW_MS,
