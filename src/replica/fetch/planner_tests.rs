@@ -1,8 +1,12 @@
 //! Tests of Fetch: KIP-74 limits (C011), offsets in empty responses (C013), long polls (C014).
 
+use std::sync::OnceLock;
+use std::task::{Context, Wake};
+
 use super::*;
 use crate::partition::READ_ATTEMPTS_MAX;
 use crate::testing::*;
+use crate::topics::Topic;
 use ottla_storage::DiskError;
 
 /// The label and the number of fetched bytes of each partition.
@@ -321,4 +325,31 @@ async fn a_topic_deleted_during_a_read_is_unknown_rather_than_out_of_range() {
     assert_eq!(label(&node), "unknown");
     node.create_topic("t", 2, 1, &[]);
     assert_eq!(label(&node), "unknown");
+}
+
+/// Notes what a fetch would find if another thread ran it at the moment of its wakeup.
+struct WakeupProbe {
+    topic: Arc<Topic>,
+    has_replica: OnceLock<bool>,
+}
+
+impl Wake for WakeupProbe {
+    fn wake(self: Arc<Self>) {
+        self.has_replica.get_or_init(|| self.topic.partition(0).is_ok());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_that_a_reassignment_wakes_finds_the_new_leader() {
+    let mut node = TestNode::with_topic(&[]);
+    let replicas = node.replicas.clone();
+    let topic = replicas.topics.by_name("t").as_deref().cloned().unwrap();
+    let probe = Arc::new(WakeupProbe { topic, has_replica: OnceLock::new() });
+    let params =
+        FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_params(&[(0, 0, 9999)]) };
+    let mut fetch = std::pin::pin!(replicas.reader.fetch(params));
+    assert!(fetch.as_mut().poll(&mut Context::from_waker(&probe.clone().into())).is_pending());
+    node.apply([partition_record(1, 0, 2, &[2])]);
+    assert_eq!(summarize_fetch(&fetch.await), [("not leader", 0)]);
+    assert_eq!(probe.has_replica.get(), Some(&false));
 }

@@ -110,7 +110,7 @@ impl ReplicaLifecycle {
         }
         for (id, slots) in new_slots {
             if let Some(topic) = topics.get(id) {
-                topic.set_slots(slots);
+                self.replace_slots(topic, slots);
             }
         }
         self.topics.replace(topics);
@@ -134,6 +134,15 @@ impl ReplicaLifecycle {
         // A directory may have failed after a replica was created in it, but before that replica
         // was visible in the table.
         self.log_dirs.drop_offline_logs();
+    }
+
+    /// A replica is deleted after it has left its slot, so that the fetches that this wakes find the
+    /// new leader there.
+    fn replace_slots(&self, topic: &Topic, slots: Vec<PartitionSlot>) {
+        let mut removed = topic.local_partitions();
+        removed.retain(|it| matches!(slots[it.index as usize], PartitionSlot::Remote { .. }));
+        topic.set_slots(slots);
+        removed.iter().for_each(|partition| self.delete_replica(partition));
     }
 
     fn list_flushed_topics(&self, delta: &MetadataDelta, reconfigured: Vec<Arc<Topic>>) {
@@ -351,16 +360,12 @@ impl ReplicaLifecycle {
                 }
                 self.apply_role(partition, change);
             }
-            (PartitionSlot::Local(partition), false) => {
-                self.delete_replica(partition);
-                slots[index] = remote;
-            }
             (PartitionSlot::Remote { .. }, true) => {
                 let partition = self.create_replica(topic, change, unclaimed, is_startup);
                 self.apply_role(&partition, change);
                 slots[index] = PartitionSlot::Local(partition);
             }
-            (PartitionSlot::Remote { .. }, false) => slots[index] = remote,
+            (_, false) => slots[index] = remote,
         }
     }
 
