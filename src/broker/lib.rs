@@ -71,11 +71,12 @@ mod voters;
 mod zookeeper_words;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio_util::sync::CancellationToken;
 
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, millis};
 use ottla_base::env::{Env, Headroom};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_cluster::{BrokerPeers, ControllerClient, ProducerIdAllocator};
@@ -152,6 +153,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// `replica.lag.time.max.ms`
+    pub fn replica_lag_max(&self) -> Duration {
+        millis(self.config.load().replication.replica_lag_time_max_ms.min(i32::MAX.into()))
+    }
+
     /// This node's controller, if it is the one to ask.
     fn active_local_controller(&self) -> Option<&ControllerApis> {
         self.local_controller.as_deref().filter(|_| self.controller.is_local())

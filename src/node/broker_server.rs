@@ -170,7 +170,7 @@ impl BrokerServer {
         for watchdog in replicas.log_dirs.watchdogs(millis(keys.disk_stall_timeout_ms)) {
             keep(env.tasks.spawn_control(watchdog));
         }
-        keep(env.tasks.spawn_control(self.health.clone().run(lag_max(broker))));
+        keep(env.tasks.spawn_control(self.health.clone().run(broker.replica_lag_max())));
         let name = self.context.config.registry_listener();
         self.registry =
             listeners.iter().find(|it| Some(&*it.endpoint.name) == name).map(|listener| {
@@ -210,7 +210,7 @@ impl BrokerServer {
         async move {
             let mut applied = broker.applied_metadata.applied_offset();
             while !broker.image().has_replication() && applied.changed().await.is_ok() {}
-            let lag_max = lag_max(&broker);
+            let lag_max = broker.replica_lag_max();
             let failures = broker.metrics.failed_isr_updates.clone();
             let reporter =
                 ottla_cluster::isr_reporter(broker.controller.clone(), broker.id, epoch, failures);
@@ -263,11 +263,6 @@ fn watch_reachability(context: &NodeContext, link: &ControllerLink, endpoints: &
         link.applied_metadata
             .subscribe(membership::watch_reachability(config.clone(), own.clone()));
     }
-}
-
-/// `replica.lag.time.max.ms`
-fn lag_max(broker: &Broker) -> std::time::Duration {
-    millis(broker.config.load().replication.replica_lag_time_max_ms.min(i32::MAX.into()))
 }
 
 fn apply_stored_settings(context: &NodeContext, image: &Image) {

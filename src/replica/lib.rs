@@ -61,7 +61,7 @@ pub use cleaner::LogCleaner;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
     FetchParams, FetchPartition, FetchResult, FetchSessionError, FetchSessionParams,
-    FetchedPartition, ListOffsetParams, ParkingTerms, ReplicaReader, SessionTicket,
+    FetchedPartition, ListOffsetParams, ParkingLimits, ParkingTerms, ReplicaReader, SessionTicket,
 };
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;

@@ -253,6 +253,7 @@ impl TestNode {
             |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
                 topic: self.replicas.topics.resolve_name("t"),
                 partition: *partition,
+                position: 0,
                 fetch_offset: *fetch_offset,
                 partition_max_bytes: *bytes_max,
                 current_leader_epoch: None,

@@ -22,9 +22,7 @@ use ottla_protocol::messages::{
     DeleteRecordsRequest, DescribeProducersRequest, FetchRequest, ListOffsetsRequest,
     OffsetForLeaderEpochRequest, ProduceRequest,
 };
-use ottla_replica::{
-    FetchParams, FetchPartition, FetchResult, FetchedPartition, ReplicaClientError, TopicRef,
-};
+use ottla_replica::{FetchParams, FetchPartition, FetchResult, ReplicaClientError, TopicRef};
 use ottla_security::AclOperation::{ClusterAction, Delete, Describe, Read, Write};
 use ottla_security::Resource::{Cluster, Topic, TransactionalId};
 
@@ -99,18 +97,16 @@ pub fn authorize_fetch(
     access: AccessContext,
 ) -> AccessDecision<FetchResult> {
     let mut check = FetchCheck { access, is_follower: fetch::is_follower(request), last: None };
-    let (mut denied, mut position) = (Vec::new(), 0);
-    params.partitions.retain(|FetchPartition { topic, partition, .. }| {
-        position += 1;
+    let mut denied = Vec::new();
+    params.partitions.retain(|request| {
+        let FetchPartition { topic, partition, .. } = request;
         let error = check.error_for(topic).or_else(|| {
             let code = check.access.injected_partition_code(|| topic.name().into(), *partition)?;
             params.max_wait = Duration::ZERO;
             Some(ReplicaClientError::Injected(code))
         });
         let Some(error) = error else { return true };
-        let (topic, partition) = (topic.clone(), *partition);
-        denied
-            .push((position - 1, FetchedPartition { topic, partition, result: Err(error.into()) }));
+        denied.push(request.with_result(Err(error.into())));
         false
     });
     AccessDecision::amend(move |FetchResult { partitions }| {
@@ -123,16 +119,10 @@ pub fn authorize_fetch(
                 fetched.result = Err(error.into());
             }
         }
-        if denied.is_empty() {
-            return;
+        if !denied.is_empty() {
+            partitions.extend(denied);
+            partitions.sort_by_key(|fetched| fetched.position);
         }
-        // The session matches results to its partitions by position, so the order is restored.
-        let mut fetched = std::mem::take(partitions).into_iter();
-        for (position, partition) in denied {
-            partitions.extend(fetched.by_ref().take(position - partitions.len()));
-            partitions.push(partition);
-        }
-        partitions.extend(fetched);
     })
 }
 

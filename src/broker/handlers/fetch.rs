@@ -24,12 +24,15 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
-    FollowerFetch, IsolationLevel, LogReadInfo, ParkingTerms, ReplicaClientError, ReplicaError,
-    SessionTicket, TopicRef,
+    FollowerFetch, IsolationLevel, LogReadInfo, ParkingLimits, ParkingTerms, ReplicaClientError,
+    ReplicaError, SessionTicket, TopicRef,
 };
 
 /// The least that a partition with records adds to a response besides them, in any version.
 const PARTITION_BYTES_MIN: usize = 26;
+/// A follower's lag counts from when its partition was last read, so a parking takes a small part of
+/// `replica.lag.time.max.ms`.
+const PARKINGS_PER_LAG_LIMIT: u32 = 8;
 
 /// The state that a Fetch holds while its partitions are read.
 pub struct PendingFetch<'a> {
@@ -81,8 +84,7 @@ pub async fn begin<'a>(
     Ok((params, PendingFetch { ticket: context.ticket, requested, begun_at, _permit: permit }))
 }
 
-/// Updates the session and builds the response. `result` must have one entry for each partition
-/// that the read has left in its list, in the same order.
+/// Updates the session and builds the response.
 pub async fn finish(
     broker: &Broker,
     call: &Call<FetchRequest>,
@@ -195,7 +197,9 @@ fn session_params<'a>(
     let mut requested = Vec::with_capacity(partition_count(request));
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
         let topic: TopicRef = topic(name, *topic_id);
-        requested.extend(partitions.iter().map(|partition| FetchPartition {
+        let numbered = partitions.iter().zip(requested.len() as u64..);
+        requested.extend(numbered.map(|(partition, position)| FetchPartition {
+            position,
             topic: topic.clone(),
             partition: partition.partition,
             fetch_offset: partition.fetch_offset,
@@ -217,6 +221,7 @@ fn session_params<'a>(
         by_topic_id,
         privileged: is_follower(request),
         parking,
+        parking_limits: is_follower(request).then(|| parking_limits(broker, request)),
         partitions: requested,
         forgotten: forgotten.collect(),
     }
@@ -229,15 +234,19 @@ fn parking_terms(
     isolation: IsolationLevel,
     access_revision: u64,
 ) -> Option<ParkingTerms> {
-    let duration_max = is_follower(request).then(|| max_wait(request));
-    let may_park = match duration_max {
+    let may_park = if is_follower(request) {
         // Unparking a follower's partition ends the wait, however few bytes there are.
-        Some(it) => {
-            !it.is_zero() && request.min_bytes <= 1 && request.replica_state.replica_id >= 0
-        }
-        None => !broker.replicas.reader.has_refusing_disk(),
+        request.max_wait_ms > 0 && request.min_bytes <= 1 && request.replica_state.replica_id >= 0
+    } else {
+        !broker.replicas.reader.has_refusing_disk()
     };
-    may_park.then_some(ParkingTerms { isolation, access_revision, duration_max })
+    may_park.then_some(ParkingTerms { isolation, access_revision })
+}
+
+fn parking_limits(broker: &Broker, request: &FetchRequest) -> ParkingLimits {
+    let uncommitted = max_wait(request);
+    let committed = uncommitted.max(broker.replica_lag_max() / PARKINGS_PER_LAG_LIMIT);
+    ParkingLimits { uncommitted, committed }
 }
 
 fn known_epoch(wire_epoch: i32) -> Option<LeaderEpoch> {
@@ -288,7 +297,7 @@ fn to_response(
     let mut has_errors = false;
     let mut unsent = result.partitions.into_iter();
     for records in records {
-        let Some(FetchedPartition { topic, partition, result }) = unsent.next() else { break };
+        let Some(FetchedPartition { topic, partition, result, .. }) = unsent.next() else { break };
         if !last.as_ref().is_some_and(|last| last.is_same(&topic)) {
             let count =
                 1 + unsent.as_slice().iter().take_while(|it| it.topic.is_same(&topic)).count();

@@ -36,7 +36,7 @@ use ottla_storage::DiskError;
 
 pub(super) use batches::{BatchReadParams, LocatedBatches};
 pub use list_offsets::ListOffsetParams;
-pub use parking::ParkingTerms;
+pub use parking::{ParkingLimits, ParkingTerms};
 pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
 pub(super) use records::COPIED_BYTES_MAX;
 pub(super) use session::FetchSessionCache;

@@ -9,7 +9,7 @@
 //! watermark with the next records or when the parking ends, unless it has asked to be told.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::planner::{FetchParams, FetchPartition};
@@ -18,7 +18,6 @@ use crate::partition::{FetchReader, IsolationLevel, ReturnedTickets, Ticket};
 use crate::topics::TopicRef;
 use ottla_base::common::{Offset, lock};
 use ottla_base::env::Instant;
-use ottla_base::invariant;
 
 /// How many partitions one fetch unparks ahead of their time, so that no fetch has to read all.
 const EARLY_PARTITIONS_MAX: usize = 8;
@@ -29,26 +28,29 @@ pub struct ParkingTerms {
     pub isolation: IsolationLevel,
     /// It changes with the clients' permissions.
     pub access_revision: u64,
-    /// Present for a follower.
-    pub duration_max: Option<Duration>,
 }
 
-impl ParkingTerms {
-    /// A follower shortens its wait while it backs off from a partition, which changes no result.
-    fn without_duration(self) -> Self {
-        Self { duration_max: self.duration_max.and(Some(Duration::ZERO)), ..self }
-    }
+/// How long a follower's partitions stay parked at most.
+#[derive(Clone, Copy)]
+pub struct ParkingLimits {
+    /// While the follower lacks the high watermark of its last records.
+    pub uncommitted: Duration,
+    pub committed: Duration,
 }
+
+/// Positions, by when they were parked.
+type AgeQueue = BTreeSet<(Instant, u64)>;
 
 /// The part of a session that its fetches skip.
 #[derive(Default)]
 pub(super) struct Parking {
     /// Those of the latest fetch. Without terms, nothing is parked.
     terms: Option<ParkingTerms>,
+    limits: Option<ParkingLimits>,
     /// A key is the partition's position in the serving order, and the number of its ticket.
     partitions: BTreeMap<u64, ParkedPartition>,
-    /// A follower's positions, by when they were parked.
-    by_age: BTreeSet<(Instant, u64)>,
+    uncommitted: AgeQueue,
+    committed: AgeQueue,
     returned: Arc<ReturnedTickets>,
 }
 
@@ -64,17 +66,32 @@ impl Parking {
     }
 
     fn insert(&mut self, position: u64, parked: ParkedPartition) {
-        if self.terms.is_some_and(|terms| terms.duration_max.is_some()) {
-            self.by_age.insert((parked.since, position));
+        if let Some(queue) = self.queue_of(&parked.cached) {
+            queue.insert((parked.since, position));
         }
         self.partitions.insert(position, parked);
     }
 
     pub fn remove(&mut self, position: u64) -> Option<Box<CachedPartition>> {
         let parked = self.partitions.remove(&position)?;
-        self.by_age.remove(&(parked.since, position));
+        if let Some(queue) = self.queue_of(&parked.cached) {
+            queue.remove(&(parked.since, position));
+        }
         Some(parked.cached)
     }
+
+    fn queue_of(&mut self, cached: &CachedPartition) -> Option<&mut AgeQueue> {
+        self.limits?;
+        let is_committed = cached.known_high_watermark() >= cached.request.fetch_offset;
+        Some(if is_committed { &mut self.committed } else { &mut self.uncommitted })
+    }
+}
+
+fn due_positions(queue: &AgeQueue, limit: Duration, now: Instant) -> impl Iterator<Item = u64> {
+    queue.iter().enumerate().map_while(move |(count, &(since, position))| {
+        let limit = if count < EARLY_PARTITIONS_MAX { limit / 2 } else { limit };
+        (since + limit <= now).then_some(position)
+    })
 }
 
 /// The partitions that a running fetch has left out.
@@ -82,8 +99,6 @@ pub struct ParkedPartitions {
     session: Arc<Mutex<FetchSession>>,
     epoch: i32,
     pub(super) returned: Arc<ReturnedTickets>,
-    /// The positions of the partitions that the fetch reads, in its order, which is ascending.
-    pub(super) read_positions: Vec<u64>,
 }
 
 /// A later request of the session has begun, so this one is going to fail.
@@ -94,114 +109,86 @@ impl ParkedPartitions {
     pub(super) fn of(shared: &Arc<Mutex<FetchSession>>, session: &FetchSession) -> Option<Self> {
         session.parking.terms?;
         let returned = session.parking.returned.clone();
-        Some(Self {
-            session: shared.clone(),
-            epoch: session.epoch,
-            returned,
-            read_positions: Vec::new(),
-        })
+        Some(Self { session: shared.clone(), epoch: session.epoch, returned })
+    }
+
+    fn lock_session(&self) -> Result<MutexGuard<'_, FetchSession>, StaleEpoch> {
+        Some(lock(&self.session)).filter(|session| session.epoch == self.epoch).ok_or(StaleEpoch)
     }
 
     /// Parks the idle partitions of `fetch`, and removes them from it. Returns how many the session
     /// has parked in all.
-    pub(super) fn park_from(&mut self, fetch: &mut FetchParams) -> Result<usize, StaleEpoch> {
-        let mut session = lock(&self.session);
-        if session.epoch != self.epoch {
-            return Err(StaleEpoch);
-        }
-        if session.partitions.len() == fetch.partitions.len() {
-            let mut positions = Vec::from_iter(session.partitions.keys().copied()).into_iter();
-            let mut requests = std::mem::take(&mut fetch.partitions);
-            requests.retain(|request| {
-                !positions.next().is_some_and(|at| session.try_park(at, request, fetch))
-            });
-            fetch.partitions = requests;
-            self.read_positions.extend(session.partitions.keys());
-        } else {
-            // Some are denied. Their errors are put back by index, so no other may leave the list.
-            self.read_positions
-                .extend(fetch.partitions.iter().filter_map(|it| session.position_of(it)));
-        }
-        invariant!(
-            self.read_positions.len() == fetch.partitions.len(),
-            "a fetch reads outside its session"
-        );
+    pub(super) fn park_from(&self, fetch: &mut FetchParams) -> Result<usize, StaleEpoch> {
+        let mut session = self.lock_session()?;
+        let mut requests = std::mem::take(&mut fetch.partitions);
+        requests.retain(|request| !session.try_park(request, fetch));
+        fetch.partitions = requests;
         Ok(session.parking.partitions.len())
     }
 
-    /// Takes the returned tickets. A parked partition is added to `partitions`, and the index of any
-    /// other to `due`.
-    pub(super) fn take_tickets(
-        &mut self,
-        partitions: &mut Vec<FetchPartition>,
-        due: &mut Vec<usize>,
+    /// Adds the parked partitions whose tickets have returned to `running`.
+    pub(super) fn unpark_changed(
+        &self,
+        running: &mut Vec<FetchPartition>,
     ) -> Result<(), StaleEpoch> {
-        let mut session = lock(&self.session);
-        if session.epoch != self.epoch {
-            // The wakeup was meant for the later request.
-            self.returned.notify.notify_one();
-            return Err(StaleEpoch);
-        }
-        for position in self.returned.take() {
-            match self.read_positions.binary_search(&position) {
-                Ok(index) => due.push(index),
-                Err(_) => self.read_positions.extend(session.unpark_to_back(position, partitions)),
-            }
-        }
+        // After a failure, the wakeup belongs to the later request.
+        let mut session = self.lock_session().inspect_err(|_| self.returned.notify.notify_one())?;
+        session.unpark_into(self.returned.take(), running);
         Ok(())
     }
 
-    /// Adds the parked partitions whose high watermark the follower lacks to `partitions`.
-    pub(super) fn unpark_uncommitted_into(&mut self, partitions: &mut Vec<FetchPartition>) {
-        let mut session = lock(&self.session);
-        if session.epoch != self.epoch {
-            return;
-        }
-        let uncommitted = session.parking.partitions.iter().filter(|(_, parked)| {
-            parked.cached.known_high_watermark() < parked.cached.request.fetch_offset
-        });
-        for position in Vec::from_iter(uncommitted.map(|(position, _)| *position)) {
-            self.read_positions.extend(session.unpark_to_back(position, partitions));
-        }
+    /// Adds the parked partitions whose high watermark a follower lacks to `running`.
+    pub(super) fn unpark_uncommitted(&self, running: &mut Vec<FetchPartition>) {
+        let Ok(mut session) = self.lock_session() else { return };
+        let positions = session.parking.uncommitted.iter().map(|(_, position)| *position).collect();
+        session.unpark_into(positions, running);
     }
 }
 
 impl FetchSession {
     /// Unparks the partitions that a new fetch on these `terms` has to read.
-    pub(super) fn unpark_due(&mut self, terms: Option<ParkingTerms>, now: Instant) {
+    pub(super) fn unpark_due(
+        &mut self,
+        terms: Option<ParkingTerms>,
+        limits: Option<ParkingLimits>,
+        now: Instant,
+    ) {
+        if self.parking.terms != terms || self.parking.limits.is_some() != limits.is_some() {
+            self.unpark_all();
+        }
+        self.parking.terms = terms;
+        self.parking.limits = limits;
         let mut positions = self.parking.returned.take();
-        let lasting_terms = terms.map(ParkingTerms::without_duration);
-        if self.parking.terms != lasting_terms {
-            self.parking.terms = lasting_terms;
-            positions = self.parking.partitions.keys().copied().collect();
+        if let Some(limits) = limits {
+            positions.extend(due_positions(&self.parking.uncommitted, limits.uncommitted, now));
+            positions.extend(due_positions(&self.parking.committed, limits.committed, now));
         }
-        positions.into_iter().for_each(|position| self.unpark(position));
-        let Some(duration_max) = terms.and_then(|terms| terms.duration_max) else { return };
-        for count in 0.. {
-            let limit = if count < EARLY_PARTITIONS_MAX { duration_max / 2 } else { duration_max };
-            match self.parking.by_age.first() {
-                Some(&(since, position)) if since + limit <= now => self.unpark(position),
-                _ => break,
-            }
+        for position in positions {
+            self.unpark(position);
         }
     }
 
-    /// The partition keeps its place in the serving order, as an idle one does in Kafka.
-    pub(super) fn unpark(&mut self, position: u64) {
-        if let Some(cached) = self.parking.remove(position) {
-            self.partitions.insert(position, cached);
-        }
+    /// This also makes all of the session's tickets obsolete.
+    #[cold]
+    pub(super) fn unpark_all(&mut self) {
+        let parked = std::mem::take(&mut self.parking).partitions;
+        self.partitions.extend(parked.into_iter().map(|(position, it)| (position, it.cached)));
     }
 
-    /// A running fetch can only grow at its end, because its results are matched by their order.
-    /// Returns the new position.
-    fn unpark_to_back(&mut self, position: u64, running: &mut Vec<FetchPartition>) -> Option<u64> {
+    /// The partition keeps its place in the serving order, as an idle one does in Kafka. Returns
+    /// `None` if it was not parked.
+    pub(super) fn unpark(&mut self, position: u64) -> Option<&FetchPartition> {
         let cached = self.parking.remove(position)?;
-        running.push(cached.request.clone());
-        Some(self.push_back(cached))
+        Some(&self.partitions.entry(position).or_insert(cached).request)
     }
 
-    fn try_park(&mut self, position: u64, request: &FetchPartition, fetch: &FetchParams) -> bool {
+    fn unpark_into(&mut self, positions: Vec<u64>, running: &mut Vec<FetchPartition>) {
+        running.extend(positions.into_iter().filter_map(|position| self.unpark(position).cloned()));
+        running.sort_by_key(|request| request.position);
+    }
+
+    fn try_park(&mut self, request: &FetchPartition, fetch: &FetchParams) -> bool {
+        let position = request.position;
         let Some(cached) = self.partitions.get_mut(&position) else { return false };
         let TopicRef::Known(topic) = &request.topic else { return false };
         if !cached.take_may_be_idle(fetch) || topic.is_deleted() {

@@ -5,10 +5,13 @@ use uuid::Uuid;
 use super::*;
 use crate::fetch::{FetchParams, FetchSessionParams};
 use crate::testing::{TestNode, batch, partition_change, partition_record};
+use ottla_base::common::BrokerId;
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
 const PARTITIONS: i32 = 20;
 const MAX_WAIT: Duration = Duration::from_millis(500);
+const LIMITS: ParkingLimits =
+    ParkingLimits { uncommitted: MAX_WAIT, committed: Duration::from_secs(4) };
 
 #[derive(Default)]
 struct Session {
@@ -16,6 +19,9 @@ struct Session {
     epoch: i32,
     /// A session without it is that of the follower.
     consumer_min_bytes: Option<i32>,
+    rack_brokers: Vec<BrokerId>,
+    /// The next request forgets these.
+    forgotten: Vec<i32>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -43,15 +49,23 @@ impl Session {
             parking: Some(ParkingTerms {
                 isolation: IsolationLevel::ReadUncommitted,
                 access_revision: 0,
-                duration_max: is_follower.then_some(MAX_WAIT),
             }),
+            parking_limits: is_follower.then_some(LIMITS),
             partitions,
-            forgotten: Vec::new(),
+            forgotten: self
+                .forgotten
+                .drain(..)
+                .map(|it| (TopicRef::Name("t".into()), it))
+                .collect(),
         };
         let (sessions, start) = (&node.replicas.fetch_sessions, node.env.clock.now());
         let context = sessions.begin_fetch(params, start).unwrap();
+        let consumer = match &self.rack_brokers[..] {
+            [] => FetchReader::LeaderOnly,
+            ids => FetchReader::Consumer { rack_brokers: ids.to_vec() },
+        };
         let params = FetchParams {
-            reader: if is_follower { node.follower_reader(2) } else { FetchReader::LeaderOnly },
+            reader: if is_follower { node.follower_reader(2) } else { consumer },
             min_bytes: self.consumer_min_bytes.unwrap_or(1),
             max_wait: MAX_WAIT,
             partitions: context.partitions.clone(),
@@ -82,14 +96,19 @@ async fn parked_consumer() -> (TestNode, Session) {
 }
 
 /// The client has just received a record of partition 0, and all others are parked.
-async fn parked(mut session: Session, replicas: &[i32]) -> (TestNode, Session) {
+async fn parked(session: Session, replicas: &[i32]) -> (TestNode, Session) {
+    let (node, mut session) = opened(session, replicas).await;
+    append(&node, 0).await;
+    assert_eq!(session.fetch(&node, &[]).await.read_count, 1);
+    (node, session)
+}
+
+async fn opened(mut session: Session, replicas: &[i32]) -> (TestNode, Session) {
     let mut node = TestNode::new();
     let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
     let partitions = (0..PARTITIONS).map(|index| partition_record(1, index, 1, replicas));
     node.apply([MetadataRecord::Topic(topic)].into_iter().chain(partitions));
     session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;
-    append(&node, 0).await;
-    assert_eq!(session.fetch(&node, &[]).await.read_count, 1);
     (node, session)
 }
 
@@ -149,7 +168,7 @@ async fn a_consumer_waits_for_its_minimum_in_partitions_that_were_parked() {
     session.consumer_min_bytes = Some(3 * batch(&["v"]).len() as i32);
     let pause = Duration::from_millis(30);
     let appends = async {
-        for index in [4, 9, 4] {
+        for index in [9, 4, 9] {
             node.env.clock.sleep(pause).await;
             append(&node, index).await;
         }
@@ -180,4 +199,51 @@ async fn a_seek_a_new_log_start_and_a_lost_leadership_end_a_consumers_parking() 
     node.apply([partition_change(1, 5, -1, None)]);
     let expected = Round { read_count: 2, with_records: vec![], wait: Duration::ZERO };
     assert_eq!(session.fetch(&node, &[]).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_has_idled_for_long_does_not_lag_when_a_record_comes() {
+    let (node, mut session) = parked_session().await;
+    for _ in 0..40 {
+        session.fetch(&node, &[(0, 1)]).await;
+    }
+    append(&node, 19).await;
+    let now = node.env.clock.now();
+    let cutoff = Instant(now.0 - LIMITS.committed - MAX_WAIT);
+    assert_eq!(node.partition(19).shrink_isr(cutoff, now), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_is_sent_to_its_rack_once_the_follower_there_has_fetched() {
+    let rack_brokers = vec![BrokerId(2)];
+    let consumer = Session { consumer_min_bytes: Some(1), rack_brokers, ..Session::default() };
+    let (node, mut consumer) = opened(consumer, &[1, 2]).await;
+    assert_eq!(consumer.fetch(&node, &[]).await.wait, MAX_WAIT);
+    Session::default().fetch(&node, &[(3, 0)]).await;
+    assert_eq!(consumer.fetch(&node, &[]).await.wait, Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_tickets_of_forgotten_partitions_do_not_pile_up() {
+    let (node, _) = parked_consumer().await;
+    for _ in 0..9 {
+        let mut session = Session { consumer_min_bytes: Some(1), ..Session::default() };
+        session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;
+        session.fetch(&node, &[]).await;
+        session.forgotten.extend(1..PARTITIONS);
+        session.fetch(&node, &[]).await;
+    }
+    assert!(node.partition(7).ticket_count() <= 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn housekeeping_drops_the_tickets_of_closed_sessions_only() {
+    let (node, _) = parked_consumer().await;
+    let partition = node.partition(7);
+    let dir = node.replicas.log_dirs.opened()[0].storage();
+    for count in [1, 0] {
+        partition.tidy_up(dir, 0).1.unwrap();
+        assert_eq!(partition.ticket_count(), count);
+        node.replicas.fetch_sessions.drop_consumer_sessions();
+    }
 }

@@ -38,6 +38,8 @@ pub struct FetchParams {
 pub struct FetchPartition {
     pub topic: TopicRef,
     pub partition: i32,
+    /// Its place in the serving order of the session, or else of the request.
+    pub position: u64,
     pub fetch_offset: Offset,
     pub partition_max_bytes: i32,
     /// The leader epoch in the client's metadata, if the client sent one.
@@ -51,6 +53,12 @@ pub struct FetchPartition {
 }
 
 impl FetchPartition {
+    #[inline]
+    pub fn with_result(&self, result: Result<LogReadInfo, ReplicaError>) -> FetchedPartition {
+        let Self { partition, position, .. } = *self;
+        FetchedPartition { topic: self.topic.clone(), partition, position, result }
+    }
+
     pub(super) fn read_params<'a>(
         &self,
         fetch: &'a FetchParams,
@@ -98,6 +106,7 @@ impl FetchResult {
 pub struct FetchedPartition {
     pub topic: TopicRef,
     pub partition: i32,
+    pub position: u64,
     pub result: Result<LogReadInfo, ReplicaError>,
 }
 
@@ -150,8 +159,8 @@ impl ReplicaReader {
         if let FetchReader::Follower(follower) = &params.reader {
             self.record_progress(follower, &params);
         }
-        let mut parked = params.parked.take();
-        let parking = parked.as_mut().map_or(Ok(0), |it| it.park_from(&mut params));
+        let parked = params.parked.take();
+        let parking = parked.as_ref().map_or(Ok(0), |it| it.park_from(&mut params));
         if parking.is_err() {
             params.max_wait = Duration::ZERO;
         }
@@ -215,19 +224,22 @@ impl ReplicaReader {
         {
             plan.close_files();
             is_over = self.clock.timeout_at(deadline, returned.notify.notified()).await.is_none();
-            if let Some(parked) = &mut plan.parked {
+            if let Some(parked) = &plan.parked {
                 let count_before = params.partitions.len();
-                is_over |= parked.take_tickets(&mut params.partitions, &mut plan.due).is_err();
-                if is_over && is_follower {
-                    parked.unpark_uncommitted_into(&mut params.partitions);
+                is_over |= parked.unpark_changed(&mut params.partitions).is_err();
+                if is_over {
+                    parked.unpark_uncommitted(&mut params.partitions);
                 }
                 // Only a new request tells the leader how far the follower is in such a partition.
                 is_over |= is_follower && params.partitions.len() > count_before;
+                // The idle partitions are parked, so all others are due.
+                plan.result.partitions.clear();
+                plan.due.clear();
             } else {
                 plan.due.extend(returned.take().into_iter().map(|number| number as usize));
+                plan.due.sort_unstable();
+                plan.due.dedup();
             }
-            plan.due.sort_unstable();
-            plan.due.dedup();
             self.plan_fetch(params, plan).await;
             // Changes that bring no records must not keep the fetch waiting for ever.
             is_over |= !plan.totals.is_enough(params) && self.clock.now() >= deadline;
@@ -248,11 +260,7 @@ impl ReplicaReader {
             }
             match plan.result.partitions.get_mut(index) {
                 Some(fetched) => fetched.result = result,
-                None => plan.result.partitions.push(FetchedPartition {
-                    topic: request.topic.clone(),
-                    partition: request.partition,
-                    result,
-                }),
+                None => plan.result.partitions.push(request.with_result(result)),
             }
             // Thousands of partitions take milliseconds, so yield to other requests in between.
             if !is_idle || index.is_multiple_of(IDLE_READS_PER_BUDGET_UNIT) {
@@ -378,7 +386,8 @@ impl FetchPlan {
     #[inline]
     fn ticket(&self, index: usize, params: &FetchParams) -> Option<Ticket> {
         let owner = self.returned.as_ref().filter(|_| !self.totals.is_enough(params))?;
-        let number = self.parked.as_ref().map_or(index as u64, |it| it.read_positions[index]);
+        let number =
+            self.parked.as_ref().map_or(index as u64, |_| params.partitions[index].position);
         Some(Ticket::new(owner, number))
     }
 

@@ -137,6 +137,7 @@ async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
         let result =
             Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
         response.partitions.push(FetchedPartition {
+            position: 0,
             topic: fetched.topic.clone(),
             partition: 0,
             result,
@@ -176,6 +177,7 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
         let result =
             Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
         response.partitions.push(FetchedPartition {
+            position: 0,
             topic: fetched.topic.clone(),
             partition: 1,
             result,

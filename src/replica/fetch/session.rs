@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
-use super::parking::{ParkedPartitions, Parking, ParkingTerms};
+use super::parking::{ParkedPartitions, Parking, ParkingLimits, ParkingTerms};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
 use crate::error::{ReplicaClientError, ReplicaError};
 use crate::partition::SentOffsets;
@@ -23,6 +23,8 @@ use ottla_base::env::{Instant, Random};
 /// is older than this can be evicted by a more valuable one. Kafka calls it
 /// `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_AGE: Duration = Duration::from_secs(120);
+/// The memory of so few forgotten partitions is not worth giving back.
+const FORGOTTEN_PARTITIONS_MIN: usize = 16;
 /// The session id of a request or response without a session.
 pub const NO_SESSION: i32 = 0;
 /// The epoch that creates a session, after closing the one that the request names, if any.
@@ -54,6 +56,8 @@ pub struct FetchSessionParams<'a> {
     pub privileged: bool,
     /// Without terms, the fetch reads all partitions of its session.
     pub parking: Option<ParkingTerms>,
+    /// Present for a follower.
+    pub parking_limits: Option<ParkingLimits>,
     /// The added or changed partitions, or all partitions in a full fetch.
     pub partitions: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
@@ -131,6 +135,8 @@ pub(super) struct FetchSession {
     /// Each partition's key in `partitions` or `parking`.
     positions: HashMap<PartitionKey, u64, ahash::RandomState>,
     next_position: u64,
+    /// The partitions that were forgotten since their memory was last given back.
+    forgotten_count: usize,
 }
 
 /// One partition of a session, with the offsets that were last sent to the client.
@@ -146,7 +152,7 @@ impl FetchSession {
         self.positions.len()
     }
 
-    pub fn position_of(&self, request: &FetchPartition) -> Option<u64> {
+    fn position_of(&self, request: &FetchPartition) -> Option<u64> {
         self.positions
             .get(&partition_key(&request.topic, request.partition, self.by_topic_id))
             .copied()
@@ -154,9 +160,12 @@ impl FetchSession {
 
     fn add(&mut self, request: FetchPartition, fetched: Option<&FetchedPartition>) {
         let position = self.position_of(&request);
-        position.inspect(|position| self.unpark(*position));
+        if let Some(position) = position {
+            self.unpark(position);
+        }
         if let Some(cached) = position.and_then(|position| self.partitions.get_mut(&position)) {
-            (cached.request, cached.is_changed) = (request, true);
+            cached.request = FetchPartition { position: cached.request.position, ..request };
+            cached.is_changed = true;
             // A follower that has cut its log or changed its epoch did not take over the offsets of
             // the last response. Its fetches do not wait until it has them.
             if self.privileged {
@@ -176,6 +185,13 @@ impl FetchSession {
         if let Some(position) = self.positions.remove(key) {
             self.partitions.remove(&position);
             self.parking.remove(position);
+            self.forgotten_count += 1;
+        }
+        // No limit counts the tickets and the table's room that forgotten partitions leave behind.
+        if self.forgotten_count > self.size() + FORGOTTEN_PARTITIONS_MIN {
+            self.forgotten_count = 0;
+            self.positions.shrink_to_fit();
+            self.unpark_all();
         }
     }
 
@@ -192,12 +208,12 @@ impl FetchSession {
     }
 
     /// Gives the partition a position that none has had before.
-    pub fn push_back(&mut self, cached: Box<CachedPartition>) -> u64 {
+    fn push_back(&mut self, mut cached: Box<CachedPartition>) {
+        cached.request.position = self.next_position;
         let key = partition_key(&cached.request.topic, cached.request.partition, self.by_topic_id);
         self.positions.insert(key, self.next_position);
         self.partitions.insert(self.next_position, cached);
         self.next_position += 1;
-        self.next_position - 1
     }
 }
 
@@ -308,6 +324,7 @@ impl FetchSessionCache {
             by_topic_id,
             privileged,
             parking,
+            parking_limits,
             partitions,
             forgotten,
         } = params;
@@ -347,7 +364,7 @@ impl FetchSessionCache {
             return Ok(FetchContext { partitions, parked: None, ticket });
         }
         session.last_used = now;
-        session.unpark_due(parking, now);
+        session.unpark_due(parking, parking_limits, now);
         let (epoch, has_grown) = (session.epoch, session.size() > size_before);
         let parked = ParkedPartitions::of(&shared, &session);
         let partitions: Vec<_> =
@@ -437,6 +454,7 @@ impl FetchSessionCache {
             parking: Parking::default(),
             positions: HashMap::with_hasher(self.hasher.clone()),
             next_position: 0,
+            forgotten_count: 0,
         };
         for (requested, fetched) in requested.into_iter().zip(fetched) {
             session.add(requested, Some(fetched));
@@ -467,7 +485,7 @@ fn deduplicate(
             .entry(partition_key(&request.topic, request.partition, by_topic_id))
             .or_insert(unique.len());
         match unique.get_mut(index) {
-            Some(earlier) => *earlier = request,
+            Some(earlier) => *earlier = FetchPartition { position: earlier.position, ..request },
             None => unique.push(request),
         }
     }
@@ -489,25 +507,16 @@ fn is_free_of_repeats(partitions: &[FetchPartition], by_topic_id: bool) -> bool 
     runs.is_sorted_by(|a, b| a.end() < b.start())
 }
 
-/// Retains the partitions that the response must include. `partitions` has one entry per partition
-/// of the session, in the session's order.
+/// Retains the partitions that the response must include.
 fn retain_changed(session: &mut FetchSession, partitions: &mut Vec<FetchedPartition>) {
-    let positions: Vec<u64> = session.partitions.keys().copied().collect();
-    let mut index = 0;
-    let mut with_records = Vec::new();
     partitions.retain(|fetched| {
-        let position = positions.get(index).copied();
-        index += 1;
-        let Some(cached) = position.and_then(|position| session.partitions.get_mut(&position))
-        else {
-            return true;
-        };
+        let cached = session.partitions.get_mut(&fetched.position);
+        let is_changed = cached.is_none_or(|cached| cached.update_response_state(fetched));
         if fetched.result.as_ref().is_ok_and(|read| read.size_bytes() > 0) {
-            with_records.extend(position);
+            session.move_to_back(fetched.position);
         }
-        cached.update_response_state(fetched)
+        is_changed
     });
-    with_records.into_iter().for_each(|position| session.move_to_back(position));
 }
 
 type SessionsById = imbl::OrdMap<i32, Arc<Mutex<FetchSession>>>;

@@ -18,6 +18,7 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
     FetchPartition {
         topic: TopicRef::Name("t".into()),
         partition,
+        position: 0,
         fetch_offset,
         partition_max_bytes: 1000,
         current_leader_epoch: None,
@@ -37,6 +38,7 @@ fn session_params(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionParams
         by_topic_id: false,
         privileged: false,
         parking: None,
+        parking_limits: None,
         partitions: partitions.iter().map(|partition| fetch_partition(*partition, 0)).collect(),
         forgotten: Vec::new(),
     }
@@ -73,11 +75,7 @@ fn serve_fetch(
     read: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
 ) -> SessionFetchResult {
     let FetchContext { partitions, ticket, .. } = sessions.begin_fetch(params, now)?;
-    let fetched = |request: &FetchPartition| FetchedPartition {
-        topic: request.topic.clone(),
-        partition: request.partition,
-        result: read(request.partition),
-    };
+    let fetched = |request: &FetchPartition| request.with_result(read(request.partition));
     let mut result = FetchResult { partitions: partitions.iter().map(fetched).collect() };
     let id = sessions.finish_fetch(ticket, &mut result, partitions, now)?;
     Ok((id, result.partitions.iter().map(|request| request.partition).collect()))

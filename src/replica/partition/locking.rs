@@ -139,9 +139,9 @@ impl Partition {
         let result = operation(&mut state, &mut wakeups);
         #[cfg(any(test, feature = "testing"))]
         self.expose_change(before, &state);
-        match state.tickets {
-            Some(_) => Tickets::unlock(state),
-            None => drop(state),
+        match &state.tickets {
+            Some(tickets) if tickets.count() > 0 => Tickets::unlock(state),
+            _ => drop(state),
         }
         wakeups.send();
         result

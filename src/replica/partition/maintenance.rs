@@ -153,6 +153,9 @@ impl Partition {
         now_ms: i64,
     ) -> (DeletedSegments, Result<(), DiskError>) {
         self.with_state(|state, _| {
+            if let Some(tickets) = &mut state.tickets {
+                tickets.drop_ownerless();
+            }
             let Some(log) = state.marked_log() else { return (DeletedSegments::default(), Ok(())) };
             let _call = (!log.is_state_stored() || log.has_committed_cuts())
                 .then(|| dir.disk().begin_long_call());

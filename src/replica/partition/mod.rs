@@ -14,13 +14,16 @@
 //! - `restore.rs`: a test's reset, snapshot and restore.
 //! - `future_log.rs`: the copy of the log that a move between directories builds.
 //! - `stats.rs`: snapshots for metrics and DescribeLogDirs.
-//! - `tickets.rs`: tells fetches of changes. `waiters.rs`: other requests that wait for an offset.
+//! - `tickets.rs`: tells fetches when the `snapshot.rs` changes, and `exposure.rs` tells the simulation.
+//! - `waiters.rs`: other requests that wait for an offset.
 //!
 //! A partition knows nothing about other partitions, and only the index of its log directory. It
 //! returns disk errors to its caller, which handles them after the lock is released, because taking
 //! a directory offline locks every partition.
 
 mod append;
+#[cfg(any(test, feature = "testing"))]
+mod exposure;
 mod follow;
 mod followers;
 mod future_log;
@@ -34,7 +37,6 @@ mod read;
 mod repair;
 mod restore;
 mod role;
-#[cfg(any(test, feature = "testing"))]
 mod snapshot;
 mod state;
 mod stats;
@@ -78,13 +80,13 @@ pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
 pub(super) use read::{LeaderOffsets, PartitionReadParams, SentOffsets, retry_if_segment_deleted};
 pub(super) use repair::RewritePermit;
 pub(super) use role::ReplicaRole;
-#[cfg(any(test, feature = "testing"))]
-pub use snapshot::{ReplicaChange, ReplicaSnapshot};
 pub(super) use state::flushes_every_append;
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
-pub(super) use tickets::{ReturnedTickets, Ticket};
+pub(super) use tickets::{ReturnedTickets, Ticket, TicketList};
 pub(super) use waiters::WaiterRegistration;
+#[cfg(any(test, feature = "testing"))]
+pub use {exposure::ReplicaChange, snapshot::ReplicaSnapshot};
 
 /// The cell through which config changes reach an open log.
 pub type SharedLogConfig = Arc<ArcSwap<LogConfig>>;

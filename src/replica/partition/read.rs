@@ -55,6 +55,13 @@ pub enum FetchReader {
     Repair,
 }
 
+impl FetchReader {
+    /// Whether a replication quota keeps the records of `read` from this reader.
+    fn is_held_back(&self, read: &LogReadInfo) -> bool {
+        read.is_throttled && matches!(self, Self::Follower(follower) if follower.is_over_quota)
+    }
+}
+
 /// A Fetch that names a replica id.
 #[derive(Debug, Clone)]
 pub struct FollowerFetch {
@@ -167,11 +174,9 @@ impl Partition {
         self.with_state(|state, _| {
             let planned = self.plan_read_locked(state, params);
             // No append would give a throttled follower anything.
-            let is_withheld = matches!(
-                (params.reader, &planned),
-                (FetchReader::Follower(it), Ok((read, _))) if read.is_throttled && it.is_over_quota
-            );
-            if !is_withheld && let Some(ticket) = ticket {
+            let is_held_back =
+                planned.as_ref().is_ok_and(|(read, _)| params.reader.is_held_back(read));
+            if !is_held_back && let Some(ticket) = ticket {
                 leave_ticket(state, params, ticket);
             }
             planned
@@ -190,6 +195,10 @@ impl Partition {
         self.run_locked(state, |state, _| {
             let is_idle = match params.reader {
                 FetchReader::Follower(follower) => is_replicated_to(state, follower.id, params),
+                // No ticket returns when a follower has come far enough to serve the consumer.
+                FetchReader::Consumer { rack_brokers } if has_follower_in(state, rack_brokers) => {
+                    false
+                }
                 _ if state.high_watermark() != sent.high_watermark => false,
                 _ => matches!(
                     self.plan_read_locked(state, params),
@@ -288,7 +297,7 @@ impl Partition {
             purged_below: if is_purged { log.purged_below() } else { 0 },
         };
         let max_offset = match (reader, isolation) {
-            (FetchReader::Follower(it), _) if is_throttled && it.is_over_quota => fetch_offset,
+            _ if reader.is_held_back(&read) => fetch_offset,
             (FetchReader::Follower(_), _) => log.end_offset(),
             (FetchReader::Repair, _) => log.end_offset().min(damaged_from.unwrap_or(Offset::MAX)),
             (_, IsolationLevel::ReadUncommitted) => high_watermark,
@@ -390,6 +399,10 @@ fn select_replica(
             && (follower.start_offset..=follower.end_offset).contains(&offset)
     });
     candidates.max_by_key(|follower| follower.end_offset).map(|follower| follower.id)
+}
+
+fn has_follower_in(state: &PartitionState, rack_brokers: &[BrokerId]) -> bool {
+    state.role().is_leader && rack_brokers.iter().any(|id| state.role().isr().contains(id))
 }
 
 fn is_replicated_to(

@@ -1,18 +1,7 @@
-//! Shows a replica's state to the simulation of a cluster, which looks only at what has changed.
+//! All that decides the result of a read at the end of a partition.
 
-use std::sync::Arc;
-
-use super::Partition;
 use super::state::PartitionState;
-use ottla_base::common::{LeaderEpoch, Offset, TopicId};
-use ottla_base::env::SimProcess;
-use ottla_metadata::PartitionRegistration;
-
-/// Tells the observer of a simulated process that a replica's [`ReplicaSnapshot`] has changed.
-pub struct ReplicaChange {
-    pub topic_id: TopicId,
-    pub index: i32,
-}
+use ottla_base::common::{LeaderEpoch, Offset};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaSnapshot {
@@ -20,6 +9,7 @@ pub struct ReplicaSnapshot {
     pub is_damaged: bool,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
+    resignation_count: u32,
     pub start_offset: Offset,
     pub high_watermark: Offset,
     pub end_offset: Offset,
@@ -27,6 +17,7 @@ pub struct ReplicaSnapshot {
 
 impl ReplicaSnapshot {
     /// Returns `None` if the replica has no log.
+    #[inline]
     pub(super) fn take(state: &PartitionState) -> Option<Self> {
         let (log, role) = (state.log()?, state.role());
         Some(Self {
@@ -34,26 +25,16 @@ impl ReplicaSnapshot {
             is_damaged: state.damaged_from().is_some(),
             leader_epoch: role.leader_epoch,
             partition_epoch: role.partition.partition_epoch,
+            resignation_count: state.resignation_count(),
             start_offset: log.start_offset(),
             high_watermark: state.high_watermark(),
             end_offset: log.end_offset(),
         })
     }
-}
 
-impl Partition {
-    pub fn snapshot(&self) -> Option<ReplicaSnapshot> {
-        self.with_state(|state, _| ReplicaSnapshot::take(state))
-    }
-
-    /// The partition's entry in the image that this replica has applied last.
-    pub fn registration(&self) -> Arc<PartitionRegistration> {
-        self.with_state(|state, _| state.role().partition.clone())
-    }
-
-    pub(super) fn expose_change(&self, before: Option<ReplicaSnapshot>, state: &PartitionState) {
-        if before != ReplicaSnapshot::take(state) {
-            SimProcess::expose(ReplicaChange { topic_id: self.topic_id, index: self.index });
-        }
+    /// Whether nothing has changed but for appends and the high watermark.
+    pub(super) fn has_only_advanced_to(&self, later: &Self) -> bool {
+        let Self { high_watermark, end_offset, .. } = *later;
+        self.end_offset <= end_offset && *later == Self { high_watermark, end_offset, ..*self }
     }
 }

@@ -2,18 +2,20 @@
 //! has read, and need not read again until the partition returns the ticket.
 //!
 //! No change has to remember the tickets: whoever releases the lock compares the state with the
-//! [`View`] that the tickets were left on. A fetch or a session that ends does not collect its tickets
-//! either, which would take each lock again. They are dropped when their room is needed.
+//! [`ReplicaSnapshot`] that the tickets were left on. A fetch or a session that ends does not collect its tickets
+//! either, which would take each lock again. They are dropped when their room is needed, or by
+//! housekeeping.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::mem::take;
+use std::mem::{replace, take};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use tokio::sync::Notify;
 
+use super::snapshot::ReplicaSnapshot;
 use super::state::PartitionState;
-use ottla_base::common::{LeaderEpoch, Offset, lock};
+use ottla_base::common::lock;
 
 /// Where the tickets of one fetch, or of one fetch session, come back.
 #[derive(Default)]
@@ -23,11 +25,8 @@ pub struct ReturnedTickets {
 }
 
 impl ReturnedTickets {
-    /// The numbers, in ascending order.
     pub fn take(&self) -> Vec<u64> {
-        let mut numbers = take(&mut *lock(&self.numbers));
-        numbers.sort_unstable();
-        numbers
+        take(&mut *lock(&self.numbers))
     }
 }
 
@@ -43,6 +42,10 @@ impl Ticket {
         Self { owner: Arc::downgrade(owner), number }
     }
 
+    fn has_owner(&self) -> bool {
+        self.owner.strong_count() > 0
+    }
+
     fn give_back(self) {
         if let Some(owner) = self.owner.upgrade() {
             lock(&owner.numbers).push(self.number);
@@ -51,7 +54,7 @@ impl Ticket {
     }
 }
 
-/// The offset whose change returns a ticket. A truncation or a new [`Standing`] returns all.
+/// The offset whose change returns a ticket. A truncation or any other change returns all.
 #[derive(Clone, Copy)]
 pub(super) enum WatchedOffset {
     /// The last stable offset moves only with this one, or with the log's start.
@@ -59,95 +62,80 @@ pub(super) enum WatchedOffset {
     LogEnd,
 }
 
-/// All that decides the result of a read at the end of a partition.
-#[derive(Clone, Copy, Default, PartialEq)]
-struct View {
-    high_watermark: Offset,
-    log_end: Offset,
-    /// `None` without a log.
-    standing: Option<Standing>,
-}
+/// Tickets that return together.
+#[derive(Default)]
+pub struct TicketList(Vec<Ticket>);
 
-#[derive(Clone, Copy, PartialEq)]
-struct Standing {
-    log_start: Offset,
-    leader_epoch: LeaderEpoch,
-    partition_epoch: i32,
-    resignation_count: u32,
-    is_leader: bool,
-    is_damaged: bool,
-}
-
-impl View {
-    fn of(state: &PartitionState) -> Self {
-        let Some(log) = state.log() else { return Self::default() };
-        let role = state.role();
-        let standing = Standing {
-            log_start: log.start_offset(),
-            leader_epoch: role.leader_epoch,
-            partition_epoch: role.partition.partition_epoch,
-            resignation_count: state.resignation_count(),
-            is_leader: role.is_leader,
-            is_damaged: state.damaged_from().is_some(),
-        };
-        Self {
-            high_watermark: state.high_watermark(),
-            log_end: log.end_offset(),
-            standing: Some(standing),
+impl TicketList {
+    pub fn push(&mut self, ticket: Ticket) {
+        if self.0.len() == self.0.capacity() {
+            drop_obsolete(&mut self.0);
         }
+        self.0.push(ticket);
+    }
+
+    pub fn give_back(self) {
+        self.0.into_iter().for_each(Ticket::give_back);
     }
 }
 
 /// The tickets that a partition holds.
 #[derive(Default)]
 pub(super) struct Tickets {
-    view: View,
-    at_high_watermark: Vec<Ticket>,
-    at_log_end: Vec<Ticket>,
+    /// It is current while there are any.
+    snapshot: Option<ReplicaSnapshot>,
+    at_high_watermark: TicketList,
+    at_log_end: TicketList,
 }
 
 impl Tickets {
     pub fn leave(state: &mut PartitionState, offset: WatchedOffset, ticket: Ticket) {
-        let mut tickets = state
-            .tickets
-            .take()
-            .unwrap_or_else(|| Box::new(Self { view: View::of(state), ..Self::default() }));
-        let list = match offset {
-            WatchedOffset::HighWatermark => &mut tickets.at_high_watermark,
-            WatchedOffset::LogEnd => &mut tickets.at_log_end,
-        };
-        if list.len() == list.capacity() {
-            drop_obsolete(list);
+        let mut tickets = state.tickets.take().unwrap_or_default();
+        if tickets.count() == 0 {
+            tickets.snapshot = ReplicaSnapshot::take(state);
         }
-        list.push(ticket);
+        match offset {
+            WatchedOffset::HighWatermark => tickets.at_high_watermark.push(ticket),
+            WatchedOffset::LogEnd => tickets.at_log_end.push(ticket),
+        }
         state.tickets = Some(tickets);
     }
 
     /// Releases the lock, and then returns the tickets that a change under it concerns.
     #[inline(never)]
     pub fn unlock(mut state: MutexGuard<'_, PartitionState>) {
-        let view = View::of(&state);
-        let Some(tickets) = state.tickets.as_mut().filter(|it| it.view != view) else { return };
-        let before = std::mem::replace(&mut tickets.view, view);
-        let is_general = before.standing != view.standing || before.log_end > view.log_end;
-        let at_log_end =
-            (is_general || before.log_end != view.log_end).then(|| take(&mut tickets.at_log_end));
-        let at_high_watermark = (is_general || before.high_watermark != view.high_watermark)
+        let snapshot = ReplicaSnapshot::take(&state);
+        let Some(tickets) = state.tickets.as_mut().filter(|it| it.snapshot != snapshot) else {
+            return;
+        };
+        let change = replace(&mut tickets.snapshot, snapshot).zip(snapshot);
+        let progress = change.filter(|(before, after)| before.has_only_advanced_to(after));
+        let at_log_end = progress
+            .is_none_or(|(before, after)| before.end_offset != after.end_offset)
+            .then(|| take(&mut tickets.at_log_end));
+        let at_high_watermark = progress
+            .is_none_or(|(before, after)| before.high_watermark != after.high_watermark)
             .then(|| take(&mut tickets.at_high_watermark));
         drop(state);
-        at_log_end.into_iter().flatten().for_each(Ticket::give_back);
-        at_high_watermark.into_iter().flatten().for_each(Ticket::give_back);
+        at_log_end.into_iter().chain(at_high_watermark).for_each(TicketList::give_back);
     }
 
-    #[cfg(test)]
+    pub fn drop_ownerless(&mut self) {
+        for TicketList(list) in [&mut self.at_high_watermark, &mut self.at_log_end] {
+            list.retain(Ticket::has_owner);
+            list.shrink_to(4 * list.len());
+        }
+    }
+
+    #[inline]
     pub fn count(&self) -> usize {
-        self.at_high_watermark.len() + self.at_log_end.len()
+        self.at_high_watermark.0.len() + self.at_log_end.0.len()
     }
 }
 
 /// Keeps one ticket for each owner that still exists.
 fn drop_obsolete(list: &mut Vec<Ticket>) {
-    list.retain(|ticket| ticket.owner.strong_count() > 0);
+    list.retain(Ticket::has_owner);
     if list.len() > 1 {
         // Sorting by address would make the order of wakeups differ between runs of a simulation.
         list.sort_by_key(|ticket| Reverse(ticket.number));
