@@ -72,7 +72,7 @@ impl<S: Role> Dispatcher<S> {
 
     /// See [`Authorizer::revision`]. An injected error must reach every partition of a session.
     #[inline]
-    fn access_revision(&self) -> Option<u64> {
+    pub(super) fn access_revision(&self) -> Option<u64> {
         self.authorizer().map_or(Some(0), |it| it.revision()).filter(|_| self.injected.is_none())
     }
 

@@ -40,11 +40,15 @@ impl Dispatcher {
             Err(reply) => return RequestProgress::Done(reply),
         };
         let mut meter = self.meter(&call, start);
+        let revision =
+            self.access_revision().filter(|_| !broker.replicas.reader.has_refusing_disk());
         let (debt, share) = (meter.fetch_debt(), self.begin_share_fetch(&mut call));
         let mut response = match &share {
             Ok(share) => {
                 let bytes_max = if debt.is_zero() { meter.fetch_bytes_max().max(1) } else { 0 };
-                meter.excluding_waits(pin!(fetch(broker, &mut call, share, bytes_max))).await
+                meter
+                    .excluding_waits(pin!(fetch(broker, &mut call, share, bytes_max, revision)))
+                    .await
             }
             Err(code) => {
                 if *code == ErrorCode::ShareSessionLimitReached {
@@ -221,6 +225,7 @@ async fn fetch(
     call: &mut Call<ShareFetchRequest>,
     share: &ShareCall,
     quota_bytes: i32,
+    access_revision: Option<u64>,
 ) -> ShareFetchResponse {
     let (shares, request) = (&broker.replicas.shares, &call.request);
     let (mut acknowledged, mut fetched) = (Vec::new(), Vec::new());
@@ -232,7 +237,7 @@ async fn fetch(
     let request = &call.request;
     if request.share_session_epoch != FINAL_EPOCH && !request.is_renew_ack {
         let bytes_max = quota_bytes.min(broker.config.load().network.fetch_max_bytes);
-        let mut params = to_params(request, bytes_max);
+        let mut params = to_params(request, bytes_max, access_revision);
         let count = share.session.partition_count();
         let permit = match &broker.fetch_memory {
             Some(limit) if count > FetchMemoryLimit::FREE_PARTITIONS => {
@@ -256,7 +261,11 @@ fn release_frame(call: &mut Call<ShareFetchRequest>) {
     (request.group_id, request.member_id, call.header.client_id) = Default::default();
 }
 
-fn to_params(request: &ShareFetchRequest, bytes_max: i32) -> ShareFetchParams {
+fn to_params(
+    request: &ShareFetchRequest,
+    bytes_max: i32,
+    access_revision: Option<u64>,
+) -> ShareFetchParams {
     let max_bytes = request.max_bytes.min(bytes_max).max(0);
     ShareFetchParams {
         max_wait: millis(request.max_wait_ms),
@@ -267,6 +276,7 @@ fn to_params(request: &ShareFetchRequest, bytes_max: i32) -> ShareFetchParams {
             batch_size: request.batch_size.max(1).into(),
             is_exact: request.share_acquire_mode == 1,
         },
+        access_revision,
     }
 }
 

@@ -12,7 +12,8 @@ use super::manager::{SessionPartition, ShareCall, ShareManager, TopicIdPartition
 use super::partition::{RoundPurpose, SharePartition};
 use super::states::{AcquireLimit, AcquiredRange};
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use crate::fetch::{BatchReadParams, COPIED_BYTES_MAX, LocatedBatches};
+use crate::fetch::{BatchReadParams, COPIED_BYTES_MAX, LocatedBatches, ParkingTerms};
+use crate::partition::ReturnedTickets;
 use crate::topics::Topic;
 use ottla_base::common::{LocalArc, Offset};
 use ottla_base::env::Instant;
@@ -29,6 +30,8 @@ pub struct ShareFetchParams {
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub limit: AcquireLimit,
+    /// See [`ParkingTerms`]. Without it, the fetch reads the session's idle partitions too.
+    pub access_revision: Option<u64>,
 }
 
 /// What a ShareFetch has for one partition.
@@ -40,10 +43,10 @@ pub struct ShareDelivery {
 }
 
 /// A partition that a fetch reads.
-struct FetchSource {
-    id: TopicIdPartition,
+pub(super) struct FetchSource {
+    pub id: TopicIdPartition,
     topic: LocalArc<Topic>,
-    share: Arc<SharePartition>,
+    pub share: Arc<SharePartition>,
     /// From the next offset to the end of what the group may read. `None` if too many are in flight.
     backlog: Option<Range<Offset>>,
     result: Result<ShareDelivery, ShareError>,
@@ -94,22 +97,30 @@ impl ShareManager {
     /// there is something to tell.
     pub async fn fetch(&self, call: &ShareCall, params: ShareFetchParams) -> PartitionResults {
         let is_reading = params.limit.max_records > 0 && params.max_bytes > 0;
-        let (mut sources, mut results, turn) = self.open_sources(call, is_reading).await;
-        let metrics = &self.context.metrics;
-        self.count_topics(&metrics.share_fetches, sources.iter().map(|source| source.id));
-        if let Some(first) = turn.checked_rem(sources.len()) {
+        let terms = params
+            .access_revision
+            .map(|access_revision| ParkingTerms { isolation: call.isolation(), access_revision });
+        let (mut sources, mut results, turn) = self.open_sources(call, is_reading, terms).await;
+        if is_reading {
+            let first = turn.checked_rem(sources.len()).unwrap_or(0);
             sources.rotate_left(first);
             let is_urgent = results.iter().any(|(_, it)| it.as_ref().is_err_and(ends_wait));
             let max_wait = if is_urgent { Duration::ZERO } else { params.max_wait };
             self.fill(call, &mut sources, ShareFetchParams { max_wait, ..params }).await;
         }
+        let metrics = &self.context.metrics;
+        self.count_topics(&metrics.share_fetches, sources.iter().map(|source| source.id));
+        let mut session = lock_isolated(&call.session.state);
         for mut source in sources {
-            let result = std::mem::replace(&mut source.result, Err(ShareError::NotLoaded));
+            let result = std::mem::replace(&mut source.result, Ok(ShareDelivery::default()));
+            let is_idle = result.is_ok() && source.backlog.as_ref().is_some_and(Range::is_empty);
             if source.backlog.is_some() || !result.as_ref().is_ok_and(|it| it.acquired.is_empty()) {
                 results.push((source.id, result));
             }
+            if is_idle && let Some(terms) = terms {
+                session.try_park(call, source, terms);
+            }
         }
-        let mut session = lock_isolated(&call.session.state);
         results.retain(|(id, result)| {
             let partition = session.partitions.get_mut(id);
             let was_confirmed =
@@ -126,6 +137,7 @@ impl ShareManager {
         &self,
         call: &ShareCall,
         is_reading: bool,
+        terms: Option<ParkingTerms>,
     ) -> (Vec<FetchSource>, PartitionResults, usize) {
         let (mut sources, mut errors, mut added) = (Vec::new(), Vec::new(), Vec::new());
         let mut open = |id: TopicIdPartition, partition: &mut SessionPartition| {
@@ -155,8 +167,10 @@ impl ShareManager {
             Ok::<(), ShareError>(())
         };
         let turn = {
-            let mut session = lock_isolated(&call.session.state);
-            for (id, partition) in &mut session.partitions {
+            let session = &mut *lock_isolated(&call.session.state);
+            session.unpark_due(terms);
+            for id in &session.parking.active {
+                let Some(partition) = session.partitions.get_mut(id) else { continue };
                 errors.extend(open(*id, partition).err().map(|error| (*id, Err(error))));
             }
             session.fetch_count += usize::from(is_reading);
@@ -173,7 +187,16 @@ impl ShareManager {
     }
 
     /// Completes when a source has records or an error that the client can act on, or time is up.
-    async fn fill(&self, call: &ShareCall, sources: &mut [FetchSource], params: ShareFetchParams) {
+    async fn fill(
+        &self,
+        call: &ShareCall,
+        sources: &mut Vec<FetchSource>,
+        params: ShareFetchParams,
+    ) {
+        let returned = lock_isolated(&call.session.state).parking.returned_tickets();
+        if sources.is_empty() && returned.is_none() {
+            return;
+        }
         let clock = &self.context.env.clock;
         let deadline = clock.deadline_in(params.max_wait);
         let mut late_passes = 0;
@@ -196,7 +219,10 @@ impl ShareManager {
                     source.backlog.iter().for_each(|backlog| source.share.decline(backlog.end));
                 }
                 let _gauge_guard = self.delayed_requests.enter();
-                clock.timeout_at(deadline, wait_for_wakeup(call, sources)).await;
+                clock
+                    .timeout_at(deadline, wait_for_wakeup(call, sources, returned.as_deref()))
+                    .await;
+                sources.extend(lock_isolated(&call.session.state).parking.unpark_changed());
             }
         }
         // A wakeup that this fetch has used up belongs to another.
@@ -329,8 +355,13 @@ fn has_min_bytes(call: &ShareCall, sources: &[FetchSource], min_bytes: usize) ->
     min_bytes <= 1 || available.sum::<usize>() >= min_bytes
 }
 
-async fn wait_for_wakeup(call: &ShareCall, sources: &[FetchSource]) {
+async fn wait_for_wakeup(
+    call: &ShareCall,
+    sources: &[FetchSource],
+    returned: Option<&ReturnedTickets>,
+) {
     let mut wakeups = vec![Box::pin(call.session.interruption.notified())];
+    wakeups.extend(returned.map(|tickets| Box::pin(tickets.notify.notified())));
     wakeups.extend(sources.iter().map(|source| Box::pin(source.share.wakeup.notified())));
     // All are polled, because one pass over the sources answers all that are ready.
     poll_fn(|cx| {

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::context::{ShareContext, ShareHost};
 use super::error::{ShareError, ShareSessionError};
+use super::parking::Parking;
 use super::partition::{PartitionLease, RoundPurpose};
 use super::states::LockParams;
 use super::table::SharePartitionTable;
@@ -68,6 +69,7 @@ pub(super) struct SessionState {
     /// Chooses the partition that is read first. The epoch would not do: acknowledgements count it too.
     pub fetch_count: usize,
     pub partitions: BTreeMap<TopicIdPartition, SessionPartition>,
+    pub parking: Parking,
 }
 
 #[derive(Default)]
@@ -89,7 +91,11 @@ impl ShareSession {
     pub fn check_again(&self, added: impl Iterator<Item = TopicIdPartition>) {
         let mut state = lock_isolated(&self.state);
         for id in added {
-            state.partitions.entry(id).and_modify(|it| it.needs_check = it.lease.is_some());
+            let Some(partition) = state.partitions.get_mut(&id) else { continue };
+            partition.needs_check = partition.lease.is_some();
+            if !state.parking.active.contains(&id) {
+                state.unpark_all();
+            }
         }
     }
 
@@ -234,7 +240,10 @@ impl ShareManager {
                 SessionPartition::default()
             });
         }
-        forgotten.for_each(|id| drop(state.partitions.remove(&id)));
+        let forgotten_count = forgotten.filter_map(|id| state.partitions.remove(&id)).count();
+        if has_grown || forgotten_count > 0 {
+            state.unpark_all();
+        }
         if has_grown
             && state.partitions.len() > FREE_PARTITIONS
             && (call.host.headroom().is_critical()

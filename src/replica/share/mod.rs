@@ -1,7 +1,8 @@
 //! The leaders' half of share groups (KIP-932): hands out records under locks, and takes their
 //! acknowledgements. `docs/reference/share-groups.md` describes the behaviour.
 //!
-//! - `manager.rs` keeps the sessions. `acknowledge.rs` and `fetch.rs` serve their requests.
+//! - `manager.rs` keeps the sessions. `acknowledge.rs` and `fetch.rs` serve their requests, and
+//!   `parking.rs` leaves out their idle partitions.
 //! - `table.rs` has the share partitions, and expires their locks.
 //! - `partition.rs` is one of them. It keeps its `states.rs` in step with the share coordinator,
 //!   which it reaches through `persister.rs`. `dead_letters.rs` passes on what the group gives up.
@@ -19,6 +20,7 @@ mod dead_letters;
 mod error;
 mod fetch;
 mod manager;
+mod parking;
 mod partition;
 mod persister;
 mod states;

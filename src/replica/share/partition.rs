@@ -16,11 +16,15 @@ use tokio::sync::{Notify, oneshot};
 
 use super::context::{ShareContext, ShareHost};
 use super::error::ShareError;
+use super::manager::ShareCall;
 use super::persister::PersisterError;
 use super::states::RecordStates;
 use crate::error::ReplicaError;
 use crate::fetch::ListOffsetParams;
-use crate::partition::{IsolationLevel, LeaderOffsets, OffsetSpec, Partition, WaiterRegistration};
+use crate::partition::{
+    FetchReader, IsolationLevel, LeaderOffsets, OffsetSpec, Partition, PartitionReadParams, Ticket,
+    TicketList, WaiterRegistration,
+};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Instant;
 use ottla_base::env::lock_isolated;
@@ -74,6 +78,8 @@ struct PartitionInner {
     session_count: usize,
     /// Connects `wakeup` to the log while there are sessions.
     log_watch: Option<WaiterRegistration>,
+    /// Of the sessions that have parked this partition.
+    tickets: TicketList,
     expired_count: i64,
     /// The highest end of a backlog that was too small for a fetch, since the last release.
     declined_end: Offset,
@@ -182,7 +188,36 @@ impl SharePartition {
             _ = waiter.send(Err(error.clone()));
         }
         (inner.records, inner.failure, inner.is_closed) = (None, Some(error), true);
+        self.wake_fetches(&mut inner);
+    }
+
+    fn wake_fetches(&self, inner: &mut PartitionInner) {
         self.wakeup.notify_one();
+        take(&mut inner.tickets).give_back();
+    }
+
+    /// Takes the `ticket` of a session that has `partition_count` partitions, if there is nothing to
+    /// deliver. Returns whether it did.
+    pub fn park(&self, call: &ShareCall, partition_count: usize, ticket: Ticket) -> bool {
+        let mut inner = lock_isolated(&self.inner);
+        // A record returns all tickets, which costs more than it saves if many share few partitions.
+        if inner.session_count >= partition_count || inner.failure.is_some() {
+            return false;
+        }
+        let next =
+            inner.records.as_ref().and_then(|(states, _)| states.next_offset(&call.settings));
+        let Some(fetch_offset) = next else { return false };
+        let position = PartitionReadParams {
+            reader: &FetchReader::LeaderOnly,
+            isolation: call.isolation(),
+            fetch_offset,
+            max_bytes: 0,
+            current_leader_epoch: Some(self.leader_epoch),
+            last_fetched_epoch: None,
+            high_watermark: Offset::MAX,
+        };
+        inner.tickets.push(ticket.clone());
+        matches!(self.replica.plan_read(&position, Some(ticket)), Ok((_, None)))
     }
 
     /// Looks at the states, if they are loaded.
@@ -233,7 +268,7 @@ impl SharePartition {
         change(states)?;
         if states.next_offset(settings) != before {
             inner.declined_end = 0;
-            self.wakeup.notify_one();
+            self.wake_fetches(&mut inner);
         }
         let age = self.context.env.clock.now() - inner.last_check;
         inner.needs_check |= age >= CHANGE_CHECK_INTERVAL;
@@ -264,8 +299,8 @@ impl SharePartition {
         release(states);
         if states.is_dirty() {
             (inner.needs_check, inner.declined_end) = (true, 0);
+            self.wake_fetches(&mut inner);
             self.start_rounds(inner);
-            self.wakeup.notify_one();
         }
     }
 
@@ -337,7 +372,7 @@ impl SharePartition {
             return false;
         }
         if replace(&mut inner.failure, result.clone().err()).is_some() && result.is_ok() {
-            self.wakeup.notify_one();
+            self.wake_fetches(inner);
         }
         inner.needs_check |= result.is_err();
         inner.latest_offset.take_if(|_| result.is_ok());

@@ -3,6 +3,7 @@
 mod dead_letters;
 mod delivery;
 mod model;
+mod parking;
 mod stored_state;
 
 use std::collections::BTreeMap;
@@ -262,7 +263,13 @@ fn connection_of(member: &str) -> ShareConnection {
 
 fn about(max_records: i64) -> ShareFetchParams {
     let limit = AcquireLimit { max_records, batch_size: max_records, is_exact: false };
-    ShareFetchParams { max_wait: Duration::ZERO, min_bytes: 1, max_bytes: 1 << 20, limit }
+    ShareFetchParams {
+        max_wait: Duration::ZERO,
+        min_bytes: 1,
+        max_bytes: 1 << 20,
+        limit,
+        access_revision: Some(0),
+    }
 }
 
 fn exactly(max_records: i64) -> ShareFetchParams {
