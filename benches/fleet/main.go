@@ -33,6 +33,7 @@ var (
 	lingerMs   = flag.Int("linger-ms", 0, "how long a producer waits for more records")
 	sessions   = flag.Bool("sessions", true, "whether consumers use fetch sessions")
 	lz4        = flag.Bool("lz4", false, "whether producers compress")
+	p99Max     = flag.Duration("p99-max", time.Hour, "the run ends as soon as its 99th percentile is sure to be above this")
 )
 
 const (
@@ -46,9 +47,11 @@ const (
 )
 
 type histogram struct {
-	start   time.Time
-	count   atomic.Int64
-	buckets [2400]atomic.Int64
+	start time.Time
+	count atomic.Int64
+	// The records that took longer than p99Max.
+	lateCount atomic.Int64
+	buckets   [2400]atomic.Int64
 }
 
 // A record's key has the start of its run, and the time after that at which the record was due.
@@ -66,6 +69,9 @@ func (h *histogram) add(record *kgo.Record) {
 		microseconds := max(1, (time.Since(h.start) - due).Microseconds())
 		h.buckets[int(math.Log(float64(microseconds))/math.Log(bucketFactor))].Add(1)
 		h.count.Add(1)
+		if microseconds > p99Max.Microseconds() {
+			h.lateCount.Add(1)
+		}
 	}
 }
 
@@ -152,15 +158,16 @@ func main() {
 	go produce(pool, latencies)
 	time.Sleep(rampUpSeconds * time.Second)
 	fmt.Println("measuring")
-	time.Sleep(time.Duration(*seconds) * time.Second)
 	total := int64(*rate * *seconds)
-	for deadline := time.Now().Add(patience); latencies.count.Load() < total && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond)
+	deadline := time.Now().Add(time.Duration(*seconds)*time.Second + patience)
+	for latencies.count.Load() < total && latencies.lateCount.Load() <= total/100 && time.Now().Before(deadline) {
+		time.Sleep(20 * time.Millisecond)
 	}
 	result := map[string]float64{"missing": float64(total - latencies.count.Load())}
 	for _, percentile := range []float64{50, 90, 99, 99.9, 100} {
 		result[fmt.Sprint("p", percentile)] = latencies.millisecondsAt(int64(math.Ceil(percentile / 100 * float64(total))))
 	}
+	result["seconds"] = time.Since(latencies.start).Seconds() - rampUpSeconds
 	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 		log.Fatal(err)
 	}

@@ -2,6 +2,7 @@
 
 import os
 import threading
+from typing import Any
 
 import loads
 from rows import WITH_KAFKA, Row
@@ -12,12 +13,16 @@ TIMED_RECORDS = 6_000
 DISK_SHARE_MIN = 0.5
 
 
+def fill(broker: Any, topic: str, records: int) -> None:
+    loads.client(broker, "-P", topic, SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
+    os.sync()
+
+
 def run(broker, scale, run_id):
     """Measures p99 alone, next to a consumer of cached data, and next to a consumer of cold data."""
     topic, records = f"stored-{run_id}", max(100_000, int(RECORDS * scale))
     broker.create_topic(topic, 1)
-    loads.client(broker, "-P", topic, SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
-    os.sync()
+    fill(broker, topic, records)
     for name, reader in (
         ("alone", None),
         ("beside a consumer of cached data", Reader(broker, topic, records, False)),

@@ -2,7 +2,6 @@
 
 import json
 import mmap
-import os
 import re
 import subprocess
 import time
@@ -18,9 +17,10 @@ import loads
 from rows import WITH_KAFKA, Figure, Row
 from schedule import log
 
-SECONDS = 20
+SECONDS = 10
 PERCENTILES = ["p50", "p90", "p99", "p99.9", "p100"]
 ROLLING_TOPIC = {"segment_bytes": "100000000", "retention_bytes": "100000000"}
+COLD_RECORDS = 500_000
 
 SUSTAINED_SECONDS = 300
 SUSTAINED_P99_MS = 50
@@ -43,15 +43,15 @@ class Fleet:
     size: int = 1000
     linger_ms: int = 0
     sessions: bool = True
-    lz4: bool = False
+    p99_max: str = "1h"
 
 
-CROWD = Fleet(2000, partitions=100, producers=200, consumers=10, lz4=True)
+CROWD = Fleet(2000, partitions=100, producers=200, consumers=10)
 NARROW = Fleet(200, partitions=3)
 WIDE = replace(NARROW, partitions=3000)
 SMALL = Fleet(500, size=100)
 BULK = Fleet(10_000, partitions=12, consumers=0, size=10_000, linger_ms=5)
-SUSTAINED = replace(BULK, rate=2500, consumers=1)
+SUSTAINED = replace(BULK, rate=2500, consumers=1, p99_max=f"{SUSTAINED_P99_MS}ms")
 
 
 @cache
@@ -95,9 +95,9 @@ def figures_of(name: str, fleet: Fleet, broker: Any, topic: str, seconds: float)
     """The cores come first, because they tell better than a latency when Kafka is warm."""
     with running(fleet, broker, topic, seconds) as process:
         start_time = time.monotonic()
-        before_s = broker.cpu_s()
+        meter = loads.Meter(broker)
         result = complete_result_of(process)
-        yield Figure(name, "cores", (broker.cpu_s() - before_s) / (time.monotonic() - start_time))
+        yield Figure(name, "cores", meter.broker_cpu_s() / (time.monotonic() - start_time), others=meter.others())
     yield from (Figure(f"{name}, {percentile}", "ms", result[percentile]) for percentile in PERCENTILES)
 
 
@@ -107,8 +107,8 @@ def measure_fleet(name: str, fleet: Fleet, broker: Any, scale: float, run_id: st
 
 
 def measure_beside_bulk(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
-    """All nodes write to one disk, so they share the rate."""
-    bulk = replace(BULK, rate=BULK.rate // len(broker.nodes))
+    """All nodes write to one disk, so they share the rate and the partitions."""
+    bulk = replace(BULK, rate=BULK.rate // len(broker.nodes), partitions=BULK.partitions // len(broker.nodes))
     segment_s = int(ROLLING_TOPIC["segment_bytes"]) * bulk.partitions / (bulk.rate * bulk.size)
     # In this time each partition rolls and deletes at least one segment.
     seconds = 2.5 * segment_s * scale
@@ -122,10 +122,9 @@ def measure_beside_bulk(name: str, broker: Any, scale: float, run_id: str) -> It
 
 
 def measure_beside_cold(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
-    records = max(100_000, int(cold.RECORDS * scale / 2))
+    records = max(100_000, int(COLD_RECORDS * scale))
     with topic_of(broker, f"stored-{run_id}", 1) as topic:
-        loads.client(broker, "-P", topic, cold.SIZE, records, {**loads.PRODUCER, "batch.size": 100_000})
-        os.sync()
+        cold.fill(broker, topic, records)
         # A cluster writes one record to see that a new topic is ready.
         probe_records = 1 if len(broker.nodes) > 1 else 0
         reader = cold.Reader(broker, topic, records + probe_records, cold=True)
@@ -151,16 +150,20 @@ def measure_sustained(name: str, broker: Any, scale: float, run_id: str) -> Iter
         loads.wait_until_quiet(broker)
         with running(replace(SUSTAINED, rate=int(rate)), broker, topic, seconds * scale) as process:
             result = result_of(process)
-        log(f"{name}, {broker.name}: {rate * SUSTAINED.size / 1e6:.0f} MB/s for {seconds * scale:.0f} s, p99 {result['p99']:.1f} ms")
-        return result["p99"] < SUSTAINED_P99_MS and not result["missing"]
+        has_held = result["p99"] < SUSTAINED_P99_MS and not result["missing"]
+        outcome = f"held with a p99 of {result['p99']:.1f} ms for" if has_held else "failed after"
+        log(f"{name}, {broker.name}: {rate * SUSTAINED.size / 1e6:.0f} MB/s {outcome} {result['seconds']:.0f} s")
+        return has_held
 
     rate = SUSTAINED.rate / len(broker.nodes)
     with topic_of(broker, f"sustained-{run_id}", SUSTAINED.partitions, **configs) as topic:
-        holds(rate, 3 * SECONDS)
+        with running(replace(BULK, rate=int(rate), consumers=1), broker, topic, 3 * SECONDS * scale) as warm_up:
+            result_of(warm_up)
         with take_spare_memory():
-            # One trial can fail by chance.
-            while holds(rate * RATE_STEP, SECONDS) or holds(rate * RATE_STEP, SECONDS):
-                rate *= RATE_STEP
+            for step in RATE_STEP**3, RATE_STEP:
+                # A short trial can fail by chance.
+                while any(holds(rate * step, SECONDS) for _ in range(3)):
+                    rate *= step
             while not holds(rate, SUSTAINED_SECONDS):
                 rate /= RATE_STEP
                 if rate < RATE_MIN:
@@ -178,9 +181,9 @@ def rows_on(stage: str, suffix: str, prefix: str) -> dict[str, Row]:
         "narrow": row("a consumer of 3 partitions", measure_fleet, NARROW),
         "wide": row("a consumer of 3 000 partitions", measure_fleet, WIDE),
         "wide-sessionless": row("a consumer of 3 000 partitions, no session", measure_fleet, replace(WIDE, rate=50, sessions=False)),
-        "busy-disk": row("small records on a busy disk", measure_beside_bulk),
-        "cold-disk": row("small records on a busy disk with cold reads", measure_beside_cold),
-        "sustained": replace(sustained, runs_max=1, has_own_warm_up=True),
+        "busy-disk": replace(row("small records on a busy disk", measure_beside_bulk), warm_up_scale=0.3),
+        "cold-disk": replace(row("small records on a busy disk with cold reads", measure_beside_cold), warm_up_scale=0.3),
+        "sustained": replace(sustained, runs_max=1, warm_up_scale=None),
     }
     return {name + suffix: row for name, row in rows.items()}
 

@@ -35,7 +35,8 @@ class Row:
     families: tuple[str, ...]
     stage: str | None = None
     runs_max: int | None = None
-    has_own_warm_up: bool = False
+    # Kafka warms up in runs of this share of the size. Without one, the row sees to that itself.
+    warm_up_scale: float | None = 1
 
 
 def is_rate(unit: str) -> bool:

@@ -54,7 +54,7 @@ class Schedule:
         for _ in range(ATTEMPTS):
             result.lines, result.unsettled = {}, []
             warm_costs: dict[str, float] = {}
-            for kind in kinds if row.stage and not row.has_own_warm_up else []:
+            for kind in kinds if row.stage and row.warm_up_scale else []:
                 with self.noting_failure(kind, result):
                     if kind.family == "kafka":
                         warm_costs[kind.name] = self.warm_up(row, kind, result)
@@ -98,7 +98,7 @@ class Schedule:
                 result.unsettled.append(kind.name)
                 break
             before = cpu_s()
-            figure = self.run(row, kind, self.scale)[0]
+            figure = self.run(row, kind, self.scale * (row.warm_up_scale or 1))[0]
             compiler_s, other_s = (now - then for now, then in zip(cpu_s(), before, strict=True))
             costs.append(cost_of(figure))
             shares.append(compiler_s / (compiler_s + other_s))
