@@ -31,7 +31,9 @@ jobs:
         # The exit code 3 says that the chosen suites have passed.
         OTTLA_BINARY=$tuned compat-tests/run --only containers,jvm,torture || [ $? = 3 ]
         for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64; do
-          kit_binaries+=("--kit-binary=$(deploy/tuned-build --kit "$platform")")
+          kit=$(deploy/tuned-build --kit "$platform")
+          [[ $platform != linux*-x86_64 ]] || OTTLA_BINARY=$kit compat-tests/run --only differential,restart || [ $? = 3 ]
+          kit_binaries+=("--kit-binary=$kit")
         done
         deploy/release "${GITHUB_REF_NAME#v}" --binary "$tuned" "${kit_binaries[@]}" --output target/assets
         compat-tests/kits/check-wheel target/assets
