@@ -100,14 +100,13 @@ impl ShareManager {
         let terms = params
             .access_revision
             .map(|access_revision| ParkingTerms { isolation: call.isolation(), access_revision });
-        let (mut sources, mut results, turn) = self.open_sources(call, is_reading, terms).await;
+        let (mut sources, mut results) = self.open_sources(call, is_reading, terms).await;
         if is_reading {
-            let first = turn.checked_rem(sources.len()).unwrap_or(0);
-            sources.rotate_left(first);
             let is_urgent = results.iter().any(|(_, it)| it.as_ref().is_err_and(ends_wait));
             let max_wait = if is_urgent { Duration::ZERO } else { params.max_wait };
             self.fill(call, &mut sources, ShareFetchParams { max_wait, ..params }).await;
         }
+        sources.sort_unstable_by_key(|source| source.id);
         let metrics = &self.context.metrics;
         self.count_topics(&metrics.share_fetches, sources.iter().map(|source| source.id));
         let mut session = lock_isolated(&call.session.state);
@@ -132,13 +131,13 @@ impl ShareManager {
         results
     }
 
-    /// Returns the partitions that can be read, the errors of the others, and the fetch's number.
+    /// Returns the partitions that can be read, in the order to serve them, and the errors of the others.
     async fn open_sources(
         &self,
         call: &ShareCall,
         is_reading: bool,
         terms: Option<ParkingTerms>,
-    ) -> (Vec<FetchSource>, PartitionResults, usize) {
+    ) -> (Vec<FetchSource>, PartitionResults) {
         let (mut sources, mut errors, mut added) = (Vec::new(), Vec::new(), Vec::new());
         let mut open = |id: TopicIdPartition, partition: &mut SessionPartition| {
             let lease = partition.lease.take().filter(|lease| lease.0.is_current());
@@ -166,16 +165,17 @@ impl ShareManager {
             }
             Ok::<(), ShareError>(())
         };
-        let turn = {
+        {
             let session = &mut *lock_isolated(&call.session.state);
             session.unpark_due(terms);
             for id in &session.parking.active {
                 let Some(partition) = session.partitions.get_mut(id) else { continue };
                 errors.extend(open(*id, partition).err().map(|error| (*id, Err(error))));
             }
-            session.fetch_count += usize::from(is_reading);
-            session.fetch_count.saturating_sub(1)
-        };
+            let first = sources.partition_point(|source| Some(source.id) <= session.last_first);
+            sources.rotate_left(first);
+            session.last_first = sources.first().map(|source| source.id).or(session.last_first);
+        }
         // A reset needs an empty group, so a member that comes after one adds its partitions.
         let rounds: Vec<_> = added.iter().map(|share| share.check(RoundPurpose::Check)).collect();
         for (share, round) in added.iter().zip(rounds) {
@@ -183,7 +183,7 @@ impl ShareManager {
                 self.table.remove_if_closed(&share.key);
             }
         }
-        (sources, errors, turn)
+        (sources, errors)
     }
 
     /// Completes when a source has records or an error that the client can act on, or time is up.

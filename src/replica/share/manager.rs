@@ -66,8 +66,8 @@ pub struct ShareSession {
 pub(super) struct SessionState {
     /// The epoch of the last request.
     epoch: i32,
-    /// Chooses the partition that is read first. The epoch would not do: acknowledgements count it too.
-    pub fetch_count: usize,
+    /// The partition that the last fetch read first. The next one begins after it.
+    pub last_first: Option<TopicIdPartition>,
     pub partitions: BTreeMap<TopicIdPartition, SessionPartition>,
     pub parking: Parking,
 }

@@ -217,6 +217,8 @@ impl SharePartition {
             high_watermark: Offset::MAX,
         };
         inner.tickets.push(ticket.clone());
+        // The replica's lock may wait for a disk.
+        drop(inner);
         matches!(self.replica.plan_read(&position, Some(ticket)), Ok((_, None)))
     }
 
