@@ -4,7 +4,6 @@ import json
 import mmap
 import re
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
@@ -14,11 +13,10 @@ from typing import Any
 
 import cold
 import loads
-from rows import WITH_KAFKA, Figure, Row
+from rows import PERCENTILES, WITH_KAFKA, Figure, Row
 from schedule import log
 
 SECONDS = 10
-PERCENTILES = ["p50", "p90", "p99", "p99.9", "p100"]
 ROLLING_TOPIC = {"segment_bytes": "100000000", "retention_bytes": "100000000"}
 COLD_RECORDS = 500_000
 
@@ -94,10 +92,9 @@ def complete_result_of(process: subprocess.Popen[str]) -> dict[str, float]:
 def figures_of(name: str, fleet: Fleet, broker: Any, topic: str, seconds: float) -> Iterator[Figure]:
     """The cores come first, because they tell better than a latency when Kafka is warm."""
     with running(fleet, broker, topic, seconds) as process:
-        start_time = time.monotonic()
         meter = loads.Meter(broker)
         result = complete_result_of(process)
-        yield Figure(name, "cores", meter.broker_cpu_s() / (time.monotonic() - start_time), others=meter.others())
+        yield Figure(name, "cores", meter.broker_cpu_s() / result["seconds"], others=meter.others())
     yield from (Figure(f"{name}, {percentile}", "ms", result[percentile]) for percentile in PERCENTILES)
 
 
@@ -146,14 +143,16 @@ def measure_sustained(name: str, broker: Any, scale: float, run_id: str) -> Iter
     retention_bytes = RETAINED_BYTES // len(broker.nodes) // SUSTAINED.partitions
     configs = ROLLING_TOPIC | {"retention_bytes": str(retention_bytes)}
 
-    def holds(rate: float, seconds: float) -> bool:
+    def trial(rate: float, seconds: float) -> float | None:
+        """Returns the busy cores if the broker holds the rate."""
         loads.wait_until_quiet(broker)
         with running(replace(SUSTAINED, rate=int(rate)), broker, topic, seconds * scale) as process:
+            meter = loads.Meter(broker)
             result = result_of(process)
         has_held = result["p99"] < SUSTAINED_P99_MS and not result["missing"]
         outcome = f"held with a p99 of {result['p99']:.1f} ms for" if has_held else "failed after"
         log(f"{name}, {broker.name}: {rate * SUSTAINED.size / 1e6:.0f} MB/s {outcome} {result['seconds']:.0f} s")
-        return has_held
+        return float(meter.broker_cpu_s()) / result["seconds"] if has_held else None
 
     rate = SUSTAINED.rate / len(broker.nodes)
     with topic_of(broker, f"sustained-{run_id}", SUSTAINED.partitions, **configs) as topic:
@@ -162,13 +161,14 @@ def measure_sustained(name: str, broker: Any, scale: float, run_id: str) -> Iter
         with take_spare_memory():
             for step in RATE_STEP**3, RATE_STEP:
                 # A short trial can fail by chance.
-                while any(holds(rate * step, SECONDS) for _ in range(3)):
+                while any(trial(rate * step, SECONDS) for _ in range(3)):
                     rate *= step
-            while not holds(rate, SUSTAINED_SECONDS):
+            while not (cores := trial(rate, SUSTAINED_SECONDS)):
                 rate /= RATE_STEP
                 if rate < RATE_MIN:
                     raise RuntimeError("it holds no rate")
     yield Figure(name, "MB/s", rate * SUSTAINED.size / 1e6)
+    yield Figure(f"{name}: processor", "CPU-s/GB", cores / (rate * SUSTAINED.size / 1e9))
 
 
 def rows_on(stage: str, suffix: str, prefix: str) -> dict[str, Row]:

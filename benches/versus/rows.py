@@ -8,6 +8,7 @@ from typing import Any
 WITH_LIMIT = ("null", "kafka", "ottla")
 WITH_KAFKA = ("kafka", "ottla")
 OTTLA_ONLY = ("ottla",)
+PERCENTILES = ["p50", "p90", "p99", "p99.9", "p100"]
 
 
 @dataclass
