@@ -1,4 +1,4 @@
-//! A member also fetches partitions that do not exist, so that parking its real one pays.
+//! What reaches a member whose partitions are parked.
 
 use super::*;
 use crate::error::ReplicaClientError;
@@ -8,6 +8,7 @@ fn is_parked(call: &ShareCall) -> bool {
     !lock(&call.session.state).parking.active.contains(&ID)
 }
 
+/// It also fetches partitions that do not exist, so that parking its real one pays.
 async fn parked_member(queue: &Queue) -> ShareCall {
     let call = queue.join("wide");
     let others = (7..9).map(|index| TopicIdPartition { index, ..ID });
@@ -72,4 +73,26 @@ async fn a_change_of_permissions_reaches_a_parked_partition() {
     let params = ShareFetchParams { access_revision: Some(1), ..about(9) };
     let results = queue.shares().fetch(&call, params).await;
     assert!(results.iter().any(|(id, result)| *id == ID && result.is_err()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_gets_its_turn_while_its_neighbours_are_unparked_in_turn() {
+    for neighbours in [[0, 2], [2, 0]] {
+        let mut node = TestNode::new();
+        node.create_topic("t", 1, 3, &[]);
+        let queue = Queue::on(node, &[]);
+        let call = queue.join("wide");
+        let others = (1..3).map(|index| TopicIdPartition { index, ..ID });
+        queue.shares().update_session(&call, others, std::iter::empty()).unwrap();
+        queue.fetch(&call, exactly(1)).await;
+        queue.node.produce(vec![(1, batch(&["v"]))]).await;
+        let mut served = Vec::new();
+        for index in neighbours.repeat(2) {
+            queue.node.produce(vec![(index, batch(&["v"]))]).await;
+            served.extend(
+                queue.shares().fetch(&call, exactly(1)).await.iter().map(|(id, _)| id.index),
+            );
+        }
+        assert!(served.contains(&1), "{served:?}");
+    }
 }
