@@ -8,7 +8,7 @@ from pathlib import Path
 
 from image.checkout import REPOSITORY, TARGET
 
-from .platforms import MUSL_X86_64, Platform
+from .platforms import Platform
 
 TOOLS = ("ziglang==0.17.1", "cargo-zigbuild==0.24.1")
 # Rust's standard library and pip's tags go no lower.
@@ -36,10 +36,9 @@ def cross_command(platform: Platform, action: str) -> list[str]:
     run("rustup", "--quiet", "target", "add", platform.rust_target)
     command = ["env", f"PATH={tools}{os.pathsep}{os.environ['PATH']}", "cargo-zigbuild", action]
     if platform.system == "macos":
-        return [*command, f"--target={platform.rust_target}", f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']"]
-    if platform == MUSL_X86_64:
-        return [*command, f"--target={platform.rust_target}"]
-    return [*command, f"--target={platform.rust_target}.{OLDEST_GLIBC}"]
+        command.append(f"--config=target.{platform.rust_target}.rustflags=['-Lframework={FRAMEWORKS}']")
+    glibc = f".{OLDEST_GLIBC}" if platform.system == "linux" else ""
+    return [*command, f"--target={platform.rust_target}{glibc}"]
 
 
 def install_tools(folder: Path, packages: tuple[str, ...]) -> Path:
