@@ -110,7 +110,8 @@ func connect(options ...kgo.Opt) *kgo.Client {
 func consume(first int, latencies *histogram) {
 	own := map[int32]kgo.Offset{}
 	for partition := first; partition < *partitions; partition += *consumers {
-		own[int32(partition)] = kgo.NewOffset().AtEnd()
+		// A slow broker may tell the end of a log only when it has records of this run.
+		own[int32(partition)] = kgo.NewOffset().AfterMilli(latencies.start.UnixMilli())
 	}
 	options := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{*topic: own})}
 	if !*sessions {
