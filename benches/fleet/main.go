@@ -33,13 +33,14 @@ var (
 	lingerMs   = flag.Int("linger-ms", 0, "how long a producer waits for more records")
 	sessions   = flag.Bool("sessions", true, "whether consumers use fetch sessions")
 	lz4        = flag.Bool("lz4", false, "whether producers compress")
+	fromEnd    = flag.Bool("from-end", false, "whether consumers skip earlier records; on a slow broker they may then miss new ones")
 	p99Max     = flag.Duration("p99-max", time.Hour, "the run ends as soon as its 99th percentile is sure to be above this")
 )
 
 const (
 	rampUpSeconds = 3
 	// Records that have not arrived this long after the last was due count as overdue by that much.
-	patience = 10 * time.Second
+	patience = 60 * time.Second
 	// Each bucket of the histogram is this much wider than the one before.
 	bucketFactor = 1.01
 	// The values repeat only after more bytes than any codec's window holds in a batch.
@@ -108,10 +109,13 @@ func connect(options ...kgo.Opt) *kgo.Client {
 }
 
 func consume(first int, latencies *histogram) {
+	offset := kgo.NewOffset().AtStart()
+	if *fromEnd {
+		offset = offset.AtEnd()
+	}
 	own := map[int32]kgo.Offset{}
 	for partition := first; partition < *partitions; partition += *consumers {
-		// A slow broker may tell the end of a log only when it has records of this run.
-		own[int32(partition)] = kgo.NewOffset().AfterMilli(latencies.start.UnixMilli())
+		own[int32(partition)] = offset
 	}
 	options := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{*topic: own})}
 	if !*sessions {

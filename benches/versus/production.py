@@ -41,6 +41,7 @@ class Fleet:
     size: int = 1000
     linger_ms: int = 0
     sessions: bool = True
+    from_end: bool = False
     p99_max: str = "1h"
 
 
@@ -49,7 +50,7 @@ NARROW = Fleet(200, partitions=3)
 WIDE = replace(NARROW, partitions=3000)
 SMALL = Fleet(500, size=100)
 BULK = Fleet(10_000, partitions=12, consumers=0, size=10_000, linger_ms=5)
-SUSTAINED = replace(BULK, rate=2500, consumers=1, p99_max=f"{SUSTAINED_P99_MS}ms")
+SUSTAINED = replace(BULK, rate=2500, consumers=1, from_end=True, p99_max=f"{SUSTAINED_P99_MS}ms")
 
 
 @cache
