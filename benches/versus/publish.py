@@ -1,28 +1,29 @@
 #!/usr/bin/env -S python3 -B
 """publish.py [RESULTS] : writes a run's figures into docs/internals/performance.md, its charts, docs/operate/sizing.md and README.md.
 
-The results are kept as docs/internals/performance/results.jsonl, which is also the default."""
+The page has two runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
 
 import re
 import sys
+from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 
 import charts
 import sizing
 from results import Results, markdown, number
+from rows import PERCENTILES
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / "docs/internals/performance"
 # The rows of each table, by the name in its marker. A run without --rows measures these.
 TABLES = {
-    "node": "produce-100 produce-100x12 produce-1kx12 produce-lz4 produce-librdkafka produce-java consume-1k alone latency commit".split(),
+    "node": "produce-100 produce-1kx12 produce-lz4 produce-librdkafka produce-java consume-1k latency commit".split(),
     "tls": ["tls-produce", "tls-consume"],
     "replication": "replicated-16k replicated-librdkafka replicated-java replicated-flush replicated-latency".split(),
     "lifecycle": ["start", "idle"],
     "clusters": ["cluster-start", "cluster-create", "replicated-failover"],
     "coordinators": ["group-commits", "share-50x500", "txn-10"],
-    "cores": ["cores"],
     "growth": ["growth-partitions"],
     "control": ["control", "seed"],
     "registry": ["registry"],
@@ -30,6 +31,20 @@ TABLES = {
     "image": ["image"],
 }
 ROWS = [row for rows in TABLES.values() for row in rows]
+# The production loads have a run of their own. Of each, the table has the figures whose names end like this.
+PRODUCTION_ROWS = {
+    "crowd": ["", ", p99"],
+    "wide": [""],
+    "busy-disk": [", p99.9"],
+    "cold-disk": [", p99.9"],
+    "sustained": ["", ": processor"],
+    "crowd-3": ["", ", p99"],
+}
+LATENCY_PANELS = {
+    "crowd": "many clients",
+    "busy-disk": "busy disk",
+    "cold-disk": "busy disk with cold reads",
+}
 # These figures are within the noise, or tell a user nothing.
 UNPUBLISHED = re.compile(r"idle memory above|restore, new disk|without the bare decompression|/\?|without the registry")
 # A chart has the first figure of each row of these tables, if that is in CPU-s/GB.
@@ -60,9 +75,10 @@ def headlines(results: Results) -> str:
     return markdown(table)
 
 
-def first_figure(results: Results, broker: str, row_name: str) -> float:
+def first_figure(results: Results, broker: str, row_name: str, ending: str = "") -> float:
+    """With an `ending`, it is the figure whose name adds that to the first's."""
     row = results.rows[row_name]
-    return row.median(next(iter(row.lines)), broker) or sys.exit(f"the row {row_name} lacks the broker {broker}")
+    return row.median(next(iter(row.lines)) + ending, broker) or sys.exit(f"the row {row_name} lacks the broker {broker}")
 
 
 def opening_figures(results: Results) -> dict[str, str]:
@@ -81,7 +97,7 @@ def chart(results: Results, heading: str, tables: list[str]) -> str:
         name, line = next(iter(row.lines.items()))
         if line["unit"] == "CPU-s/GB":
             groups[name] = {broker: row.median(name, broker) for broker in charts.COLORS}
-    return charts.draw(heading, groups)
+    return charts.draw_bars(heading, groups)
 
 
 def filled(path: Path, contents: dict[str, str]) -> str:
@@ -94,16 +110,48 @@ def filled(path: Path, contents: dict[str, str]) -> str:
     return text
 
 
-def main(source: str = str(FOLDER / "results.jsonl")) -> None:
-    results = Results.load(Path(source))
-    if missing := [row for row in ROWS if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
+def latency_chart(results: Results) -> str:
+    panels = {}
+    for name, caption in LATENCY_PANELS.items():
+        brokers = filter(results.rows[name].is_valid, ["kafka", "ottla"])
+        panels[caption] = {broker: [first_figure(results, broker, name, f", {at}") for at in PERCENTILES] for broker in brokers}
+    return charts.draw_curves("One node: end-to-end latency by percentile, in ms (less is better)", PERCENTILES, panels)
+
+
+def production_table(results: Results) -> str:
+    table = [["", "unit", "Kafka", "Ottla", "Ottla ÷ Kafka"]]
+    for row_name, endings in PRODUCTION_ROWS.items():
+        row = results.rows[row_name]
+        for name in (next(iter(row.lines)) + ending for ending in endings):
+            ratio = row.ratio(name, "ottla", "kafka")
+            cells = (row.cell(name, broker) for broker in ("kafka", "ottla"))
+            table.append([name, row.lines[name]["unit"], *cells, f"{ratio:.2f}" if ratio else ""])
+    return markdown(table)
+
+
+def chosen_run(given: Results | None, kept_name: str, rows: Collection[str]) -> Results:
+    results = given if given and given.rows.keys() & rows else Results.load(FOLDER / kept_name)
+    if missing := [row for row in rows if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
         sys.exit(f"these rows failed or were not run: {', '.join(missing)}\nrepeat the run's command with --resume")
+    return results
+
+
+def main(source: str | None = None) -> None:
+    given = Results.load(Path(source)) if source else None
+    results = chosen_run(given, "results.jsonl", ROWS)
+    production = chosen_run(given, "production.jsonl", PRODUCTION_ROWS)
+    if given and given not in (results, production):
+        sys.exit(f"{source} has none of the published rows")
     for row in results.rows.values():
         row.lines = {name: line for name, line in row.lines.items() if not UNPUBLISHED.search(name)}
     page, sizes, readme = ROOT / "docs/internals/performance.md", ROOT / "docs/operate/sizing.md", ROOT / "README.md"
+    tables = {"production": production_table(production), **{name: results.table(rows) for name, rows in TABLES.items()}}
+    size_table = sizing.table(first_figure(production, "ottla", "sustained", ": processor"), partial(first_figure, results, "ottla"))
     files = {
-        page: filled(page, {"conditions": results.describe(), **{name: results.table(rows) for name, rows in TABLES.items()}}),
-        sizes: filled(sizes, {"sizes": sizing.table(partial(first_figure, results, "ottla"))}),
+        page: filled(page, {"production-conditions": production.describe(), "conditions": results.describe(), **tables}),
+        sizes: filled(sizes, {"sizes": size_table}),
+        FOLDER / "production.jsonl": production.path.read_text(),
+        FOLDER / "latency.svg": latency_chart(production),
         readme: filled(readme, {"figures": headlines(results), **opening_figures(results)}),
         FOLDER / "results.jsonl": results.path.read_text(),
         **{FOLDER / f"{name}.svg": chart(results, heading, tables) for name, (heading, tables) in CHARTS.items()},

@@ -49,8 +49,8 @@ class RowResult:
         worst = min(values) if is_rate(line["unit"]) else max(values)
         return number(median) + (f" ({number(worst)})" if len(values) > 1 else "") + (f", {number(rate)} MB/s" if rate else "")
 
-    def ratio(self, name: str, column: str) -> float | None:
-        median, limit = self.median(name, column), self.median(name, "null")
+    def ratio(self, name: str, column: str, divisor: str = "null") -> float | None:
+        median, limit = self.median(name, column), self.median(name, divisor)
         return median / limit if median and limit else None
 
     def others(self) -> list[float]:
@@ -100,7 +100,7 @@ class Results:
         return (
             f"Measured on {facts['date']} on {facts['machine']}.\n{binaries}.\n"
             f"The others are Apache Kafka {facts['kafka']} on {facts['java']}, and librdkafka {facts['librdkafka']}.\n"
-            f"Interleaved runs of a load that has a limit: {facts['runs']}."
+            f"Interleaved runs of a load: up to {facts['runs']}."
             + (f" The loads had {facts['scale']:g} times their size." if facts["scale"] != 1 else "")
             + (f" Other work, the kernel's threads included, took {statistics.mean(shares) * 100:.0f} % of the machine." if shares else "")
         )

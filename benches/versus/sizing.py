@@ -13,9 +13,9 @@ RETENTION_S, CACHE_S = 86_400, 60
 CPU_MARGIN = 3
 
 
-def table(cost_of: Callable[[str], float]) -> str:
-    """`cost_of` gives Ottla's CPU-s/GB in a row."""
-    plain = cost_of("replicated-java") + GROUPS * cost_of("consume-1k")
+def table(sustained_cost: float, cost_of: Callable[[str], float]) -> str:
+    """`cost_of` gives Ottla's CPU-s/GB in a row. `sustained_cost` is that of a node that receives, stores and sends a record once."""
+    plain = REPLICAS * sustained_cost + (GROUPS - 1) * cost_of("consume-1k")
     with_tls = plain + (REPLICAS + SENDS) * (cost_of("tls-consume") - cost_of("consume-1k"))
 
     def column(total_rate: float, brokers: int) -> dict[str, str]:
