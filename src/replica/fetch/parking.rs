@@ -46,7 +46,8 @@ type AgeQueue = BTreeSet<(Instant, u64)>;
 pub(super) struct Parking {
     /// Those of the latest fetch. Without terms, nothing is parked.
     terms: Option<ParkingTerms>,
-    limits: Option<ParkingLimits>,
+    /// Whether partitions are also queued by age, as a follower's are.
+    has_limits: bool,
     /// A key is the partition's position in the serving order, and the number of its ticket.
     partitions: BTreeMap<u64, ParkedPartition>,
     uncommitted: AgeQueue,
@@ -81,9 +82,9 @@ impl Parking {
     }
 
     fn queue_of(&mut self, cached: &CachedPartition) -> Option<&mut AgeQueue> {
-        self.limits?;
         let is_committed = cached.known_high_watermark() >= cached.request.fetch_offset;
-        Some(if is_committed { &mut self.committed } else { &mut self.uncommitted })
+        let queue = if is_committed { &mut self.committed } else { &mut self.uncommitted };
+        self.has_limits.then_some(queue)
     }
 }
 
@@ -153,11 +154,11 @@ impl FetchSession {
         limits: Option<ParkingLimits>,
         now: Instant,
     ) {
-        if self.parking.terms != terms || self.parking.limits.is_some() != limits.is_some() {
+        if self.parking.terms != terms || self.parking.has_limits != limits.is_some() {
             self.unpark_all();
         }
         self.parking.terms = terms;
-        self.parking.limits = limits;
+        self.parking.has_limits = limits.is_some();
         let mut positions = self.parking.returned.take();
         if let Some(limits) = limits {
             positions.extend(due_positions(&self.parking.uncommitted, limits.uncommitted, now));
@@ -171,7 +172,9 @@ impl FetchSession {
     /// This also makes all of the session's tickets obsolete.
     #[cold]
     pub(super) fn unpark_all(&mut self) {
-        let parked = std::mem::take(&mut self.parking).partitions;
+        let Parking { terms, has_limits, .. } = self.parking;
+        let empty = Parking { terms, has_limits, ..Parking::default() };
+        let parked = std::mem::replace(&mut self.parking, empty).partitions;
         self.partitions.extend(parked.into_iter().map(|(position, it)| (position, it.cached)));
     }
 

@@ -74,6 +74,11 @@ impl TicketList {
         self.0.push(ticket);
     }
 
+    pub fn drop_ownerless(&mut self) {
+        self.0.retain(Ticket::has_owner);
+        self.0.shrink_to(4 * self.0.len());
+    }
+
     pub fn give_back(self) {
         self.0.into_iter().for_each(Ticket::give_back);
     }
@@ -121,10 +126,8 @@ impl Tickets {
     }
 
     pub fn drop_ownerless(&mut self) {
-        for TicketList(list) in [&mut self.at_high_watermark, &mut self.at_log_end] {
-            list.retain(Ticket::has_owner);
-            list.shrink_to(4 * list.len());
-        }
+        self.at_high_watermark.drop_ownerless();
+        self.at_log_end.drop_ownerless();
     }
 
     #[inline]

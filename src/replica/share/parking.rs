@@ -39,7 +39,7 @@ impl Parking {
 }
 
 impl SessionState {
-    /// This also makes all of the session's tickets obsolete.
+    /// This also makes all of the session's tickets obsolete, and keeps a running fetch from parking.
     pub fn unpark_all(&mut self) {
         self.parking = Parking::default();
         self.parking.active.extend(self.partitions.keys());

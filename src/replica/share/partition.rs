@@ -520,6 +520,7 @@ impl SharePartition {
         let host = self.host.upgrade().filter(|_| !self.is_closed())?;
         let deadline = self.inspect(RecordStates::next_deadline).flatten();
         let mut inner = lock_isolated(&self.inner);
+        inner.tickets.drop_ownerless();
         if deadline.is_some() || inner.has_dead_letter_task {
             return deadline;
         }

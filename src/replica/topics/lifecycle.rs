@@ -95,6 +95,7 @@ impl ReplicaLifecycle {
             (topic, change)
         }));
         let mut new_slots: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
+        let mut removed = Vec::new();
         for batch in changes.chunks(CREATION_BATCH) {
             let new_replicas = batch.iter().filter(|(_, change)| {
                 !is_startup
@@ -105,14 +106,16 @@ impl ReplicaLifecycle {
             unclaimed.create_ahead(&self.log_dirs, claims);
             for (topic, change) in batch {
                 let slots = new_slots.entry(topic.id).or_insert_with(|| Vec::clone(&topic.slots()));
-                self.apply_partition_change(topic, slots, change, &mut unclaimed, is_startup);
+                removed.extend(self.update_slot(topic, slots, change, &mut unclaimed, is_startup));
             }
         }
         for (id, slots) in new_slots {
             if let Some(topic) = topics.get(id) {
-                self.replace_slots(topic, slots);
+                topic.set_slots(slots);
             }
         }
+        // The fetches that this wakes must find the new leader in the slot.
+        removed.iter().for_each(|partition| self.delete_replica(partition));
         self.topics.replace(topics);
 
         for (topic, config) in deferred_configs {
@@ -134,15 +137,6 @@ impl ReplicaLifecycle {
         // A directory may have failed after a replica was created in it, but before that replica
         // was visible in the table.
         self.log_dirs.drop_offline_logs();
-    }
-
-    /// A replica is deleted after it has left its slot, so that the fetches that this wakes find the
-    /// new leader there.
-    fn replace_slots(&self, topic: &Topic, slots: Vec<PartitionSlot>) {
-        let mut removed = topic.local_partitions();
-        removed.retain(|it| matches!(slots[it.index as usize], PartitionSlot::Remote { .. }));
-        topic.set_slots(slots);
-        removed.iter().for_each(|partition| self.delete_replica(partition));
     }
 
     fn list_flushed_topics(&self, delta: &MetadataDelta, reconfigured: Vec<Arc<Topic>>) {
@@ -338,15 +332,16 @@ impl ReplicaLifecycle {
         config
     }
 
-    fn apply_partition_change(
+    /// Returns the replica that has lost its slot, if any.
+    fn update_slot(
         &self,
         topic: &Topic,
         slots: &mut Vec<PartitionSlot>,
         change: &PartitionChange<'_>,
         unclaimed: &mut UnclaimedLogs,
         is_startup: bool,
-    ) {
-        let Ok(index) = usize::try_from(change.index) else { return };
+    ) -> Option<Arc<Partition>> {
+        let index = usize::try_from(change.index).ok()?;
         let remote =
             PartitionSlot::Remote { leader: change.after.leader, epoch: change.after.leader_epoch };
         if slots.len() <= index {
@@ -365,8 +360,13 @@ impl ReplicaLifecycle {
                 self.apply_role(&partition, change);
                 slots[index] = PartitionSlot::Local(partition);
             }
-            (_, false) => slots[index] = remote,
+            (_, false) => {
+                if let PartitionSlot::Local(old) = std::mem::replace(&mut slots[index], remote) {
+                    return Some(old);
+                }
+            }
         }
+        None
     }
 
     fn restart_empty(&self, partition: &Arc<Partition>) {
