@@ -40,6 +40,7 @@ class Fleet:
     consumers: int = 1
     size: int = 1000
     linger_ms: int = 0
+    lz4: bool = False
     sessions: bool = True
     from_end: bool = False
     p99_max: str = "1h"
@@ -179,6 +180,7 @@ def rows_on(stage: str, suffix: str, prefix: str) -> dict[str, Row]:
     sustained = row(f"the highest rate with p99 under {SUSTAINED_P99_MS} ms", measure_sustained)
     rows = {
         "crowd": row("200 producers and 10 consumers", measure_fleet, CROWD),
+        "crowd-lz4": row("200 producers and 10 consumers, lz4", measure_fleet, replace(CROWD, lz4=True)),
         "narrow": row("a consumer of 3 partitions", measure_fleet, NARROW),
         "wide": row("a consumer of 3 000 partitions", measure_fleet, WIDE),
         "wide-sessionless": row("a consumer of 3 000 partitions, no session", measure_fleet, replace(WIDE, rate=50, sessions=False)),
