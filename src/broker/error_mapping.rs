@@ -254,7 +254,7 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
         ControllerError::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
         ControllerError::Config(_) => ErrorCode::InvalidConfig,
         ControllerError::Request(_) => ErrorCode::InvalidRequest,
-        ControllerError::TooLarge(_) => ErrorCode::PolicyViolation,
+        ControllerError::TooLarge(_) | ControllerError::Mirror(_) => ErrorCode::PolicyViolation,
         ControllerError::Quota(_) => ErrorCode::ThrottlingQuotaExceeded,
         ControllerError::Feature(_) => ErrorCode::InvalidUpdateVersion,
         ControllerError::Registration(_) => ErrorCode::InvalidRegistration,
@@ -398,7 +398,8 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
             RetriableReplicaError::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
             RetriableReplicaError::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             RetriableReplicaError::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
-            RetriableReplicaError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            RetriableReplicaError::NotEnoughReplicas { .. }
+            | RetriableReplicaError::ClosedMirror => ErrorCode::NotEnoughReplicas,
             RetriableReplicaError::NotEnoughReplicasAfterAppend { .. } => {
                 ErrorCode::NotEnoughReplicasAfterAppend
             }
@@ -429,7 +430,9 @@ fn replica_client_code(error: &ReplicaClientError) -> ErrorCode {
         ReplicaClientError::OffsetOutOfRange { .. } | ReplicaClientError::SegmentDeleted => {
             ErrorCode::OffsetOutOfRange
         }
-        ReplicaClientError::NotDeletable => ErrorCode::PolicyViolation,
+        ReplicaClientError::NotDeletable
+        | ReplicaClientError::MirrorNotDeletable
+        | ReplicaClientError::NotClosed => ErrorCode::PolicyViolation,
         ReplicaClientError::UnsupportedOffsetSpec(_) => ErrorCode::UnsupportedVersion,
         ReplicaClientError::NegativeFetchSize(_) => ErrorCode::UnknownServerError,
         ReplicaClientError::NameTooLong => ErrorCode::InvalidTopicException,
@@ -457,6 +460,7 @@ fn batch_code(error: &BatchError) -> ErrorCode {
 fn log_code(error: &LogClientError) -> ErrorCode {
     match error {
         LogClientError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+        LogClientError::InvalidCopy { .. } => ErrorCode::InvalidRecord,
         LogClientError::BatchExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
         LogClientError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         LogClientError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
@@ -514,7 +518,10 @@ pub fn produce_error(
 ) -> PartitionProduceError {
     let code = replica_code(error);
     let ReplicaError::Client(ReplicaClientError::Batch(error)) = error else {
-        return PartitionProduceError { code, message: None, record_errors: Vec::new() };
+        let is_closed =
+            matches!(error, ReplicaError::Retriable(RetriableReplicaError::ClosedMirror));
+        let message = is_closed.then(|| error.to_string());
+        return PartitionProduceError { code, message, record_errors: Vec::new() };
     };
     let listed = match error {
         BatchError::InvalidRecords(errors) => &errors.listed[..],

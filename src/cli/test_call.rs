@@ -8,7 +8,7 @@ use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
 use serde_json::{Value, json};
 
-use ottla_base::common::{Failure, Secret};
+use ottla_base::common::{Failure, Secret, parse_duration_ms};
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, StartupSources};
 use ottla_node::{JournalQuery, JournalResult};
@@ -80,16 +80,6 @@ enum Action {
 
 fn parse_secret(text: &str) -> Result<Secret, String> {
     Ok(Secret::new(text))
-}
-
-fn parse_duration_ms(text: &str) -> Result<u64, String> {
-    const UNITS: [(&str, u64); 5] =
-        [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-    let in_unit = |(unit, ms): &(&str, u64)| {
-        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(*ms)
-    };
-    let hint = "write a whole number with one of the units ms, s, m, h and d, such as 8d";
-    UNITS.iter().find_map(in_unit).ok_or_else(|| hint.to_owned())
 }
 
 impl TestCall {

@@ -31,7 +31,8 @@ impl ProducerIdAllocator {
         // The time in the queue counts, or each producer would add its timeout to the next one's.
         let deadline = self.controller.clock().deadline_in(BLOCK_TIMEOUT);
         let mut block = self.block.lock().await;
-        if block.is_empty() {
+        // The source of a mirror uses the ids of a block from before it too.
+        if block.is_empty() || block.start < self.controller.image().skipped_producer_ids().end {
             let broker_epoch =
                 self.controller.image().broker(self.broker).map(|broker| broker.epoch);
             let broker_epoch = broker_epoch

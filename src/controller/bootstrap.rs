@@ -7,8 +7,8 @@ use super::security::security_feature_record;
 use ottla_base::common::Offset;
 use ottla_base::machine::{AppendMode, JournalBatch, Record};
 use ottla_metadata::{
-    BrokerRegistration, ConfigResourceType, FeatureRange, REPLICATION_FEATURE, SECURITY_FEATURE,
-    STREAMS_FEATURE, TXN_FEATURE,
+    BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE, REPLICATION_FEATURE,
+    SECURITY_FEATURE, STREAMS_FEATURE, TXN_FEATURE,
 };
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -54,8 +54,8 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
 
 /// The features that brokers register with and that a new cluster finalizes. `metadata.version`
 /// comes first because it determines how later records are read. The default levels are those of
-/// Kafka 4.4.0. Replication is finalized when the second broker registers, and security when it is
-/// first needed.
+/// Kafka 4.4.0. Replication is finalized when the second broker registers, and the last two when
+/// they are first needed.
 pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
     SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
@@ -66,6 +66,7 @@ pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
     SupportedFeature { name: REPLICATION_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: SECURITY_FEATURE, min: 0, max: 1, default_level: 0 },
+    SupportedFeature { name: MIRROR_FEATURE, min: 0, max: 1, default_level: 0 },
 ];
 
 /// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.

@@ -3,7 +3,7 @@
 use super::brokers::ControllerSoftState;
 use super::create_topics::{PARTITIONS_MAX, distinct_topics};
 use super::error::{
-    ControllerError, InvalidRequestError, PartitionCountError, ReplicaAssignmentError,
+    ControllerError, InvalidRequestError, MirrorError, PartitionCountError, ReplicaAssignmentError,
     SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
@@ -78,6 +78,9 @@ fn add_partitions(
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let topic = image.topic(&request.name).ok_or(ControllerError::UnknownTopic)?;
+    if topic.is_closed() {
+        return Err(MirrorError::Closed.into());
+    }
     let current = topic.partition_count();
     if request.count == current {
         return Err(PartitionCountError::Unchanged(current).into());

@@ -234,7 +234,7 @@ fn validate_assignments(
 }
 
 /// Generates an unused random topic id.
-fn generate_topic_id(image: &Image, random: &Random) -> TopicId {
+pub(super) fn generate_topic_id(image: &Image, random: &Random) -> TopicId {
     loop {
         let id = TopicId(random.kafka_uuid());
         if image.topics().by_id(id).is_none() {

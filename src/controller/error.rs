@@ -62,6 +62,27 @@ pub enum ControllerError {
     /// The error code depends on the nested variant.
     #[error(transparent)]
     Partition(#[from] PartitionRequestError),
+    /// POLICY_VIOLATION.
+    #[error(transparent)]
+    Mirror(#[from] MirrorError),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MirrorError {
+    #[error("The topic is a mirror. Until it is opened, it gets its partitions from its source.")]
+    Closed,
+    #[error("The topic is open for writing on the target.")]
+    Open,
+    #[error("The topic is a mirror of the cluster {0}.")]
+    OtherSource(std::sync::Arc<str>),
+    #[error("An internal topic cannot be mirrored.")]
+    Internal,
+    #[error("The source's cluster id, topic id or leader epoch is out of range.")]
+    OutOfRange,
+    #[error("The target has {0} partitions, which is more than the source has.")]
+    MorePartitions(i32),
+    #[error("{role} {id} runs a release without mirrors. Upgrade or unregister it first.")]
+    OldNode { role: &'static str, id: i32 },
 }
 
 /// Why an election or a reassignment of one partition was rejected.

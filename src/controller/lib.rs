@@ -11,7 +11,7 @@
 //!   in-process client.
 //! - `request.rs`, `error.rs`: the parameters, results and errors of all requests.
 //! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
-//!   `topic_name.rs`, `placement.rs`; `restore_topics.rs` for a test's snapshot.
+//!   `topic_name.rs`, `placement.rs`; `restore_topics.rs` for a test's snapshot; `mirror.rs`.
 //! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
 //! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `producer_ids.rs`, `schema_ids.rs`.
 //! - Leaders and replicas: `election.rs`, `partition_change.rs`, `alter_partition.rs`,
@@ -56,6 +56,7 @@ mod handle;
 mod health;
 mod log_reports;
 mod machine;
+mod mirror;
 mod partition_change;
 mod placement;
 mod producer_ids;
@@ -88,6 +89,7 @@ pub use error::{
 };
 pub use handle::{ControllerHandle, new_runtime};
 pub use machine::{Controller, ControllerRequest};
+pub use mirror::{MirrorChange, MirrorTopicsParams, needs_higher_epoch};
 pub use recovery::recovery_records;
 pub use registration::supports_controller_registration;
 pub use request::*;

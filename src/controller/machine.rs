@@ -66,6 +66,18 @@ impl<R> ControllerResult<R> {
         let batch = encode_metadata_batch(&self.records, cx.now_ms);
         batch.size_bytes() <= cx.batch_bytes_max
     }
+
+    /// Drops the records that have to wait for a later batch. Returns whether all fit.
+    pub(super) fn keep_first_batch(&mut self, cx: &ControllerContext<'_>) -> bool {
+        let count = self.records.len();
+        while self.records.len() > 2 && !self.fits_in_batch(cx) {
+            let half = self.records.len() / 2;
+            // No image may have a topic without partitions.
+            let splits_topic = matches!(self.records[half - 1], MetadataRecord::Topic(_));
+            self.records.truncate(half + usize::from(splits_topic));
+        }
+        self.records.len() == count
+    }
 }
 
 impl<T> ControllerResult<Result<T, ControllerError>> {

@@ -32,6 +32,7 @@ impl ControllerRequest for AllocateProducerIdsParams {
             broker_id: self.broker.0,
             broker_epoch: self.broker_epoch,
             next_producer_id: next,
+            ..Default::default()
         };
         let block = ProducerIdBlock { first: ProducerId(first), count: PRODUCER_ID_BLOCK_SIZE };
         ControllerResult { records: vec![record.into()], response: Ok(block) }

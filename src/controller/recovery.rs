@@ -19,6 +19,7 @@ pub fn recovery_records(image: &Image, survivor: BrokerId, now_ms: i64) -> Vec<M
         broker_id: survivor.0,
         broker_epoch: -1,
         next_producer_id: used_ids.saturating_add(Image::RECOVERY_PRODUCER_ID_GAP),
+        ..Default::default()
     };
     let mut records = vec![producer_ids.into()];
     for (topic, index, partition) in image.topics().partitions() {

@@ -17,7 +17,7 @@ use super::request::{
 use super::update_features::enable_replication;
 use ottla_base::common::{BrokerId, TopicId, TopicPartition, format_uuid};
 use ottla_metadata::{
-    BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image, SECURITY_FEATURE,
+    AUTOMATIC_FEATURES, BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image,
 };
 use ottla_protocol::records::metadata::{MetadataRecord, UnregisterControllerRecord};
 
@@ -318,8 +318,9 @@ impl ControllerRequest for RegisterControllerParams {
         if let Err(error) = checked {
             return ControllerResult::from_error(error);
         }
-        // Kafka checks no feature here, but without this one a controller cannot read the log.
-        if let Err(error) = check_feature(image, &self.features, SECURITY_FEATURE) {
+        // Kafka checks no feature here, but without these a controller cannot read the log.
+        let check = |feature| check_feature(image, &self.features, feature);
+        if let Err(error) = AUTOMATIC_FEATURES.into_iter().try_for_each(check) {
             return ControllerResult::from_error(error);
         }
         let controller = ControllerRegistration {

@@ -112,20 +112,15 @@ impl ControllerRequest for RestoreTopicsParams {
         }
         if self.next_producer_id > image.next_producer_id() {
             let (broker_id, next_producer_id) = (cx.inputs.node_id.0, self.next_producer_id);
-            records
-                .push(ProducerIdsRecord { broker_id, broker_epoch: -1, next_producer_id }.into());
+            records.push(
+                ProducerIdsRecord { broker_id, next_producer_id, ..Default::default() }.into(),
+            );
         }
         if let Some(deleted) = &cx.inputs.deleted_topics {
             surplus.iter().for_each(|topic| deleted.add(topic, true));
         }
         let mut plan = ControllerResult { records, response: Ok(true) };
-        while plan.records.len() > 2 && !plan.fits_in_batch(cx) {
-            let half = plan.records.len() / 2;
-            // No image may have a topic without partitions.
-            let splits_topic = matches!(plan.records[half - 1], MetadataRecord::Topic(_));
-            plan.records.truncate(half + usize::from(splits_topic));
-            plan.response = Ok(false);
-        }
+        plan.response = Ok(plan.keep_first_batch(cx));
         plan
     }
 

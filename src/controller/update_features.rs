@@ -12,7 +12,7 @@ use super::registration::supports_controller_registration;
 use super::request::{FeatureUpdate, UpdateFeaturesParams};
 use ottla_base::common::BrokerId;
 use ottla_metadata::{
-    ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE, SECURITY_FEATURE,
+    AUTOMATIC_FEATURES, ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE,
 };
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -110,7 +110,7 @@ fn validate_update(
         return fail(FeatureLevelError::DowngradeToNewer);
     }
     // The log keeps the records of an ACL or a credential even after it is deleted.
-    if [KRAFT_FEATURE, SECURITY_FEATURE].contains(&feature) && level < current {
+    if (feature == KRAFT_FEATURE || AUTOMATIC_FEATURES.contains(&feature)) && level < current {
         return fail(FeatureLevelError::Irreversible);
     }
     if feature == METADATA_FEATURE {

@@ -1,6 +1,7 @@
 //! Applies metadata records to an image. The controller validated each record against the same
 //! image, so a record that does not apply indicates a corrupt log, never a client error.
 
+use std::cmp::max_by_key;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -78,7 +79,8 @@ impl Image {
                 };
             }
             MetadataRecord::ProducerIds(record) => {
-                self.producer_ids = Some(record.clone());
+                let skipped = max_by_key(record.skipped, self.skipped_producer_ids(), |it| it.end);
+                self.producer_ids = Some(record.clone().with_skipped(skipped));
             }
             MetadataRecord::NoOp(_) => {}
             MetadataRecord::ClearElr(record) => self.clear_elr(&record.topic_name),
@@ -249,6 +251,7 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         directories: record.directories.clone(),
         elr: to_broker_ids(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
         last_known_elr: to_broker_ids(record.last_known_elr.as_deref().unwrap_or_default()),
+        mirror: record.mirror.first().cloned().map(Arc::new),
     };
     // Version 0 records have no directories.
     partition.directories.resize(partition.replicas.len(), Uuid::nil());

@@ -97,6 +97,11 @@ impl TopicsDiff {
                     diff.created.push(topic.clone());
                     diff.add_partitions(&OrdMap::new(), topic);
                 }
+                DiffItem::Update { old: (_, old), new: (_, topic) } if is_new_copy(old, topic) => {
+                    diff.deleted.push(old.clone());
+                    diff.created.push(topic.clone());
+                    diff.add_partitions(&OrdMap::new(), topic);
+                }
                 DiffItem::Update { old: (_, old), new: (_, topic) } => {
                     diff.add_partitions(&old.partitions, topic);
                 }
@@ -122,4 +127,10 @@ impl TopicsDiff {
             self.partitions.push(PartitionDiff { topic: topic.clone(), index, before, after });
         }
     }
+}
+
+/// A mirror brings a deleted topic back under its id.
+fn is_new_copy(old: &TopicImage, new: &TopicImage) -> bool {
+    let creation_offset = |topic: &TopicImage| topic.mirror().map_or(0, |it| it.creation_offset);
+    creation_offset(new) > creation_offset(old)
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::security::SecurityImage;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
-use ottla_protocol::records::metadata::ProducerIdsRecord;
+use ottla_protocol::records::metadata::{PartitionMirror, ProducerIdRange, ProducerIdsRecord};
 
 /// A resource's config overrides by key. Defaults are never stored here.
 pub type Configs = ottla_config::ConfigMap;
@@ -115,9 +115,16 @@ pub struct PartitionRegistration {
     /// Eligible leader replicas (KIP-966).
     pub elr: Vec<BrokerId>,
     pub last_known_elr: Vec<BrokerId>,
+    pub mirror: Option<Arc<PartitionMirror>>,
 }
 
 impl PartitionRegistration {
+    /// Whether this is a copy that takes records only from its source.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| mirror.is_closed())
+    }
+
     /// The log directory of `broker`'s replica; nil if it is unassigned or the broker has no
     /// replica.
     pub fn replica_directory(&self, broker: BrokerId) -> Uuid {
@@ -292,13 +299,18 @@ impl Image {
         self.producer_ids.as_ref().map_or(0, |block| block.next_producer_id)
     }
 
+    /// The ids that this cluster leaves to the sources of its mirrors.
+    pub fn skipped_producer_ids(&self) -> ProducerIdRange {
+        self.producer_ids.as_ref().map(|block| block.skipped).unwrap_or_default()
+    }
+
     /// The lost changes of a recovered quorum may have handed out producer ids. A new producer with
     /// one of those would have its first batches taken for repeats, so a recovery skips this many.
     pub const RECOVERY_PRODUCER_ID_GAP: i64 = 1 << 32;
 
     /// Whether committed changes may be missing. Ordinary use does not hand out so many ids.
     pub fn was_recovered(&self) -> bool {
-        self.next_producer_id() >= Self::RECOVERY_PRODUCER_ID_GAP
+        self.next_producer_id() - self.skipped_producer_ids().end >= Self::RECOVERY_PRODUCER_ID_GAP
     }
 }
 
@@ -365,6 +377,15 @@ impl TopicImage {
         self.partitions.get(&0).map_or(0, |partition| partition.replicas.len())
     }
 
+    /// The mirror of the first partition, which is closed first and opened last.
+    pub fn mirror(&self) -> Option<&PartitionMirror> {
+        self.partition(0)?.mirror.as_deref()
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.mirror().is_some_and(PartitionMirror::is_closed)
+    }
+
     /// Whether this is an internal topic, which clients may read but not produce to.
     pub fn is_internal(&self) -> bool {
         is_internal_topic(&self.name)
@@ -382,6 +403,13 @@ pub const REPLICATION_FEATURE: &str = "ottla.replication.version";
 /// Ottla's own feature, which is finalized before the first ACL, SCRAM credential, delegation token
 /// or client quota is written. It keeps out the releases that cannot read their records.
 pub const SECURITY_FEATURE: &str = "ottla.security.version";
+
+/// Ottla's own feature, which is finalized with the first mirror. It keeps out the releases that
+/// would let clients write to a closed topic.
+pub const MIRROR_FEATURE: &str = "ottla.mirror.version";
+
+/// The features that the controller finalizes when they are first needed, and never lowers.
+pub const AUTOMATIC_FEATURES: [&str; 2] = [SECURITY_FEATURE, MIRROR_FEATURE];
 
 /// Kafka's `DirectoryId.LOST`. A replica with this directory lacks records that it once had.
 pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);

@@ -32,11 +32,11 @@ mod tests;
 
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
-    BrokerRegistration, ConfigResource, ConfigResourceType, Configs, ControllerRegistration,
-    Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID, METADATA_TOPIC,
-    METADATA_TOPIC_ID, PartitionRegistration, REPLICATION_FEATURE, SCHEMAS_TOPIC, SECURITY_FEATURE,
-    SHARE_TOPIC, STREAMS_FEATURE, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage,
-    is_internal_topic,
+    AUTOMATIC_FEATURES, BrokerRegistration, ConfigResource, ConfigResourceType, Configs,
+    ControllerRegistration, Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID,
+    METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, REPLICATION_FEATURE,
+    SCHEMAS_TOPIC, SECURITY_FEATURE, SHARE_TOPIC, STREAMS_FEATURE, TXN_FEATURE, TXN_TOPIC,
+    TopicImage, TopicsImage, is_internal_topic,
 };
 pub use log_report::LogReport;
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};

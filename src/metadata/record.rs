@@ -105,6 +105,7 @@ impl PartitionRegistration {
             directories: self.directories.clone(),
             eligible_leader_replicas: non_empty(&self.elr),
             last_known_elr: non_empty(&self.last_known_elr),
+            mirror: Vec::from_iter(self.mirror.as_deref().cloned()),
         }
     }
 }

@@ -178,6 +178,7 @@ fn step_records(image: &Image, step: &HistoryStep) -> Vec<MetadataRecord> {
                 broker_id: 1,
                 broker_epoch: 2,
                 next_producer_id: *next,
+                ..Default::default()
             })]
         }
     }

@@ -72,8 +72,8 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
-            /// All keys of Kafka in ascending order, which leaves out the private last three.
-            pub const ALL: &[Self] = [$(Self::$name,)*].split_last_chunk::<3>().unwrap().0;
+            /// All keys of Kafka in ascending order, which leaves out the private last four.
+            pub const ALL: &[Self] = [$(Self::$name,)*].split_last_chunk::<4>().unwrap().0;
 
             /// Returns `None` if this API is not supported.
             pub const fn spec(self) -> Option<&'static ApiSpec> {
@@ -238,6 +238,7 @@ api_keys! {
     20000 OttlaQuorum             0..=0    0      controller local;
     20001 OttlaRegistry           0..=0    0      broker  local;
     20002 OttlaConsole            0..=0    0      broker  local;
+    20003 OttlaMirror             0..=0    0      both    forwarded;
 }
 
 #[cfg(test)]

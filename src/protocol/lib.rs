@@ -13,6 +13,7 @@
 //! - `codec.rs`, [`text`]: the encoding of primitive types, and the handling of invalid UTF-8.
 //! - [`wire`]: the request and response traits, codec errors and output buffers.
 //! - [`peer`]: encoding requests and decoding responses, for calls to other nodes.
+//! - [`fetch_session`]: a follower's or a mirror's side of a fetch session.
 //! - [`error_codes`]: finds the error codes in a response, for metrics.
 //! - [`batch`]: record batches.
 //! - [`records`]: the records of the metadata log and the internal topics.
@@ -36,6 +37,7 @@ mod dsl;
 pub mod error;
 pub mod error_codes;
 pub mod feature_levels;
+pub mod fetch_session;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod guard;

@@ -50,6 +50,10 @@ pub enum ReplicaClientError {
     SegmentDeleted,
     #[error("records of a compacted topic cannot be deleted")]
     NotDeletable,
+    #[error("records of a mirror are deleted only at its source")]
+    MirrorNotDeletable,
+    #[error("the topic is open for writing on the target")]
+    NotClosed,
     #[error("timestamp {0} is not a supported offset lookup")]
     UnsupportedOffsetSpec(i64),
     #[error("the topic's name is too long for a move between log directories")]
@@ -78,6 +82,10 @@ pub enum RetriableReplicaError {
     NotEnoughReplicas { in_sync: usize, needed: usize },
     #[error("the batch was written, but only {in_sync} of {needed} required replicas are in sync")]
     NotEnoughReplicasAfterAppend { in_sync: usize, needed: usize },
+    #[error(
+        "The topic is a mirror. It takes writes after `ottla tools mirror --cut-over` or `--fail-over`."
+    )]
+    ClosedMirror,
     #[error("the batch was not acknowledged in time")]
     TimedOut,
     #[error("the high watermark has not reached the leader's own epoch")]

@@ -9,6 +9,7 @@ use super::partition::PartitionStats;
 use super::replicas::Replicas;
 use super::topics::TopicTable;
 use ottla_base::common::{BrokerId, LocalArc, Offset, ShardedArc};
+use ottla_base::env::{Clock, Instant};
 use ottla_base::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// How long a transaction may exceed the maximum timeout before it counts as hanging (KIP-664).
@@ -56,12 +57,13 @@ pub fn count_partitions_with_late_transactions(
 }
 
 /// Adds the gauges to every scrape for as long as `replicas` exists.
-pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>) {
+pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>, clock: Clock) {
     let replicas = Arc::downgrade(replicas);
     metrics.on_scrape(move |page| {
         let Some(replicas) = replicas.upgrade() else { return };
         let Replicas { topics, log_dirs, writer, reader, fetch_sessions, .. } = &*replicas;
         report_partitions(topics, page);
+        report_mirrors(topics, clock.now(), page);
         page.put(ScrapedMetric::FetchSessions, fetch_sessions.count());
         page.put(ScrapedMetric::FetchSessionPartitions, fetch_sessions.partition_count());
         reader.delayed_requests.report(page);
@@ -69,6 +71,20 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>) {
         report_directories(log_dirs, page);
         replicas.shares.report(page);
     });
+}
+
+fn report_mirrors(topics: &TopicTable, now: Instant, page: &mut MetricsPage) {
+    for partition in topics.local_partitions() {
+        let Some(status) = partition.mirror_status(now).filter(|it| it.is_closed) else { continue };
+        let labels = &[&*partition.index.to_string(), &partition.topic];
+        page.put_labelled(ScrapedMetric::MirrorFailed, labels, u8::from(status.failure.is_some()));
+        if let Some(lag) = status.lag {
+            page.put_labelled(ScrapedMetric::MirrorLag, labels, lag);
+        }
+        if let Some(age) = status.contact_age {
+            page.put_labelled(ScrapedMetric::MirrorContactAge, labels, age.as_secs());
+        }
+    }
 }
 
 fn report_directories(log_dirs: &Arc<LogDirectories>, page: &mut MetricsPage) {

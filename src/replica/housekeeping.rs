@@ -187,6 +187,7 @@ impl Housekeeper {
     fn tidy_up(&self, dir_index: usize, now_ms: i64) {
         let dir = self.log_dirs.opened()[dir_index].storage();
         for partition in self.topics.partitions_in(dir_index) {
+            self.lifecycle.finish_opening(&partition);
             let (cuts, result) = partition.tidy_up(dir, now_ms);
             if !cuts.is_empty() {
                 self.log_dirs.schedule_removal(dir_index, 0, DeletedFiles::Segments(cuts));

@@ -71,9 +71,10 @@ pub use log_dirs::{
 };
 pub use memory::ReplicaMemoryLimits;
 pub use partition::{
-    FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel, IsrProposal,
-    LeaderRecords, ListedOffset, LogDescription, LogReadInfo, OffsetRequester, OffsetSpec,
-    Partition, ProposalOutcome, Truncation, VerificationParams,
+    CopyPosition, FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel,
+    IsrProposal, LeaderRecords, ListedOffset, LogDescription, LogReadInfo, MirrorAppendParams,
+    MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProposalOutcome, Truncation,
+    VerificationParams,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use partition::{ReplicaChange, ReplicaSnapshot};

@@ -122,7 +122,7 @@ impl Replicas {
             lifecycle,
             fetch_sessions,
         });
-        register_gauges(&metrics, &replicas);
+        register_gauges(&metrics, &replicas, env.clock);
         Ok(replicas)
     }
 }

@@ -27,6 +27,8 @@ pub enum StorageError {
 /// A read or append that the log rejects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LogClientError {
+    #[error("the batch at offset {offset} {problem}")]
+    InvalidCopy { offset: Offset, problem: &'static str },
     #[error("offset {offset} is not within {start}..={end}")]
     OffsetOutOfRange { offset: Offset, start: Offset, end: Offset },
     #[error("a batch of {size_bytes} bytes is over the segment size of {segment_bytes}")]

@@ -47,7 +47,7 @@ pub use java_hash::{
     java_bucket, java_hash, key_partition, sort_in_hash_order, sort_in_sized_hash_order,
 };
 pub use lock::lock;
-pub use millis::millis;
+pub use millis::{millis, parse_duration_ms};
 pub use redaction::{hide_after_name, hide_argument, hide_in_value, hide_secrets};
 pub use secret::{Secret, is_same_secret};
 pub(crate) use sharded::SHARDS;

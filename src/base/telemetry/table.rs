@@ -338,6 +338,12 @@ scraped! {
     gauge PartitionUnderMinIsr["partition", "topic"]: "kafka_cluster_partition_underminisr";
     /// 1 if a leader partition has exactly min.insync.replicas in-sync replicas.
     gauge PartitionAtMinIsr["partition", "topic"]: "kafka_cluster_partition_atminisr";
+    /// Offsets by which a mirrored leader partition is behind its source; absent while that is unknown.
+    gauge MirrorLag["partition", "topic"]: "ottla_mirror_lag";
+    /// 1 if a mirrored leader partition cannot be kept equal to its source, else 0.
+    gauge MirrorFailed["partition", "topic"]: "ottla_mirror_failed";
+    /// Seconds since the mirror tool last reported on a leader partition; absent before it does.
+    gauge MirrorContactAge["partition", "topic"]: "ottla_mirror_contact_age_seconds";
     /// Offsets that open transactions withhold from read_committed consumers.
     gauge LastStableOffsetLag["partition", "topic"]: "kafka_cluster_partition_laststableoffsetlag";
     /// Bytes that are free on the disk of a log directory that is online.

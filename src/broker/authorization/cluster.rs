@@ -8,13 +8,15 @@ use crate::handlers::{alter_partition_reassignments, elect_leaders, find_coordin
 use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
+use ottla_protocol::messages::ottla_mirror::MirrorOperation;
 use ottla_protocol::messages::reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, BrokerId,
     DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ElectLeadersRequest,
-    FindCoordinatorRequest, ListPartitionReassignmentsRequest, UpdateFeaturesRequest,
+    FindCoordinatorRequest, ListPartitionReassignmentsRequest, OttlaMirrorRequest,
+    UpdateFeaturesRequest,
 };
 use ottla_security::AclOperation::{Alter, ClusterAction, Describe};
 use ottla_security::Resource::{Cluster, Group, TransactionalId};
@@ -62,6 +64,16 @@ impl Authorize for DescribeClusterRequest {
 impl Authorize for DescribeQuorumRequest {
     fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
         AccessDecision::deny_if(access.denial_unless_node(Describe), |code| {
+            Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
+        })
+    }
+}
+
+impl Authorize for OttlaMirrorRequest {
+    fn authorize(&mut self, access: AccessContext) -> AccessDecision<Self::Response> {
+        let is_query = self.operation == MirrorOperation::Describe as i8;
+        let operation = if is_query { Describe } else { Alter };
+        AccessDecision::deny_if(access.denial(operation, Cluster), |code| {
             Self::Response::default().with_error_code(code).with_error_message(denial_message(code))
         })
     }

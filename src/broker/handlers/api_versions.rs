@@ -7,12 +7,13 @@ use crate::Role;
 use crate::convert::wire_str;
 use ottla_base::common::{java_hash, sort_in_hash_order, sort_in_sized_hash_order};
 use ottla_controller::FEATURES;
-use ottla_metadata::{ConfigResourceType, Image, REPLICATION_FEATURE, SECURITY_FEATURE};
+use ottla_metadata::{AUTOMATIC_FEATURES, ConfigResourceType, Image, REPLICATION_FEATURE};
 use ottla_protocol::api::{self, ApiKey, ApiSpec};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use ottla_protocol::messages::ottla_mirror::MIRROR_SOFTWARE_NAME;
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::releases::KafkaRelease;
 
@@ -39,6 +40,11 @@ impl<S: Role> Handler<S> for ApiVersionsRequest {
             Some(if is_from_first { range.with_min_version(0) } else { range })
         });
         let mut response = with_features(&image, version).with_api_keys(api_keys.collect());
+        if call.request.client_software_name.as_str() == MIRROR_SOFTWARE_NAME {
+            response
+                .api_keys
+                .extend(ApiKey::OttlaMirror.spec().and_then(|it| version_range(it, None)));
+        }
         if let Some(release) = release {
             limit_features(&mut response, release);
         }
@@ -115,9 +121,10 @@ fn is_software_name(name: &str) -> bool {
 
 /// Before v4, features with a minimum level of 0 are omitted, because older clients fail on them.
 fn with_features(image: &Image, version: i16) -> ApiVersionsResponse {
-    // The controller finalizes the security feature by itself, so no tool needs to see it.
-    let finalized =
-        image.features().filter(|(name, level)| *level > 0 && ***name != *SECURITY_FEATURE);
+    // The controller finalizes the automatic features, so no tool needs to see them.
+    let finalized = image
+        .features()
+        .filter(|(name, level)| *level > 0 && !AUTOMATIC_FEATURES.contains(&&***name));
     let finalized = finalized.map(|(name, level)| {
         FinalizedFeatureKey::default()
             .with_name(wire_str(name))
@@ -129,7 +136,7 @@ fn with_features(image: &Image, version: i16) -> ApiVersionsResponse {
     let supported = FEATURES.iter().filter(|feature| {
         (version >= 4 || feature.min > 0)
             && (is_cluster || feature.name != REPLICATION_FEATURE)
-            && feature.name != SECURITY_FEATURE
+            && !AUTOMATIC_FEATURES.contains(&feature.name)
     });
     let supported = supported.map(|feature| {
         SupportedFeatureKey::default()

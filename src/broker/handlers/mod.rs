@@ -68,6 +68,7 @@ mod offset_commit;
 mod offset_delete;
 pub mod offset_fetch;
 mod offset_for_leader_epoch;
+mod ottla_mirror;
 mod ottla_registry;
 pub mod produce;
 mod push_telemetry;
@@ -329,6 +330,7 @@ handlers! {
         ExpireDelegationTokenRequest
         IncrementalAlterConfigsRequest
         ListPartitionReassignmentsRequest
+        OttlaMirrorRequest
         RemoveRaftVoterRequest
         RenewDelegationTokenRequest
         UnregisterBrokerRequest

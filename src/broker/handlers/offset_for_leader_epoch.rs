@@ -12,14 +12,19 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use ottla_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use ottla_replica::{IsolationLevel, OffsetRequester};
 
 impl Handler for OffsetForLeaderEpochRequest {
     async fn handle(broker: &Broker, call: &Call<Self>) -> Self::Response {
+        let requester = match call.request.replica_id.0 {
+            0.. => OffsetRequester::Replica,
+            _ => IsolationLevel::ReadUncommitted.into(),
+        };
         let topics = call.request.topics.iter().map(|topic| {
             let partitions = topic
                 .partitions
                 .iter()
-                .map(|requested| epoch_end_offset(broker, &topic.topic, requested));
+                .map(|requested| epoch_end_offset(broker, &topic.topic, requested, requester));
             OffsetForLeaderTopicResult::default()
                 .with_topic(topic.topic.clone())
                 .with_partitions(partitions.collect())
@@ -32,11 +37,12 @@ fn epoch_end_offset(
     broker: &Broker,
     topic: &str,
     requested: &OffsetForLeaderPartition,
+    requester: OffsetRequester,
 ) -> EpochEndOffset {
     let current = current_epoch(requested.current_leader_epoch);
     let partition = broker.replica(topic, requested.partition);
     let result = partition.and_then(|partition| {
-        partition.offset_for_leader_epoch(LeaderEpoch(requested.leader_epoch), current)
+        partition.offset_for_leader_epoch(LeaderEpoch(requested.leader_epoch), requester, current)
     });
     let undefined = (LeaderEpoch::NONE, NO_OFFSET);
     let (code, (epoch, offset)) = match result {

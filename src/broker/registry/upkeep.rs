@@ -68,7 +68,7 @@ impl Broker {
             errors.find(|it| matches!(it.code, Code::Store | Code::NotPermitted)),
         );
         self.save_highest_schema_ids().await?;
-        if needs_repair? {
+        if needs_repair? && !self.are_schemas_mirrored() {
             partitions?;
             self.check_registry_group().await?;
             store.repair().await?;

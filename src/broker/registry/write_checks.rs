@@ -25,8 +25,17 @@ fn foreign_writer() -> ApiError {
 
 impl Broker {
     pub(super) async fn check_registry_may_write(&self) -> Result<(), ApiError> {
+        if self.are_schemas_mirrored() {
+            return Err(Code::NotPermitted.with(format!(
+                "{SCHEMAS_TOPIC} is a mirror. Until it is opened, send changes to the source's registry."
+            )));
+        }
         self.check_other_partitions().await?;
         self.check_registry_group().await
+    }
+
+    pub(super) fn are_schemas_mirrored(&self) -> bool {
+        self.image().topic(SCHEMAS_TOPIC).is_some_and(|topic| topic.is_closed())
     }
 
     /// Only the first partition is read. Others cannot be removed, and do no harm while empty.
@@ -59,7 +68,9 @@ impl Broker {
         let topic = OffsetForLeaderTopic::default()
             .with_topic(TopicName(wire_str(SCHEMAS_TOPIC)))
             .with_partitions(vec![wanted]);
-        let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(self.id.0.into())
+            .with_topics(vec![topic]);
         let response = match partition.leader? {
             id if id == self.id => {
                 OffsetForLeaderEpochRequest::handle(

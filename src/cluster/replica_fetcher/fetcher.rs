@@ -12,7 +12,6 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::pacing::CatchUpPacer;
-use super::session::FetchSession;
 use super::{
     FetcherCommand, FetcherContext, FetcherId, FetcherLane, FetcherProgress, PartitionKey,
 };
@@ -22,6 +21,7 @@ use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId, millis};
 use ottla_base::env::Instant;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::fetch_session::FetchSession;
 use ottla_protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;

@@ -1,7 +1,7 @@
 //! Fetches the records of the partitions that this broker follows (Kafka: `ReplicaFetcherManager`).
 //!
 //! This file assigns each such partition to a fetcher. `fetcher.rs` is the task that fetches a set
-//! of partitions from one leader, with one request in flight, and `session.rs` builds its requests.
+//! of partitions from one leader, with one request in flight.
 //! `pacing.rs` holds back the fetchers of replicas outside the ISR. `repair.rs` fetches for the
 //! repair of corrupt segments. `reachability.rs` finds the leaders that do not answer.
 
@@ -9,7 +9,6 @@ mod fetcher;
 mod pacing;
 mod reachability;
 mod repair;
-mod session;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -23,16 +22,15 @@ use uuid::Uuid;
 use self::fetcher::Fetcher;
 use self::pacing::CatchUpPacer;
 use super::BrokerPeers;
-use ottla_base::common::{BrokerId, TopicId, lock};
+use ottla_base::common::{BrokerId, lock};
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, is_throttled_replica};
 use ottla_metadata::{
     ConfigResourceType, Image, MetadataDelta, PartitionRegistration, Publisher, TopicImage,
 };
 use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
+use ottla_protocol::fetch_session::PartitionKey;
 use ottla_replica::{Partition, Replicas};
-
-type PartitionKey = (TopicId, i32);
 
 /// Partitions that would hold the others up have fetchers of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

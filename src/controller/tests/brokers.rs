@@ -320,6 +320,7 @@ fn producer_ids_come_in_blocks_of_a_thousand() {
         broker_id: 1,
         broker_epoch: 0,
         next_producer_id: i64::MAX - 10,
+        ..Default::default()
     };
     fixture.replay(&[record.into()]);
     let request = request_for(&fixture, 1);

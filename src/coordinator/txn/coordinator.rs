@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 
+use super::adopt::AdoptTxnParams;
 use super::describe::{DescribeTxnParams, OpenTxnsParams};
 use super::error::{RetriableTxnError, TxnCoordinatorError, TxnError};
 use super::machine::{TxnAttempt, TxnEffect, TxnInputs, TxnRequest, validate_request};
@@ -125,6 +126,12 @@ impl TxnCoordinator {
                 }
             }
         }
+    }
+
+    /// # Errors
+    /// [`TxnCoordinatorError`].
+    pub async fn adopt(&self, request: AdoptTxnParams) -> Result<(), TxnCoordinatorError> {
+        self.submit(&request.transactional_id.clone(), request).await
     }
 
     /// Handles AddPartitionsToTxn and AddOffsetsToTxn. Either all partitions are added or none.

@@ -29,6 +29,7 @@
 //! ([`ProducerIdSource`]) and Kafka's error codes do not belong here.
 
 mod add_partitions;
+mod adopt;
 mod ahead;
 mod coordinator;
 mod describe;
@@ -45,6 +46,7 @@ mod sweep;
 mod tests;
 mod types;
 
+pub use adopt::AdoptTxnParams;
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
 pub use error::{RetriableTxnError, TxnCoordinatorError, TxnError};
 pub use markers::{MarkerWriter, PartitionsToRetry};

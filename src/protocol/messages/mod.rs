@@ -41,6 +41,7 @@ pub mod initialize_share_group_state;
 pub mod list_offsets;
 pub mod offsets;
 pub mod ottla_console;
+pub mod ottla_mirror;
 pub mod ottla_quorum;
 pub mod ottla_registry;
 pub mod produce;
@@ -324,4 +325,5 @@ api_messages! {
     OttlaQuorum: own OttlaQuorumRequest, OttlaQuorumResponse in ottla_quorum;
     OttlaRegistry: own OttlaRegistryRequest, OttlaRegistryResponse in ottla_registry;
     OttlaConsole: own OttlaConsoleRequest, OttlaConsoleResponse in ottla_console;
+    OttlaMirror: own OttlaMirrorRequest, OttlaMirrorResponse in ottla_mirror;
 }

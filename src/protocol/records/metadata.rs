@@ -186,7 +186,7 @@ messages! {
         topic_id: uuid, "0+";
     }
 
-    /// A partition was created, or is restated in a snapshot.
+    /// A partition was created, or is restated. `mirror` is Ottla's own field, with one entry at most.
     struct PartitionRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -201,6 +201,31 @@ messages! {
         directories: [uuid], "1+";
         eligible_leader_replicas: [int32], "2+", null "2+", tag 1 = None;
         last_known_elr: [int32], "2+", null "2+", tag 2 = None;
+        mirror: [PartitionMirror], "0+", tag 20000;
+    }
+
+    /// What a partition is, or was, a copy of (D47).
+    ///
+    /// - `creation_offset` tells a copy from a deleted one with the same topic id. It is 0 if the
+    ///   topic was not created as a copy.
+    /// - A sample may lack older records.
+    /// - At `synced_ms`, the source had no record that the copy now lacks.
+    /// - The records from `opening_epoch` on are this cluster's own. It is -1 while the copy is closed.
+    /// - The copied records say nothing about the present producers with the `forgotten_ids`.
+    #[derive(Eq)]
+    struct PartitionMirror {
+        source_cluster_id: text, "0+";
+        creation_offset: int64, "0+";
+        is_sample: bool, "0+";
+        synced_ms: int64, "0+";
+        opening_epoch: int32, "0+" = -1;
+        forgotten_ids: [ProducerIdRange], "0+";
+    }
+
+    #[derive(Eq, Copy)]
+    struct ProducerIdRange {
+        start: int64, "0+";
+        end: int64, "0+";
     }
 
     /// One key of one resource was set; a null value removes it.
@@ -250,11 +275,13 @@ messages! {
     }
 
     /// A block of producer ids was allocated. `next_producer_id` is the first unallocated id.
+    /// `skipped` is Ottla's own field, with the ids that the first mirror has left to its source.
     #[derive(Eq)]
     struct ProducerIdsRecord "0" flexible "0+" {
         broker_id: int32, "0+";
         broker_epoch: int64, "0+" = -1;
         next_producer_id: int64, "0+";
+        skipped: ProducerIdRange, "0+", tag 20000;
     }
 
     /// The changed fields of a registration. `fenced` is 1 to fence, -1 to unfence, 0 if unchanged.
@@ -365,6 +392,12 @@ messages! {
     /// A controller was permanently removed from the cluster.
     struct UnregisterControllerRecord "0" flexible "0+" {
         controller_id: int32, "0+";
+    }
+}
+
+impl PartitionMirror {
+    pub fn is_closed(&self) -> bool {
+        self.opening_epoch < 0
     }
 }
 

@@ -1,4 +1,4 @@
-//! The append path. Every new batch reaches the log through [`Partition::append`].
+//! The append path. Every new batch but a mirror's reaches the log through [`Partition::append`].
 //!
 //! Writers differ only in their [`AppendParams`]. To add a kind of writer, add an [`AppendSource`].
 
@@ -129,20 +129,27 @@ impl Partition {
                 state.forget_replicated_transactions();
             }
 
-            let last_offset = info.last_offset;
-            let pending_ack = unmet_condition(state, acks, last_offset, config).map(|condition| {
-                let notify = notify.get_or_insert_default().clone();
-                let registration = WaiterRegistration::new(self, state, condition, notify);
-                PendingAck {
-                    registration,
-                    acks,
-                    last_offset,
-                    is_marker,
-                    resignation_count: state.resignation_count(),
-                }
-            });
+            let pending_ack = self.await_ack(state, acks, info.last_offset, config, notify);
+            let pending_ack = pending_ack.map(|ack| PendingAck { is_marker, ..ack });
             Ok(AppendedBatch { info, log_start_offset, due_flush, pending_ack })
         })
+    }
+
+    /// Returns `None` if `acks` is already satisfied.
+    #[inline]
+    pub(super) fn await_ack(
+        self: &Arc<Self>,
+        state: &mut PartitionState,
+        acks: RequiredAcks,
+        last_offset: Offset,
+        config: &TopicConfig,
+        notify: &mut Option<Arc<Notify>>,
+    ) -> Option<PendingAck> {
+        let condition = unmet_condition(state, acks, last_offset, config)?;
+        let notify = notify.get_or_insert_default().clone();
+        let registration = WaiterRegistration::new(self, state, condition, notify);
+        let resignation_count = state.resignation_count();
+        Some(PendingAck { registration, acks, last_offset, is_marker: false, resignation_count })
     }
 
     /// Runs the leadership and ISR checks of [`Partition::append`] without writing. Returns the log
@@ -206,7 +213,12 @@ fn writable_log<'a>(
     }
     let in_sync = role.isr().len();
     let needed = role.min_isr(config);
+    let is_closed = state.mirror.is_some();
     let log = state.leader_log().map_err(no_leader_log)?;
+    if is_closed {
+        let error = RetriableReplicaError::ClosedMirror.into();
+        return Err(AppendError::NotWritable { error, log_start_offset: log.start_offset() });
+    }
     if acks == RequiredAcks::All && in_sync < needed {
         let error = RetriableReplicaError::NotEnoughReplicas { in_sync, needed }.into();
         return Err(AppendError::NotWritable { error, log_start_offset: log.start_offset() });

@@ -93,7 +93,8 @@ impl Partition {
             {
                 state.resigned_for_space_at = None;
             }
-            let (Some(position), Some(log)) = (fetch_position(state), state.log()) else {
+            let position = fetch_position(state).filter(|_| !state.role().is_leader);
+            let (Some(position), Some(log)) = (position, state.log()) else {
                 return FollowerStep::Idle;
             };
             // A fetch would bring it back into the ISR and the leadership back to a full disk. That
@@ -241,6 +242,7 @@ impl Partition {
             state.set_high_watermark(high_watermark);
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
             state.marked_log();
+            state.lead_after_cut();
             state.waiters_mut().wake_all(wakeups);
             let Some(future) = state.future_mut() else { return Ok(true) };
             let dir_index = future.dir_index();
@@ -252,8 +254,10 @@ impl Partition {
     }
 }
 
-fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
-    let log = state.log().filter(|_| !state.role().is_leader && !state.is_restoring)?;
+/// The leader of a closed mirror follows too, namely its source.
+pub(super) fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
+    let follows = !state.role().is_leader || state.role().partition.is_closed();
+    let log = state.log().filter(|_| follows && !state.is_restoring)?;
     let (end_offset, last_epoch) = (log.end_offset(), log.last_epoch());
     Some(FetchPosition { leader_epoch: state.role().leader_epoch, end_offset, last_epoch })
 }

@@ -188,6 +188,13 @@ impl Followers {
         true
     }
 
+    pub fn forget_offsets(&mut self) {
+        for follower in &mut self.followers {
+            follower.end_offset = NO_OFFSET;
+            follower.leader_end_at_last_fetch = None;
+        }
+    }
+
     /// Counts all lags from `now`. Call it after this broker was paused and served no fetches.
     pub fn reset_lag_timers(&mut self, now: Instant) {
         self.followers.iter_mut().for_each(|follower| follower.last_caught_up = now);

@@ -190,7 +190,11 @@ impl Partition {
         let _call = self.disk().begin_long_call();
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
+            let follows_source = state.role().partition.is_closed() || state.mirror.is_some();
             let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
+            if follows_source {
+                return Ok(log.delete_segments_below(log.start_offset())?);
+            }
             let (until, includes_active) =
                 deletable_until(log, high_watermark, &config, expiry_ms)?;
             if includes_active {

@@ -6,6 +6,7 @@
 //! - `read.rs`: planning a fetch.
 //! - `follow.rs`: what a follower does with its leader's responses.
 //! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
+//! - `mirror.rs`: a leader that copies a partition of another cluster.
 //! - `log_report.rs`: how far the log goes, for an election.
 //! - `offsets.rs`: offset queries and DeleteRecords.
 //! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
@@ -31,6 +32,7 @@ mod isr;
 mod locking;
 mod log_report;
 mod maintenance;
+mod mirror;
 mod offsets;
 mod purges;
 mod read;
@@ -73,6 +75,7 @@ pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, MoveError};
 pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
+pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;

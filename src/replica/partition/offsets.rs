@@ -186,7 +186,11 @@ impl Partition {
                 state.waiters_mut().wake_all(wakeups);
             }
             let high_watermark = state.high_watermark();
+            let is_closed = state.mirror.is_some();
             let log = state.leader_log()?;
+            if is_closed {
+                return Err(ReplicaClientError::MirrorNotDeletable.into());
+            }
             if config.cleanup_policy.compact && !config.cleanup_policy.delete {
                 return Err(ReplicaClientError::NotDeletable.into());
             }
@@ -231,10 +235,18 @@ impl Partition {
     pub fn offset_for_leader_epoch(
         &self,
         epoch: LeaderEpoch,
+        requester: OffsetRequester,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
         self.with_state(|state, _| {
-            Ok(state.leader_log_in_epoch(current_leader_epoch)?.end_offset_for_epoch(epoch))
+            let awaits_copy =
+                state.role().partition.is_closed() && requester != OffsetRequester::Replica;
+            let log = state.leader_log_in_epoch(current_leader_epoch)?;
+            // The epoch may go on at the source, and a consumer that has read there is not truncated.
+            if awaits_copy && epoch >= log.last_epoch().unwrap_or(LeaderEpoch(0)) {
+                return Ok(Some((epoch, Offset::MAX)));
+            }
+            Ok(log.end_offset_for_epoch(epoch))
         })
     }
 

@@ -129,8 +129,11 @@ async fn an_epoch_ends_where_the_next_begins() {
     node.append(batch(&["b"; 5])).await;
     let epoch_end = |epoch, current: Option<i32>| {
         let partition = node.partition(0);
-        let listed =
-            partition.offset_for_leader_epoch(LeaderEpoch(epoch), current.map(LeaderEpoch));
+        let listed = partition.offset_for_leader_epoch(
+            LeaderEpoch(epoch),
+            OffsetRequester::Replica,
+            current.map(LeaderEpoch),
+        );
         listed
             .map(|end| end.map(|(epoch, end)| (epoch.0, end)))
             .map_err(|error| error_label(&error))

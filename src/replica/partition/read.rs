@@ -264,7 +264,10 @@ impl Partition {
                 damaged_from = state.damaged_from();
                 state.online_log()?
             }
-            FetchReader::LeaderOnly => state.leader_log_in_epoch(epoch)?,
+            FetchReader::LeaderOnly => {
+                check_copy_reaches(state, fetch_offset)?;
+                state.leader_log_in_epoch(epoch)?
+            }
             FetchReader::Consumer { rack_brokers } => {
                 if !state.role().is_leader {
                     state.check_epoch(epoch)?;
@@ -274,6 +277,7 @@ impl Partition {
                 } else if !rack_brokers.is_empty() {
                     preferred_replica = select_replica(state, rack_brokers, fetch_offset);
                 }
+                check_copy_reaches(state, fetch_offset)?;
                 state.readable_log_in_epoch(epoch)?
             }
             FetchReader::Follower(follower) => {
@@ -363,6 +367,16 @@ impl Partition {
         let throttled = &self.config().leader_replication_throttled_replicas;
         Ok(!role.isr().contains(&id) && is_throttled_replica(throttled, self.index, self.broker_id))
     }
+}
+
+/// A consumer may come from a mirror's source before its records do. It has to wait, not reset.
+#[inline]
+fn check_copy_reaches(state: &PartitionState, offset: Offset) -> Result<(), ReplicaError> {
+    if state.role().partition.is_closed() && state.log().is_some_and(|it| it.end_offset() < offset)
+    {
+        return Err(RetriableReplicaError::OffsetNotAvailable.into());
+    }
+    Ok(())
 }
 
 /// Returns the diverging epoch and its end offset if the reader's log differs from `log`.

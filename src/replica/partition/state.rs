@@ -6,6 +6,7 @@ use super::PartitionCloseReason;
 use super::followers::Followers;
 use super::future_log::FutureLog;
 use super::maintenance::{FlushRound, FlushScope};
+use super::mirror::{MirrorState, update_mirror_state};
 use super::purges::{CopySource, may_purge};
 use super::role::ReplicaRole;
 use super::tickets::Tickets;
@@ -65,6 +66,8 @@ pub(super) struct PartitionState {
     pub last_out_of_sync: Option<Instant>,
     /// See [`crate::LogRestore`].
     pub is_restoring: bool,
+    /// Present while a leader takes no writes from clients, because of its mirror.
+    pub mirror: Option<Box<MirrorState>>,
 }
 
 /// Lifecycle and leadership.
@@ -99,6 +102,7 @@ impl PartitionState {
             copy_source: None,
             last_out_of_sync: None,
             is_restoring: false,
+            mirror: None,
         }
     }
 
@@ -162,6 +166,9 @@ impl PartitionState {
             log.assign_epoch(self.role.leader_epoch);
             self.epoch_start_offset = log.end_offset();
         }
+        if begins_epoch || !self.role.is_leader {
+            update_mirror_state(self);
+        }
         let known = self.followers.take().filter(|_| !begins_epoch);
         if self.role.is_leader && self.role.is_replicated() {
             let mut followers = known.unwrap_or_default();
@@ -169,6 +176,17 @@ impl PartitionState {
             self.followers = Some(followers);
         }
         self.check_invariants();
+    }
+
+    /// Lets the leader of a mirror go on after its log was cut. What it knew of its followers, and
+    /// what waits for them, concerns records that are gone.
+    pub fn lead_after_cut(&mut self) {
+        let Some(log) = self.log.as_mut().filter(|_| self.role.is_leader) else { return };
+        log.set_purged_below(log.purged_below().min(log.end_offset()));
+        log.assign_epoch(self.role.leader_epoch);
+        self.epoch_start_offset = log.end_offset();
+        self.resignation_count += 1;
+        self.followers.iter_mut().for_each(|followers| followers.forget_offsets());
     }
 
     pub fn give_up_lost_log(&mut self) {

@@ -85,9 +85,9 @@ impl ProduceResult {
 #[derive(Default)]
 pub(super) struct AckTracker {
     /// Shared by all partitions of the request. `None` as long as nothing is pending.
-    notify: Option<Arc<Notify>>,
+    pub notify: Option<Arc<Notify>>,
     /// Each acknowledgement with the index of its partition in the request.
-    pending: Vec<(usize, PendingAck)>,
+    pub pending: Vec<(usize, PendingAck)>,
 }
 
 impl AckTracker {

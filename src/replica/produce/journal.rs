@@ -52,6 +52,11 @@ impl Journal for PartitionJournal {
         match self.partition.check_journal_writable() {
             Ok(true) => Ok(()),
             Ok(false) => Err(NotReadyError::DiskFull),
+            // The registry serves its mirrored topic, and refuses changes by itself.
+            Err(AppendError::NotWritable {
+                error: ReplicaError::Retriable(RetriableReplicaError::ClosedMirror),
+                ..
+            }) => Ok(()),
             Err(AppendError::NotWritable { error, .. }) => Err(match error {
                 ReplicaError::Offline => NotReadyError::Storage,
                 ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. }) => {
@@ -198,6 +203,7 @@ fn producer_error(error: &StorageError) -> Option<JournalProducerError> {
             Some(JournalProducerError::NoTransaction)
         }
         LogClientError::OffsetOutOfRange { .. }
+        | LogClientError::InvalidCopy { .. }
         | LogClientError::BatchExceedsSegment { .. }
         | LogClientError::OutOfOrderSequence { .. } => None,
     }

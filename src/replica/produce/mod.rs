@@ -7,11 +7,12 @@
 //! Each of them prepares its batch without holding a lock and passes it to `ReplicaWriter::append`.
 //! The log writes the batch with one `pwritev` under the partition's lock, and waiters are woken
 //! after the lock is released. `acks.rs` then waits for replication or for the disk, if the writer
-//! requires that.
+//! requires that. `mirror.rs` appends another cluster's batches, which already have their offsets.
 
 mod acks;
 mod client;
 mod journal;
+mod mirror;
 mod transactions;
 
 use std::sync::Arc;

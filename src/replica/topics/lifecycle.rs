@@ -441,6 +441,18 @@ impl ReplicaLifecycle {
             self.log_dirs.notify_placement_changed();
         }
         self.flush_if_waiting(partition);
+        if change.after.mirror.is_some() && partition.is_responsive() {
+            self.finish_opening(partition);
+        }
+    }
+
+    /// Housekeeping repeats this, because a full or slow disk may have put it off.
+    pub(crate) fn finish_opening(&self, partition: &Arc<Partition>) {
+        match partition.finish_opening(self.clock.wall_ms()) {
+            Ok(true) => self.log_dirs.schedule_flush(partition, FlushScope::WholeLog),
+            Ok(false) => {}
+            Err(error) => self.log_dirs.take_offline_if_failed(partition.dir_index(), &error),
+        }
     }
 
     /// With `flush.messages=1`, records left unflushed by a crash or by an earlier config hold back

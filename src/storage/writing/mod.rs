@@ -1,6 +1,6 @@
 //! Changing a log. `log` appends and rolls, with `producer_state`, `leader_epochs` and
-//! `preallocation`, and `copy` appends another log's batches. `flush` makes them durable,
-//! and `durability` knows what is left to sync.
+//! `preallocation`, and `copy` appends another log's batches, for `mirror` too. `flush` makes them
+//! durable, and `durability` knows what is left to sync.
 //! `truncation` shortens a log at either end, and `set_aside` keeps what is cut. `state` stores
 //! what the segments do not show.
 //!
@@ -17,6 +17,7 @@ mod invariants;
 pub(crate) mod leader_epochs;
 pub(crate) mod load;
 pub(crate) mod log;
+mod mirror;
 mod parts;
 pub(crate) mod preallocation;
 mod producer_replay;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::error::LogClientError;
 use ottla_base::common::{
-    LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard,
+    LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard,
 };
 use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
 
@@ -66,6 +66,8 @@ pub struct ProducerEntry {
     inherited: Box<[BatchMetadata]>,
     /// Epoch of the coordinator that wrote the last marker; -1 before the first.
     pub coordinator_epoch: i32,
+    /// The offset of that marker, unless it came from a snapshot.
+    marker_offset: Offset,
     /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: i64,
     /// The first offset of the producer's open transaction, if it has one.
@@ -81,6 +83,7 @@ impl ProducerEntry {
             leader_epoch: LeaderEpoch::NONE,
             inherited: Box::default(),
             coordinator_epoch: NO_COORDINATOR_EPOCH,
+            marker_offset: NO_OFFSET,
             last_timestamp: NO_TIMESTAMP,
             txn_first_offset: None,
         }
@@ -124,6 +127,14 @@ impl ProducerEntry {
             self.batch_count = 0;
             self.inherited = Box::default();
         }
+    }
+
+    fn forget_batches_below(&mut self, offset: Offset) {
+        let count = self.batches().partition_point(|batch| batch.last_offset < offset);
+        self.batches.rotate_left(count);
+        self.batch_count -= count as u8;
+        self.inherited =
+            self.inherited.iter().filter(|it| it.last_offset >= offset).copied().collect();
     }
 
     fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
@@ -332,6 +343,7 @@ impl ProducerTable {
         if let Some(marker) = marker {
             producer.update_epoch(header.producer_epoch);
             producer.coordinator_epoch = marker.coordinator_epoch;
+            producer.marker_offset = header.base_offset;
             producer.last_timestamp = header.max_timestamp;
             let first_offset = producer.txn_first_offset.take()?;
             let last_offset = header.last_offset();
@@ -427,6 +439,27 @@ impl ProducerTable {
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
         self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
+    }
+
+    /// Drops what another cluster's batches, which end at `copied_end`, say about its coordinators
+    /// and about the producers for which `is_forgotten` holds. Open transactions stay.
+    pub(crate) fn forget_copied(
+        &mut self,
+        copied_end: Offset,
+        is_forgotten: impl Fn(ProducerId) -> bool,
+    ) {
+        self.by_id.retain(|id, producer| {
+            if producer.marker_offset < copied_end {
+                producer.coordinator_epoch = NO_COORDINATOR_EPOCH;
+            }
+            if !is_forgotten(*id) {
+                return true;
+            }
+            producer.forget_batches_below(copied_end);
+            producer.batch_count > 0
+                || producer.coordinator_epoch != NO_COORDINATOR_EPOCH
+                || producer.txn_first_offset.is_some()
+        });
     }
 
     /// Drops the completed transactions below a new log start offset.

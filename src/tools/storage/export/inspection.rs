@@ -144,6 +144,13 @@ impl<'a> StoppedCluster<'a> {
         let image = controllers[newest].image.clone();
         let cluster = Self { id: cluster_id(dirs)?, controllers, newest, image };
         cluster.check_quorum()?;
+        if let Some(topic) = cluster.image.topics().iter().find(|topic| topic.is_closed()) {
+            return Err(cluster.controllers[newest].dir.error(format!(
+                "the topic {} is a closed mirror, which Kafka would let clients write to. Open it \
+                 with `ottla tools mirror`, or delete it",
+                topic.name
+            )));
+        }
         Ok(cluster)
     }
 

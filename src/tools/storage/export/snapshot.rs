@@ -10,7 +10,7 @@ use crate::storage::bootstrap::{dynamic_quorum_records, parse_endpoint, voter};
 use crate::{ToolError, ToolResult};
 use ottla_base::common::BrokerId;
 use ottla_base::machine::Record;
-use ottla_metadata::{REPLICATION_FEATURE, SECURITY_FEATURE};
+use ottla_metadata::{AUTOMATIC_FEATURES, REPLICATION_FEATURE};
 use ottla_protocol::records::control::{Endpoint, Voter};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_quorum::{KafkaCheckpoint, ReplicaKey};
@@ -57,13 +57,18 @@ fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRec
                 broker.cordoned_log_dirs = None;
             }
         }
-        MetadataRecord::Partition(partition) if level < DIRECTORIES_LEVEL_MIN => {
-            partition.directories.clear();
+        MetadataRecord::Partition(partition) => {
+            partition.mirror.clear();
+            if level < DIRECTORIES_LEVEL_MIN {
+                partition.directories.clear();
+            }
         }
+        MetadataRecord::ProducerIds(ids) => ids.skipped = Default::default(),
         // These describe Ottla's features. Kafka's controllers register when they start.
         MetadataRecord::RegisterController(_) => return None,
         MetadataRecord::FeatureLevel(feature)
-            if [REPLICATION_FEATURE, SECURITY_FEATURE].contains(&&*feature.name) =>
+            if *feature.name == *REPLICATION_FEATURE
+                || AUTOMATIC_FEATURES.contains(&&*feature.name) =>
         {
             return None;
         }

@@ -1,17 +1,19 @@
-//! A follower's side of an incremental fetch session (KIP-227): it remembers what the leader was
+//! A client's side of an incremental fetch session (KIP-227): it remembers what the leader was
 //! told of each partition, so that a request names only what has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::PartitionKey;
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
+use crate::messages::FetchRequest;
+use crate::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
+use ottla_base::common::TopicId;
+
+pub type PartitionKey = (TopicId, i32);
 
 /// The epoch of a request that lists all partitions, and replaces the session that it names.
 const INITIAL_EPOCH: i32 = 0;
 
 #[derive(Default)]
-pub(super) struct FetchSession {
+pub struct FetchSession {
     id: i32,
     epoch: i32,
     partitions: BTreeMap<PartitionKey, FetchPartition>,
@@ -85,7 +87,6 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use ottla_base::common::TopicId;
 
     fn set(session: &mut FetchSession, partition: i32, fetch_offset: i64) {
         let key = (TopicId(Uuid::from_u128(7)), partition);

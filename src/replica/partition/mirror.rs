@@ -1,0 +1,199 @@
+//! A leader that copies a partition of another cluster, and its opening (D47). Its followers need
+//! not know of that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::Partition;
+use super::append::{PendingAck, RequiredAcks};
+use super::follow::{FetchPosition, fetch_position, log_at};
+use super::maintenance::FlushScope;
+use super::state::PartitionState;
+use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::env::Instant;
+use ottla_storage::StorageError;
+
+/// The tool reports every second or two. After this long without it, the lag is unknown.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Why a leader takes no writes from clients.
+pub(super) enum MirrorState {
+    Closed(Option<ToolReport>),
+    /// Copied transactions have yet to be aborted.
+    Opening(LeaderEpoch),
+}
+
+/// What the tool has last told this leader.
+#[derive(Clone)]
+pub(super) struct ToolReport {
+    time: Instant,
+    source_end: Option<Offset>,
+    failure: Option<Arc<str>>,
+}
+
+/// The log of a closed partition on its leader.
+#[derive(Debug, Clone, Copy)]
+pub struct CopyPosition {
+    pub start_offset: Offset,
+    pub high_watermark: Offset,
+    pub end: FetchPosition,
+}
+
+pub struct MirrorAppendParams {
+    pub partition: Arc<Partition>,
+    /// Nothing happens if the log ends elsewhere.
+    pub position: FetchPosition,
+    pub batches: Bytes,
+    pub source_start: Offset,
+}
+
+/// The work that remains after the lock is released. Batches may be written despite an error.
+#[derive(Default)]
+pub struct MirroredAppend {
+    pub error: Option<StorageError>,
+    pub offset_count: u64,
+    pub due_flush: Option<FlushScope>,
+    pub pending_ack: Option<PendingAck>,
+}
+
+/// What the leader knows of a partition that is or was a copy.
+#[derive(Debug, Default)]
+pub struct MirrorStatus {
+    pub is_closed: bool,
+    pub copied_end: Offset,
+    /// As of the last report, however old that is.
+    pub source_end: Option<Offset>,
+    pub lag: Option<i64>,
+    pub contact_age: Option<Duration>,
+    pub failure: Option<Arc<str>>,
+    /// Those that an opening would abort, each with its first offset.
+    pub open_transactions: Vec<(ProducerId, Offset)>,
+}
+
+/// Call this when a leadership begins or ends.
+pub(super) fn update_mirror_state(state: &mut PartitionState) {
+    let previous = state.mirror.take().filter(|it| matches!(**it, MirrorState::Closed(_)));
+    let role = state.role();
+    let Some(mirror) = role.partition.mirror.clone().filter(|_| role.is_leader) else { return };
+    if mirror.is_closed() {
+        state.mirror = previous.or_else(|| Some(Box::new(MirrorState::Closed(None))));
+        return;
+    }
+    let Some(log) = state.log_mut() else { return };
+    let opening_epoch = LeaderEpoch(mirror.opening_epoch);
+    log.forget_copied_producers(opening_epoch, |id| {
+        mirror.forgotten_ids.iter().any(|ids| (ids.start..ids.end).contains(&id.0))
+    });
+    if !log.missing_abort_markers(opening_epoch).is_empty() {
+        state.mirror = Some(Box::new(MirrorState::Opening(opening_epoch)));
+    }
+}
+
+impl Partition {
+    /// # Errors
+    /// Fails unless this replica leads a closed partition.
+    pub fn copy_position(&self) -> Result<CopyPosition, ReplicaError> {
+        self.check_disk()?;
+        self.with_state(|state, _| {
+            let start_offset = state.leader_log()?.start_offset();
+            let end = fetch_position(state).ok_or(ReplicaClientError::NotClosed)?;
+            Ok(CopyPosition { start_offset, high_watermark: state.high_watermark(), end })
+        })
+    }
+
+    pub fn record_mirror_report(
+        &self,
+        source_end: Option<Offset>,
+        failure: Option<Arc<str>>,
+        time: Instant,
+    ) {
+        self.with_state(|state, _| {
+            if let Some(MirrorState::Closed(report)) = state.mirror.as_deref_mut() {
+                *report = Some(ToolReport { time, source_end, failure });
+            }
+        });
+    }
+
+    pub(crate) fn append_mirrored(
+        self: &Arc<Self>,
+        params: &MirrorAppendParams,
+        now_ms: i64,
+        notify: &mut Option<Arc<Notify>>,
+    ) -> Result<MirroredAppend, ReplicaError> {
+        let MirrorAppendParams { position, batches, source_start, .. } = params;
+        let config = self.config();
+        self.check_disk()?;
+        self.with_disk(|state, wakeups| {
+            state.leader_log()?;
+            let (in_sync, needed) = (state.role().isr().len(), state.role().min_isr(&config));
+            let high_watermark = state.high_watermark();
+            let Some(log) = log_at(state, *position) else { return Ok(MirroredAppend::default()) };
+            // This comes first, because it is what frees a full disk.
+            log.advance_start_offset(high_watermark.min(*source_start))
+                .map_err(ReplicaError::from_storage_error)?;
+            if batches.is_empty() {
+                return Ok(MirroredAppend::default());
+            }
+            if in_sync < needed {
+                return Err(RetriableReplicaError::NotEnoughReplicas { in_sync, needed }.into());
+            }
+            let segment = log.active_base_offset();
+            let error = log.append_mirrored(batches, position.leader_epoch, now_ms).err();
+            let (end_offset, has_rolled) = (log.end_offset(), log.active_base_offset() != segment);
+            let count = (end_offset - position.end_offset).clamp(0, i32::MAX.into()) as i32;
+            let due_flush = state.record_append(count, batches.len(), has_rolled, &config);
+            // The first batch may have moved the log's start.
+            state.set_high_watermark(high_watermark);
+            self.advance_high_watermark(state, wakeups);
+            let pending_ack =
+                self.await_ack(state, RequiredAcks::All, end_offset - 1, &config, notify);
+            Ok(MirroredAppend { error, offset_count: count as u64, due_flush, pending_ack })
+        })
+    }
+
+    /// Aborts the copied transactions of an opened partition. Returns whether there were any.
+    pub(crate) fn finish_opening(&self, now_ms: i64) -> Result<bool, StorageError> {
+        self.with_state(|state, wakeups| {
+            let Some(&MirrorState::Opening(opening_epoch)) = state.mirror.as_deref() else {
+                return Ok(false);
+            };
+            let leader_epoch = state.role().leader_epoch;
+            let Ok(log) = state.leader_log() else { return Ok(false) };
+            let _call = self.disk().begin_long_call();
+            log.abort_copied_transactions(opening_epoch, leader_epoch, now_ms)?;
+            update_mirror_state(state);
+            self.advance_high_watermark(state, wakeups);
+            Ok(true)
+        })
+    }
+
+    /// Returns `None` if this replica does not lead, was never a copy, or waits for its disk.
+    pub fn mirror_status(self: &Arc<Self>, now: Instant) -> Option<MirrorStatus> {
+        let mut state = self.lock_unless_slow()?;
+        let mirror = state.role().partition.mirror.clone()?;
+        let copied_end = state.high_watermark();
+        let Some(MirrorState::Closed(report)) = state.mirror.as_deref() else {
+            let copied_end = state.leader_log().ok()?.copied_end(LeaderEpoch(mirror.opening_epoch));
+            return Some(MirrorStatus { copied_end, ..MirrorStatus::default() });
+        };
+        let contact_age = report.as_ref().map(|it| now - it.time);
+        let source_end = report.as_ref().and_then(|it| it.source_end);
+        let failure = report.as_ref().and_then(|it| it.failure.clone());
+        let recent_end = source_end.filter(|_| contact_age < Some(REPORT_AGE_MAX));
+        let producers = state.leader_log().ok()?.producers().iter();
+        let open = producers.filter_map(|(id, producer)| Some((id, producer.txn_first_offset?)));
+        Some(MirrorStatus {
+            is_closed: true,
+            copied_end,
+            source_end,
+            lag: recent_end.map(|end| (end - copied_end).max(0)),
+            contact_age,
+            failure,
+            open_transactions: open.collect(),
+        })
+    }
+}

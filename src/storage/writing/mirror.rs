@@ -1,0 +1,148 @@
+//! A log that copies one of another cluster (D47).
+//!
+//! The copied batches keep their leader epochs, which are all below the epoch in which the copy is
+//! opened. So every replica can tell where they end, and stores nothing about it.
+
+use bytes::Bytes;
+
+use super::log::{Log, parse_txn_marker};
+use super::producer_state::NO_COORDINATOR_EPOCH;
+use crate::error::{LogClientError, StorageError};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId, TxnEnd};
+use ottla_protocol::batch::{self, BatchBuilder, BatchHeader, Compression, compute_crc};
+
+/// This leaves room for the records after the opening.
+const OFFSET_MAX: Offset = 1 << 62;
+
+impl Log {
+    /// Appends untrusted `batches` unchanged, as the leader of `leader_epoch`.
+    ///
+    /// # Errors
+    /// After [`LogClientError::InvalidCopy`] nothing is appended. After a disk error, some of the
+    /// batches may be.
+    pub fn append_mirrored(
+        &mut self,
+        batches: &Bytes,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
+        self.check_mirrored(batches, leader_epoch)?;
+        self.dir.reserve.charge(batches.len(), || self.location.dir())?;
+        let start_offset = self.start_offset;
+        let result = self.append_replicated(batches, leader_epoch, now_ms);
+        // The lower epochs of the batches have displaced the leader's entry.
+        self.assign_epoch(leader_epoch);
+        // The first batch of a log may begin before its start.
+        self.advance_start_offset(start_offset.min(self.end_offset))?;
+        Ok(result?)
+    }
+
+    fn check_mirrored(
+        &self,
+        batches: &Bytes,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), LogClientError> {
+        let (mut end_offset, mut last_epoch) = (self.end_offset, self.last_epoch());
+        let mut checked_bytes = 0;
+        for (header, batch) in batch::batches(batches).flatten() {
+            let is_first = last_epoch.is_none() && self.size_bytes() == 0;
+            let epochs = last_epoch.unwrap_or(LeaderEpoch(0))..leader_epoch;
+            let problem = if let Some(problem) = find_problem(&header, &batch) {
+                problem
+            } else if header.last_offset() < end_offset
+                || (header.base_offset < end_offset && !is_first)
+            {
+                "overlaps the records before it"
+            } else if header.last_offset() - end_offset > i32::MAX.into() && !is_first {
+                "follows a gap of more than 2147483647 offsets"
+            } else if !epochs.contains(&header.leader_epoch) {
+                "has a leader epoch that is out of order"
+            } else {
+                (end_offset, last_epoch) = (header.next_offset(), Some(header.leader_epoch));
+                checked_bytes += batch.len();
+                continue;
+            };
+            return Err(LogClientError::InvalidCopy { offset: header.base_offset, problem });
+        }
+        if checked_bytes < batches.len() {
+            let problem = "is incomplete, or not in message format 2";
+            return Err(LogClientError::InvalidCopy { offset: end_offset, problem });
+        }
+        Ok(())
+    }
+
+    /// Where the copied records end in a leader's log, or its start if they are all deleted.
+    pub fn copied_end(&self, opening_epoch: LeaderEpoch) -> Offset {
+        let last_closed = LeaderEpoch(opening_epoch.0 - 1);
+        self.end_offset_for_epoch(last_closed).map_or(self.end_offset, |(_, end)| end)
+    }
+
+    /// Makes the producer state fit for this cluster's clients. Each leader has to call this,
+    /// because followers and recoveries build the state from all batches.
+    pub fn forget_copied_producers(
+        &mut self,
+        opening_epoch: LeaderEpoch,
+        is_forgotten: impl Fn(ProducerId) -> bool,
+    ) {
+        self.producers.forget_copied(self.copied_end(opening_epoch), is_forgotten);
+    }
+
+    /// The markers that the copied transactions lack. No coordinator here knows of those.
+    pub fn missing_abort_markers(&self, opening_epoch: LeaderEpoch) -> Vec<TxnEnd> {
+        let copied_end = self.copied_end(opening_epoch);
+        // The markers precede this cluster's records, of which the deleted ones must not count as copied.
+        if self.epoch_for_offset(copied_end - 1).is_none_or(|epoch| epoch >= opening_epoch) {
+            return Vec::new();
+        }
+        let is_copied = |first_offset| first_offset < copied_end;
+        let open =
+            self.producers.iter().filter(|(_, it)| it.txn_first_offset.is_some_and(is_copied));
+        Vec::from_iter(open.map(|(producer_id, producer)| TxnEnd {
+            producer_id,
+            producer_epoch: producer.epoch,
+            commit: false,
+            coordinator_epoch: NO_COORDINATOR_EPOCH,
+            transaction_version: 0,
+        }))
+    }
+
+    /// Call [`Log::forget_copied_producers`] before this, and again after it.
+    ///
+    /// # Errors
+    /// A disk error. The next call writes the remaining markers.
+    pub fn abort_copied_transactions(
+        &mut self,
+        opening_epoch: LeaderEpoch,
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
+        for end in self.missing_abort_markers(opening_epoch) {
+            let marker = BatchBuilder::marker(0, &end, now_ms).build_checked();
+            self.append_marker(&marker, None, end.transaction_version, leader_epoch, now_ms)?;
+        }
+        Ok(())
+    }
+}
+
+/// The checks that need no log. Records are not decompressed.
+fn find_problem(header: &BatchHeader, batch: &Bytes) -> Option<&'static str> {
+    let span = i64::from(header.last_offset_delta) + 1;
+    // Compaction can leave a control batch without its marker.
+    let is_marker = || {
+        header.compression() == Ok(Compression::None)
+            && (header.records_count == 0 || parse_txn_marker(header, || batch.clone()).is_some())
+    };
+    if compute_crc(batch) != header.crc {
+        Some("has a wrong CRC")
+    } else if !(0..OFFSET_MAX).contains(&header.base_offset) || span < 1 {
+        Some("has offsets that are out of range")
+    } else if !(0..=span).contains(&header.records_count.into()) {
+        Some("has more records than offsets")
+    } else if header.compression().is_err() {
+        Some("has an unknown compression")
+    } else if header.is_control() && !is_marker() {
+        Some("is a control batch without a transaction marker")
+    } else {
+        None
+    }
+}
