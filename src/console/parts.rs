@@ -23,6 +23,7 @@ pub enum FindingKind {
     Corruption,
     Replication,
     Registry,
+    Mirror,
     InjectedFault,
     Transaction,
     ClientError,

@@ -5,6 +5,7 @@
 //! - `health.rs`: partitions that lack a leader or replicas.
 
 mod health;
+mod mirrors;
 mod nodes;
 mod quorum;
 mod report;

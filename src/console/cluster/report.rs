@@ -46,6 +46,7 @@ impl Query for ReportQuery {
         }));
         let mut findings = broker_problems(broker);
         findings.extend(registry_problem(visit));
+        findings.extend(super::mirrors::findings(visit));
         findings.extend(disks.iter().filter_map(|it| it.problem(broker.id)));
         findings.extend(certificates.iter().filter_map(|it| it.problem(broker.id)));
         Ok(Report { version: env!("CARGO_PKG_VERSION").to_owned(), disks, certificates, findings })

@@ -69,7 +69,7 @@ pub fn show(visit: &Visit) -> PageResult {
         pager: params.paginate(&mut rows),
         rows,
         may_send: may_change(visit, AclOperation::Write, &topic.name),
-        may_grow: may_change(visit, AclOperation::Alter, &topic.name),
+        may_grow: !topic.is_closed() && may_change(visit, AclOperation::Alter, &topic.name),
     };
     visit.live_page(&format!("Partitions of {}", topic.name), &page)
 }
