@@ -43,6 +43,7 @@ mod kafka_ready;
 mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
+mod mirror;
 mod options;
 mod output;
 mod reassign;

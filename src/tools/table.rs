@@ -1,5 +1,5 @@
-//! Every script of Kafka's `bin/`, Ottla's own `kafka-rebalance`, those of Confluent and Redpanda
-//! that are included, and what happens when one is called.
+//! Every script of Kafka's `bin/`, Ottla's own `kafka-mirror` and `kafka-rebalance`, those of
+//! Confluent and Redpanda that are included, and what happens when one is called.
 
 use ottla_schema::SchemaType::{Avro, Json, Protobuf};
 
@@ -116,6 +116,8 @@ pub const TOOLS: &[Tool] = &[
         .with_summary("Elect preferred or unclean leaders"),
     tool("kafka-reassign-partitions", Support::Main(super::reassign::main))
         .with_summary("Move replicas between brokers and directories"),
+    tool("kafka-mirror", Support::Main(super::mirror::main))
+        .with_summary("Copy another cluster's topics with their offsets; move in"),
     tool("kafka-rebalance", Support::Main(super::rebalance::main))
         .with_summary("Spread replicas and leaders evenly; drain a broker"),
 

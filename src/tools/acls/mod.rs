@@ -3,8 +3,8 @@
 //! `selection.rs` turns the options into resources and entries, and `calls.rs` has the requests.
 //! Kafka prints both in the order of hash codes that change with every run; here they are sorted.
 
-mod calls;
-mod selection;
+pub mod calls;
+pub mod selection;
 
 use std::io;
 

@@ -33,7 +33,25 @@ impl From<Offset> for Position {
 
 pub type Positions = BTreeMap<TopicPartition, Position>;
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Commit {
+    pub position: Position,
+    pub metadata: String,
+}
+
+impl From<Position> for Commit {
+    fn from(position: Position) -> Self {
+        Self { position, metadata: String::new() }
+    }
+}
+
+pub type Commits = BTreeMap<TopicPartition, Commit>;
+
 impl Admin {
+    pub fn fetch_commits_with_metadata(&mut self, group: &str) -> Result<Commits, Exception> {
+        self.retry("OffsetFetch", |admin| admin.query_commits_with_metadata(group, None))
+    }
+
     /// Returns all commits of a group.
     pub fn fetch_commits(&mut self, group: &str) -> Result<Positions, Exception> {
         self.retry("OffsetFetch", |admin| admin.query_commits(group, None))
@@ -46,6 +64,15 @@ impl Admin {
         group: &str,
         partitions: Option<&[TopicPartition]>,
     ) -> Result<Positions, AttemptError> {
+        let commits = self.query_commits_with_metadata(group, partitions)?;
+        Ok(commits.into_iter().map(|(partition, commit)| (partition, commit.position)).collect())
+    }
+
+    fn query_commits_with_metadata(
+        &mut self,
+        group: &str,
+        partitions: Option<&[TopicPartition]>,
+    ) -> Result<Commits, AttemptError> {
         let topics = partitions.map(|partitions| {
             let topic = |(name, indexes)| {
                 OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(indexes)
@@ -61,7 +88,7 @@ impl Admin {
             connection.send(&request, FETCH_VERSION)
         })?;
         check_attempt(response.error_code, None)?;
-        let mut commits = Positions::new();
+        let mut commits = Commits::new();
         for topic in &response.topics {
             for row in &topic.partitions {
                 if partitions.is_some()
@@ -72,7 +99,11 @@ impl Admin {
                 let (offset, leader_epoch) = (row.committed_offset, row.committed_leader_epoch);
                 if offset >= 0 {
                     let partition = TopicPartition::new(topic.name.as_str(), row.partition_index);
-                    commits.insert(partition, Position { offset, leader_epoch });
+                    let metadata = row.metadata.as_deref().unwrap_or_default().to_owned();
+                    commits.insert(
+                        partition,
+                        Commit { position: Position { offset, leader_epoch }, metadata },
+                    );
                 }
             }
         }
@@ -80,7 +111,11 @@ impl Admin {
     }
 
     /// Commits for a group without members.
-    pub fn commit(&mut self, group: &str, positions: &Positions) -> Result<(), Exception> {
+    pub fn commit(
+        &mut self,
+        group: &str,
+        positions: &BTreeMap<TopicPartition, impl Into<Commit> + Clone>,
+    ) -> Result<(), Exception> {
         let request = OffsetCommitRequest::default().with_group_id(str_bytes(group).into());
         self.retry("OffsetCommit", |admin| admin.send_commit(request.clone(), positions))
     }
@@ -89,13 +124,15 @@ impl Admin {
     pub fn send_commit(
         &mut self,
         request: OffsetCommitRequest,
-        positions: &Positions,
+        positions: &BTreeMap<TopicPartition, impl Into<Commit> + Clone>,
     ) -> Result<(), AttemptError> {
         let rows = by_topic(positions.keys(), |partition| {
+            let Commit { position, metadata } = positions[partition].clone().into();
             OffsetCommitRequestPartition::default()
                 .with_partition_index(partition.partition)
-                .with_committed_offset(positions[partition].offset)
-                .with_committed_leader_epoch(positions[partition].leader_epoch)
+                .with_committed_offset(position.offset)
+                .with_committed_leader_epoch(position.leader_epoch)
+                .with_committed_metadata(Some(str_bytes(&metadata)))
         });
         let topics = rows.map(|(name, rows)| {
             OffsetCommitRequestTopic::default().with_name(name).with_partitions(rows)

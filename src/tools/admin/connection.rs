@@ -88,7 +88,7 @@ impl NodeConnection {
             login_renewal: None,
             versions: ApiVersionsResponse::default(),
         };
-        connection.versions = connection.fetch_api_versions()?;
+        connection.versions = connection.fetch_api_versions("ottla-tools")?;
         connection.log_in()?;
         Ok(connection)
     }
@@ -114,9 +114,12 @@ impl NodeConnection {
         self.transport.set_timeout(timeout).map_err(|error| self.network_error(&error))
     }
 
-    fn fetch_api_versions(&mut self) -> Result<ApiVersionsResponse, AttemptError> {
+    pub fn fetch_api_versions(
+        &mut self,
+        software_name: &str,
+    ) -> Result<ApiVersionsResponse, AttemptError> {
         let request = ApiVersionsRequest::default()
-            .with_client_software_name(str_bytes("ottla-tools"))
+            .with_client_software_name(str_bytes(software_name))
             .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
         let unsupported_code = (ErrorCode::UnsupportedVersion as i16).to_be_bytes();
         for version in (0..=ApiVersionsRequest::VERSIONS.max).rev() {

@@ -32,7 +32,7 @@ use ottla_protocol::peer::PeerRequest;
 use ottla_protocol::schema::HasMessageSchema;
 
 pub use bootstrap::{Bootstrap, address, await_resolution};
-pub use commits::{Position, Positions};
+pub use commits::{Commit, Commits, Position, Positions};
 pub use configs::{ConfigEntry, config_target, delete_config, set_config};
 use connection::api_name;
 pub use connection::{NodeConnection, RESPONSE_BYTES_MAX};
@@ -61,6 +61,8 @@ pub struct Admin {
     bootstrap: Vec<String>,
     /// If this is set, `bootstrap` becomes these addresses and those of the live brokers.
     seeds: Option<Vec<String>>,
+    /// If this is set, each new connection is checked against it.
+    cluster_id: Option<String>,
     is_for_controllers: bool,
     reconnects: bool,
     api_timeout: Duration,
@@ -145,6 +147,7 @@ impl Admin {
             connector,
             bootstrap,
             seeds: None,
+            cluster_id: None,
             is_for_controllers: false,
             reconnects: true,
             api_timeout: request_timeout,
@@ -174,7 +177,21 @@ impl Admin {
     pub fn duplicate(&self) -> Self {
         let (bootstrap, connector) = (self.bootstrap.clone(), self.connector.clone());
         let admin = Self::for_brokers(bootstrap, connector, self.request_timeout);
-        Self { seeds: self.seeds.clone(), ..admin }
+        Self { seeds: self.seeds.clone(), cluster_id: self.cluster_id.clone(), ..admin }
+    }
+
+    /// Makes the client outlive its bootstrap brokers, and refuse an address that comes to lead to
+    /// another cluster. Returns the cluster's id.
+    pub fn bind_to_cluster(&mut self) -> Result<String, Exception> {
+        self.seeds = Some(self.bootstrap.clone());
+        self.cluster_id = self.cluster()?.id;
+        Ok(self.cluster_id.clone().unwrap_or_default())
+    }
+
+    /// Gives the nodes that have timed out another chance, in a tool that runs for long.
+    pub fn forget_outages(&mut self) {
+        self.has_timed_out = false;
+        self.outages.clear();
     }
 
     /// Creates a client with the properties from an optional `--command-config` file.
@@ -260,7 +277,7 @@ impl Admin {
         self.retry("ApiVersions", |admin| admin.on_node(target, |it| Ok(it.versions.clone())))
     }
 
-    fn retry<T>(
+    pub fn retry<T>(
         &mut self,
         call: &str,
         mut attempt: impl FnMut(&mut Self) -> Result<T, AttemptError>,
@@ -403,7 +420,10 @@ impl Admin {
             .max(BACKOFF_MIN);
         let connection = match self.connections.remove(address).and_then(NodeConnection::reuse) {
             Some(connection) => connection,
-            None => NodeConnection::open(address, self.connector.clone()?, timeout)?,
+            None => {
+                let connection = NodeConnection::open(address, self.connector.clone()?, timeout)?;
+                self.check_cluster_id(connection)?
+            }
         };
         connection.set_timeout(timeout).map(|()| connection)
     }

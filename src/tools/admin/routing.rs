@@ -6,6 +6,7 @@ use super::bootstrap::address;
 use super::{Admin, AttemptError, NodeConnection, check_attempt, str_bytes};
 use crate::Exception;
 use ottla_base::common::TopicPartition;
+use ottla_protocol::error::ErrorCode;
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -132,6 +133,24 @@ impl Admin {
             self.ask_last(&address);
         }
         Err(AttemptError::Network(causes.join("; ")))
+    }
+
+    pub(super) fn check_cluster_id(
+        &self,
+        mut connection: NodeConnection,
+    ) -> Result<NodeConnection, AttemptError> {
+        let Some(expected) = &self.cluster_id else { return Ok(connection) };
+        let id = describe_brokers(&mut connection)?.id.unwrap_or_default();
+        if id != *expected {
+            let message = format!(
+                "{} now leads to the cluster id {id}, not to {expected}.",
+                connection.address
+            );
+            return Err(
+                Exception::from_code(ErrorCode::InconsistentClusterId, Some(&message)).into()
+            );
+        }
+        Ok(connection)
     }
 
     fn learn_addresses(&mut self, cluster: &Cluster) {

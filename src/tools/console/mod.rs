@@ -68,7 +68,7 @@ fn timeout_exception(message: &str) -> Exception {
     Exception::from_code(ErrorCode::RequestTimedOut, Some(message))
 }
 
-fn spawn(work: impl FnOnce() + Send + 'static) -> Result<(), Exception> {
+pub fn spawn(work: impl FnOnce() + Send + 'static) -> Result<(), Exception> {
     let thread = std::thread::Builder::new().spawn(work);
     thread.map(drop).map_err(|error| kafka_exception(format!("Cannot start a thread: {error}")))
 }

@@ -5,7 +5,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 
 use super::partitions::Offsets;
 use super::{group, share_offsets, share_views, streams_topics, unchecked_call};
-use crate::admin::{Admin, str_bytes};
+use crate::admin::{Admin, Position, str_bytes};
 use crate::{Exception, groups};
 use ottla_base::common::TopicPartition;
 
@@ -91,7 +91,8 @@ impl GroupKind {
         if self == Self::Share {
             return share_offsets::alter(admin, id, offsets);
         }
-        let positions = offsets.iter().map(|(partition, it)| (partition.clone(), (*it).into()));
+        let positions =
+            offsets.iter().map(|(partition, it)| (partition.clone(), Position::from(*it)));
         admin.commit(id, &positions.collect())
     }
 }

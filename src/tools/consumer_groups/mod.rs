@@ -10,7 +10,7 @@ mod kind;
 mod partitions;
 mod plan;
 mod reset;
-mod share_offsets;
+pub mod share_offsets;
 mod share_views;
 mod streams_topics;
 mod streams_views;

@@ -1,6 +1,6 @@
 //! `kafka-transactions`: shows transactions and producers, and ends transactions by force.
 
-mod calls;
+pub mod calls;
 mod hanging;
 
 use std::fmt::Display;

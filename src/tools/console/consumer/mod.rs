@@ -7,7 +7,7 @@
 
 mod assignment;
 mod assignor;
-mod delivery;
+pub mod delivery;
 mod deserializer;
 mod fetcher;
 mod formatter;

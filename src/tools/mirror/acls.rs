@@ -1,0 +1,121 @@
+//! Copies ACLs, and names the rights and limits that cannot be copied.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
+
+use super::link::{Link, about};
+use super::progress::print_warning;
+use crate::acls::calls;
+use crate::acls::selection::{AclsByResource, ResourceFilter};
+use crate::admin::{Admin, RequestTarget};
+use crate::{Exception, ToolError, ToolResult, java};
+use ottla_protocol::error::ErrorCode;
+use ottla_security::acl::{Permission, ResourceType};
+
+pub fn ensure_source_has_none(link: &mut Link) -> ToolResult {
+    let fact = match calls::describe(&mut link.source, None) {
+        Ok(acls) if acls.is_empty() => return Ok(()),
+        Err(cause) if cause.is(ErrorCode::SecurityDisabled) => return Ok(()),
+        Ok(_) => "The source has ACLs",
+        Err(_) => "The source does not say whether it has ACLs",
+    };
+    Err(ToolError::message(format!(
+        "{fact}, so the copy might be readable by more users. Add --acls to copy them, or --no-acls to go without."
+    )))
+}
+
+fn is_copied(resource: &ResourceFilter) -> bool {
+    use ResourceType::{Group, Topic, TransactionalId};
+    matches!(resource.resource_type, Topic | Group | TransactionalId)
+}
+
+/// The ACLs with `permission` that `one` has and `other` lacks.
+fn surplus(one: &AclsByResource, other: &AclsByResource, permission: Permission) -> AclsByResource {
+    let mut surplus = one.clone();
+    surplus.retain(|resource, entries| {
+        entries.retain(|it| {
+            it.permission == permission && other.get(resource).is_none_or(|all| !all.contains(it))
+        });
+        is_copied(resource) && !entries.is_empty()
+    });
+    surplus
+}
+
+/// Denials come first and go last, so that no step allows what both sides deny.
+pub fn copy(link: &mut Link) -> Result<(), Exception> {
+    let theirs = calls::describe(&mut link.source, None)
+        .map_err(about("--acls cannot read the source's ACLs"))?;
+    let ours = calls::describe(&mut link.target, None)
+        .map_err(about("--acls needs an authorizer on the target"))?;
+    for permission in [Permission::Deny, Permission::Allow] {
+        for (resource, entries) in &surplus(&theirs, &ours, permission) {
+            calls::create(&mut link.target, resource, entries)?;
+        }
+    }
+    for permission in [Permission::Allow, Permission::Deny] {
+        for (resource, entries) in &surplus(&ours, &theirs, permission) {
+            calls::delete(&mut link.target, resource, entries)?;
+            print_warning(format!(
+                "Removed from {resource}, because the source lacks it: {}",
+                java::join(entries, ", ")
+            ));
+        }
+    }
+    Ok(())
+}
+
+type Listing = Result<BTreeSet<String>, Exception>;
+
+pub fn list_what_stays(link: &mut Link) {
+    let kinds = [
+        ("SCRAM users", scram_users as fn(&mut Admin) -> Listing),
+        ("quotas", quotas),
+        ("cluster ACLs", other_acls),
+    ];
+    for (kind, list) in kinds {
+        match list(&mut link.source).and_then(|theirs| Ok(&theirs - &list(&mut link.target)?)) {
+            Ok(missing) if missing.is_empty() => {}
+            Ok(missing) => print_warning(format!(
+                "The target lacks these {kind}, which are not copied:\n  {}",
+                java::join(&missing, "\n  ")
+            )),
+            Err(cause) => print_warning(format!("Cannot compare the {kind}: {}", cause.message)),
+        }
+    }
+}
+
+fn scram_users(admin: &mut Admin) -> Listing {
+    let response = admin.call(
+        RequestTarget::Any,
+        &DescribeUserScramCredentialsRequest::default().with_users(None),
+    )?;
+    Exception::check(response.error_code, response.error_message.as_deref())?;
+    Ok(response.results.iter().map(|it| it.user.escape_debug().to_string()).collect())
+}
+
+fn quotas(admin: &mut Admin) -> Listing {
+    let response = admin.call(RequestTarget::Any, &DescribeClientQuotasRequest::default())?;
+    Exception::check(response.error_code, response.error_message.as_deref())?;
+    let mut lines = BTreeSet::new();
+    for entry in response.entries.iter().flatten() {
+        let parts = entry.entity.iter().map(|it| {
+            format!(
+                "{} {}",
+                it.entity_type,
+                it.entity_name.as_deref().unwrap_or("<default>").escape_debug()
+            )
+        });
+        let entity = java::join(BTreeSet::from_iter(parts), ", ");
+        lines.extend(entry.values.iter().map(|it| format!("{entity}: {}={}", it.key, it.value)));
+    }
+    Ok(lines)
+}
+
+fn other_acls(admin: &mut Admin) -> Listing {
+    let acls = calls::describe(admin, None)?;
+    let others = acls.iter().filter(|(resource, _)| !is_copied(resource));
+    Ok(others
+        .flat_map(|(resource, entries)| entries.iter().map(move |it| format!("{resource}: {it}")))
+        .collect())
+}

@@ -1,0 +1,59 @@
+//! `--follow`.
+
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::copier::{COMPARISON_INTERVAL, Copier, next_round};
+use super::cursor::PartitionCopy;
+use super::link::Link;
+use super::progress::erase_status;
+use super::{ensure_none, groups};
+use crate::{Exception, Output, ToolResult};
+
+const TICK: Duration = Duration::from_millis(100);
+/// By then the fetchers know how far the copies are.
+const FIRST_GROUPS_DELAY: Duration = Duration::from_secs(1);
+
+pub fn run(mut copier: Copier, out: &mut Output) -> ToolResult {
+    if copier.copies.is_empty() {
+        ensure_none(&copier.refusals, "Nothing is mirrored.")?;
+    }
+    let groups = spawn_group_copier(&copier.link)?;
+    while !copier.is_all_open() {
+        // The thread takes this only when it is ready for its next round.
+        let _ = groups.try_send(copier.partitions.values().cloned().collect());
+        sleep(TICK);
+        copier.maintain(out)?;
+    }
+    erase_status(out)?;
+    ensure_none(&copier.refusals, "The other topics are open.")?;
+    writeln!(out, "All topics are open on the target, so nothing is left to follow.")
+}
+
+/// A coordinator that is down must not keep the fetchers from following the leaders.
+fn spawn_group_copier(link: &Link) -> Result<SyncSender<Vec<Arc<PartitionCopy>>>, Exception> {
+    let (sender, receiver) = sync_channel::<Vec<_>>(0);
+    let (mut source, mut target) = (link.source.duplicate(), link.target.duplicate());
+    let notices = link.notices.clone();
+    crate::console::spawn(move || {
+        sleep(FIRST_GROUPS_DELAY);
+        for copies in receiver {
+            let start = Instant::now();
+            for admin in [&mut source, &mut target] {
+                admin.set_timeout(COMPARISON_INTERVAL);
+                admin.forget_outages();
+            }
+            let next = match groups::follow(&mut source, &mut target, &copies) {
+                Ok(()) => next_round(start, COMPARISON_INTERVAL),
+                Err(cause) => {
+                    notices.warn_once(cause.message);
+                    Instant::now() + COMPARISON_INTERVAL
+                }
+            };
+            sleep(next.saturating_duration_since(Instant::now()));
+        }
+    })?;
+    Ok(sender)
+}

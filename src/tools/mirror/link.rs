@@ -1,0 +1,170 @@
+//! The clients of both clusters, and the topics that the command line selects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_protocol::messages::ListGroupsRequest;
+
+use super::count_of;
+use super::progress::print_warning;
+use crate::admin::{Admin, Bootstrap, Topics, check_topic_name};
+use crate::options::Options;
+use crate::topic_filter::TopicFilter;
+use crate::{Exception, Output, ToolResult, ensure};
+use ottla_base::common::{Offset, TopicPartition, lock};
+use ottla_metadata::{SCHEMAS_TOPIC, is_internal_topic};
+
+/// A call that takes longer is repeated in the next round, so that other work goes on.
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+const NOTICES_MAX: usize = 100_000;
+
+pub struct Selection {
+    filter: Option<TopicFilter>,
+    /// The alternatives of the expression, if it has nothing but names.
+    names: Vec<String>,
+    pub includes_schemas: bool,
+}
+
+impl Selection {
+    pub fn new(expression: Option<&str>) -> ToolResult<Self> {
+        let filter = expression.map(|it| TopicFilter::new(Some(it))).transpose()?;
+        let alternatives = expression.iter().flat_map(|it| it.split(['|', ',']));
+        let mut names = Vec::from_iter(alternatives.map(|it| it.trim().replace("\\.", ".")));
+        let has_groups = expression.is_some_and(|it| it.contains(['(', '[', '{']));
+        names.retain(|name| !has_groups && check_topic_name(name).is_ok());
+        let includes_schemas = filter.as_ref().is_none_or(|it| it.matches(SCHEMAS_TOPIC));
+        Ok(Self { filter, names, includes_schemas })
+    }
+
+    pub fn matches(&self, topic: &str) -> bool {
+        match &self.filter {
+            _ if topic == SCHEMAS_TOPIC => self.includes_schemas,
+            Some(filter) => filter.matches(topic) && !is_internal_topic(topic),
+            None => !topic.starts_with("__"),
+        }
+    }
+
+    pub fn names_schemas(&self) -> bool {
+        self.names.iter().any(|name| name == SCHEMAS_TOPIC)
+    }
+
+    /// A listing omits without an error what the user may not see, so only the expression can show
+    /// that something is missing.
+    pub fn find_missing(&self, topics: &Topics) -> Vec<String> {
+        let is_missing = |name: &&String| {
+            TopicFilter::new(Some(name))
+                .is_ok_and(|it| !topics.keys().any(|topic| it.matches(topic)))
+        };
+        let describe = |name| {
+            format!("{name}: The source has no such topic to copy, or this user may not see it.")
+        };
+        let mut problems = Vec::from_iter(self.names.iter().filter(is_missing).map(describe));
+        if problems.is_empty() && topics.is_empty() {
+            problems.push("The source shows this user no topic that matches.".to_owned());
+        }
+        problems
+    }
+}
+
+/// Warnings that every round would repeat.
+#[derive(Clone, Default)]
+pub struct Notices(Arc<Mutex<BTreeSet<String>>>);
+
+impl Notices {
+    pub fn warn_once(&self, text: String) {
+        let mut known = lock(&self.0);
+        if known.len() >= NOTICES_MAX {
+            known.clear();
+        }
+        if !known.contains(&text) {
+            print_warning(&text);
+            known.insert(text);
+        }
+    }
+}
+
+pub struct Link {
+    pub source: Admin,
+    pub target: Admin,
+    pub source_id: Arc<str>,
+    pub selection: Selection,
+    pub notices: Notices,
+}
+
+impl Link {
+    pub fn connect(options: &Options, mut target: Admin, selection: Selection) -> ToolResult<Self> {
+        let bootstrap = Bootstrap::Brokers(options.required("source")?);
+        let mut source = Admin::from_config_file(bootstrap, options.value("source-config")?)?;
+        let source_id = source.bind_to_cluster().map_err(about("Cannot reach the source"))?;
+        let target_id = target.bind_to_cluster().map_err(about("Cannot reach the target"))?;
+        let message = format!(
+            "The source and the target have the same cluster id, {source_id}. Has an address been \
+             turned? Two clusters need different ids."
+        );
+        ensure(source_id != target_id, message)?;
+        source.set_timeout(CALL_TIMEOUT);
+        target.set_timeout(CALL_TIMEOUT);
+        Ok(Self {
+            source,
+            target,
+            source_id: source_id.into(),
+            selection,
+            notices: Notices::default(),
+        })
+    }
+
+    pub fn forget_outages(&mut self) {
+        self.source.forget_outages();
+        self.target.forget_outages();
+    }
+
+    pub fn source_topics(&mut self) -> Result<Topics, Exception> {
+        let mut topics =
+            self.source.list_topics().map_err(about("Cannot list the source's topics"))?;
+        topics.retain(|name, _| self.selection.matches(name));
+        Ok(topics)
+    }
+
+    /// Returns the source's topics. The counts let an operator notice that rights are missing.
+    pub fn announce(&mut self, out: &mut Output) -> ToolResult<Topics> {
+        let topics = self.source_topics()?;
+        let partition_count = topics.values().map(|it| it.partitions.len()).sum();
+        let groups = crate::groups::list(&mut self.source, &ListGroupsRequest::default(), |_| true);
+        writeln!(
+            out,
+            "The source, cluster {}, shows {} with {}, and {}.",
+            self.source_id,
+            count_of(topics.len(), "topic"),
+            count_of(partition_count, "partition"),
+            groups
+                .map_or("cannot list its groups now".to_owned(), |it| count_of(it.len(), "group")),
+        )?;
+        out.flush().map(|()| topics)
+    }
+}
+
+/// With two clusters, an exception alone does not say where it happened.
+pub fn about(subject: &str) -> impl Fn(Exception) -> Exception {
+    move |cause| Exception { message: format!("{subject}: {}", cause.message), ..cause }
+}
+
+pub fn is_transient(exception: &Exception) -> bool {
+    exception.code.is_some_and(|code| code.is_retriable())
+}
+
+pub type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// Fails unless every partition has answered.
+pub fn list_offsets(
+    admin: &mut Admin,
+    partitions: &[TopicPartition],
+    timestamp: i64,
+) -> Result<Offsets, Exception> {
+    let mut offsets = Offsets::new();
+    for (partition, result) in admin.list_offsets(partitions, timestamp) {
+        let offset = result.map_err(|cause| about(&partition.to_string())(cause))?;
+        offsets.insert(partition, offset);
+    }
+    Ok(offsets)
+}

@@ -1,0 +1,288 @@
+//! The actions that open topics: `--cut-over`, `--fail-over` and `--copy`.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::copier::Copier;
+use super::groups::Bounds;
+use super::link::{Offsets, Selection, about, is_transient, list_offsets};
+use super::progress::{erase_status, print_warning};
+use super::target::{self, Copies, is_closed, partitions_of};
+use super::{count_of, ensure_none, groups, some_of, transactions};
+use crate::admin::{Admin, LATEST};
+use crate::{Exception, Output, ToolError, ToolResult, ensure};
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_protocol::messages::ottla_mirror::{MirrorOperation, SourceTopic};
+
+const QUIET_TIME: Duration = Duration::from_secs(2);
+const SOURCE_POLL_PAUSE: Duration = Duration::from_millis(200);
+const POLL_PAUSE: Duration = Duration::from_millis(20);
+/// A cut-over that waits for longer says what for.
+const EXPLANATION_DELAY: Duration = Duration::from_secs(5);
+/// The wait for the leaders once the topics are open, however short the timeout is.
+const LEADER_WAIT_MIN: Duration = Duration::from_secs(10);
+
+enum Obstacle {
+    /// It may pass by itself.
+    Wait(Vec<String>),
+    Failure(Vec<String>),
+}
+
+impl From<Exception> for Obstacle {
+    fn from(cause: Exception) -> Self {
+        if is_transient(&cause) {
+            Self::Wait(vec![cause.message])
+        } else {
+            Self::Failure(vec![cause.message])
+        }
+    }
+}
+
+fn wait_for<'a>(
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+    reason: &str,
+) -> Result<(), Obstacle> {
+    let names = some_of(partitions);
+    if names.is_empty() { Ok(()) } else { Err(Obstacle::Wait(vec![format!("{names}: {reason}")])) }
+}
+
+struct CutOver {
+    copier: Copier,
+    /// The source's ends, and since when each has stood still.
+    ends: BTreeMap<TopicPartition, (Offset, Instant)>,
+}
+
+pub fn cut_over(copier: Copier, timeout: Duration, out: &mut Output) -> ToolResult {
+    let start = Instant::now();
+    let mut cut_over = CutOver { copier, ends: BTreeMap::new() };
+    let mut next_explanation = EXPLANATION_DELAY;
+    let adopted_count = loop {
+        cut_over.copier.maintain(out)?;
+        let (lines, outcome) = match cut_over.prepare() {
+            Ok(count) => break count,
+            Err(Obstacle::Failure(lines)) => {
+                (lines, "Nothing was opened. Mend these, or leave them out with --topics.")
+            }
+            Err(Obstacle::Wait(lines)) if start.elapsed() >= timeout => {
+                (lines, "The cut-over has timed out. Nothing was opened.")
+            }
+            Err(Obstacle::Wait(lines)) => {
+                if start.elapsed() >= next_explanation {
+                    next_explanation *= 3;
+                    lines.iter().for_each(|line| print_warning(format!("Still waiting. {line}")));
+                }
+                sleep(SOURCE_POLL_PAUSE);
+                continue;
+            }
+        };
+        return erase_status(out).and_then(|()| ensure_none(&lines, outcome));
+    };
+    erase_status(out)?;
+    let Copier { link, copies, opened, .. } = &mut cut_over.copier;
+    target::warn_of_shared_producer_ids(&mut link.target, &link.source_id)?;
+    if !opened.is_empty() {
+        writeln!(out, "Already open, and not compared again: {}.", some_of(&*opened))?;
+    }
+    writeln!(out, "Adopted {}.", count_of(adopted_count, "transactional id"))?;
+    open(&mut link.target, MirrorOperation::CutOver, copies, out)?;
+    await_leaders(&mut link.target, &link.selection, timeout)?;
+    writeln!(
+        out,
+        "Every leader takes writes. Start the applications, and run --verify again later."
+    )
+}
+
+impl CutOver {
+    /// Does all but the opening, unless something is in its way. Returns the number of adopted ids.
+    fn prepare(&mut self) -> Result<usize, Obstacle> {
+        self.copier.link.forget_outages();
+        self.check_equal_and_quiet()?;
+        if self.copier.copies.is_empty() {
+            return Ok(0);
+        }
+        let Copier { link, copies, .. } = &mut self.copier;
+        let mut described = target::describe(&mut link.target, &link.selection)?;
+        described.retain(|name, _| copies.contains_key(name));
+        let unconfirmed = partitions_of(&described)
+            .filter(|(name, row)| self.ends.get(name).is_some_and(|end| end.0 != row.copied_end));
+        wait_for(
+            Vec::from_iter(unconfirmed.map(|it| it.0)).iter(),
+            "The target's leader does not confirm the copy.",
+        )?;
+        let states = transactions::describe_all(link)?;
+        let open = transactions::list_open(&states, &described);
+        if !open.is_empty() {
+            return Err(Obstacle::Wait(open));
+        }
+        let differences = copy_groups(&mut self.copier)?;
+        let adopted_count = transactions::adopt(&mut self.copier.link, &states)?;
+        self.copier.compare()?;
+        self.check_equal_and_quiet()?;
+        differences.iter().for_each(print_warning);
+        Ok(adopted_count)
+    }
+
+    fn check_equal_and_quiet(&mut self) -> Result<(), Obstacle> {
+        let mut failures = self.copier.failures();
+        let Copier { link, copies, partitions, settings, .. } = &mut self.copier;
+        failures.extend(
+            settings
+                .iter()
+                .filter_map(|(name, it)| Some(format!("{name}: {}", it.problem.as_ref()?))),
+        );
+        if !failures.is_empty() {
+            return Err(Obstacle::Failure(failures));
+        }
+        let names =
+            Vec::from_iter(partitions_of(copies).filter(|it| it.1.is_closed).map(|it| it.0));
+        let ends: Offsets =
+            list_offsets(&mut link.source, &names, LATEST).map_err(about("At the source"))?;
+        let now = Instant::now();
+        self.ends.retain(|name, known| ends.get(name) == Some(&known.0));
+        for (name, end) in &ends {
+            self.ends.entry(name.clone()).or_insert((*end, now));
+        }
+        let busy = self.ends.iter().filter(|(_, (_, since))| now - *since < QUIET_TIME);
+        wait_for(
+            busy.map(|it| it.0),
+            "The source has not been quiet for two seconds. Stop its producers.",
+        )?;
+        let is_equal = |name: &TopicPartition| {
+            partitions.get(name).map(|it| it.progress()).is_some_and(|it| {
+                it.source_end == Some(ends[name])
+                    && it.copied.as_ref().map(|it| it.end) == it.source_end
+            })
+        };
+        wait_for(names.iter().filter(|name| !is_equal(name)), "The copy has not caught up.")
+    }
+}
+
+/// Unlike a round of `--follow`, this skips no partition whose fetcher is just reconnecting.
+fn copy_groups(copier: &mut Copier) -> Result<Vec<String>, Exception> {
+    let bounds = copier.partitions.iter().filter(|it| copier.copies.contains_key(&it.0.topic));
+    let bounds =
+        bounds.filter_map(|(name, copy)| Some((name.clone(), Bounds::of(&copy.progress())?)));
+    groups::copy(&mut copier.link.source, &mut copier.link.target, &bounds.collect())
+}
+
+pub fn fail_over(
+    admin: &mut Admin,
+    selection: &Selection,
+    timeout: Duration,
+    out: &mut Output,
+) -> ToolResult {
+    let mut copies = target::describe(admin, selection)?;
+    ensure(!copies.is_empty(), "The target has no mirror that matches.")?;
+    copies.retain(|_, topic| is_closed(topic));
+    open(admin, MirrorOperation::FailOver, &copies, out)?;
+    let mut unknown = Vec::new();
+    for (name, row) in partitions_of(&copies).filter(|it| it.1.is_closed) {
+        if let Some(failure) = &row.failure {
+            print_warning(format!("{name} is no complete copy. It had FAILED: {failure}"));
+        } else if row.source_end > row.copied_end {
+            writeln!(
+                out,
+                "{name}: At least the source's offsets {} to {} are lost.",
+                row.copied_end,
+                row.source_end - 1
+            )?;
+        } else if row.lag < 0 {
+            unknown.push(name);
+        }
+    }
+    if !unknown.is_empty() {
+        writeln!(out, "The lag was unknown in {}.", some_of(unknown))?;
+    }
+    print_aborted(&copies, out)?;
+    await_leaders(admin, selection, timeout)
+}
+
+pub fn copy(mut copier: Copier, timeout: Duration, out: &mut Output) -> ToolResult {
+    let (mut last_lags, mut last_change) = (Vec::new(), Instant::now());
+    loop {
+        copier.maintain(out)?;
+        let running = copier.partitions.values().filter(|it| it.progress().failure.is_none());
+        let lags = running.map(|it| (it.name.clone(), it.progress().lag()));
+        let lags = Vec::from_iter(lags.filter(|it| it.1 != Some(0)));
+        if lags.is_empty() {
+            break;
+        } else if lags != last_lags {
+            (last_lags, last_change) = (lags, Instant::now());
+        } else if last_change.elapsed() > timeout {
+            let names = some_of(lags.iter().map(|it| &it.0));
+            return Err(ToolError::message(format!(
+                "{names}: The copy makes no progress. Nothing was opened."
+            )));
+        }
+        sleep(POLL_PAUSE);
+    }
+    erase_status(out)?;
+    let failures = copier.failures();
+    copier.copies.retain(|name, topic| {
+        let mut closed = topic.partitions.iter().filter(|it| it.is_closed);
+        closed.all(|it| {
+            let copy = copier.partitions.get(&TopicPartition::new(name.clone(), it.index));
+            copy.is_some_and(|copy| copy.has_all_wanted())
+        })
+    });
+    if let Err(cause) = copy_groups(&mut copier) {
+        print_warning(cause.message);
+    }
+    let link = &mut copier.link;
+    let mut copies = target::describe(&mut link.target, &link.selection)?;
+    copies.retain(|name, _| copier.copies.contains_key(name));
+    open(&mut link.target, MirrorOperation::FailOver, &copies, out)?;
+    print_aborted(&copies, out)?;
+    await_leaders(&mut link.target, &link.selection, timeout)?;
+    ensure_none(&failures, "These topics are not copied.")
+}
+
+fn print_aborted(copies: &Copies, out: &mut Output) -> ToolResult {
+    for (name, row) in partitions_of(copies) {
+        for txn in &row.open_transactions {
+            writeln!(
+                out,
+                "{name}: Aborted the transaction of producer id {} that began at offset {}.",
+                txn.producer_id, txn.first_offset
+            )?;
+        }
+    }
+    out.flush()
+}
+
+fn open(
+    admin: &mut Admin,
+    operation: MirrorOperation,
+    copies: &Copies,
+    out: &mut Output,
+) -> ToolResult {
+    let topics = copies
+        .values()
+        .map(|it| SourceTopic::default().with_name(it.name.clone()).with_topic_id(it.topic_id));
+    let refusals = target::change(admin, operation.request(), topics.collect());
+    let refusals = refusals.map_err(about("Some topics may be open. Run this again"))?;
+    ensure_none(&refusals, "The other topics are open.")?;
+    match copies.len() {
+        0 => writeln!(out, "No topic was left to open.")?,
+        count => writeln!(out, "Opened {}: {}.", count_of(count, "topic"), some_of(copies.keys()))?,
+    }
+    out.flush()
+}
+
+fn await_leaders(admin: &mut Admin, selection: &Selection, timeout: Duration) -> ToolResult {
+    let deadline = Instant::now() + timeout.max(LEADER_WAIT_MIN);
+    loop {
+        let copies = target::describe(admin, selection)?;
+        let waiting = partitions_of(&copies).filter(|(_, it)| !it.is_closed && !it.is_writable);
+        let names = some_of(waiting.map(|it| it.0));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "{names}: They are open, but take no writes yet. Check their leaders, replicas and disks."
+        );
+        ensure(Instant::now() < deadline, message)?;
+        sleep(POLL_PAUSE);
+    }
+}

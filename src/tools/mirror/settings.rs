@@ -1,0 +1,244 @@
+//! Makes a topic's settings on the target act like those at the source.
+
+use std::collections::BTreeMap;
+
+use super::link::{Link, Notices, about, is_transient};
+use crate::Exception;
+use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, delete_config, set_config};
+use ottla_base::common::TopicName;
+use ottla_protocol::error::ErrorCode;
+
+const TOPICS_PER_REQUEST: usize = 100;
+/// DescribeConfigs' source of a value that was set for the topic.
+const TOPIC_OVERRIDE: i8 = 1;
+/// The settings that decide what a topic keeps and accepts, so that the source's defaults matter too.
+const INHERITED_PREFIXES: &[&str] = &[
+    "retention.",
+    "cleanup.",
+    "delete.retention.",
+    "min.cleanable.",
+    "min.compaction.",
+    "max.compaction.",
+    "segment.bytes",
+    "segment.ms",
+    "max.message.",
+    "compression.",
+    "message.timestamp.",
+];
+/// The settings that are about one cluster's brokers and storage.
+const LOCAL_PREFIXES: &[&str] =
+    &["min.insync.", "leader.replication.", "follower.replication.", "remote.", "local.retention."];
+const RETENTION_KEYS: [&str; 2] = ["retention.ms", "retention.bytes"];
+/// Kafka 4 has replaced this key by the next two.
+const TIMESTAMP_DIFFERENCE_KEY: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMIT_KEYS: [&str; 2] =
+    ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Retention {
+    AsAtSource,
+    Off,
+}
+
+#[derive(Clone)]
+struct Setting {
+    value: String,
+    is_override: bool,
+}
+
+#[derive(Default)]
+pub struct Settings(BTreeMap<String, Setting>);
+
+/// The new overrides by key. `None` removes one.
+type Changes = BTreeMap<String, Option<String>>;
+
+#[derive(Default)]
+pub struct SettingsResult {
+    pub tombstone_retention_ms: Option<i64>,
+    pub batch_bytes_max: Option<usize>,
+    /// Why the topic might keep other records on the target, once it is open.
+    pub problem: Option<String>,
+}
+
+fn has_prefix(key: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| key.starts_with(prefix))
+}
+
+impl Settings {
+    fn new(entries: Vec<ConfigEntry>) -> Self {
+        let mut settings = BTreeMap::from_iter(entries.into_iter().filter_map(|entry| {
+            let is_override = entry.config_source == TOPIC_OVERRIDE;
+            Some((entry.name.to_string(), Setting { value: entry.value?.to_string(), is_override }))
+        }));
+        settings.retain(|key, _| !has_prefix(key, LOCAL_PREFIXES));
+        if let Some(difference) = settings.remove(TIMESTAMP_DIFFERENCE_KEY) {
+            for key in TIMESTAMP_LIMIT_KEYS {
+                if settings
+                    .get(key)
+                    .is_none_or(|it| !it.is_override && it.value == i64::MAX.to_string())
+                {
+                    settings.insert(key.to_owned(), difference.clone());
+                }
+            }
+        }
+        Self(settings)
+    }
+
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|it| &*it.value)
+    }
+
+    pub fn is_compacted(&self) -> bool {
+        self.get("cleanup.policy").is_some_and(|it| it.contains("compact"))
+    }
+
+    pub fn turn_retention_off(&mut self) {
+        let unlimited = Setting { value: "-1".to_owned(), is_override: true };
+        self.0.extend(RETENTION_KEYS.map(|key| (key.to_owned(), unlimited.clone())));
+    }
+
+    /// What makes `target` act like these settings.
+    pub fn changes_for(&self, target: &Self) -> Changes {
+        let mut changes = Changes::new();
+        for (key, theirs) in &self.0 {
+            let Some(ours) = target.0.get(key) else { continue };
+            let is_wanted = theirs.is_override || has_prefix(key, INHERITED_PREFIXES);
+            if is_wanted
+                && (ours.value != theirs.value || (theirs.is_override && !ours.is_override))
+            {
+                changes.insert(key.clone(), Some(theirs.value.clone()));
+            } else if !is_wanted && ours.is_override {
+                changes.insert(key.clone(), None);
+            }
+        }
+        changes
+    }
+
+    fn warn_of_unknown_keys(&self, target: &Self, notices: &Notices) {
+        for (key, _) in
+            self.0.iter().filter(|(key, it)| it.is_override && !target.0.contains_key(*key))
+        {
+            notices.warn_once(format!(
+                "The target does not know the topic setting {key}, which is left out."
+            ));
+        }
+    }
+}
+
+pub fn read(
+    admin: &mut Admin,
+    names: &[&str],
+) -> Result<Vec<Result<Settings, Exception>>, Exception> {
+    let results = admin.describe_configs(ResourceType::Topic, names)?;
+    Ok(results.into_iter().map(|it| it.map(Settings::new)).collect())
+}
+
+pub fn copy(
+    link: &mut Link,
+    names: &[&str],
+    retention: Retention,
+) -> Result<BTreeMap<TopicName, SettingsResult>, Exception> {
+    let mut results = BTreeMap::new();
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        let sides = read(&mut link.source, names)?.into_iter().zip(read(&mut link.target, names)?);
+        for (name, (theirs, ours)) in names.iter().zip(sides) {
+            let result = ours.and_then(|ours| copy_topic(link, name, theirs, &ours, retention));
+            let result = result
+                .map_err(about(&format!("Cannot copy the settings of {name} to the target")))?;
+            result.problem.iter().for_each(|it| link.notices.warn_once(format!("{name}: {it}")));
+            results.insert((*name).into(), result);
+        }
+    }
+    Ok(results)
+}
+
+fn copy_topic(
+    link: &mut Link,
+    name: &str,
+    theirs: Result<Settings, Exception>,
+    ours: &Settings,
+    retention: Retention,
+) -> Result<SettingsResult, Exception> {
+    let mut result = SettingsResult::default();
+    let mut theirs = match theirs {
+        Ok(settings) => settings,
+        Err(cause) if is_transient(&cause) => return Err(cause),
+        Err(cause) => {
+            result.problem = Some(format!(
+                "Its settings are not copied, and its retention is off. This user needs DESCRIBE_CONFIGS at the source: {}",
+                cause.message
+            ));
+            Settings::default()
+        }
+    };
+    if retention == Retention::Off || result.problem.is_some() {
+        theirs.turn_retention_off();
+    }
+    let known = if result.problem.is_some() { ours } else { &theirs };
+    let retention_ms = known.get("delete.retention.ms").and_then(|it| it.parse().ok());
+    result.tombstone_retention_ms = retention_ms.filter(|_| known.is_compacted());
+    result.batch_bytes_max = known.get("max.message.bytes").and_then(|it| it.parse().ok());
+    theirs.warn_of_unknown_keys(ours, &link.notices);
+    let changes = Vec::from_iter(theirs.changes_for(ours).iter().map(|(key, value)| match value {
+        Some(value) => set_config(key, value),
+        None => delete_config(key),
+    }));
+    let mut alter =
+        |changes| link.target.alter_configs(RequestTarget::Any, ResourceType::Topic, name, changes);
+    if changes.is_empty() || alter(&changes).is_ok() {
+        return Ok(result);
+    }
+    // An older Kafka allows values that are out of range now, and one must not block the others.
+    for change in changes.chunks(1) {
+        match alter(change) {
+            Err(cause) if cause.is(ErrorCode::InvalidConfig) => {
+                let problem = format!(
+                    "The target refuses its {}; change that at the source. {}",
+                    change[0].name, cause.message
+                );
+                result.problem = Some(problem);
+            }
+            other => other?,
+        }
+    }
+    Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::str_bytes;
+
+    /// An exclamation mark stands before an override.
+    fn settings(text: &str) -> Settings {
+        let entries = text.split(' ').map(|word| {
+            let (key, value) = word.trim_start_matches('!').split_once('=').unwrap();
+            ConfigEntry::default()
+                .with_name(str_bytes(key))
+                .with_value(Some(str_bytes(value)))
+                .with_config_source(if word.starts_with('!') { TOPIC_OVERRIDE } else { 5 })
+        });
+        Settings::new(entries.collect())
+    }
+
+    #[test]
+    fn overrides_are_copied_and_so_are_the_defaults_that_decide_what_is_kept() {
+        for (source, target, expected) in [
+            ("retention.ms=-1 flush.ms=1", "retention.ms=7 flush.ms=2", "retention.ms=-1"),
+            ("retention.ms=7", "retention.ms=7", ""),
+            ("!flush.ms=1 !unknown=1", "flush.ms=1", "flush.ms=1"),
+            ("flush.ms=1", "!flush.ms=2 !own=1", "flush.ms="),
+            ("!min.insync.replicas=2", "min.insync.replicas=1", ""),
+            (
+                "message.timestamp.difference.max.ms=9",
+                "message.timestamp.after.max.ms=1",
+                "message.timestamp.after.max.ms=9",
+            ),
+        ] {
+            let changes = settings(source).changes_for(&settings(target)).into_iter();
+            let changes =
+                changes.map(|(key, value)| format!("{key}={}", value.unwrap_or_default()));
+            assert_eq!(String::from_iter(changes), expected, "{source}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The calls of OttlaMirror.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::link::Selection;
+use super::progress::print_warning;
+use crate::Exception;
+use crate::admin::{Admin, AttemptError, RequestTarget};
+use ottla_base::common::TopicPartition;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::ottla_mirror::*;
+
+/// A broker answers only when it has created all the logs.
+const PARTITIONS_PER_REQUEST: usize = 2_000;
+
+/// The topics that are or were copies.
+pub type Copies = BTreeMap<Arc<str>, MirroredTopic>;
+
+pub fn is_closed(topic: &MirroredTopic) -> bool {
+    topic.partitions.iter().any(|it| it.is_closed)
+}
+
+pub fn partitions_of(
+    copies: &Copies,
+) -> impl Iterator<Item = (TopicPartition, &MirroredPartition)> {
+    copies.values().flat_map(|topic| {
+        topic.partitions.iter().map(|it| (TopicPartition::new(topic.name.clone(), it.index), it))
+    })
+}
+
+pub fn send(
+    admin: &mut Admin,
+    node: RequestTarget<'_>,
+    request: &OttlaMirrorRequest,
+) -> Result<OttlaMirrorResponse, AttemptError> {
+    let response = admin.on_node(node, |connection| {
+        if !connection.versions.api_keys.iter().any(|it| it.api_key == ApiKey::OttlaMirror as i16) {
+            connection.versions = connection.fetch_api_versions(MIRROR_SOFTWARE_NAME)?;
+        }
+        connection.write(request, 0..=0)?;
+        connection.read::<OttlaMirrorRequest>()
+    })?;
+    Exception::check(response.error_code, response.error_message.as_deref())
+        .map_err(AttemptError::by_code)?;
+    Ok(response)
+}
+
+pub fn call(
+    admin: &mut Admin,
+    node: RequestTarget<'_>,
+    request: &OttlaMirrorRequest,
+) -> Result<OttlaMirrorResponse, Exception> {
+    admin.retry("OttlaMirror", |admin| send(admin, node, request)).map_err(|mut exception| {
+        exception.message += match exception.code {
+            Some(ErrorCode::UnsupportedVersion) => {
+                " It is no Ottla with mirrors. Are --source and --bootstrap-server swapped?"
+            }
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                " On Ottla's cluster, reading mirrors needs DESCRIBE, and changing them needs ALTER."
+            }
+            _ => "",
+        };
+        exception
+    })
+}
+
+pub fn overview(admin: &mut Admin) -> Result<OttlaMirrorResponse, Exception> {
+    call(admin, RequestTarget::Any, &MirrorOperation::Describe.request())
+}
+
+/// What the metadata says.
+pub fn list(admin: &mut Admin, selection: &Selection) -> Result<Copies, Exception> {
+    let topics = overview(admin)?.topics.into_iter().filter(|it| selection.matches(&it.name));
+    Ok(topics.map(|topic| (topic.name.clone(), topic)).collect())
+}
+
+/// Like [`list`], with what the leaders know. The numbers of a leader that does not answer stay unknown.
+pub fn describe(admin: &mut Admin, selection: &Selection) -> Result<Copies, Exception> {
+    let mut copies = list(admin, selection)?;
+    for node in admin.cluster()?.nodes {
+        let topics =
+            match send(admin, RequestTarget::Node(node.id), &MirrorOperation::Describe.request()) {
+                Ok(response) => response.topics,
+                Err(AttemptError::Fatal(exception)) => return Err(exception),
+                Err(AttemptError::Retriable(_) | AttemptError::Network(_)) => continue,
+            };
+        for topic in topics {
+            let known = copies.get_mut(&topic.name).into_iter().flat_map(|it| &mut it.partitions);
+            for (known, row) in known.zip(topic.partitions) {
+                if row.leader == node.id && row.leader_epoch >= known.leader_epoch {
+                    *known = row;
+                }
+            }
+        }
+    }
+    Ok(copies)
+}
+
+/// Declares or opens `topics`. Returns a line for each one that is refused.
+pub fn change(
+    admin: &mut Admin,
+    mut request: OttlaMirrorRequest,
+    topics: Vec<SourceTopic>,
+) -> Result<Vec<String>, Exception> {
+    let mut topics = topics.into_iter().peekable();
+    let mut refusals = Vec::new();
+    while topics.peek().is_some() {
+        let mut partition_count = 0;
+        while let Some(topic) = topics.next_if(|_| partition_count < PARTITIONS_PER_REQUEST) {
+            partition_count += topic.partitions.len().max(1);
+            request.topics.push(topic);
+        }
+        let results = call(admin, RequestTarget::Any, &request)?.results;
+        for (topic, result) in request.topics.drain(..).zip(results) {
+            let refusal =
+                Exception::check(result.error_code, result.error_message.as_deref()).err();
+            refusals.extend(
+                refusal.map(|it| format!("{}: The target refuses it. {}", topic.name, it.message)),
+            );
+        }
+    }
+    Ok(refusals)
+}
+
+/// Two running producers with one id would take each other's batches for repeats.
+pub fn warn_of_shared_producer_ids(admin: &mut Admin, source_id: &str) -> Result<(), Exception> {
+    let overview = overview(admin)?;
+    if overview.has_earlier_producers
+        || overview.topics.iter().any(|it| *it.source_cluster_id != *source_id)
+    {
+        print_warning(
+            "The target has had producers of its own or of another source, whose ids this source may \
+             use too. Restart the producers that move, instead of only turning their address.",
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,228 @@
+//! `--verify`.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+
+use super::copier::source_of;
+use super::link::{Link, Offsets, about, list_offsets};
+use super::reader::{Isolation, LogReader, bytes_of, content_digest};
+use super::target::{self, is_closed};
+use super::{count_of, ensure_none, settings};
+use crate::admin::{EARLIEST, LATEST, Topics, single_result};
+use crate::{Exception, Output, ToolResult};
+use ottla_base::common::{Offset, TopicPartition};
+use ottla_protocol::batch::{Record, batches};
+use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::ottla_mirror::{MirroredPartition, MirroredTopic};
+
+/// Retention may move a start while its partition is being read.
+const ATTEMPTS_MAX: usize = 5;
+
+type Difference = Result<Option<String>, Exception>;
+/// Takes the source first.
+type Comparison = fn(&mut LogReader<'_>, &mut LogReader<'_>, Range<Offset>) -> Difference;
+
+struct Verifier {
+    link: Link,
+    theirs: Topics,
+    ours: Topics,
+    differences: Vec<String>,
+    lag: i64,
+}
+
+/// The bounds of a topic's logs. The copy's are read first, because they follow the source's.
+struct LogBounds {
+    our_starts: Offsets,
+    their_starts: Offsets,
+    their_ends: Offsets,
+}
+
+pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
+    let mut copies = target::describe(&mut link.target, &link.selection)?;
+    let theirs = link.announce(out)?;
+    copies.retain(|name, it| {
+        it.source_cluster_id == link.source_id && (is_closed(it) || theirs.contains_key(&**name))
+    });
+    let mut differences = link.selection.find_missing(&theirs);
+    let missing = theirs.keys().filter(|name| !copies.contains_key(name.as_str()));
+    differences.extend(missing.map(|name| format!("{name}: The target has no copy of it.")));
+    let mut verifier =
+        Verifier { ours: link.target.list_topics()?, link, theirs, differences, lag: 0 };
+    for (name, copy) in &copies {
+        if let Err(cause) = verifier.compare_topic(copy) {
+            verifier.differences.push(format!("{name}: Cannot compare it. {}", cause.message));
+        }
+    }
+    ensure_none(&verifier.differences, "The two sides differ.")?;
+    writeln!(
+        out,
+        "Verified {}: equal up to the end of the copy, with a lag of {}.",
+        count_of(copies.len(), "topic"),
+        verifier.lag
+    )
+}
+
+impl Verifier {
+    fn compare_topic(&mut self, copy: &MirroredTopic) -> Result<(), Exception> {
+        let (name, count) = (&*copy.name, copy.partitions.len());
+        match source_of(&self.theirs, copy).map(|it| it.partitions.len()) {
+            Ok(theirs) if theirs == count => {}
+            Ok(theirs) => self
+                .differences
+                .push(format!("{name}: The source has {theirs} partitions, and the copy {count}.")),
+            Err(reason) => {
+                self.differences.push(format!("{name}: {reason}"));
+                return Ok(());
+            }
+        }
+        let comparison = self.compare_settings(copy)?;
+        let names =
+            Vec::from_iter(copy.partitions.iter().map(|it| TopicPartition::new(name, it.index)));
+        let mut bounds = self.read_bounds(&names)?;
+        for (name, row) in names.iter().zip(&copy.partitions) {
+            let mut result = self.compare_partition(name, row, copy, &bounds, comparison);
+            for _ in 1..ATTEMPTS_MAX {
+                if result.as_ref().is_err_and(|it| it.is(ErrorCode::OffsetOutOfRange)) {
+                    bounds = self.read_bounds(&names)?;
+                    result = self.compare_partition(name, row, copy, &bounds, comparison);
+                }
+            }
+            let difference =
+                result.unwrap_or_else(|it| Some(format!("Cannot compare it. {}", it.message)));
+            self.differences.extend(difference.map(|it| format!("{name}: {it}")));
+            self.lag = self.lag.saturating_add(bounds.their_ends[name] - row.copied_end);
+        }
+        Ok(())
+    }
+
+    /// Returns how the records are to be compared.
+    fn compare_settings(&mut self, copy: &MirroredTopic) -> Result<Comparison, Exception> {
+        let name = &*copy.name;
+        let mut theirs = single_result(settings::read(&mut self.link.source, &[name])?)?
+            .map_err(about("The source's settings"))?;
+        let ours = single_result(settings::read(&mut self.link.target, &[name])?)?
+            .map_err(about("The target's settings"))?;
+        if copy.is_sample {
+            theirs.turn_retention_off();
+        }
+        for key in theirs.changes_for(&ours).keys() {
+            let [theirs, ours] = [&theirs, &ours].map(|it| it.get(key).unwrap_or_default());
+            if theirs != ours {
+                self.differences.push(format!(
+                    "{name}: {key} is {theirs} at the source, and {ours} on the target."
+                ));
+            }
+        }
+        Ok(if theirs.is_compacted() || ours.is_compacted() {
+            compare_keys
+        } else {
+            compare_batches
+        })
+    }
+
+    fn read_bounds(&mut self, names: &[TopicPartition]) -> Result<LogBounds, Exception> {
+        Ok(LogBounds {
+            our_starts: list_offsets(&mut self.link.target, names, EARLIEST)?,
+            their_starts: list_offsets(&mut self.link.source, names, EARLIEST)?,
+            their_ends: list_offsets(&mut self.link.source, names, LATEST)?,
+        })
+    }
+
+    fn compare_partition(
+        &mut self,
+        name: &TopicPartition,
+        row: &MirroredPartition,
+        copy: &MirroredTopic,
+        bounds: &LogBounds,
+        comparison: Comparison,
+    ) -> Difference {
+        let (ours, theirs) = (
+            bounds.our_starts[name]..row.copied_end,
+            bounds.their_starts[name]..bounds.their_ends[name],
+        );
+        let mut source = LogReader::new(&mut self.link.source, name.clone(), &self.theirs);
+        let mut target = LogReader::new(&mut self.link.target, name.clone(), &self.ours);
+        let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
+        if common.is_empty() {
+            // A topic that this user may not read must not pass as equal.
+            source.fetch(theirs.end, Isolation::Uncommitted)?;
+        } else if let Some(difference) = comparison(&mut source, &mut target, common)? {
+            return Ok(Some(difference));
+        }
+        Ok(if let Some(failure) = &row.failure {
+            Some(format!("FAILED: {failure}"))
+        } else if ours.end < 0 {
+            Some("Its leader on the target does not answer.".to_owned())
+        } else if ours.end > theirs.end && (row.is_closed || !ours.is_empty()) {
+            Some(format!("The copy ends at offset {}, but the source at {}.", ours.end, theirs.end))
+        } else if copy.is_sample {
+            None
+        } else if row.is_closed {
+            (ours.start > theirs.start).then(|| {
+                format!(
+                    "The copy starts at offset {}, but the source at {}.",
+                    ours.start, theirs.start
+                )
+            })
+        } else {
+            (ours.end < theirs.end).then(|| format!("The offsets {} to {} have reached the source, but were not copied before the opening.", ours.end, theirs.end - 1))
+        })
+    }
+}
+
+fn compare_batches(
+    source: &mut LogReader<'_>,
+    target: &mut LogReader<'_>,
+    offsets: Range<Offset>,
+) -> Difference {
+    let mut offset = offsets.start;
+    while offset < offsets.end {
+        let theirs = bytes_of(&source.fetch(offset, Isolation::Uncommitted)?);
+        let ours = bytes_of(&target.fetch(offset, Isolation::Uncommitted)?);
+        let pairs = batches(&theirs).flatten().zip(batches(&ours).flatten());
+        match pairs.take_while(|(theirs, ours)| theirs.1 == ours.1).last() {
+            Some(((header, _), _)) if header.next_offset() > offset => {
+                offset = header.next_offset()
+            }
+            _ => return Ok(Some(format!("The batches at offset {offset} differ."))),
+        }
+    }
+    Ok(None)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct LastRecord {
+    offset: Offset,
+    /// `None` for a tombstone.
+    digest: Option<u32>,
+}
+
+/// Compares each key's last committed record, because the sides compact at different times. Both are
+/// read to their ends, since a later record may have displaced one within `offsets`.
+fn compare_keys(
+    source: &mut LogReader<'_>,
+    target: &mut LogReader<'_>,
+    offsets: Range<Offset>,
+) -> Difference {
+    let (hasher, mut keys) = (RandomState::new(), HashMap::<u64, [Option<LastRecord>; 2]>::new());
+    let mut note = |side: usize, record: Record| {
+        let Some(key) = &record.key else { return };
+        let digest =
+            crc32c::crc32c_append(content_digest(&record), &record.timestamp.to_be_bytes());
+        let last =
+            LastRecord { offset: record.offset, digest: record.value.is_some().then_some(digest) };
+        keys.entry(hasher.hash_one(key)).or_default()[side] = Some(last);
+    };
+    let our_end = target.scan(offsets.start..Offset::MAX, |record| note(0, record))?;
+    let their_end = source.scan(offsets.start..Offset::MAX, |record| note(1, record))?;
+    let end = offsets.end.min(our_end).min(their_end);
+    let value = |last: Option<LastRecord>| last.filter(|it| it.digest.is_some());
+    let differing = keys.values().filter(|[ours, theirs]| value(*ours) != value(*theirs));
+    let last_offsets =
+        differing.filter_map(|sides| sides.iter().flatten().map(|it| it.offset).max());
+    let first = last_offsets.filter(|offset| *offset < end).min();
+    Ok(first.map(|offset| {
+        format!("The key of the record at offset {offset} has different last values.")
+    }))
+}
