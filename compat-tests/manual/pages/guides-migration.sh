@@ -1,8 +1,7 @@
 # shellcheck shell=bash
-# Kafka's scripts, and a stopped Kafka node. The group `billing` has read all five records of `orders`, of which two are deleted.
+# Kafka's scripts, and a stopped Kafka node. The group `billing` has read all five records of `orders`.
 jvm() { exec java -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$@"; }
 kafka-server-start.sh() { jvm "$KAFKA_LIBS/*" kafka.Kafka "$@"; }
-connect-mirror-maker.sh() { jvm "$OTTLA_CACHE/connect-$KAFKA_CONNECT/libs/*" org.apache.kafka.connect.mirror.MirrorMaker "$@"; }
 tool() { ottla tools "$@" --bootstrap-server localhost:9092; }
 
 cat > server.properties << END
@@ -23,8 +22,6 @@ until ottla healthcheck || ! kill -0 "$kafka"; do sleep 0.5; done
 tool topics --create --topic orders
 seq 5 | tool console-producer --topic orders
 tool console-consumer --topic orders --group billing --from-beginning --max-messages 5
-echo '{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":2}]}' > deletion.json
-tool delete-records --offset-json-file deletion.json
 kill "$kafka"
 # The JVM exits with 143 after SIGTERM.
 wait "$kafka" || [ $? = 143 ]
