@@ -8,6 +8,7 @@ mod configs;
 mod features;
 mod handle;
 mod large_brokers;
+mod mirror;
 mod placement;
 mod registration;
 mod replication;
@@ -285,7 +286,7 @@ pub(super) fn code_and_message<T>(result: &Result<T, ControllerError>) -> (i16, 
         ControllerError::Assignment(_) => 39,
         ControllerError::Config(_) => 40,
         ControllerError::Request(_) => 42,
-        ControllerError::TooLarge(_) => 44,
+        ControllerError::TooLarge(_) | ControllerError::Mirror(_) => 44,
         ControllerError::Quota(_) => 89,
         ControllerError::Feature(_) => 95,
         ControllerError::Registration(_) => 119,

@@ -4,6 +4,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsRes
 use kafka_protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest};
 
 use super::*;
+use ottla_protocol::messages::OttlaMirrorRequest;
 
 #[test]
 fn describing_the_cluster_on_a_controller_listener_needs_alter_permission() {
@@ -66,6 +67,25 @@ fn operators_need_alter_permission_to_remove_nodes_and_nodes_need_cluster_action
                     1,
                     "{key}"
                 );
+            }
+        }
+    });
+}
+
+#[test]
+fn mirrors_are_listed_with_describe_permission_and_changed_with_alter_permission() {
+    with_node(async |node| {
+        for number in 0..=8 {
+            let request = OttlaMirrorRequest::default().with_operation(number);
+            let needed = if number == 0 { AclOperation::Describe } else { AclOperation::Alter };
+            for is_granted in [true, false] {
+                let client = DispatchClient::with_rule(node, move |operation, resource| {
+                    (operation == needed && matches!(resource, Resource::Cluster)) == is_granted
+                });
+                let broker = client.call_as_node(&request).await;
+                let controller = client.on_controller_listener().call_as_node(&request).await;
+                let allowed = [broker, controller].map(|it| it.error_code != CLUSTER_DENIED);
+                assert_eq!(allowed, [is_granted; 2], "operation {number}");
             }
         }
     });

@@ -4,6 +4,7 @@ mod checkpoints;
 mod corruption;
 mod log;
 mod log_dir;
+mod mirror;
 mod model;
 mod producer_state;
 mod recovery;

@@ -1,6 +1,7 @@
 //! Tests of the transaction state machine. KIP-98, KIP-360 and KIP-890 specify the expected
 //! responses.
 
+mod adopt;
 mod fixture;
 mod markers;
 mod random;

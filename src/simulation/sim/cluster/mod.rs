@@ -19,6 +19,7 @@
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
 //! - `shares.rs`, `registry.rs`: a share group and the schema registry among those faults.
+//! - `mirror/`: the copy of another cluster's topic among those faults.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -44,6 +45,7 @@ mod history_scenarios;
 mod hosts;
 mod invariants;
 mod log;
+mod mirror;
 mod offsets;
 mod operator;
 mod partitions;

@@ -25,6 +25,8 @@ pub struct PartitionChecks {
     histories: BTreeMap<(TopicId, i32), PartitionHistory>,
     /// The replicas whose files a test has damaged, each with its directory's name.
     damaged: BTreeSet<(NodeId, String)>,
+    /// The leader of a mirror may cut or skip committed records, so that test compares them itself.
+    pub expects_cuts: bool,
 }
 
 /// What all replicas of one partition have shown so far.
@@ -74,8 +76,15 @@ impl PartitionChecks {
         let is_damaged = self.damaged.iter().any(|(damaged_node, dir)| {
             *damaged_node == node && *dir == format!("{}-{}", partition.topic, partition.index)
         });
+        let expects_cuts = self.expects_cuts;
         let history = self.history_mut(&partition.topic, partition.topic_id, partition.index);
         history.check_registration(&partition.registration());
+        if expects_cuts {
+            history.committed_end = 0;
+            history.replicas.remove(&node);
+            history.check_replica(node, partition, snapshot);
+            return;
+        }
         let mut from = history.check_replica(node, partition, snapshot);
         while from < snapshot.high_watermark && !is_compacted && !is_damaged {
             from = history.check_batches(node, partition, from, snapshot.high_watermark);

@@ -276,7 +276,7 @@ fn existing_partitions(client: &ClusterClient) -> Vec<(Uuid, i32)> {
 }
 
 /// Asserts that no two brokers, and no two lives of one, hand out the same producer id.
-async fn allocate_producer_id(client: &mut ClusterClient) -> Option<()> {
+pub async fn allocate_producer_id(client: &mut ClusterClient) -> Option<()> {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let response = client.request(Destination::AnyBroker, &request, 4, |it| it.error_code).await?;
     assert_eq!(response.error_code, 0, "InitProducerId");

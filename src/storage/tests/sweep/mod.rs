@@ -8,9 +8,9 @@ mod subject;
 use self::model::Promise;
 use self::subject::{Outcome, Subject, epoch_at, sweep, sweep_after, sweep_startup};
 use crate::clean::tests::{limits, plain_batch, run_pass_with};
-use crate::testing::{NOW, abort_marker_offsets, row};
+use crate::testing::{NOW, abort_marker_offsets, marker, producer_batch, row};
 use crate::{CleanError, CutReason, DiskError};
-use ottla_base::common::Offset;
+use ottla_base::common::{LeaderEpoch, Offset};
 
 fn append_across_a_roll(it: &mut Subject) -> Outcome {
     it.append()?;
@@ -87,6 +87,34 @@ fn a_copy_from_a_compacted_leader() {
         it.model.promise(12.., Promise::Unflushed);
         it.flush()
     });
+}
+
+#[test]
+fn a_copy_from_another_cluster() {
+    sweep(|it| {
+        let (batch, mut bytes) = (plain_batch(&[("copied", Some("value"))]), Vec::new());
+        for offset in [8, 9, 12].into_iter().filter(|offset| *offset >= it.log.end_offset()) {
+            let header = batch.patched_header(offset, epoch_at(offset), None);
+            bytes.extend([&header, &batch.bytes[header.len()..]].concat());
+            it.model.add(offset, &batch);
+        }
+        it.log.append_mirrored(&bytes.into(), LeaderEpoch(1_000), NOW)?;
+        it.model.promise(8.., Promise::Unflushed);
+        it.flush()
+    });
+}
+
+#[test]
+fn the_abort_of_copied_transactions() {
+    sweep_after(
+        |it| (8..12).try_for_each(|id| it.append_batch(&producer_batch(id, 0, 0, 1, true))),
+        |it| {
+            (8..12).for_each(|id| it.model.add(id + 4, &marker(id, 0, false, -1)));
+            it.log.abort_copied_transactions(epoch_at(12), epoch_at(12), NOW)?;
+            it.model.promise(12.., Promise::Unflushed);
+            it.flush()
+        },
+    );
 }
 
 #[test]

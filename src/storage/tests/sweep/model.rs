@@ -62,9 +62,10 @@ impl Model {
         let mut in_txn =
             headers.values().filter(|it| it.is_transactional() && it.records_count > 0);
         if let (Some(_), Some(marker)) = (in_txn.next(), in_txn.next()) {
+            let markers = [marker].into_iter().chain(in_txn.filter(|it| it.is_control()));
             assert_eq!(
                 abort_marker_offsets(log, log.start_offset()).unwrap(),
-                [marker.base_offset]
+                Vec::from_iter(markers.map(|it| it.base_offset))
             );
         }
         check_files(disk, log);

@@ -46,7 +46,7 @@ impl Subject {
         self.append_batch(&plain_batch(&[(&key, Some("later"))]))
     }
 
-    fn append_batch(&mut self, batch: &CheckedBatch) -> Outcome {
+    pub fn append_batch(&mut self, batch: &CheckedBatch) -> Outcome {
         let offset = self.log.end_offset();
         let epoch = epoch_at(offset);
         self.model.add(offset, batch);

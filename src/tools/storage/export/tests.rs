@@ -375,3 +375,22 @@ fn tombstones_that_kafka_would_reject_refuse_the_export() {
         }
     }
 }
+
+#[test]
+fn a_closed_mirror_is_refused_and_an_opened_one_becomes_a_plain_topic() {
+    let [closed, opened] = [-1, 1_001].map(|opening_epoch| {
+        let (disk, mut records) = (Disk::new(), metadata(33, &[1], &["t"]));
+        let Some(MetadataRecord::Partition(partition)) = records.last_mut() else { panic!() };
+        partition.mirror = vec![PartitionMirror { opening_epoch, ..Default::default() }];
+        let name = ottla_metadata::MIRROR_FEATURE.into();
+        records.push(FeatureLevelRecord { name, feature_level: 1 }.into());
+        disk.format("/1", 1, 1);
+        disk.add_partition("/1", BROKER_EPOCH);
+        disk.add_log("/1", 1, &[1], &records);
+        disk
+    });
+    closed.assert_refuses_untouched("/1", "the topic t is a closed mirror");
+    let plain = Disk::with_single_node(33);
+    [&opened, &plain].iter().for_each(|disk| disk.export("/1").unwrap());
+    assert_eq!(opened.snapshot("/1"), plain.snapshot("/1"));
+}

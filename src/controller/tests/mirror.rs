@@ -1,0 +1,146 @@
+//! Declaring, opening and closing the copies of another cluster's topics.
+
+use super::*;
+use crate::error::MirrorError;
+use MirrorChange::{Close, CutOver, Declare, FailOver};
+use ottla_metadata::{MIRROR_FEATURE, MetadataDelta};
+use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
+
+fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
+    let partitions = epochs.iter().map(|it| SourcePartition::default().with_leader_epoch(*it));
+    SourceTopic {
+        name: name.into(),
+        topic_id: Uuid::from_u128(id << 64),
+        partitions: partitions.collect(),
+    }
+}
+
+fn request(change: MirrorChange, topic: SourceTopic) -> MirrorTopicsParams {
+    MirrorTopicsParams { change, source_cluster_id: "old".into(), topics: vec![topic] }
+}
+
+impl ControllerFixture {
+    /// Changes the topic `t`, and returns each partition's leader epoch and whether it is closed.
+    fn mirror(&mut self, change: MirrorChange, epochs: &[i32]) -> Vec<(i32, bool)> {
+        let request = request(change, source("t", 1, epochs));
+        assert_eq!(self.submit(request.clone()), Ok(Some(vec![Ok(())])));
+        assert_eq!(self.decide(&request).1, [], "a repeat changes nothing");
+        let partitions = self.image().topic("t").unwrap().partitions.values();
+        partitions.map(|it| (it.leader_epoch.0, it.is_closed())).collect()
+    }
+
+    fn next_id_block(&mut self) -> i64 {
+        let broker_epoch = self.broker(1).epoch;
+        self.submit(AllocateProducerIdsParams { broker: BrokerId(1), broker_epoch })
+            .unwrap()
+            .first
+            .0
+    }
+}
+
+#[test]
+fn epochs_stay_ahead_of_the_source_and_rise_with_each_opening_and_closing() {
+    let mut fixture = ControllerFixture::new(1);
+    assert_eq!(fixture.mirror(Declare, &[7]), [(1_007, true)]);
+    assert_eq!(fixture.mirror(Declare, &[507, 3]), [(1_007, true), (1_003, true)]);
+    assert_eq!(fixture.mirror(Declare, &[508, 0]), [(1_508, true), (1_003, true)]);
+    assert_eq!(fixture.mirror(CutOver, &[]), [(1_509, false), (1_004, false)]);
+    assert_eq!(fixture.mirror(Close, &[0, 2_000]), [(1_510, true), (3_000, true)]);
+}
+
+#[test]
+fn producer_ids_move_once_and_a_snapshot_knows_which_are_forgotten() {
+    for (opening, forgets_foreign) in [(CutOver, false), (FailOver, true)] {
+        let mut fixture = ControllerFixture::new(1);
+        let earlier = fixture.next_id_block();
+        fixture.mirror(Declare, &[0]);
+        let moved = fixture.next_id_block();
+        assert!((1 << 40..1 << 52).contains(&moved));
+        fixture.mirror(Declare, &[0, 0]);
+        fixture.mirror(opening, &[]);
+        assert_eq!(fixture.next_id_block(), moved + 1_000);
+
+        let mut image = Image::default();
+        fixture.image().to_records().for_each(|record| image.apply_record(&record));
+        assert_eq!(image.topic("t"), fixture.image().topic("t"));
+        assert_eq!(image.skipped_producer_ids(), fixture.image().skipped_producer_ids());
+        let ranges = &image.topic("t").unwrap().mirror().unwrap().forgotten_ids;
+        let is_forgotten = |id| ranges.iter().any(|it| (it.start..it.end).contains(&id));
+        assert_eq!([earlier, moved, moved + 1_000].map(is_forgotten), [true; 3]);
+        assert_eq!([earlier + 1_000, moved - 1].map(is_forgotten), [forgets_foreign; 2]);
+    }
+}
+
+#[test]
+fn more_partitions_than_fit_in_a_batch_are_all_declared_opened_and_closed() {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.batch_bytes_max = 4_000;
+    for (change, state) in
+        [(Declare, (1_000, true)), (CutOver, (1_001, false)), (Close, (1_002, true))]
+    {
+        assert_eq!(fixture.decide(&request(change, source("t", 1, &[0; 200]))).0, Ok(None));
+        assert!(fixture.image().topic("t").unwrap().is_closed());
+        assert_eq!(fixture.mirror(change, &[0; 200]), [state; 200]);
+    }
+}
+
+#[test]
+fn nodes_of_an_earlier_release_and_mirrors_keep_each_other_out() {
+    let mut fixture = ControllerFixture::with_newest_metadata();
+    let mut old_broker = remote_registration(2, 1);
+    old_broker.features.retain(|range| *range.name != *MIRROR_FEATURE);
+    fixture.submit(old_broker.clone()).unwrap();
+    let response = fixture.submit(request(Declare, source("t", 1, &[0])));
+    assert_eq!(response, Err(MirrorError::OldNode { role: "Broker", id: 2 }.into()));
+    fixture.submit(remote_registration(2, 1)).unwrap();
+    fixture.mirror(Declare, &[0]);
+    assert_eq!(code_and_message(&fixture.submit(old_broker)).0, 35);
+}
+
+#[test]
+fn a_refused_topic_changes_nothing() {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.mirror(Declare, &[0, 0]);
+    fixture.mirror(CutOver, &[]);
+    let closed = request(Declare, source("closed", 2, &[0]));
+    fixture.submit(closed.clone()).unwrap();
+    let exists = || ControllerError::TopicExists("t".into());
+    let table = [
+        (request(Declare, source("t", 1, &[0, 0])), MirrorError::Open.into()),
+        (request(Close, source("t", 1, &[0])), MirrorError::MorePartitions(2).into()),
+        (request(Close, source("t", 0, &[0, 0])), exists()),
+        (request(Close, source("t", 3, &[0, 0])), exists()),
+        (request(Declare, source("u", 1, &[0])), exists()),
+        (request(Declare, source("u", 3, &[i32::MAX])), MirrorError::OutOfRange.into()),
+        (request(Declare, source("__consumer_offsets", 3, &[0])), MirrorError::Internal.into()),
+        (request(CutOver, source("closed", 3, &[])), ControllerError::UnknownTopicId),
+        (
+            MirrorTopicsParams { source_cluster_id: "other".into(), ..closed },
+            MirrorError::OtherSource("old".into()).into(),
+        ),
+    ];
+    for (request, error) in table {
+        assert_eq!(fixture.decide(&request), (Ok(Some(vec![Err(error)])), vec![]));
+    }
+    let topics = vec![NewPartitions { name: "closed".into(), count: 2, assignments: None }];
+    let results = fixture.submit(CreatePartitionsParams { topics, ..Default::default() });
+    assert_eq!(code_and_message(&results[0].result), (44, MirrorError::Closed.to_string()));
+}
+
+#[test]
+fn a_broker_that_skips_images_tells_a_new_copy_from_a_topic_that_was_closed_again() {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.mirror(Declare, &[0]);
+    let before = Arc::new(fixture.image().clone());
+    let deleted_and_created = |image: &Image| {
+        let delta = MetadataDelta::between(before.clone(), Arc::new(image.clone()));
+        (delta.deleted_topics().count(), delta.created_topics().count())
+    };
+    fixture.mirror(FailOver, &[]);
+    fixture.mirror(Close, &[0]);
+    assert_eq!(deleted_and_created(fixture.image()), (0, 0));
+    let topics = vec![TopicReference { name: Some("t".into()), ..Default::default() }];
+    fixture.submit(DeleteTopicsParams { topics, ..Default::default() });
+    fixture.mirror(Declare, &[0]);
+    assert_eq!(deleted_and_created(fixture.image()), (1, 1));
+}

@@ -1,0 +1,168 @@
+//! The untrusted batches of another cluster.
+
+use crate::testing::{NOW, TestDisk, marker, producer_batch, row, small_config};
+use crate::{Log, LogClientError, StorageError};
+use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use ottla_base::env::{Random, seeds};
+use ottla_protocol::batch::{BatchHeader, CheckedBatch, batches, compute_crc};
+
+const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(1_000);
+const OPENING_EPOCH: LeaderEpoch = LeaderEpoch(1_001);
+
+/// `batch` in epoch 5, with a CRC that covers the `change`.
+fn copied(batch: &CheckedBatch, base_offset: Offset, change: impl Fn(&mut BatchHeader)) -> Vec<u8> {
+    let mut header = BatchHeader { base_offset, leader_epoch: LeaderEpoch(5), ..batch.header };
+    change(&mut header);
+    let mut bytes = batch.bytes.to_vec();
+    header.write(bytes.first_chunk_mut().unwrap());
+    BatchHeader { crc: compute_crc(&bytes), ..header }.write(bytes.first_chunk_mut().unwrap());
+    bytes
+}
+
+fn two_records(offset: Offset, change: fn(&mut BatchHeader)) -> Vec<u8> {
+    copied(&producer_batch(1, 0, 0, 2, true), offset, change)
+}
+
+/// Returns why the batches are refused.
+fn append(log: &mut Log, batches: &[u8]) -> Option<&'static str> {
+    match log.append_mirrored(&batches.to_vec().into(), LEADER_EPOCH, NOW).err()? {
+        StorageError::Client(LogClientError::InvalidCopy { problem, .. }) => Some(problem),
+        error => panic!("{error}"),
+    }
+}
+
+#[test]
+fn one_bad_batch_refuses_the_good_ones_before_it() {
+    let next = two_records(2, |_| {});
+    let table = [
+        ([&next[..next.len() - 1], &[9]].concat(), "wrong CRC"),
+        (next[..next.len() - 1].to_vec(), "incomplete"),
+        (two_records(2, |it| it.magic = 1), "format 2"),
+        (two_records(0, |_| {}), "overlaps"),
+        (two_records(1, |_| {}), "overlaps"),
+        (two_records(1 << 32, |_| {}), "gap"),
+        (two_records(-2, |_| {}), "out of range"),
+        (two_records(Offset::MAX, |_| {}), "out of range"),
+        (two_records(2, |it| it.last_offset_delta = -1), "out of range"),
+        (two_records(2, |it| it.records_count = 3), "more records"),
+        (two_records(2, |it| it.leader_epoch.0 = 4), "epoch"),
+        (two_records(2, |it| it.leader_epoch = LEADER_EPOCH), "epoch"),
+        (two_records(2, |it| it.attributes |= 7), "compression"),
+        (two_records(2, |it| it.attributes |= 0x20), "marker"),
+        (copied(&marker(1, 0, true, 0), 2, |it| it.attributes |= 1), "marker"),
+    ];
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    for (bad, expected) in table {
+        let problem = append(&mut log, &[two_records(0, |_| {}), bad].concat());
+        assert!(problem.is_some_and(|it| it.contains(expected)), "{expected}: {problem:?}");
+        assert_eq!((log.end_offset(), log.size_bytes()), (0, 0));
+    }
+}
+
+#[test]
+fn a_copy_may_start_inside_its_first_batch() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    log.restart_at(11, NOW).unwrap();
+    assert_eq!(append(&mut log, &two_records(10, |_| {})), None);
+    assert_eq!((log.start_offset(), log.end_offset()), (11, 12));
+    assert_eq!(log.end_offset_for_epoch(LEADER_EPOCH), Some((LEADER_EPOCH, 12)));
+}
+
+/// The source may have been compacted only in the past.
+#[test]
+fn a_gap_survives_a_kill_although_the_topic_is_not_compacted() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    dir.write_checkpoints([row(&log)]).unwrap();
+    log.set_copy_id(1);
+    assert_eq!(append(&mut log, &[0, 5].map(|it| two_records(it, |_| {})).concat()), None);
+    log.flush().unwrap();
+    disk.sim.kill();
+    assert_eq!(disk.reopen(None).1.end_offset(), 7);
+}
+
+#[test]
+fn an_own_producer_goes_on_under_a_new_leader_after_its_records_are_deleted() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    assert_eq!(append(&mut log, &copied(&producer_batch(1, 0, 0, 1, false), 0, |_| {})), None);
+    for sequence in 0..2 {
+        let epoch = LeaderEpoch(OPENING_EPOCH.0 + sequence);
+        log.assign_epoch(epoch);
+        log.forget_copied_producers(OPENING_EPOCH, |_| true);
+        let batch = producer_batch(1, 0, sequence, 1, true);
+        let appended =
+            log.append(&batch, VerificationGuard::NotRequired, epoch, NOW, None).unwrap();
+        assert!(!appended.is_duplicate);
+        log.append_marker(&marker(1, 0, true, 0), None, 0, epoch, NOW).unwrap();
+        log.advance_start_offset(appended.last_offset + 1).unwrap();
+    }
+}
+
+fn garble(header: &mut BatchHeader, random: &Random) {
+    let extreme =
+        |max: i64| [-max - 1, -2, -1, 0, 1, max / 2, max - 1, max][random.below(8) as usize];
+    let int = || extreme(i32::MAX.into()) as i32;
+    for _ in 0..random.below(4) {
+        match random.below(11) {
+            0 => header.base_offset = extreme(i64::MAX),
+            1 => header.base_offset = header.base_offset.saturating_add(int().into()),
+            2 => header.last_offset_delta = int(),
+            3 => header.leader_epoch.0 = int(),
+            4 => header.base_timestamp = extreme(i64::MAX),
+            5 => header.max_timestamp = extreme(i64::MAX),
+            6 => header.producer_id.0 = extreme(i64::MAX),
+            7 => header.producer_epoch.0 = extreme(i16::MAX.into()) as i16,
+            8 => header.base_sequence = int(),
+            9 => header.records_count = int(),
+            _ => header.attributes ^= 1 << random.below(16),
+        }
+    }
+}
+
+fn copy_garbage(seed: u64) {
+    let (disk, random) = (TestDisk::new(small_config()), Random::seeded(seed));
+    let dir = disk.open().unwrap();
+    let (mut log, mut taken) = (disk.create(&dir), Vec::new());
+    log.set_copy_id(1);
+    let kinds = [
+        producer_batch(1, 0, 0, 2, true),
+        producer_batch(2, 0, 0, 1, false),
+        marker(1, 0, false, 3),
+    ];
+    for _ in 0..20 {
+        let batch =
+            copied(&kinds[random.below(3) as usize], log.end_offset(), |it| garble(it, &random));
+        if append(&mut log, &batch).is_none() {
+            taken.push(batch);
+        }
+        log.expire_producers(NOW);
+    }
+    match random.below(2) {
+        0 => disk.shut_down(dir, log),
+        _ => drop((dir, log)),
+    }
+    disk.sim.kill();
+    let (_dir, mut log) = disk.reopen(Some(7));
+    for batch in taken {
+        let header = BatchHeader::parse(&batch).unwrap();
+        assert!(header.next_offset() <= log.end_offset(), "cut: {header:?}");
+        let bytes =
+            log.read(header.last_offset(), log.end_offset(), 1, true).unwrap().read().unwrap();
+        assert!(batches(&bytes).flatten().any(|it| it.1 == batch), "lost: {header:?}");
+    }
+    // Nobody has checked the records, so these may fail.
+    let _ = (log.offset_for_timestamp(NOW, log.end_offset()), log.max_timestamp());
+    log.assign_epoch(OPENING_EPOCH);
+    log.forget_copied_producers(OPENING_EPOCH, |_| false);
+    log.abort_copied_transactions(OPENING_EPOCH, OPENING_EPOCH, NOW).unwrap();
+    assert_eq!(log.first_unstable_offset(log.end_offset()), None);
+}
+
+#[test]
+fn garbage_with_a_valid_crc_is_refused_or_survives_a_restart_and_the_opening() {
+    seeds::run_each(0..2_200 / u64::from(seeds::stride()), copy_garbage).for_each(drop);
+}
