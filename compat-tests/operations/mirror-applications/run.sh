@@ -1,0 +1,8 @@
+#!/bin/bash
+# run.sh BINARY [PATTERN] : applications and older Kafkas that are moved with `ottla tools mirror`
+set -eu
+here=$(dirname "$(readlink -f "$0")")
+. "${here%/compat-tests/*}/compat-tests/support/env"
+JOBS=$("$here/setup.sh")
+export JOBS PATIENCE_SECONDS=${PATIENCE_SECONDS:-180}
+exec "$SUPPORT/python/launch" "$OTTLA_CACHE/confluent-kafka-$CONFLUENT_KAFKA/bin/python" "$here/suite.py" "$@"
