@@ -4,5 +4,6 @@ set -eu
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
 JOBS=$("$here/setup.sh")
-export JOBS PATIENCE_SECONDS=${PATIENCE_SECONDS:-180}
+# Spark takes minutes to start on a busy machine.
+export JOBS SPARK_LOCAL_IP=127.0.0.1 PATIENCE_SECONDS=${PATIENCE_SECONDS:-600}
 exec "$SUPPORT/python/launch" "$OTTLA_CACHE/confluent-kafka-$CONFLUENT_KAFKA/bin/python" "$here/suite.py" "$@"
