@@ -38,6 +38,14 @@ impl FetchSession {
         self.changed.insert(key);
     }
 
+    /// Call this before [`Self::set`] if the next response must name a removed partition. The broker
+    /// leaves out one that it has not yet been told to forget, unless it has news.
+    pub fn ask_anew(&mut self, key: PartitionKey) {
+        if self.forgotten.contains(&key) {
+            self.epoch = INITIAL_EPOCH;
+        }
+    }
+
     pub fn remove(&mut self, key: PartitionKey) {
         if self.partitions.remove(&key).is_some() {
             self.changed.remove(&key);

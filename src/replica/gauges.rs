@@ -81,9 +81,8 @@ fn report_mirrors(topics: &TopicTable, now: Instant, page: &mut MetricsPage) {
         if let Some(lag) = status.lag {
             page.put_labelled(ScrapedMetric::MirrorLag, labels, lag);
         }
-        if let Some(age) = status.contact_age {
-            page.put_labelled(ScrapedMetric::MirrorContactAge, labels, age.as_secs());
-        }
+        let age = status.contact_age.map_or("+Inf".to_owned(), |age| age.as_secs().to_string());
+        page.put_labelled(ScrapedMetric::MirrorContactAge, labels, age);
     }
 }
 

@@ -361,6 +361,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
             RetriableReplicaError::TimedOut => "timed out",
             RetriableReplicaError::OffsetNotAvailable => "not available",
             RetriableReplicaError::ResourceExhausted => "full",
+            RetriableReplicaError::ClosedMirror => "closed",
         },
         ReplicaError::Client(client_error) => match client_error {
             ReplicaClientError::UnknownTopicId => "unknown id",
@@ -387,6 +388,8 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
             ReplicaClientError::NameTooLong => "name",
             ReplicaClientError::CordonedDirectory(_) => "cordoned",
             ReplicaClientError::UnknownDirectory(_) => "unknown dir",
+            ReplicaClientError::MirrorNotDeletable => "mirror",
+            ReplicaClientError::NotClosed => "open",
         },
     }
 }

@@ -342,7 +342,7 @@ scraped! {
     gauge MirrorLag["partition", "topic"]: "ottla_mirror_lag";
     /// 1 if a mirrored leader partition cannot be kept equal to its source, else 0.
     gauge MirrorFailed["partition", "topic"]: "ottla_mirror_failed";
-    /// Seconds since the mirror tool last reported on a leader partition; absent before it does.
+    /// Seconds since the mirror tool last reported on a leader partition; +Inf before it does.
     gauge MirrorContactAge["partition", "topic"]: "ottla_mirror_contact_age_seconds";
     /// Offsets that open transactions withhold from read_committed consumers.
     gauge LastStableOffsetLag["partition", "topic"]: "kafka_cluster_partition_laststableoffsetlag";

@@ -53,7 +53,8 @@ impl ForwardedHandler for OttlaMirrorRequest {
 
     async fn handle_on_broker(broker: &Broker, call: &Call<Self>) -> Self::Response {
         match MirrorOperation::from_number(call.request.operation) {
-            Some(MirrorOperation::Describe) => describe(broker),
+            Some(MirrorOperation::Describe) => describe(broker)
+                .with_principal(call.session.identity(call.peer).principal.to_string().into()),
             Some(MirrorOperation::Append) => append(broker, &call.request.appends).await,
             Some(MirrorOperation::Adopt) => adopt(broker, &call.request.transactions).await,
             _ => {

@@ -397,6 +397,7 @@ impl Fetcher {
             Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
                 Truncation::To(first_offset)
             }
+            Ok(()) if has_restarted_alone(&partition, position, data) => Truncation::To(0),
             Ok(()) => {
                 let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
                 let records = LeaderRecords { batches, high_watermark, start_offset };
@@ -432,6 +433,20 @@ impl Fetcher {
         self.truncations.push(PendingTruncation { partition, position, truncation });
         true
     }
+}
+
+/// A former leader of a mirror may have skipped to its source's start without its followers. It would
+/// hide the records that their log has got below that.
+fn has_restarted_alone(
+    partition: &Partition,
+    position: FetchPosition,
+    data: &PartitionData,
+) -> bool {
+    position.last_epoch.is_none()
+        && data.log_start_offset < position.end_offset
+        && partition
+            .with_log(|log| log.copy_id().is_some() && log.size_bytes() == 0)
+            .unwrap_or(false)
 }
 
 /// Whether the error only says that one of the two brokers has not applied a change yet.

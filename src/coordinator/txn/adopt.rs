@@ -15,8 +15,13 @@ pub struct AdoptTxnParams {
     pub state: TxnState,
 }
 
-fn is_finished(state: TxnState) -> bool {
-    matches!(state, TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort)
+/// The previous producer id of an adopted id. A client's first change replaces it.
+const ADOPTED: ProducerId = ProducerId(-2);
+
+impl TxnMetadata {
+    pub(super) fn is_newly_adopted(&self) -> bool {
+        self.previous_producer_id == ADOPTED
+    }
 }
 
 impl TxnRequest for AdoptTxnParams {
@@ -24,8 +29,10 @@ impl TxnRequest for AdoptTxnParams {
     type Response = Result<(), TxnError>;
 
     fn validate(&self, _: &TxnKeys) -> Result<(), TxnError> {
-        let is_valid = is_finished(self.state)
-            && self.producer.id.0 >= 0
+        let is_valid = matches!(
+            self.state,
+            TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort
+        ) && self.producer.id.0 >= 0
             && self.producer.epoch.0 >= 0
             && self.timeout_ms > 0;
         is_valid.then_some(()).ok_or(TxnError::InvalidRequest)
@@ -33,11 +40,7 @@ impl TxnRequest for AdoptTxnParams {
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
         let Self { transactional_id, producer, timeout_ms, state } = self;
-        // Every request of a client sets the previous id, so only an earlier adoption lacks it.
-        let is_unused = |txn: &TxnMetadata| {
-            txn.previous_producer_id == ProducerId::NONE && is_finished(txn.state)
-        };
-        if decider.state.get(&transactional_id).is_some_and(|txn| !is_unused(txn)) {
+        if decider.state.get(&transactional_id).is_some_and(|txn| !txn.is_newly_adopted()) {
             return Err(TxnError::InvalidProducerIdMapping);
         }
         let last_update_ms = decider.cx.now_ms;
@@ -46,6 +49,7 @@ impl TxnRequest for AdoptTxnParams {
             timeout_ms,
             state,
             last_update_ms,
+            previous_producer_id: ADOPTED,
             ..TxnMetadata::new(producer.id)
         };
         decider.write(&transactional_id, Some(txn)).map(drop)

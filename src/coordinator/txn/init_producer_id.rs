@@ -79,7 +79,8 @@ impl TxnDecider<'_> {
     ) -> Result<(Option<ProducerIdAndEpoch>, Option<ProducerEpoch>), TxnError> {
         let bumped = (!txn.producer.is_epoch_exhausted()).then(|| txn.producer.with_bumped_epoch());
         let Some(expected) = request.expected_producer.map(|producer| producer.epoch) else {
-            return Ok((bumped, None));
+            // Another cluster's producer id may be in use here too, so a new client gets a fresh one.
+            return Ok((bumped.filter(|_| !txn.is_newly_adopted()), None));
         };
         let is_current =
             txn.producer.epoch == ProducerEpoch::NONE || expected == txn.producer.epoch;

@@ -92,6 +92,7 @@ messages! {
         error_code: int16, "0+";
         error_message: string, "0+", null "0+" = None;
         results: [MirrorResult], "0+";
+        principal: text, "0+";
         is_test: bool, "0+";
         has_earlier_producers: bool, "0+";
         request_bytes_max: int32, "0+";

@@ -23,6 +23,7 @@ use crate::partition::{FutureLog, PartitionLogs, SharedLogConfig};
 use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::records::metadata::PartitionMirror;
 use ottla_storage::{CutReason, Log};
 
 /// A log that was loaded at startup and does not belong to a replica yet.
@@ -169,6 +170,7 @@ impl UnclaimedLogs {
             *damaged_from =
                 log.settle_lost_start(claim.is_replicated, log_dirs.now_ms()).or(*damaged_from);
         }
+        current.iter_mut().for_each(|current| claim.cut_damaged_mirror(current));
 
         let configure = |mut log: Box<Log>| {
             log.set_config(log_config.clone());
@@ -262,6 +264,7 @@ pub struct LogClaim<'a> {
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
     pub has_restarted: bool,
     pub epoch_floor: LeaderEpoch,
+    pub mirror: Option<Arc<PartitionMirror>>,
 }
 
 impl LogClaim<'_> {
@@ -313,6 +316,20 @@ impl LogClaim<'_> {
         offsets.into_iter().flatten().min()
     }
 
+    /// The sole replica of a closed mirror gets lost records back from the source, but only at its end.
+    fn cut_damaged_mirror(&self, current: &mut UnclaimedLog) {
+        let is_closed = self.mirror.as_ref().is_some_and(|mirror| mirror.is_closed());
+        let Some(from) = current.damaged_from.filter(|_| is_closed && !self.is_replicated) else {
+            return;
+        };
+        current.log.prepare_truncation(from);
+        if let Err(error) =
+            current.log.set_aside_from(from, CutReason::Refetch, self.log_dirs.now_ms())
+        {
+            self.log_dirs.take_offline(current.dir_index, &error.to_string());
+        }
+    }
+
     /// Whether the replica may have a log in a directory that is offline or no longer configured.
     fn may_be_offline(&self, has_missing_dir: bool) -> bool {
         match self.assigned_index() {
@@ -334,7 +351,13 @@ impl LogClaim<'_> {
         may_be_offline: bool,
     ) -> (Option<UnclaimedLog>, Option<UnclaimedLog>) {
         let is_this_topic = |log: &UnclaimedLog| {
-            log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
+            let is_other_copy = log
+                .log
+                .copy_id()
+                .zip(self.mirror.as_ref())
+                .is_some_and(|(id, mirror)| id < mirror.creation_offset);
+            !is_other_copy
+                && log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
         };
         // The stale logs belong to a topic of the same name that was deleted during downtime.
         logs.extract_if(.., |log| !is_this_topic(log)).for_each(|stale| self.discard(&stale, None));

@@ -189,6 +189,7 @@ impl Partition {
     ) -> Vec<usize> {
         self.with_state(|state, _| {
             let mut dirs = vec![self.dir_index()];
+            let truncation = widen_for_leader(state, truncation);
             let Some(log) = log_at(state, position) else { return dirs };
             let offset = cut_offset(log, truncation);
             log.prepare_truncation(offset);
@@ -212,6 +213,8 @@ impl Partition {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark();
             let (damaged_from, committed_offset) = (state.damaged_from(), state.committed_offset());
+            let truncation = widen_for_leader(state, truncation);
+            let needs_refetch = loses_keys(state, truncation) && !state.role().is_leader;
             let Some(log) = log_at(state, position) else { return Ok(true) };
             let offset = cut_offset(log, truncation);
             // A queued flush has run since the preparation, and a checkpoint may have its offset.
@@ -224,6 +227,7 @@ impl Partition {
                 _ if offset < committed_offset || damaged_from.is_some() => CutReason::Committed,
                 _ => CutReason::Unconfirmed,
             };
+            let damaged_from = needs_refetch.then(|| log.segment_base_for(0)).or(damaged_from);
             log.set_damaged_from(damaged_from);
             let cut = match truncation {
                 Truncation::RestartAt(_) => log.restart_at(offset, now_ms),
@@ -265,6 +269,26 @@ pub(super) fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
 pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Option<&mut Log> {
     let is_current = fetch_position(state) == Some(position);
     state.log_mut().filter(|_| is_current)
+}
+
+/// Whether a mirror's cut takes records in favour of which compaction has removed earlier ones. The
+/// source still has those, so the whole log has to be fetched again.
+fn loses_keys(state: &PartitionState, truncation: Truncation) -> bool {
+    let log = state
+        .log()
+        .filter(|_| state.role().partition.mirror.is_some() && state.damaged_from().is_none());
+    log.is_some_and(|log| {
+        (log.start_offset() + 1..log.first_dirty_offset()).contains(&cut_offset(log, truncation))
+    })
+}
+
+/// A leader has nobody to hand over to while it counts as damaged, so it starts over at once.
+fn widen_for_leader(state: &PartitionState, truncation: Truncation) -> Truncation {
+    if state.role().is_leader && loses_keys(state, truncation) {
+        Truncation::To(0)
+    } else {
+        truncation
+    }
 }
 
 /// If this log does not have the leader's epoch, it is cut to the end of the one before, and the

@@ -72,6 +72,9 @@ impl FutureLog {
             self.log.advance_start_offset(start_offset).map_err(MoveError::in_future)?;
         }
         self.log.set_purged_below(current.purged_below());
+        if let Some(id) = current.copy_id() {
+            self.log.set_copy_id(id);
+        }
         current
             .plan_read(self.log.end_offset(), current.end_offset())
             .map_err(MoveError::in_current)

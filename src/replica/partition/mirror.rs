@@ -13,7 +13,7 @@ use super::follow::{FetchPosition, fetch_position, log_at};
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId};
 use ottla_base::env::Instant;
 use ottla_storage::StorageError;
 
@@ -77,8 +77,11 @@ pub struct MirrorStatus {
 /// Call this when a leadership begins or ends.
 pub(super) fn update_mirror_state(state: &mut PartitionState) {
     let previous = state.mirror.take().filter(|it| matches!(**it, MirrorState::Closed(_)));
-    let role = state.role();
-    let Some(mirror) = role.partition.mirror.clone().filter(|_| role.is_leader) else { return };
+    let Some(mirror) = state.role().partition.mirror.clone() else { return };
+    state.marked_log();
+    if !state.role().is_leader {
+        return;
+    }
     if mirror.is_closed() {
         state.mirror = previous.or_else(|| Some(Box::new(MirrorState::Closed(None))));
         return;
@@ -94,6 +97,13 @@ pub(super) fn update_mirror_state(state: &mut PartitionState) {
 }
 
 impl Partition {
+    /// The high watermark, or -1 while a replica that could lead next may not have made the last cut.
+    fn confirmed_end(&self, state: &PartitionState) -> Offset {
+        let is_confirmed = state.role().isr().len() >= state.role().min_isr(&self.config())
+            && state.followers().is_none_or(|it| it.replicated_offset() >= state.high_watermark());
+        if is_confirmed { state.high_watermark() } else { NO_OFFSET }
+    }
+
     /// # Errors
     /// Fails unless this replica leads a closed partition.
     pub fn copy_position(&self) -> Result<CopyPosition, ReplicaError> {
@@ -101,7 +111,7 @@ impl Partition {
         self.with_state(|state, _| {
             let start_offset = state.leader_log()?.start_offset();
             let end = fetch_position(state).ok_or(ReplicaClientError::NotClosed)?;
-            Ok(CopyPosition { start_offset, high_watermark: state.high_watermark(), end })
+            Ok(CopyPosition { start_offset, high_watermark: self.confirmed_end(state), end })
         })
     }
 
@@ -175,7 +185,7 @@ impl Partition {
     pub fn mirror_status(self: &Arc<Self>, now: Instant) -> Option<MirrorStatus> {
         let mut state = self.lock_unless_slow()?;
         let mirror = state.role().partition.mirror.clone()?;
-        let copied_end = state.high_watermark();
+        let (high_watermark, copied_end) = (state.high_watermark(), self.confirmed_end(&state));
         let Some(MirrorState::Closed(report)) = state.mirror.as_deref() else {
             let copied_end = state.leader_log().ok()?.copied_end(LeaderEpoch(mirror.opening_epoch));
             return Some(MirrorStatus { copied_end, ..MirrorStatus::default() });
@@ -190,7 +200,7 @@ impl Partition {
             is_closed: true,
             copied_end,
             source_end,
-            lag: recent_end.map(|end| (end - copied_end).max(0)),
+            lag: recent_end.map(|end| (end - high_watermark).max(0)),
             contact_age,
             failure,
             open_transactions: open.collect(),

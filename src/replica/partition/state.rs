@@ -210,6 +210,7 @@ impl PartitionState {
         self.epoch_start_offset = log.end_offset();
         self.high_watermark = self.high_watermark.clamp(log.start_offset(), log.end_offset());
         self.log = Some(Box::new(log));
+        update_mirror_state(self);
         self.needs_log = false;
     }
 
@@ -258,10 +259,13 @@ impl PartitionState {
         self.check_invariants();
     }
 
-    /// The log, after its state has taken over this replica's damage.
+    /// The log, after its state has taken over this replica's damage and mirror.
     pub fn marked_log(&mut self) -> Option<&mut Log> {
         let log = self.log.as_deref_mut()?;
         log.set_damaged_from(self.damaged_from);
+        if let Some(mirror) = &self.role.partition.mirror {
+            log.set_copy_id(mirror.creation_offset);
+        }
         Some(log)
     }
 

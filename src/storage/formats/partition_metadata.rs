@@ -13,6 +13,8 @@ const CHECKSUM_KEY: &str = " crc32c=";
 /// Nearly all logs keep this line for life, so it is neither formatted nor parsed for each of them.
 const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000000 \
     purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
+/// Only a mirror has this fourth line. If it is torn or corrupt, it counts as absent.
+const COPY_KEY: &str = "copy_id: ";
 const FILE_BYTES: usize = 180;
 
 /// What a log must remember, and its segments do not show.
@@ -25,6 +27,8 @@ pub(crate) struct LogState {
     pub purged_below: Offset,
     /// This is the largest offset if the log is merely too short, so that it stays true as that grows.
     pub damaged_from: Option<Offset>,
+    /// Which of the mirrors with this topic id the log belongs to.
+    pub copy_id: Option<i64>,
 }
 
 /// What `partition.metadata` says of the state.
@@ -55,8 +59,9 @@ impl LogState {
             self.purged_below,
             self.damaged_from.unwrap_or(-1),
         );
-        let crc = crc32c::crc32c(line.as_bytes());
-        format!("{}\n{line}{CHECKSUM_KEY}{crc:08x}\n", encode_partition_metadata(topic_id))
+        let copy_line = self.copy_id.map(|id| with_checksum(&format!("{COPY_KEY}{id:019}")));
+        let head = encode_partition_metadata(topic_id);
+        format!("{head}\n{}{}", with_checksum(&line), copy_line.unwrap_or_default())
     }
 
     pub fn decode(file: &str) -> StateLine {
@@ -67,25 +72,38 @@ impl LogState {
         let line = file.find("ottla_").and_then(|start| file[start..].lines().next());
         let line = line.unwrap_or_default().trim_end();
         match Self::parse(line) {
-            Some(state) => StateLine::Intact(state),
+            Some(state) => StateLine::Intact(Self { copy_id: parse_copy_id(file), ..state }),
             None if file.trim_end_matches('\0').len() >= FILE_BYTES => StateLine::Corrupt,
             None => StateLine::Absent { is_never_compacted: line.starts_with(NEVER_COMPACTED) },
         }
     }
 
     fn parse(line: &str) -> Option<Self> {
-        let (line, rest) = line.split_once(CHECKSUM_KEY)?;
-        if u32::from_str_radix(rest.get(..8)?, 16).ok()? != crc32c::crc32c(line.as_bytes()) {
-            return None;
-        }
+        let line = without_checksum(line)?;
         let mut offsets = line.split(' ').filter_map(|it| it.split_once('=')?.1.parse().ok());
         Some(Self {
             is_never_compacted: line.starts_with(NEVER_COMPACTED),
             first_dirty_offset: offsets.next()?,
             purged_below: offsets.next()?,
             damaged_from: Some(offsets.next()?).filter(|offset| *offset >= 0),
+            copy_id: None,
         })
     }
+}
+
+fn parse_copy_id(file: &str) -> Option<i64> {
+    without_checksum(&file[file.find(COPY_KEY)?..])?.strip_prefix(COPY_KEY)?.parse().ok()
+}
+
+fn with_checksum(line: &str) -> String {
+    format!("{line}{CHECKSUM_KEY}{:08x}\n", crc32c::crc32c(line.as_bytes()))
+}
+
+/// Returns `None` if the checksum is wrong.
+fn without_checksum(line: &str) -> Option<&str> {
+    let (line, rest) = line.split_once(CHECKSUM_KEY)?;
+    (u32::from_str_radix(rest.get(..8)?, 16).ok()? == crc32c::crc32c(line.as_bytes()))
+        .then_some(line)
 }
 
 fn encode_partition_metadata(topic_id: TopicId) -> String {

@@ -1,7 +1,7 @@
 //! A log that copies one of another cluster (D47).
 //!
 //! The copied batches keep their leader epochs, which are all below the epoch in which the copy is
-//! opened. So every replica can tell where they end, and stores nothing about it.
+//! opened. So every replica can tell where they end.
 
 use bytes::Bytes;
 
@@ -13,6 +13,14 @@ use ottla_protocol::batch::{self, BatchBuilder, BatchHeader, Compression, comput
 
 /// This leaves room for the records after the opening.
 const OFFSET_MAX: Offset = 1 << 62;
+
+#[derive(Clone, Copy)]
+pub(super) struct CopiedEnd {
+    pub opening_epoch: LeaderEpoch,
+    pub offset: Offset,
+    /// Otherwise `offset` is the log's start, and deleted records of this cluster may lie below it.
+    pub is_exact: bool,
+}
 
 impl Log {
     /// Appends untrusted `batches` unchanged, as the leader of `leader_epoch`.
@@ -77,6 +85,12 @@ impl Log {
         self.end_offset_for_epoch(last_closed).map_or(self.end_offset, |(_, end)| end)
     }
 
+    fn find_copied_end(&self, opening_epoch: LeaderEpoch) -> CopiedEnd {
+        let offset = self.copied_end(opening_epoch);
+        let is_exact = self.epoch_for_offset(offset - 1).is_some_and(|epoch| epoch < opening_epoch);
+        CopiedEnd { opening_epoch, offset, is_exact }
+    }
+
     /// Makes the producer state fit for this cluster's clients. Each leader has to call this,
     /// because followers and recoveries build the state from all batches.
     pub fn forget_copied_producers(
@@ -84,17 +98,14 @@ impl Log {
         opening_epoch: LeaderEpoch,
         is_forgotten: impl Fn(ProducerId) -> bool,
     ) {
-        self.producers.forget_copied(self.copied_end(opening_epoch), is_forgotten);
+        self.producers.forget_copied(self.find_copied_end(opening_epoch), is_forgotten);
     }
 
     /// The markers that the copied transactions lack. No coordinator here knows of those.
     pub fn missing_abort_markers(&self, opening_epoch: LeaderEpoch) -> Vec<TxnEnd> {
-        let copied_end = self.copied_end(opening_epoch);
-        // The markers precede this cluster's records, of which the deleted ones must not count as copied.
-        if self.epoch_for_offset(copied_end - 1).is_none_or(|epoch| epoch >= opening_epoch) {
-            return Vec::new();
-        }
-        let is_copied = |first_offset| first_offset < copied_end;
+        let end = self.find_copied_end(opening_epoch);
+        // The markers precede this cluster's records, so they are written before any of those is deleted.
+        let is_copied = |first_offset| end.is_exact && first_offset < end.offset;
         let open =
             self.producers.iter().filter(|(_, it)| it.txn_first_offset.is_some_and(is_copied));
         Vec::from_iter(open.map(|(producer_id, producer)| TxnEnd {

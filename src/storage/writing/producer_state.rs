@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::mirror::CopiedEnd;
 use crate::error::LogClientError;
 use ottla_base::common::{
     LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard,
@@ -138,7 +139,8 @@ impl ProducerEntry {
     }
 
     fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
-        self.txn_first_offset.is_none() && now_ms - self.last_timestamp >= expiration_ms
+        self.txn_first_offset.is_none()
+            && now_ms.saturating_sub(self.last_timestamp) >= expiration_ms
     }
 }
 
@@ -441,24 +443,30 @@ impl ProducerTable {
         self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
     }
 
-    /// Drops what another cluster's batches, which end at `copied_end`, say about its coordinators
-    /// and about the producers for which `is_forgotten` holds. Open transactions stay.
-    pub(crate) fn forget_copied(
+    /// Drops what another cluster's batches say about its coordinators, and about the producers for
+    /// which `is_forgotten` holds. Open transactions stay.
+    pub(super) fn forget_copied(
         &mut self,
-        copied_end: Offset,
+        end: CopiedEnd,
         is_forgotten: impl Fn(ProducerId) -> bool,
     ) {
         self.by_id.retain(|id, producer| {
-            if producer.marker_offset < copied_end {
+            if producer.marker_offset < end.offset {
                 producer.coordinator_epoch = NO_COORDINATOR_EPOCH;
             }
             if !is_forgotten(*id) {
                 return true;
             }
-            producer.forget_batches_below(copied_end);
-            producer.batch_count > 0
-                || producer.coordinator_epoch != NO_COORDINATOR_EPOCH
-                || producer.txn_first_offset.is_some()
+            let is_transacting = producer.coordinator_epoch != NO_COORDINATOR_EPOCH
+                || producer.txn_first_offset.is_some();
+            // A producer of this cluster goes on from its last batch, even if that is deleted.
+            let is_last_own =
+                producer.leader_epoch >= end.opening_epoch || (is_transacting && !end.is_exact);
+            let last_own = producer.batches().last().filter(|_| is_last_own);
+            producer.forget_batches_below(
+                last_own.map_or(end.offset, |it| it.last_offset.min(end.offset)),
+            );
+            producer.batch_count > 0 || is_transacting
         });
     }
 

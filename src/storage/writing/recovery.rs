@@ -105,8 +105,11 @@ impl LogLoader {
         log.active = ActiveSegment::empty(file.clone(), self.now_ms, log.random_jitter_ms());
         let interval_bytes = self.index_interval_bytes();
         // No CRC covers a batch's offset, but without compaction any gap gives a wrong one away.
-        let contiguous_from =
-            self.is_never_compacted().then_some(self.start_offset).or(self.contiguous_from());
+        // A mirror may get gaps at any time, from a source that was compacted in the past.
+        let contiguous_from = match self.is_never_compacted() {
+            true => Some(self.start_offset),
+            false => self.contiguous_from().filter(|_| log.copy_id().is_none()),
+        };
         let mut batches = RecoveryReader::new(&file, log.end_offset, contiguous_from)?;
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
             log.active.index_batch(

@@ -90,6 +90,15 @@ impl Log {
         self.state_file.change(|state| state.damaged_from = mark);
     }
 
+    /// A mirror that is deleted and copied again has the same topic id, but another one of these.
+    pub fn copy_id(&self) -> Option<i64> {
+        self.state_file.state.copy_id
+    }
+
+    pub fn set_copy_id(&mut self, id: i64) {
+        self.state_file.change(|state| state.copy_id = Some(id));
+    }
+
     pub fn is_state_stored(&self) -> bool {
         self.state_file.is_stored
     }

@@ -36,7 +36,7 @@ pub use commits::{Commit, Commits, Position, Positions};
 pub use configs::{ConfigEntry, config_target, delete_config, set_config};
 use connection::api_name;
 pub use connection::{NodeConnection, RESPONSE_BYTES_MAX};
-pub use offsets::{EARLIEST, LATEST, OffsetQuery, OffsetResults};
+pub use offsets::{DEBUGGER_ID, EARLIEST, LATEST, OffsetQuery, OffsetResults};
 pub use ottla_metadata::ConfigResourceType as ResourceType;
 pub use replicas::{ElectionType, Reassignments, Replica};
 pub use routing::{Cluster, Node, RequestTarget};

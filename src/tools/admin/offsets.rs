@@ -20,6 +20,10 @@ pub const EARLIEST: i64 = -2;
 /// The offset is -1 if the partition has no record at or after the timestamp.
 pub type OffsetResults = BTreeMap<TopicPartition, Result<Offset, Exception>>;
 
+/// With these replica ids, ListOffsets tells the high watermark and the log's end.
+const CONSUMER_ID: i32 = -1;
+pub const DEBUGGER_ID: i32 = -2;
+
 type AttemptResult = Result<(), AttemptError>;
 
 #[derive(Clone, Copy)]
@@ -33,7 +37,15 @@ impl Admin {
     pub fn list_offsets(&mut self, partitions: &[TopicPartition], timestamp: i64) -> OffsetResults {
         let query = OffsetQuery { timestamp, isolation_level: 0 };
         self.retry_on_leaders("listOffsets", partitions, |admin, leader, partitions, offsets| {
-            admin.query_leader(leader, partitions, query, offsets)
+            admin.query_leader(leader, partitions, query, CONSUMER_ID, offsets)
+        })
+    }
+
+    /// Where the leaders' logs end, with the records that are not yet committed.
+    pub fn list_log_ends(&mut self, partitions: &[TopicPartition]) -> OffsetResults {
+        let query = OffsetQuery { timestamp: LATEST, isolation_level: 0 };
+        self.retry_on_leaders("listOffsets", partitions, |admin, leader, partitions, offsets| {
+            admin.query_leader(leader, partitions, query, DEBUGGER_ID, offsets)
         })
     }
 
@@ -91,7 +103,7 @@ impl Admin {
         offsets: &mut OffsetResults,
     ) -> AttemptResult {
         self.ask_leaders(partitions, offsets, |admin, leader, partitions, offsets| {
-            admin.query_leader(leader, partitions, query, offsets)
+            admin.query_leader(leader, partitions, query, CONSUMER_ID, offsets)
         })
     }
 
@@ -126,6 +138,7 @@ impl Admin {
         leader: i32,
         partitions: &[&TopicPartition],
         query: OffsetQuery,
+        replica_id: i32,
         offsets: &mut OffsetResults,
     ) -> AttemptResult {
         let OffsetQuery { timestamp, isolation_level } = query;
@@ -136,7 +149,7 @@ impl Admin {
         });
         let topics = rows.map(|(name, partitions)| ListOffsetsTopic { name: name.0, partitions });
         let (topics, timeout_ms) = (topics.collect(), self.timeout_ms());
-        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms };
+        let request = ListOffsetsRequest { replica_id, isolation_level, topics, timeout_ms };
         let response =
             self.ask(RequestTarget::Node(leader), &request, min_version_for(timestamp)..=11)?;
         let mut result = Ok(());

@@ -46,13 +46,15 @@ fn surplus(one: &AclsByResource, other: &AclsByResource, permission: Permission)
 pub fn copy(link: &mut Link) -> Result<(), Exception> {
     let theirs = calls::describe(&mut link.source, None)
         .map_err(about("--acls cannot read the source's ACLs"))?;
-    let ours = calls::describe(&mut link.target, None)
+    let mut ours = calls::describe(&mut link.target, None)
         .map_err(about("--acls needs an authorizer on the target"))?;
     for permission in [Permission::Deny, Permission::Allow] {
         for (resource, entries) in &surplus(&theirs, &ours, permission) {
             calls::create(&mut link.target, resource, entries)?;
         }
     }
+    // This user needs more rights on the target than at the source.
+    ours.values_mut().for_each(|entries| entries.retain(|it| *it.principal != *link.principal));
     for permission in [Permission::Allow, Permission::Deny] {
         for (resource, entries) in &surplus(&ours, &theirs, permission) {
             calls::delete(&mut link.target, resource, entries)?;

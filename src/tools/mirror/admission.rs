@@ -37,9 +37,11 @@ impl Mode {
 
 /// Fails without a change, or closes the topics that `--truncate` takes back.
 pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -> ToolResult {
+    // In this order, a topic that another tool has just declared does not look open.
+    let existing = link.target.list_topics()?;
     let overview = target::overview(&mut link.target)?;
     let copies = Copies::from_iter(overview.topics.into_iter().map(|it| (it.name.clone(), it)));
-    let existing = link.target.list_topics()?;
+    link.principal = overview.principal;
     if mode.is_sample() && !link.selection.names_schemas() {
         let is_unfinished =
             copies.get(SCHEMAS_TOPIC).is_some_and(|it| it.is_sample && is_closed(it));
@@ -56,6 +58,11 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
     let mut problems = link.selection.find_missing(&topics);
     if mode == Mode::Follow {
         problems.drain(..).for_each(print_warning);
+    }
+    if topics.values().any(|topic| topic.topic_id.is_nil()) {
+        print_warning(
+            "The source has no topic ids, so only --verify is sure to notice a topic that is recreated there.",
+        );
     }
     let mut open_topics = Topics::new();
     for (name, topic) in &topics {
@@ -133,6 +140,12 @@ fn close(link: &mut Link, topics: &Topics, copies: &Copies, out: &mut Output) ->
     }
     // The two sides were last equal when one mirrored the other. A source that is Kafka never did.
     let theirs = target::list(&mut link.source, &link.selection).unwrap_or_default();
+    let standbys = theirs.values().filter(|it| is_closed(it) && topics.contains_key(&*it.name));
+    let standbys = standbys.map(|it| format!("{}: It is a closed mirror at the source.", it.name));
+    ensure_none(
+        &Vec::from_iter(standbys),
+        "Nothing was closed. Are --source and --bootstrap-server swapped?",
+    )?;
     let mut synced = BTreeMap::new();
     for (name, partition) in partitions_of(copies).chain(partitions_of(&theirs)) {
         let latest = synced.entry(name).or_insert(0);

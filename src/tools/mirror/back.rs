@@ -14,17 +14,17 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
 use super::copier::{COMPARISON_INTERVAL, next_round};
 use super::groups::{self, Bounds};
-use super::link::{Link, Offsets, about, is_transient, list_offsets};
+use super::link::{Link, Offsets, about, is_transient, list_log_ends, list_offsets};
 use super::progress::{ProgressLine, Status, print_warning};
 use super::reader::{LogReader, bytes_of, content_digest};
 use super::settings::{self, Retention, SettingsResult};
-use super::target::{self, is_closed};
+use super::target::{self, is_closed, partitions_of};
 use super::writer::{LogWriter, surprise};
-use super::{ensure_none, some_of};
+use super::{ensure_none, now_ms, some_of};
 use crate::admin::{EARLIEST, LATEST, RequestTarget, Topics, partitions_in, topic_name};
 use crate::{Exception, Output, ToolResult};
 use ottla_base::common::{Offset, TopicName, TopicPartition};
-use ottla_protocol::batch::{Compression, batches};
+use ottla_protocol::batch::{BatchHeader, Compression, batches};
 use ottla_protocol::error::ErrorCode;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
@@ -41,6 +41,8 @@ struct WayBack {
     settings: BTreeMap<TopicName, SettingsResult>,
     /// Where Kafka's logs end, for those that were found to continue Ottla's.
     ends: Offsets,
+    /// When Ottla last had no record that Kafka now lacks.
+    synced_ms: BTreeMap<TopicPartition, i64>,
     next_comparison: Instant,
     copied_bytes: u64,
 }
@@ -54,6 +56,7 @@ pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
         kafka_topics: Topics::new(),
         settings: BTreeMap::new(),
         ends: Offsets::new(),
+        synced_ms: BTreeMap::new(),
         next_comparison: Instant::now(),
         copied_bytes: 0,
     };
@@ -90,6 +93,9 @@ impl WayBack {
             return Err(surprise(format!(
                 "{closed}: They are closed mirrors. Open them, or leave them out with --topics."
             )));
+        }
+        for (name, row) in partitions_of(&copies) {
+            self.synced_ms.entry(name).or_insert(row.synced_ms);
         }
         let topics = link.source_topics()?;
         if let Some((name, _)) = topics.iter().find(|(name, it)| {
@@ -155,8 +161,12 @@ impl WayBack {
         let kafka_starts = list_offsets(&mut self.link.target, &names, EARLIEST)?;
         let starts = list_offsets(&mut self.link.source, &names, EARLIEST)?;
         let ends = list_offsets(&mut self.link.source, &names, LATEST)?;
-        for name in names {
-            let end = LogWriter::settled_end(&mut self.link.target, &name, &self.kafka_topics)?;
+        let committed_ends = list_offsets(&mut self.link.target, &names, LATEST)?;
+        for (name, end) in list_log_ends(&mut self.link.target, &names)? {
+            if end != committed_ends[&name] {
+                let message = format!("{name}: Waiting for Kafka to replicate its last records.");
+                return Err(Exception::from_code(ErrorCode::OffsetNotAvailable, Some(&message)));
+            }
             if end > ends[&name] {
                 return Err(surprise(format!(
                     "{name}: Kafka ends at offset {end}, and so has records that Ottla lacks."
@@ -216,6 +226,7 @@ impl WayBack {
         }
         let mut names = Vec::from_iter(self.ends.keys().cloned());
         let ends = list_offsets(&mut self.link.source, &names, LATEST)?;
+        self.note_synced(&ends);
         names.retain(|name| self.ends[name] != ends[name]);
         let lag_of = |kafka_ends: &Offsets| {
             names.iter().map(|it| (ends[it] - kafka_ends[it]).max(0)).sum::<i64>()
@@ -231,6 +242,7 @@ impl WayBack {
             let end = self.copy_partition(&name, start).map_err(about(&name.to_string()))?;
             self.ends.insert(name, end);
         }
+        self.note_synced(&ends);
         let lag = lag_of(&self.ends);
         if lag == earlier_lag {
             sleep(IDLE_PAUSE);
@@ -244,6 +256,37 @@ impl WayBack {
             copied_bytes: self.copied_bytes,
             failed_count: 0,
         })
+    }
+
+    /// An empty log has no value that a missed tombstone would leave behind.
+    fn note_synced(&mut self, ottla_ends: &Offsets) {
+        let synced =
+            self.ends.iter().filter(|(name, end)| **end == 0 || **end >= ottla_ends[*name]);
+        let now_ms = now_ms();
+        self.synced_ms.extend(synced.map(|(name, _)| (name.clone(), now_ms)));
+    }
+
+    /// Where compaction has removed a part of a batch, or whole ones that may have had tombstones.
+    fn find_thinning(
+        &self,
+        name: &TopicPartition,
+        mut offset: Offset,
+        headers: &[BatchHeader],
+    ) -> Option<Offset> {
+        let behind_ms = now_ms() - self.synced_ms.get(name).unwrap_or(&0);
+        let retention_ms = self.settings.get(&name.topic).and_then(|it| it.tombstone_retention_ms);
+        let may_lack_tombstones =
+            retention_ms.is_some_and(|ms| behind_ms > ms) && self.ends[name] > 0;
+        for header in headers {
+            let is_gone = header.base_offset > offset || header.records_count == 0;
+            if (is_gone && may_lack_tombstones)
+                || (1..=header.last_offset_delta).contains(&header.records_count)
+            {
+                return Some(offset);
+            }
+            offset = header.next_offset();
+        }
+        None
     }
 
     /// Returns Kafka's new end.
@@ -262,9 +305,8 @@ impl WayBack {
         let mut reader = LogReader::new(&mut self.link.source, name.clone(), &self.topics);
         let (delivery, data) = reader.fetch_committed(end.max(start))?;
         let headers = Vec::from_iter(batches(&bytes_of(&data)).flatten().map(|it| it.0));
-        let thinned =
-            headers.iter().find(|it| (1..=it.last_offset_delta).contains(&it.records_count));
-        let limit = thinned.map_or(delivery.end.offset, |it| it.base_offset);
+        let thinned = self.find_thinning(name, end.max(start), &headers);
+        let limit = thinned.unwrap_or(delivery.end.offset);
         let mut codecs = headers.iter().filter_map(|it| it.compression().ok());
         let compression = codecs.find(|it| *it != Compression::None).unwrap_or(Compression::None);
         let batch_bytes_max = self.settings.get(&name.topic).and_then(|it| it.batch_bytes_max);
@@ -287,9 +329,10 @@ impl WayBack {
 
     /// Kafka's epochs are not Ottla's, so commits go without them.
     fn copy_groups(&mut self) -> Result<(), Exception> {
-        let bounds = self.ends.iter().map(|(name, end)| {
-            (name.clone(), Bounds { offsets: 0..*end, epoch_max: -1, cut_offset: None })
-        });
+        let bounds = self
+            .ends
+            .iter()
+            .map(|(name, end)| (name.clone(), Bounds { offsets: 0..*end, epoch_max: -1 }));
         groups::copy(&mut self.link.source, &mut self.link.target, &bounds.collect()).map(drop)
     }
 }

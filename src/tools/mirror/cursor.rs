@@ -40,8 +40,9 @@ pub struct Progress {
     has_synced_in_this_run: bool,
     /// An end of the source, and when it was seen.
     goal: Option<(Offset, i64)>,
-    /// Where the copy was cut, until the groups' offsets have followed.
-    pub cut_offset: Option<Offset>,
+    /// The end of a copy that the source does not continue. Without a new epoch or topic id, no fetch
+    /// would show that once the source has grown again.
+    diverged_end: Option<Offset>,
 }
 
 impl Progress {
@@ -67,12 +68,6 @@ impl PartitionCopy {
 
     pub fn progress(&self) -> MutexGuard<'_, Progress> {
         lock(&self.progress)
-    }
-
-    pub fn has_all_wanted(&self) -> bool {
-        let progress = self.progress();
-        progress.failure.is_none()
-            && progress.copied.as_ref().is_some_and(|it| it.end >= self.wanted.end)
     }
 
     pub fn fail(&self, reason: String) {
@@ -143,7 +138,8 @@ impl Cursor {
         self.position = position;
         let MirrorResult { start_offset, high_watermark, .. } = self.position;
         let mut progress = self.copy.progress();
-        progress.copied = Some(start_offset..high_watermark);
+        progress.diverged_end.take_if(|end| *end != self.position.end_offset);
+        progress.copied = (high_watermark >= 0).then_some(start_offset..high_watermark);
         let Some(source) = &self.source else { return };
         progress.source_end =
             Some(if self.copy.wanted == ALL_OFFSETS { source.end } else { self.copy.wanted.end });
@@ -160,6 +156,9 @@ impl Cursor {
     /// The source's log continues the copy with `bytes`, of which the last batch may be cut off.
     pub fn take_records(&mut self, source: Range<Offset>, bytes: &Bytes, now_ms: i64) -> Step {
         let mut next_offset = self.position.end_offset;
+        if self.copy.progress().diverged_end == Some(next_offset) {
+            return self.diverge(-1, next_offset, Divergence::Fail);
+        }
         if LegacyMessage::is_next(bytes) {
             return Err(format!(
                 "The records at offset {next_offset} have message format 0 or 1, which Ottla cannot store."
@@ -196,6 +195,7 @@ impl Cursor {
     pub fn diverge(&self, epoch: i32, offset: Offset, policy: Divergence) -> Step {
         let end = self.position.end_offset;
         if policy == Divergence::Fail {
+            self.copy.progress().diverged_end = Some(end);
             return Err(format!(
                 "The source was truncated, and lacks records that the copy has before offset {end}. \
                  --follow --truncate sets them aside and goes on."
@@ -218,17 +218,17 @@ impl Cursor {
                 false => Ok(self.report()),
             };
         }
-        // The source can no longer tell whether it ever had these records.
-        if policy == Divergence::Truncate && !self.is_empty() {
-            return self.diverge(-1, start_offset, policy);
-        }
-        if end_offset > 0 {
+        if end_offset > 0 || self.copy.progress().has_synced_in_this_run {
             print_warning(format!(
                 "{}: The source has deleted the offsets {end_offset} to {} before they were copied. The copy goes on at {}.",
                 self.copy.name,
                 source.start - 1,
                 source.start
             ));
+        }
+        // The source can no longer tell whether it ever had these records.
+        if policy == Divergence::Truncate && !self.is_empty() {
+            return self.diverge(-1, start_offset, policy);
         }
         Ok(self.report().with_restart_offset(source.start))
     }

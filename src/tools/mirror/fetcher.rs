@@ -8,14 +8,18 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+
 use super::cursor::{Cursor, Divergence, PartitionCopy, Step};
-use super::link::{Link, Notices, is_transient};
+use super::link::{Link, Notices, Offsets, is_transient};
 use super::progress::print_warning;
 use super::reader::{LAST_FETCH_BY_NAME, bytes_of};
-use super::{now_ms, target};
+use super::{groups, now_ms, target};
 use crate::Exception;
 use crate::admin::{
     Admin, AttemptError, EARLIEST, LATEST, OffsetQuery, OffsetResults, RequestTarget, str_bytes,
+    topic_name,
 };
 use ottla_base::common::{Quota, TokenBucket, TopicId, TopicName, lock};
 use ottla_protocol::error::ErrorCode;
@@ -277,7 +281,6 @@ impl Fetcher {
         cursor.move_to(position, self.fetch_ms);
         let copy = &cursor.copy;
         if append.cut_offset >= 0 && end_offset < append.end_offset {
-            copy.progress().cut_offset = Some(end_offset);
             print_warning(format!(
                 "{}: The offsets {end_offset} to {} are cut from the copy and set aside.",
                 copy.name,
@@ -296,6 +299,7 @@ impl Fetcher {
         } else if cursor.is_complete() {
             self.session.remove(key);
         } else {
+            self.session.ask_anew(key);
             self.session.set(
                 key,
                 FetchPartition {
@@ -353,12 +357,21 @@ impl Fetcher {
         if response.throttle_time_ms == 0 {
             self.fetch_ms = start_ms;
         }
+        let names =
+            response.responses.iter().filter(|it| it.topic_id.is_nil()).map(|it| &*it.topic);
+        let unchanged = self.unchanged_topics(&names.collect())?;
         let mut astray = BTreeMap::new();
         for topic in &response.responses {
             let id = self.ids.get(&*topic.topic).copied().unwrap_or(TopicId(topic.topic_id));
             for data in &topic.partitions {
                 let key = (id, data.partition_index);
-                if data.diverging_epoch.end_offset >= 0
+                if !self.cursors.contains_key(&key) {
+                    continue;
+                }
+                if topic.topic_id.is_nil() && !unchanged.contains(&id) {
+                    self.traffic.needs_routes.store(true, Relaxed);
+                    self.pause(key, REPORT_INTERVAL);
+                } else if data.diverging_epoch.end_offset >= 0
                     || data.error_code == ErrorCode::OffsetOutOfRange as i16
                 {
                     astray.insert(key, data.diverging_epoch.clone());
@@ -367,7 +380,6 @@ impl Fetcher {
                 }
             }
         }
-        astray.retain(|key, _| self.cursors.contains_key(key));
         if astray.is_empty() { Ok(()) } else { self.find_positions(&astray) }
     }
 
@@ -389,7 +401,8 @@ impl Fetcher {
         &mut self,
         astray: &BTreeMap<PartitionKey, EpochEndOffset>,
     ) -> Result<(), AttemptError> {
-        let partitions = BTreeSet::from_iter(astray.keys().map(|key| &self.cursors[key].copy.name));
+        let names = Vec::from_iter(astray.keys().map(|key| self.cursors[key].copy.name.clone()));
+        let partitions = BTreeSet::from_iter(&names);
         let [mut starts, mut ends] = [OffsetResults::new(), OffsetResults::new()];
         for (timestamp, offsets) in [(EARLIEST, &mut starts), (LATEST, &mut ends)] {
             // A partition without an answer is paused below.
@@ -399,16 +412,12 @@ impl Fetcher {
                 offsets,
             );
         }
-        // All of this was asked by name, and a topic that was created anew must not cut the copy.
-        let names = BTreeSet::from_iter(partitions.iter().map(|it| &*it.topic));
-        let topics = self.source.query_topics(Some(&Vec::from_iter(names)), false)?;
+        let unchanged = self.unchanged_topics(&names.iter().map(|it| &*it.topic).collect())?;
         for (key, diverging) in astray {
             self.pause(*key, Duration::ZERO);
             let (cursor, policy) = (&self.cursors[key], self.traffic.divergence);
             let name = &cursor.copy.name;
-            let is_same = topics
-                .get(&*name.topic)
-                .is_some_and(|it| it.topic_id == key.0.0 || !self.route.has_topic_ids);
+            let is_same = unchanged.contains(&key.0);
             let (true, Some(Ok(start)), Some(Ok(end))) =
                 (is_same, starts.get(name), ends.get(name))
             else {
@@ -426,6 +435,40 @@ impl Fetcher {
             }
             self.take_step(*key, step);
         }
-        Ok(())
+        self.rewind_groups()
+    }
+
+    fn rewind_groups(&mut self) -> Result<(), AttemptError> {
+        let mut cuts = Offsets::new();
+        for (key, append) in self.appends.iter().filter(|it| it.1.cut_offset >= 0) {
+            let name = &self.cursors[key].copy.name;
+            let epoch_end =
+                target::epoch_end(&mut self.target, self.route.target, name, append.cut_epoch)?;
+            cuts.insert(
+                name.clone(),
+                epoch_end.map_or(append.cut_offset, |end| end.min(append.cut_offset)),
+            );
+        }
+        if cuts.is_empty() {
+            return Ok(());
+        }
+        groups::rewind(&mut self.target.duplicate(), &cuts).map_err(AttemptError::Retriable)
+    }
+
+    /// Which of `names` are still the topics that are being copied. Ask this after a request that went by name.
+    fn unchanged_topics(
+        &mut self,
+        names: &BTreeSet<&str>,
+    ) -> Result<BTreeSet<TopicId>, AttemptError> {
+        if names.is_empty() || !self.route.has_topic_ids {
+            return Ok(names.iter().filter_map(|name| self.ids.get(*name).copied()).collect());
+        }
+        let request = MetadataRequest::default().with_allow_auto_topic_creation(false);
+        let topics =
+            names.iter().map(|it| MetadataRequestTopic::default().with_name(Some(topic_name(it))));
+        // Another broker may not know of the new topic yet.
+        let leader = self.route.source.map_or(RequestTarget::Any, RequestTarget::Node);
+        let response = self.source.send(leader, &request.with_topics(Some(topics.collect())))?;
+        Ok(response.topics.iter().map(|it| TopicId(it.topic_id)).collect())
     }
 }

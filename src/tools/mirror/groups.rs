@@ -7,8 +7,9 @@ use std::sync::Arc;
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
-use super::cursor::{PartitionCopy, Progress};
-use super::link::about;
+use super::cursor::PartitionCopy;
+use super::link::{Offsets, about};
+use super::progress::print_warning;
 use crate::Exception;
 use crate::admin::{Admin, Commit, Commits, Position};
 use crate::consumer_groups::share_offsets;
@@ -21,16 +22,9 @@ pub struct Bounds {
     pub offsets: Range<Offset>,
     /// Java's consumer stays silent after a commit whose epoch is above its partition's.
     pub epoch_max: i32,
-    /// The target's commits above this are for records that have been cut.
-    pub cut_offset: Option<Offset>,
 }
 
 impl Bounds {
-    pub fn of(progress: &Progress) -> Option<Self> {
-        let offsets = progress.copied.clone()?;
-        Some(Self { offsets, epoch_max: progress.source_epoch, cut_offset: progress.cut_offset })
-    }
-
     /// What to commit on the target, if anything.
     fn next_commit(&self, theirs: &Commit, ours: Option<&Commit>) -> Option<Commit> {
         let offset = theirs.position.offset.max(self.offsets.start).min(self.offsets.end);
@@ -38,10 +32,7 @@ impl Bounds {
             offset == theirs.position.offset && theirs.position.leader_epoch <= self.epoch_max;
         let position = if is_exact { theirs.position } else { offset.into() };
         let commit = Commit { position, metadata: theirs.metadata.clone() };
-        let is_due = ours.is_none_or(|ours| {
-            let is_void = self.cut_offset.is_some_and(|cut| ours.position.offset > cut);
-            *ours != commit && (ours.position.offset <= offset || is_void)
-        });
+        let is_due = ours.is_none_or(|ours| *ours != commit && ours.position.offset <= offset);
         is_due.then_some(commit)
     }
 }
@@ -55,13 +46,32 @@ pub fn follow(
     let bounds = BTreeMap::from_iter(copies.iter().filter_map(|copy| {
         let progress = copy.progress();
         // Unless the source continues the copy, its offsets may mean other records.
-        let bounds = Bounds::of(&progress).filter(|_| progress.source_end.is_some())?;
-        Some((copy.name.clone(), bounds))
+        let offsets = progress.copied.clone().filter(|_| progress.source_end.is_some())?;
+        Some((copy.name.clone(), Bounds { offsets, epoch_max: progress.source_epoch }))
     }));
-    copy(source, target, &bounds)?;
-    for copy in copies {
-        let handled = bounds.get(&copy.name).and_then(|it| it.cut_offset);
-        copy.progress().cut_offset.take_if(|offset| Some(*offset) == handled);
+    copy(source, target, &bounds).map(drop)
+}
+
+/// Takes the target's groups back to the `cuts`, or they would skip the records that come in place
+/// of those that are cut. It is done first, because a tool that is killed forgets its cuts.
+pub fn rewind(target: &mut Admin, cuts: &Offsets) -> Result<(), Exception> {
+    for group in list(target, &ListGroupsRequest::default(), |_| true)? {
+        let mut commits = read(target, &group)?;
+        commits.retain(|partition, it| {
+            cuts.get(partition).is_some_and(|cut| it.position.offset > *cut)
+        });
+        commits.iter_mut().for_each(|(partition, it)| it.position = cuts[partition].into());
+        if commits.is_empty() {
+            continue;
+        }
+        if has_members(&group) {
+            let id = quoted(&group.group_id);
+            print_warning(format!(
+                "The group {id} has read records that are cut. Stop it and reset its offsets, or it skips others."
+            ));
+        } else {
+            write(target, &group, &commits)?;
+        }
     }
     Ok(())
 }
@@ -162,22 +172,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_commit_stays_within_the_copy_and_falls_only_after_a_cut() {
+    fn a_commit_stays_within_the_copy_and_never_falls() {
         let commit = |(offset, leader_epoch)| Commit {
             position: Position { offset, leader_epoch },
             metadata: "m".to_owned(),
         };
-        for (theirs, ours, cut_offset, expected) in [
-            ((15, 3), None, None, Some((15, 3))),
-            ((15, 4), None, None, Some((15, -1))),
-            ((25, 3), Some((12, 3)), None, Some((20, -1))),
-            ((5, 3), None, None, Some((10, -1))),
-            ((15, 3), Some((15, 3)), None, None),
-            ((15, 3), Some((18, 3)), None, None),
-            ((15, 3), Some((18, 3)), Some(18), None),
-            ((15, 3), Some((18, 2)), Some(12), Some((15, 3))),
+        for (theirs, ours, expected) in [
+            ((15, 3), None, Some((15, 3))),
+            ((15, 4), None, Some((15, -1))),
+            ((25, 3), Some((12, 3)), Some((20, -1))),
+            ((5, 3), None, Some((10, -1))),
+            ((15, 3), Some((15, 3)), None),
+            ((15, 3), Some((18, 3)), None),
         ] {
-            let bounds = Bounds { offsets: 10..20, epoch_max: 3, cut_offset };
+            let bounds = Bounds { offsets: 10..20, epoch_max: 3 };
             let next = bounds.next_commit(&commit(theirs), ours.map(commit).as_ref());
             assert_eq!(next, expected.map(commit), "{theirs:?} over {ours:?}");
         }

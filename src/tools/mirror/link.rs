@@ -8,7 +8,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 
 use super::count_of;
 use super::progress::print_warning;
-use crate::admin::{Admin, Bootstrap, Topics, check_topic_name};
+use crate::admin::{Admin, Bootstrap, OffsetResults, Topics, check_topic_name};
 use crate::options::Options;
 use crate::topic_filter::TopicFilter;
 use crate::{Exception, Output, ToolResult, ensure};
@@ -88,6 +88,8 @@ pub struct Link {
     pub source: Admin,
     pub target: Admin,
     pub source_id: Arc<str>,
+    /// The user of this tool on an Ottla that is the target.
+    pub principal: Arc<str>,
     pub selection: Selection,
     pub notices: Notices,
 }
@@ -109,6 +111,7 @@ impl Link {
             source,
             target,
             source_id: source_id.into(),
+            principal: Arc::default(),
             selection,
             notices: Notices::default(),
         })
@@ -161,8 +164,20 @@ pub fn list_offsets(
     partitions: &[TopicPartition],
     timestamp: i64,
 ) -> Result<Offsets, Exception> {
+    all_answered(admin.list_offsets(partitions, timestamp))
+}
+
+/// With `acks=1`, records above the high watermark have been acknowledged too.
+pub fn list_log_ends(
+    admin: &mut Admin,
+    partitions: &[TopicPartition],
+) -> Result<Offsets, Exception> {
+    all_answered(admin.list_log_ends(partitions))
+}
+
+fn all_answered(results: OffsetResults) -> Result<Offsets, Exception> {
     let mut offsets = Offsets::new();
-    for (partition, result) in admin.list_offsets(partitions, timestamp) {
+    for (partition, result) in results {
         let offset = result.map_err(|cause| about(&partition.to_string())(cause))?;
         offsets.insert(partition, offset);
     }

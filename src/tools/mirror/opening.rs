@@ -1,16 +1,17 @@
 //! The actions that open topics: `--cut-over`, `--fail-over` and `--copy`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::copier::Copier;
 use super::groups::Bounds;
-use super::link::{Offsets, Selection, about, is_transient, list_offsets};
+use super::link::{Offsets, Selection, about, is_transient, list_log_ends, list_offsets};
 use super::progress::{erase_status, print_warning};
 use super::target::{self, Copies, is_closed, partitions_of};
+use super::verify::describe_late_start;
 use super::{count_of, ensure_none, groups, some_of, transactions};
-use crate::admin::{Admin, LATEST};
+use crate::admin::{Admin, EARLIEST};
 use crate::{Exception, Output, ToolError, ToolResult, ensure};
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::messages::ottla_mirror::{MirrorOperation, SourceTopic};
@@ -99,8 +100,11 @@ impl CutOver {
         self.copier.link.forget_outages();
         self.check_equal_and_quiet()?;
         if self.copier.copies.is_empty() {
-            return Ok(0);
+            // An earlier run may have lacked the right to see some ids.
+            let states = transactions::describe_all(&mut self.copier.link)?;
+            return Ok(transactions::adopt(&mut self.copier.link, &states)?);
         }
+        self.check_starts()?;
         let Copier { link, copies, .. } = &mut self.copier;
         let mut described = target::describe(&mut link.target, &link.selection)?;
         described.retain(|name, _| copies.contains_key(name));
@@ -115,12 +119,25 @@ impl CutOver {
         if !open.is_empty() {
             return Err(Obstacle::Wait(open));
         }
-        let differences = copy_groups(&mut self.copier)?;
+        let ends = self.ends.iter().map(|(name, (end, _))| (name.clone(), *end)).collect();
+        let differences = copy_groups(&mut self.copier, &ends)?;
         let adopted_count = transactions::adopt(&mut self.copier.link, &states)?;
         self.copier.compare()?;
         self.check_equal_and_quiet()?;
         differences.iter().for_each(print_warning);
         Ok(adopted_count)
+    }
+
+    /// A topic that `--truncate` has closed may have deleted more than its new source has.
+    fn check_starts(&mut self) -> Result<(), Obstacle> {
+        let names = Vec::from_iter(self.ends.keys().cloned());
+        let ours = list_offsets(&mut self.copier.link.target, &names, EARLIEST)?;
+        let theirs = list_offsets(&mut self.copier.link.source, &names, EARLIEST)?;
+        let short = names.iter().filter(|name| ours[name] > theirs[name]);
+        let failures = Vec::from_iter(
+            short.map(|name| format!("{name}: {}", describe_late_start(ours[name], theirs[name]))),
+        );
+        if failures.is_empty() { Ok(()) } else { Err(Obstacle::Failure(failures)) }
     }
 
     fn check_equal_and_quiet(&mut self) -> Result<(), Obstacle> {
@@ -136,8 +153,7 @@ impl CutOver {
         }
         let names =
             Vec::from_iter(partitions_of(copies).filter(|it| it.1.is_closed).map(|it| it.0));
-        let ends: Offsets =
-            list_offsets(&mut link.source, &names, LATEST).map_err(about("At the source"))?;
+        let ends = list_log_ends(&mut link.source, &names).map_err(about("At the source"))?;
         let now = Instant::now();
         self.ends.retain(|name, known| ends.get(name) == Some(&known.0));
         for (name, end) in &ends {
@@ -154,16 +170,23 @@ impl CutOver {
                     && it.copied.as_ref().map(|it| it.end) == it.source_end
             })
         };
-        wait_for(names.iter().filter(|name| !is_equal(name)), "The copy has not caught up.")
+        wait_for(
+            names.iter().filter(|name| !is_equal(name)),
+            "The copy has not caught up, or the source has not replicated its last records.",
+        )
     }
 }
 
-/// Unlike a round of `--follow`, this skips no partition whose fetcher is just reconnecting.
-fn copy_groups(copier: &mut Copier) -> Result<Vec<String>, Exception> {
-    let bounds = copier.partitions.iter().filter(|it| copier.copies.contains_key(&it.0.topic));
-    let bounds =
-        bounds.filter_map(|(name, copy)| Some((name.clone(), Bounds::of(&copy.progress())?)));
-    groups::copy(&mut copier.link.source, &mut copier.link.target, &bounds.collect())
+/// The copies are complete by now, and reach to the `ends`.
+fn copy_groups(copier: &mut Copier, ends: &Offsets) -> Result<Vec<String>, Exception> {
+    let Copier { link, partitions, .. } = copier;
+    let starts = list_offsets(&mut link.target, &Vec::from_iter(ends.keys().cloned()), EARLIEST)?;
+    let bounds = starts.into_iter().map(|(name, start)| {
+        let epoch_max = partitions.get(&name).map_or(-1, |it| it.progress().source_epoch);
+        let offsets = start..ends[&name];
+        (name, Bounds { offsets, epoch_max })
+    });
+    groups::copy(&mut link.source, &mut link.target, &bounds.collect())
 }
 
 pub fn fail_over(
@@ -180,14 +203,14 @@ pub fn fail_over(
     for (name, row) in partitions_of(&copies).filter(|it| it.1.is_closed) {
         if let Some(failure) = &row.failure {
             print_warning(format!("{name} is no complete copy. It had FAILED: {failure}"));
-        } else if row.source_end > row.copied_end {
+        } else if (0..row.source_end).contains(&row.copied_end) {
             writeln!(
                 out,
                 "{name}: At least the source's offsets {} to {} are lost.",
                 row.copied_end,
                 row.source_end - 1
             )?;
-        } else if row.lag < 0 {
+        } else if row.lag != 0 {
             unknown.push(name);
         }
     }
@@ -200,11 +223,20 @@ pub fn fail_over(
 
 pub fn copy(mut copier: Copier, timeout: Duration, out: &mut Output) -> ToolResult {
     let (mut last_lags, mut last_change) = (Vec::new(), Instant::now());
+    let (mut complete, mut failures) = (BTreeSet::new(), Vec::new());
     loop {
         copier.maintain(out)?;
-        let running = copier.partitions.values().filter(|it| it.progress().failure.is_none());
-        let lags = running.map(|it| (it.name.clone(), it.progress().lag()));
-        let lags = Vec::from_iter(lags.filter(|it| it.1 != Some(0)));
+        let mut lags = Vec::new();
+        failures.clone_from(&copier.refusals);
+        for (name, copy) in &copier.partitions {
+            let progress = copy.progress();
+            match (&progress.failure, progress.lag()) {
+                _ if complete.contains(name) => {}
+                (Some(reason), _) => failures.push(format!("{name}: {reason}")),
+                (None, Some(0)) => _ = complete.insert(name.clone()),
+                (None, lag) => lags.push((name.clone(), lag)),
+            }
+        }
         if lags.is_empty() {
             break;
         } else if lags != last_lags {
@@ -218,15 +250,13 @@ pub fn copy(mut copier: Copier, timeout: Duration, out: &mut Output) -> ToolResu
         sleep(POLL_PAUSE);
     }
     erase_status(out)?;
-    let failures = copier.failures();
-    copier.copies.retain(|name, topic| {
-        let mut closed = topic.partitions.iter().filter(|it| it.is_closed);
-        closed.all(|it| {
-            let copy = copier.partitions.get(&TopicPartition::new(name.clone(), it.index));
-            copy.is_some_and(|copy| copy.has_all_wanted())
-        })
-    });
-    if let Err(cause) = copy_groups(&mut copier) {
+    for copy in copier.partitions.values().filter(|it| !complete.contains(&it.name)) {
+        copier.copies.remove(&copy.name.topic);
+    }
+    copier.copies.retain(|name, _| complete.contains(&TopicPartition::new(name.clone(), 0)));
+    let copied = copier.partitions.values().filter(|it| copier.copies.contains_key(&it.name.topic));
+    let ends = copied.map(|it| (it.name.clone(), it.wanted.end)).collect();
+    if let Err(cause) = copy_groups(&mut copier, &ends) {
         print_warning(cause.message);
     }
     let link = &mut copier.link;

@@ -71,17 +71,19 @@ impl Settings {
             Some((entry.name.to_string(), Setting { value: entry.value?.to_string(), is_override }))
         }));
         settings.retain(|key, _| !has_prefix(key, LOCAL_PREFIXES));
-        if let Some(difference) = settings.remove(TIMESTAMP_DIFFERENCE_KEY) {
-            for key in TIMESTAMP_LIMIT_KEYS {
-                if settings
-                    .get(key)
-                    .is_none_or(|it| !it.is_override && it.value == i64::MAX.to_string())
-                {
-                    settings.insert(key.to_owned(), difference.clone());
-                }
+        Self(settings)
+    }
+
+    /// Takes an older source's limit for timestamps over into the keys that have replaced it.
+    pub fn with_current_keys(mut self) -> Self {
+        let Some(difference) = self.0.remove(TIMESTAMP_DIFFERENCE_KEY) else { return self };
+        for key in TIMESTAMP_LIMIT_KEYS {
+            if self.0.get(key).is_none_or(|it| !it.is_override && it.value == i64::MAX.to_string())
+            {
+                self.0.insert(key.to_owned(), difference.clone());
             }
         }
-        Self(settings)
+        self
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
@@ -161,7 +163,7 @@ fn copy_topic(
 ) -> Result<SettingsResult, Exception> {
     let mut result = SettingsResult::default();
     let mut theirs = match theirs {
-        Ok(settings) => settings,
+        Ok(settings) => settings.with_current_keys(),
         Err(cause) if is_transient(&cause) => return Err(cause),
         Err(cause) => {
             result.problem = Some(format!(
@@ -235,7 +237,8 @@ mod tests {
                 "message.timestamp.after.max.ms=9",
             ),
         ] {
-            let changes = settings(source).changes_for(&settings(target)).into_iter();
+            let changes =
+                settings(source).with_current_keys().changes_for(&settings(target)).into_iter();
             let changes =
                 changes.map(|(key, value)| format!("{key}={}", value.unwrap_or_default()));
             assert_eq!(String::from_iter(changes), expected, "{source}");

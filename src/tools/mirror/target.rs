@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kafka_protocol::messages::OffsetForLeaderEpochRequest;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+
 use super::link::Selection;
 use super::progress::print_warning;
 use crate::Exception;
-use crate::admin::{Admin, AttemptError, RequestTarget};
-use ottla_base::common::TopicPartition;
+use crate::admin::{Admin, AttemptError, RequestTarget, single_result, topic_name};
+use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::*;
@@ -136,4 +141,26 @@ pub fn warn_of_shared_producer_ids(admin: &mut Admin, source_id: &str) -> Result
         );
     }
     Ok(())
+}
+
+/// Where `epoch` ends in the copy, unless that is -1.
+pub fn epoch_end(
+    admin: &mut Admin,
+    leader: i32,
+    partition: &TopicPartition,
+    epoch: i32,
+) -> Result<Option<Offset>, AttemptError> {
+    let row = OffsetForLeaderPartition::default()
+        .with_partition(partition.partition)
+        .with_leader_epoch(epoch);
+    let topic = OffsetForLeaderTopic::default()
+        .with_topic(topic_name(&partition.topic))
+        .with_partitions(vec![row]);
+    let response = admin.send(
+        RequestTarget::Node(leader),
+        &OffsetForLeaderEpochRequest::default().with_topics(vec![topic]),
+    )?;
+    let row = single_result(single_result(response.topics)?.partitions)?;
+    Exception::check(row.error_code, None).map_err(AttemptError::by_code)?;
+    Ok((row.end_offset >= 0).then_some(row.end_offset))
 }

@@ -7,7 +7,7 @@ use super::link::{Link, about};
 use super::some_of;
 use super::target::{self, Copies, partitions_of};
 use crate::Exception;
-use crate::admin::{Admin, AttemptError, RequestTarget};
+use crate::admin::{Admin, AttemptError, RequestTarget, str_bytes};
 use crate::transactions::calls;
 use ottla_base::common::quoted;
 use ottla_coordinator::txn::TxnState;
@@ -15,6 +15,7 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::{AdoptedTransaction, MirrorOperation};
 
 const IDS_PER_REQUEST: usize = 1_000;
+const PROBE_ID: &str = "ottla-mirror-probe";
 
 /// All transactional ids that the source shows this user.
 pub fn describe_all(link: &mut Link) -> Result<Vec<TransactionState>, Exception> {
@@ -25,10 +26,11 @@ pub fn describe_all(link: &mut Link) -> Result<Vec<TransactionState>, Exception>
                  Exactly-once sinks, such as Flink's, cannot resume their state on the target."
                     .to_owned(),
             );
-            Vec::new()
+            return Ok(Vec::new());
         }
         result => result.map_err(about("Cannot list the source's transactions"))?,
     };
+    warn_if_ids_are_hidden(link)?;
     let mut states = Vec::new();
     for chunk in listings.chunk_by(|a, b| a.0 == b.0).flat_map(|it| it.chunks(IDS_PER_REQUEST)) {
         let ids = chunk.iter().map(|it| it.1.transactional_id.clone());
@@ -40,6 +42,22 @@ pub fn describe_all(link: &mut Link) -> Result<Vec<TransactionState>, Exception>
     states.retain(|it| it.error_code != ErrorCode::TransactionalIdNotFound as i16);
     states.iter().try_for_each(|it| Exception::check(it.error_code, None))?;
     Ok(states)
+}
+
+/// A listing omits without an error, but a question for one id is refused.
+fn warn_if_ids_are_hidden(link: &mut Link) -> Result<(), Exception> {
+    let request = DescribeTransactionsRequest::default()
+        .with_transactional_ids(vec![str_bytes(PROBE_ID).into()]);
+    let states = link.source.call(RequestTarget::Any, &request)?.transaction_states;
+    if states.iter().any(|it| it.error_code == ErrorCode::TransactionalIdAuthorizationFailed as i16)
+    {
+        link.notices.warn_once(
+            "This user may not describe all transactional ids at the source. If an exactly-once sink \
+             needs a hidden one, grant DESCRIBE and repeat --cut-over before you start it."
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 /// A line for each transaction that has records in the `copies`, or may add some.
@@ -76,6 +94,14 @@ pub fn list_open(states: &[TransactionState], copies: &Copies) -> Vec<String> {
 /// Returns how many ids the target has taken over.
 pub fn adopt(link: &mut Link, states: &[TransactionState]) -> Result<usize, Exception> {
     let finished = Vec::from_iter(states.iter().filter_map(to_adoption));
+    let ongoing =
+        states.iter().filter(|it| it.transaction_state.as_str() == TxnState::Ongoing.name());
+    let ongoing = some_of(ongoing.map(|it| quoted(&it.transactional_id)));
+    if !ongoing.is_empty() {
+        link.notices.warn_once(format!(
+            "These transactional ids are still in use at the source, and stay there: {ongoing}."
+        ));
+    }
     let mut used_ids = Vec::new();
     for chunk in finished.chunks(IDS_PER_REQUEST) {
         let mut pending = chunk.to_vec();

@@ -3,13 +3,16 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use super::copier::source_of;
-use super::link::{Link, Offsets, about, list_offsets};
+use super::link::{Link, Offsets, about, list_log_ends, list_offsets};
+use super::progress::print_warning;
 use super::reader::{Isolation, LogReader, bytes_of, content_digest};
-use super::target::{self, is_closed};
+use super::target::{self, Copies, is_closed, partitions_of};
 use super::{count_of, ensure_none, settings};
-use crate::admin::{EARLIEST, LATEST, Topics, single_result};
+use crate::admin::{EARLIEST, Topics, single_result};
 use crate::{Exception, Output, ToolResult};
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::batch::{Record, batches};
@@ -18,6 +21,8 @@ use ottla_protocol::messages::ottla_mirror::{MirroredPartition, MirroredTopic};
 
 /// Retention may move a start while its partition is being read.
 const ATTEMPTS_MAX: usize = 5;
+const LEADER_WAIT: Duration = Duration::from_secs(15);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 type Difference = Result<Option<String>, Exception>;
 /// Takes the source first.
@@ -39,7 +44,7 @@ struct LogBounds {
 }
 
 pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
-    let mut copies = target::describe(&mut link.target, &link.selection)?;
+    let mut copies = describe_settled(&mut link)?;
     let theirs = link.announce(out)?;
     copies.retain(|name, it| {
         it.source_cluster_id == link.source_id && (is_closed(it) || theirs.contains_key(&**name))
@@ -61,6 +66,18 @@ pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
         count_of(copies.len(), "topic"),
         verifier.lag
     )
+}
+
+/// A new leader confirms its copy only when it has heard from its followers.
+fn describe_settled(link: &mut Link) -> Result<Copies, Exception> {
+    let deadline = Instant::now() + LEADER_WAIT;
+    loop {
+        let copies = target::describe(&mut link.target, &link.selection)?;
+        if partitions_of(&copies).all(|it| it.1.copied_end >= 0) || Instant::now() > deadline {
+            return Ok(copies);
+        }
+        sleep(POLL_PAUSE);
+    }
 }
 
 impl Verifier {
@@ -91,7 +108,7 @@ impl Verifier {
             let difference =
                 result.unwrap_or_else(|it| Some(format!("Cannot compare it. {}", it.message)));
             self.differences.extend(difference.map(|it| format!("{name}: {it}")));
-            self.lag = self.lag.saturating_add(bounds.their_ends[name] - row.copied_end);
+            self.lag = self.lag.saturating_add((bounds.their_ends[name] - row.copied_end).max(0));
         }
         Ok(())
     }
@@ -100,7 +117,8 @@ impl Verifier {
     fn compare_settings(&mut self, copy: &MirroredTopic) -> Result<Comparison, Exception> {
         let name = &*copy.name;
         let mut theirs = single_result(settings::read(&mut self.link.source, &[name])?)?
-            .map_err(about("The source's settings"))?;
+            .map_err(about("The source's settings"))?
+            .with_current_keys();
         let ours = single_result(settings::read(&mut self.link.target, &[name])?)?
             .map_err(about("The target's settings"))?;
         if copy.is_sample {
@@ -125,7 +143,7 @@ impl Verifier {
         Ok(LogBounds {
             our_starts: list_offsets(&mut self.link.target, names, EARLIEST)?,
             their_starts: list_offsets(&mut self.link.source, names, EARLIEST)?,
-            their_ends: list_offsets(&mut self.link.source, names, LATEST)?,
+            their_ends: list_log_ends(&mut self.link.source, names)?,
         })
     }
 
@@ -146,29 +164,36 @@ impl Verifier {
         let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
         if common.is_empty() {
             // A topic that this user may not read must not pass as equal.
-            source.fetch(theirs.end, Isolation::Uncommitted)?;
+            source.fetch(theirs.start, Isolation::Uncommitted)?;
         } else if let Some(difference) = comparison(&mut source, &mut target, common)? {
             return Ok(Some(difference));
         }
         Ok(if let Some(failure) = &row.failure {
             Some(format!("FAILED: {failure}"))
         } else if ours.end < 0 {
-            Some("Its leader on the target does not answer.".to_owned())
+            Some("The target lacks its leader or enough replicas.".to_owned())
         } else if ours.end > theirs.end && (row.is_closed || !ours.is_empty()) {
             Some(format!("The copy ends at offset {}, but the source at {}.", ours.end, theirs.end))
         } else if copy.is_sample {
             None
         } else if row.is_closed {
-            (ours.start > theirs.start).then(|| {
-                format!(
-                    "The copy starts at offset {}, but the source at {}.",
-                    ours.start, theirs.start
-                )
-            })
+            (ours.start > theirs.start).then(|| describe_late_start(ours.start, theirs.start))
+        } else if ours.is_empty() && !theirs.is_empty() && ours.end >= theirs.end {
+            print_warning(format!(
+                "{name} cannot be compared any more, because the target has deleted the copied records."
+            ));
+            None
         } else {
             (ours.end < theirs.end).then(|| format!("The offsets {} to {} have reached the source, but were not copied before the opening.", ours.end, theirs.end - 1))
         })
     }
+}
+
+pub fn describe_late_start(ours: Offset, theirs: Offset) -> String {
+    format!(
+        "The copy starts at offset {ours}, but the source at {theirs}. Delete the copy to mirror it \
+         anew, or delete the source's records before {ours}."
+    )
 }
 
 fn compare_batches(

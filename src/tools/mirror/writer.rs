@@ -8,8 +8,8 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use super::link::about;
 use crate::Exception;
 use crate::admin::{
-    Admin, AttemptError, LATEST, RequestTarget, Topics, partition_of, single_result, str_bytes,
-    topic_name,
+    Admin, AttemptError, DEBUGGER_ID, LATEST, RequestTarget, Topics, partition_of, single_result,
+    str_bytes, topic_name,
 };
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::batch::{BatchBuilder, Codec, Compression, Record};
@@ -28,9 +28,6 @@ const FILLED_OFFSETS_MAX: i64 = 10_000_000;
 const BATCH_BYTES_MAX: usize = 512 << 10;
 /// More than a record's or a header's lengths and deltas take.
 const OVERHEAD_BYTES: usize = 32;
-/// With these replica ids, ListOffsets tells the high watermark and the log's end.
-const CONSUMER_ID: i32 = -1;
-const DEBUGGER_ID: i32 = -2;
 
 /// Something that ends the way back.
 pub fn surprise(message: String) -> Exception {
@@ -54,17 +51,6 @@ pub struct LogWriter<'a> {
 }
 
 impl<'a> LogWriter<'a> {
-    fn open(
-        admin: &'a mut Admin,
-        partition: &'a TopicPartition,
-        topics: &Topics,
-    ) -> Result<Self, Exception> {
-        let leader =
-            RequestTarget::Node(partition_of(topics, partition).map_err(to_exception)?.leader_id.0);
-        admin.deadline = None;
-        Ok(Self { admin, partition, leader, end: 0 })
-    }
-
     /// Fails unless the log ends at `end`.
     pub fn at(
         admin: &'a mut Admin,
@@ -72,26 +58,13 @@ impl<'a> LogWriter<'a> {
         topics: &Topics,
         end: Offset,
     ) -> Result<Self, Exception> {
-        let mut writer = Self { end, ..Self::open(admin, partition, topics)? };
+        let leader = partition_of(topics, partition).map_err(to_exception)?.leader_id.0;
+        admin.deadline = None;
+        let mut writer = Self { admin, partition, leader: RequestTarget::Node(leader), end };
         writer.check_end().map(|()| writer)
     }
 
-    /// The log's end, once no earlier write is under way.
-    pub fn settled_end(
-        admin: &'a mut Admin,
-        partition: &'a TopicPartition,
-        topics: &Topics,
-    ) -> Result<Offset, Exception> {
-        let mut writer = Self::open(admin, partition, topics)?;
-        let high_watermark = writer.list_end(CONSUMER_ID)?;
-        if high_watermark != writer.list_end(DEBUGGER_ID)? {
-            let message = format!("{partition}: Waiting for Kafka to replicate its last records.");
-            return Err(Exception::from_code(ErrorCode::OffsetNotAvailable, Some(&message)));
-        }
-        Ok(high_watermark)
-    }
-
-    fn list_end(&mut self, replica_id: i32) -> Result<Offset, Exception> {
+    fn check_end(&mut self) -> Result<(), Exception> {
         let row = ListOffsetsPartition {
             partition_index: self.partition.partition,
             current_leader_epoch: -1,
@@ -100,15 +73,11 @@ impl<'a> LogWriter<'a> {
         let topic =
             ListOffsetsTopic { name: str_bytes(&self.partition.topic), partitions: vec![row] };
         let request =
-            ListOffsetsRequest::default().with_replica_id(replica_id).with_topics(vec![topic]);
+            ListOffsetsRequest::default().with_replica_id(DEBUGGER_ID).with_topics(vec![topic]);
         let response = self.admin.ask(self.leader, &request, 1..=6).map_err(to_exception)?;
         let row = single_result(single_result(response.topics)?.partitions)?;
-        Exception::check(row.error_code, None).map(|()| row.offset)
-    }
-
-    fn check_end(&mut self) -> Result<(), Exception> {
-        let actual = self.list_end(DEBUGGER_ID)?;
-        self.expect_end(actual)
+        Exception::check(row.error_code, None)?;
+        self.expect_end(row.offset)
     }
 
     fn expect_end(&self, actual: Offset) -> Result<(), Exception> {
