@@ -270,7 +270,7 @@ def the_old_cluster_returns_with_truncate_and_keeps_what_it_cuts(source, target,
     expect_words(reverse.refusal("--follow"), "a: It is open", "--truncate")
     with reverse.start("--follow", "--truncate"):
         wait_until_equal(target, source, "a", "b")
-    expect([path.read_bytes() for path in Path(source.ready["data_dir"]).glob("a-0/*.committed.cut")], [lost])
+    eventually(lambda: expect([path.read_bytes() for path in Path(source.ready["data_dir"]).rglob("*.committed.cut")], [lost]))
     reverse.run("--cut-over")
     expect(ask.committed_offsets(source, "readers"), {0: 4})
     expect(ask.produce(source, "a", 0), 0)

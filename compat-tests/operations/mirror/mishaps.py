@@ -1,6 +1,7 @@
 """Histories after which equal ends would hide unequal logs."""
 
 from datetime import timedelta
+from pathlib import Path
 
 import ask
 from behaviours import FIRST_RECORDS, Side, between, catch_up
@@ -10,6 +11,8 @@ from proof import REPLICATED
 from replicas import ReplicatedCluster
 from runner import eventually, expect
 from wire import call
+
+UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND = 25, 69
 
 
 def copy_table(source: Side, target: Side, tombstone_retention_ms: int) -> None:
@@ -69,6 +72,64 @@ def a_returning_cluster_that_lacks_the_first_records_is_not_opened(source, targe
     with reverse.start("--follow", "--truncate") as run:
         run.wait_for("lag 0")
     expect_words(reverse.refusal("--cut-over"), "a-0: The copy starts at offset 2")
+
+
+@between()
+def a_damaged_copy_is_not_opened(source, target, link):
+    catch_up(source, target)
+    target.kit.stop_node(1)
+    (segment,) = Path(target.ready["data_dir"]).rglob("a-0/*.log")
+    segment.write_bytes(segment.read_bytes()[:-1] + b"!")
+    target.kit.start_node(1)
+    link.refusal("--verify")
+    link.wait_for_failure("a-0", "corrupt")
+    eventually(lambda: expect_words(link.refusal("--cut-over", "--timeout-ms=3000"), "a-0", "corrupt"))
+
+
+@between()
+def a_fail_over_leaves_no_group_above_the_end(source, target, link):
+    catch_up(source, target)
+    target.commit("readers", 5)
+    link.run("--fail-over")
+    expect(ask.committed_offsets(target, "readers"), {0: 3})
+
+
+@between()
+def the_mirror_goes_on_after_a_first_wave_and_a_reset(source, target, link):
+    catch_up(source, target)
+    link.run("--fail-over", "--topics=a")
+    target.kit.reset()
+    source.seed("b", "3")
+    with link.start("--follow") as run:
+        run.wait_for("1 partition: lag 0")
+    expect(target.values("b"), dict(enumerate("0123")))
+
+
+@between()
+def the_way_back_notices_a_producer_on_an_idle_partition(source, target, link):
+    link.run("--cut-over")
+    with Link(link.target, link.source).start("--back") as run:
+        run.wait_for("lag 0")
+        source.seed("a", "3")
+        expect_words(run.finish(1), "a-0", "records that Ottla lacks")
+
+
+@between()
+def a_member_whose_address_was_turned_is_told_to_join_again(source, target, _):
+    def heartbeat() -> int:
+        return call(target.external, "ConsumerGroupHeartbeat", 1, group_id="readers", member_id="member", member_epoch=3).error_code
+
+    ask.coordinators(target.external, ask.GROUP, ["readers"])
+    eventually(lambda: expect(heartbeat(), GROUP_ID_NOT_FOUND))
+    catch_up(source, target)
+    expect(heartbeat(), UNKNOWN_MEMBER_ID)
+
+
+@between(target_settings={"ottla.memory.max.bytes": 64 << 20})
+def a_topic_above_the_memory_ceiling_holds_up_no_other(source, target, link):
+    source.run("topics --create --topic wide --partitions 3000")
+    with link.start("--follow") as run:
+        run.wait_for("wide: The target refuses it", "2 partitions: lag 0", "1 topic REFUSED")
 
 
 def a_node_that_missed_the_deletion_of_a_rehearsal_keeps_none_of_it():

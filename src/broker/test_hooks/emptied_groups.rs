@@ -20,20 +20,21 @@ impl EmptiedGroups {
 }
 
 impl Broker {
-    /// Clients take GROUP_ID_NOT_FOUND as fatal, and join again after UNKNOWN_MEMBER_ID.
+    /// Clients take GROUP_ID_NOT_FOUND as fatal, and join again after UNKNOWN_MEMBER_ID. A member
+    /// of a group that is missing may also have come over from the source of a mirror.
     pub(crate) fn heartbeat_code(
         &self,
         error: &GroupError,
         group_id: &str,
         epoch: i32,
     ) -> ErrorCode {
-        match (group_code(error), &self.test_hooks) {
-            (ErrorCode::GroupIdNotFound, Some(hooks))
-                if epoch > 0 && lock(&hooks.emptied_groups.0).contains(group_id) =>
-            {
-                ErrorCode::UnknownMemberId
-            }
-            (code, _) => code,
+        let code = group_code(error);
+        if code != ErrorCode::GroupIdNotFound || epoch <= 0 {
+            return code;
         }
+        let hooks = self.test_hooks.as_ref();
+        let is_emptied = hooks.is_some_and(|it| lock(&it.emptied_groups.0).contains(group_id));
+        let has_mirrored = self.image().skipped_producer_ids().end > 0;
+        if is_emptied || has_mirrored { ErrorCode::UnknownMemberId } else { code }
     }
 }

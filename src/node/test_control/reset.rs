@@ -48,6 +48,8 @@ async fn discard_records_and_offsets(
     running.unload_shares();
     let (image, mut partitions) = running.settle(true).await?;
     partitions.retain(|it| !keep.iter().any(|name| **name == *it.leader.topic));
+    // The mirror tool would go on at the end, and never copy the deleted records again.
+    partitions.retain(|it| image.topic(&it.leader.topic).is_none_or(|topic| !topic.is_closed()));
     let ends = BTreeMap::from_iter(partitions.iter().map(|it| (it.leader.name(), it.end_offset)));
     // Followers would learn the new start with their next fetch, but one may lead before that.
     let discarding = running.on_each_disk(|broker| {

@@ -19,6 +19,8 @@ use ottla_storage::StorageError;
 
 /// The tool reports every second or two. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+const DAMAGE: &str = "The copy has corrupt or missing records. Unless another replica supplies them, \
+    delete the copy to mirror it anew.";
 
 /// Why a leader takes no writes from clients.
 pub(super) enum MirrorState {
@@ -194,7 +196,10 @@ impl Partition {
         let source_end = report.as_ref().and_then(|it| it.source_end);
         let failure = report.as_ref().and_then(|it| it.failure.clone());
         let recent_end = source_end.filter(|_| contact_age < Some(REPORT_AGE_MAX));
-        let producers = state.leader_log().ok()?.producers().iter();
+        let log = state.leader_log().ok()?;
+        let damage = log.corrupt_segments().first().map(|_| Arc::from(DAMAGE));
+        let recent_end = recent_end.filter(|_| damage.is_none());
+        let producers = log.producers().iter();
         let open = producers.filter_map(|(id, producer)| Some((id, producer.txn_first_offset?)));
         Some(MirrorStatus {
             is_closed: true,
@@ -202,7 +207,7 @@ impl Partition {
             source_end,
             lag: recent_end.map(|end| (end - high_watermark).max(0)),
             contact_age,
-            failure,
+            failure: damage.or(failure),
             open_transactions: open.collect(),
         })
     }

@@ -64,6 +64,9 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
             "The source has no topic ids, so only --verify is sure to notice a topic that is recreated there.",
         );
     }
+    // An earlier wave may have opened some of the topics.
+    let has_closed = copies.values().any(|it| is_closed(it) && topics.contains_key(&*it.name));
+    let skips_moved = mode == Mode::CutOver || (mode == Mode::Follow && has_closed);
     let mut open_topics = Topics::new();
     for (name, topic) in &topics {
         let Some(ours) = existing.get(name) else { continue };
@@ -71,6 +74,8 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
         let is_same = ours.topic_id == topic.topic_id;
         if is_same && options.has("truncate") && copy.is_none_or(|it| is_partly_open(it, ours)) {
             open_topics.insert(name.clone(), topic.clone());
+        } else if skips_moved && copy.is_some_and(|it| is_moved(link, topic, it)) {
+            continue;
         } else if let Some(conflict) = find_conflict(link, mode, topic, ours, copy) {
             problems.push(format!("{name}: {conflict}"));
         }
@@ -84,6 +89,11 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
         acls::ensure_source_has_none(link)?;
     }
     close(link, &open_topics, &copies, out)
+}
+
+fn is_moved(link: &Link, theirs: &MetadataResponseTopic, copy: &MirroredTopic) -> bool {
+    let is_same = copy.topic_id == theirs.topic_id || theirs.topic_id.is_nil();
+    is_same && copy.source_cluster_id == link.source_id && !copy.is_sample && !is_closed(copy)
 }
 
 fn is_partly_open(copy: &MirroredTopic, ours: &MetadataResponseTopic) -> bool {
@@ -110,9 +120,6 @@ fn find_conflict(
 ) -> Option<String> {
     let is_from_source = copy.is_some_and(|it| it.source_cluster_id == link.source_id);
     let is_same = ours.topic_id == theirs.topic_id;
-    let is_moved = is_from_source
-        && (is_same || theirs.topic_id.is_nil())
-        && copy.is_some_and(|it| !it.is_sample);
     let conflict = match copy.filter(|it| is_closed(it)) {
         Some(MirroredTopic { source_cluster_id, .. }) if !is_from_source => &format!(
             "It mirrors another cluster id, {source_cluster_id}. Has an address been turned?"
@@ -122,7 +129,10 @@ fn find_conflict(
             "An unfinished --copy has left it. Finish that, or delete the topic on the target."
         }
         Some(_) => "It is a mirror that --follow has made. Open it with --cut-over or --fail-over.",
-        None if mode == Mode::CutOver && is_moved => return None,
+        None if is_from_source && is_same && mode == Mode::Follow => {
+            "It is open for writing on the target, after a move from this source. Leave it out with \
+             --topics. --truncate would set aside all that was written to it since."
+        }
         None if is_same && !mode.is_sample() => {
             "It is open for writing on the target. Leave it out with --topics. Or use --follow \
              --truncate, which closes it and sets aside the records that the source lacks."

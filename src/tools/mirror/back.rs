@@ -104,6 +104,10 @@ impl WayBack {
             return Err(surprise(format!("{name}: The topic was deleted and recreated on Ottla.")));
         }
         self.ends.retain(|name, _| topics.contains_key(&*name.topic));
+        // A log that something else has written to is checked like a new one.
+        let names = Vec::from_iter(self.ends.keys().cloned());
+        let kafka_ends = list_log_ends(&mut link.target, &names)?;
+        self.ends.retain(|name, end| kafka_ends[name] == *end);
         self.topics = topics;
         self.check_new_partitions()?;
         if self.create_missing()? {
@@ -254,7 +258,7 @@ impl WayBack {
             waiting_count,
             lag,
             copied_bytes: self.copied_bytes,
-            failed_count: 0,
+            ..Status::default()
         })
     }
 

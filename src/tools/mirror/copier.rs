@@ -10,7 +10,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::admission::{Mode, admit, declaration_of};
 use super::cursor::{ALL_OFFSETS, Divergence, PartitionCopy};
 use super::fetcher::{Assignment, Fetcher, Route, Traffic};
-use super::link::{Link, Offsets, list_offsets};
+use super::link::{Link, Offsets, is_transient, list_offsets};
 use super::progress::{ProgressLine, Status};
 use super::settings::{self, Retention, SettingsResult};
 use super::target::{self, Copies, is_closed, partitions_of};
@@ -26,6 +26,8 @@ use ottla_protocol::messages::ottla_mirror::{MirrorOperation, MirroredTopic};
 
 pub const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 const ROUTING_INTERVAL: Duration = Duration::from_millis(250);
+/// A node that restarts just then does not end the tool.
+const START_PATIENCE: Duration = Duration::from_secs(60);
 /// The responses of all fetchers together, and the bounds for one.
 const BUFFER_BYTES: usize = 16 << 20;
 const FETCH_BYTES_MIN: usize = 64 << 10;
@@ -83,7 +85,14 @@ impl Copier {
             next_comparison: Instant::now(),
             line: ProgressLine::new(),
         };
-        copier.compare()?;
+        let deadline = Instant::now() + START_PATIENCE;
+        while let Err(cause) = copier.compare() {
+            if !is_transient(&cause) || Instant::now() > deadline {
+                return Err(cause.into());
+            }
+            copier.link.notices.warn_once(cause.message);
+            std::thread::sleep(ROUTING_INTERVAL);
+        }
         Ok(copier)
     }
 
@@ -110,8 +119,11 @@ impl Copier {
     }
 
     fn status(&self) -> Status {
-        let mut status =
-            Status { copied_bytes: self.traffic.copied_bytes.load(Relaxed), ..Status::default() };
+        let mut status = Status {
+            copied_bytes: self.traffic.copied_bytes.load(Relaxed),
+            refused_count: self.refusals.len(),
+            ..Status::default()
+        };
         for copy in self.partitions.values() {
             let progress = copy.progress();
             match progress.lag() {
@@ -145,7 +157,6 @@ impl Copier {
         result
     }
 
-    /// A topic gets its ACLs and settings before its first record.
     fn refresh(&mut self) -> Result<(), Exception> {
         self.link.forget_outages();
         self.list_copies()?;
@@ -154,9 +165,16 @@ impl Copier {
             return Ok(());
         }
         let topics = self.link.source_topics()?;
-        self.declare(&topics)?;
+        let update = self.update_topics(&topics);
+        // The partitions that are being copied follow their leaders in any case.
+        self.assign(&topics).and(update)
+    }
+
+    /// A topic gets its ACLs and settings before its first record.
+    fn update_topics(&mut self, topics: &Topics) -> Result<(), Exception> {
+        self.declare(topics)?;
         let is_due = |it: &&MirroredTopic| {
-            source_of(&topics, it).is_ok() && !self.settings.contains_key(&it.name)
+            source_of(topics, it).is_ok() && !self.settings.contains_key(&it.name)
         };
         let names = Vec::from_iter(self.copies.values().filter(is_due).map(|it| &*it.name));
         if self.copies_acls && !names.is_empty() {
@@ -164,8 +182,7 @@ impl Copier {
         }
         let retention = if self.mode.is_sample() { Retention::Off } else { Retention::AsAtSource };
         self.settings.extend(settings::copy(&mut self.link, &names, retention)?);
-        self.update_partitions(&topics)?;
-        self.assign(&topics)
+        self.update_partitions(topics)
     }
 
     fn list_copies(&mut self) -> Result<(), Exception> {

@@ -88,10 +88,11 @@ pub fn cut_over(copier: Copier, timeout: Duration, out: &mut Output) -> ToolResu
     writeln!(out, "Adopted {}.", count_of(adopted_count, "transactional id"))?;
     open(&mut link.target, MirrorOperation::CutOver, copies, out)?;
     await_leaders(&mut link.target, &link.selection, timeout)?;
-    writeln!(
-        out,
-        "Every leader takes writes. Start the applications, and run --verify again later."
-    )
+    let advice = match copies.len() {
+        0 => "Run --verify to see whether records are missing.",
+        _ => "Start the applications, and run --verify again later.",
+    };
+    writeln!(out, "Every leader takes writes. {advice}")
 }
 
 impl CutOver {
@@ -115,9 +116,13 @@ impl CutOver {
             "The target's leader does not confirm the copy.",
         )?;
         let states = transactions::describe_all(link)?;
-        let open = transactions::list_open(&states, &described);
-        if !open.is_empty() {
-            return Err(Obstacle::Wait(open));
+        let mut obstacles = transactions::list_open(&states, &described);
+        // The leader may be repairing the copy, or may still show another tool's report.
+        let failures = partitions_of(&described)
+            .filter_map(|(name, row)| Some(format!("{name}: {}", row.failure.as_ref()?)));
+        obstacles.extend(failures);
+        if !obstacles.is_empty() {
+            return Err(Obstacle::Wait(obstacles));
         }
         let ends = self.ends.iter().map(|(name, (end, _))| (name.clone(), *end)).collect();
         let differences = copy_groups(&mut self.copier, &ends)?;
@@ -218,7 +223,13 @@ pub fn fail_over(
         writeln!(out, "The lag was unknown in {}.", some_of(unknown))?;
     }
     print_aborted(&copies, out)?;
-    await_leaders(admin, selection, timeout)
+    await_leaders(admin, selection, timeout)?;
+    // A copy that has lost its tail may end before the offsets that were copied earlier.
+    let names = Vec::from_iter(partitions_of(&copies).map(|it| it.0));
+    if let Err(cause) = list_log_ends(admin, &names).and_then(|ends| groups::rewind(admin, &ends)) {
+        print_warning(format!("Cannot check the groups' offsets. {}", cause.message));
+    }
+    Ok(())
 }
 
 pub fn copy(mut copier: Copier, timeout: Duration, out: &mut Output) -> ToolResult {

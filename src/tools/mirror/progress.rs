@@ -33,13 +33,15 @@ pub struct Status {
     pub failed_count: usize,
     /// The partitions whose lag is unknown, although they have not failed.
     pub waiting_count: usize,
+    /// The topics that the target does not take.
+    pub refused_count: usize,
     pub lag: i64,
     pub copied_bytes: u64,
 }
 
 impl Status {
-    fn counts(&self) -> [usize; 3] {
-        [self.partition_count, self.failed_count, self.waiting_count]
+    fn counts(&self) -> [usize; 4] {
+        [self.partition_count, self.failed_count, self.waiting_count, self.refused_count]
     }
 }
 
@@ -104,6 +106,9 @@ impl ProgressLine {
             if count > 0 {
                 let _ = write!(text, ", {count} {state}");
             }
+        }
+        if status.refused_count > 0 {
+            let _ = write!(text, ", {} REFUSED", count_of(status.refused_count, "topic"));
         }
         text
     }

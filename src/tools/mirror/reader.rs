@@ -1,5 +1,7 @@
 //! Reads one partition from its leader, for `--verify` and `--back`.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 
 use crate::Exception;
@@ -9,11 +11,15 @@ use crate::admin::{
 use crate::console::consumer::delivery::Delivery;
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::batch::Record;
+use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::wire::ResponseRecords;
 
 pub const LAST_FETCH_BY_NAME: i16 = 12;
 const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_BYTES_MIN: i32 = 16 << 10;
+/// A batch that is larger than a quota's whole window never comes.
+const THROTTLE_PATIENCE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy)]
 pub enum Isolation {
@@ -28,17 +34,23 @@ pub fn bytes_of(data: &PartitionData) -> Bytes {
     }
 }
 
+enum Answer {
+    Data(Box<PartitionData>),
+    Throttle(Duration),
+}
+
 pub struct LogReader<'a> {
     admin: &'a mut Admin,
     partition: TopicPartition,
     /// Looking it up costs as much as the topic has partitions, so that is left to retries.
     leader: Option<i32>,
+    fetch_bytes: i32,
 }
 
 impl<'a> LogReader<'a> {
     pub fn new(admin: &'a mut Admin, partition: TopicPartition, topics: &Topics) -> Self {
         let leader = partition_of(topics, &partition).ok().map(|it| it.leader_id.0);
-        Self { admin, partition, leader }
+        Self { admin, partition, leader, fetch_bytes: FETCH_BYTES }
     }
 
     pub fn fetch(
@@ -46,10 +58,23 @@ impl<'a> LogReader<'a> {
         offset: Offset,
         isolation: Isolation,
     ) -> Result<PartitionData, Exception> {
+        let deadline = Instant::now() + THROTTLE_PATIENCE;
+        while Instant::now() < deadline {
+            match self.fetch_once(offset, isolation)? {
+                Answer::Data(data) => return Ok(*data),
+                Answer::Throttle(time) => std::thread::sleep(time.min(THROTTLE_PATIENCE)),
+            }
+            self.fetch_bytes = FETCH_BYTES_MIN.max(self.fetch_bytes / 2);
+        }
+        let message = "This user's consumer_byte_rate lets no batch through.";
+        Err(Exception::from_code(ErrorCode::ThrottlingQuotaExceeded, Some(message)))
+    }
+
+    fn fetch_once(&mut self, offset: Offset, isolation: Isolation) -> Result<Answer, Exception> {
         let row = FetchPartition::default()
             .with_partition(self.partition.partition)
             .with_fetch_offset(offset)
-            .with_partition_max_bytes(FETCH_BYTES);
+            .with_partition_max_bytes(self.fetch_bytes);
         let topic = FetchTopic::default()
             .with_topic(str_bytes(&self.partition.topic))
             .with_partitions(vec![row]);
@@ -59,12 +84,17 @@ impl<'a> LogReader<'a> {
             let leader = self.leader.take();
             let node = leader.map_or(RequestTarget::Leader(&self.partition), RequestTarget::Node);
             let response = admin.ask(node, &request, 5..=LAST_FETCH_BY_NAME)?;
-            // A broker that throttles answers with nothing.
+            if response.responses.is_empty() && response.throttle_time_ms > 0 {
+                self.leader = leader;
+                return Ok(Answer::Throttle(Duration::from_millis(
+                    response.throttle_time_ms as u64,
+                )));
+            }
             let topic = single_result(response.responses).map_err(AttemptError::Retriable)?;
             let data = single_result(topic.partitions)?;
             Exception::check(data.error_code, None).map_err(AttemptError::by_code)?;
             self.leader = leader;
-            Ok(data)
+            Ok(Answer::Data(Box::new(data)))
         })
     }
 

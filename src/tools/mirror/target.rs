@@ -117,16 +117,33 @@ pub fn change(
             partition_count += topic.partitions.len().max(1);
             request.topics.push(topic);
         }
-        let results = call(admin, RequestTarget::Any, &request)?.results;
-        for (topic, result) in request.topics.drain(..).zip(results) {
-            let refusal =
-                Exception::check(result.error_code, result.error_message.as_deref()).err();
-            refusals.extend(
-                refusal.map(|it| format!("{}: The target refuses it. {}", topic.name, it.message)),
-            );
-        }
+        refusals.extend(change_at_once(admin, request.clone())?);
+        request.topics.clear();
     }
     Ok(refusals)
+}
+
+/// The memory ceiling refuses a request as a whole, so that is split until the rest fits.
+fn change_at_once(
+    admin: &mut Admin,
+    mut request: OttlaMirrorRequest,
+) -> Result<Vec<String>, Exception> {
+    let check = |it: &MirrorResult| Exception::check(it.error_code, it.error_message.as_deref());
+    let results = match call(admin, RequestTarget::Any, &request) {
+        Ok(response) => response.results.iter().map(check).collect(),
+        Err(cause) if !cause.is(ErrorCode::PolicyViolation) => return Err(cause),
+        Err(cause) if request.topics.len() == 1 => vec![Err(cause)],
+        Err(_) => {
+            let rest = request.topics.split_off(request.topics.len() / 2);
+            let mut refusals = change_at_once(admin, request.clone())?;
+            refusals.extend(change_at_once(admin, request.with_topics(rest))?);
+            return Ok(refusals);
+        }
+    };
+    let refusals = request.topics.iter().zip(results).filter_map(|(topic, result)| {
+        Some(format!("{}: The target refuses it. {}", topic.name, result.err()?.message))
+    });
+    Ok(refusals.collect())
 }
 
 /// Two running producers with one id would take each other's batches for repeats.

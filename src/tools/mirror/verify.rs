@@ -59,7 +59,11 @@ pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
             verifier.differences.push(format!("{name}: Cannot compare it. {}", cause.message));
         }
     }
-    ensure_none(&verifier.differences, "The two sides differ.")?;
+    let outcome = match copies.values().all(is_closed) {
+        true => "The two sides differ.",
+        false => "The two sides differ. Topics that --back copies always do; leave those out.",
+    };
+    ensure_none(&verifier.differences, outcome)?;
     writeln!(
         out,
         "Verified {}: equal up to the end of the copy, with a lag of {}.",
@@ -85,10 +89,13 @@ impl Verifier {
         let (name, count) = (&*copy.name, copy.partitions.len());
         match source_of(&self.theirs, copy).map(|it| it.partitions.len()) {
             Ok(theirs) if theirs == count => {}
-            Ok(theirs) => self
-                .differences
-                .push(format!("{name}: The source has {theirs} partitions, and the copy {count}.")),
+            Ok(theirs) => self.differences.push(format!(
+                "{name}: The source has {theirs} partitions, of which {count} were copied."
+            )),
             Err(reason) => {
+                // An open topic has records of its own, so deleting it is no remedy.
+                let reason =
+                    if is_closed(copy) { reason } else { "It was recreated at the source." };
                 self.differences.push(format!("{name}: {reason}"));
                 return Ok(());
             }
