@@ -7,4 +7,5 @@ pub mod history;
 pub mod kafka_tools;
 pub mod ledger;
 pub mod load;
+pub mod mirror;
 pub mod mutations;

@@ -55,6 +55,7 @@ pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Re
         let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
         super::groups::populate(&mut client)?;
+        super::mirrors::populate(context, &broker, &broker_name)?;
         security::populate(&mut client)?;
         if is_cluster {
             broker = grow_into_cluster(context, broker, &broker_name)?;
@@ -208,7 +209,7 @@ fn wait_for_checkpoint(
     }
 }
 
-fn create_topic(
+pub fn create_topic(
     client: &mut Client,
     name: &str,
     partitions: i32,

@@ -7,6 +7,7 @@
 
 mod create;
 mod groups;
+mod mirrors;
 mod security;
 mod snapshot;
 

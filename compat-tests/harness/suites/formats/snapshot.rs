@@ -43,13 +43,14 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
         client.call_until("OffsetFetch", 7, request, |response| response["errorCode"] == 0)?;
     snapshot.insert("commits".into(), committed["topics"].clone());
     super::groups::capture(client, &mut snapshot)?;
+    super::mirrors::capture(client, &mut snapshot)?;
     security::capture(client, &mut snapshot)?;
     Ok(snapshot)
 }
 
 /// Waits until every partition has a leader, then records the topic id and cluster id. Returns the
 /// partition count.
-fn capture_topic_metadata(
+pub fn capture_topic_metadata(
     client: &mut Client,
     topic: &str,
     snapshot: &mut Snapshot,
@@ -83,7 +84,7 @@ fn list_offset(
 }
 
 /// Fetches all batches byte for byte, which covers keys, values, timestamps, headers and codecs.
-fn fetch_batches(
+pub fn fetch_batches(
     client: &mut Client,
     topic: &str,
     partition: i64,

@@ -7,6 +7,7 @@ use crate::broker::ottla::{http_address, http_get};
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};
 use crate::context::RunContext;
+use crate::support::{client, mirror};
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::codec::to_hex;
 use sha2::{Digest, Sha256};
@@ -21,7 +22,7 @@ const KAFKA_PAUSE_SECONDS: u32 = 65;
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let page = scrape_ottla(context)?;
     let mut tests = compare_with_kafka(context, &page)?;
-    let pages = page + &scrape_ottla_with_tls(context)?;
+    let pages = page + &scrape_ottla_with_tls(context)? + &scrape_ottla_with_mirror(context)?;
     for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
         let queries = read(&context.repository_dir().join(file))?;
         tests.push(TestResult::new(
@@ -145,6 +146,14 @@ fn scrape_ottla_with_tls(context: &RunContext) -> Result<String, String> {
     let settings = Settings::base();
     let ottla = Broker::start_wrapped(BrokerKind::Ottla, context, "tls", &settings, wrapper)?;
     http_get(&ottla.work_dir, "/metrics")
+}
+
+fn scrape_ottla_with_mirror(context: &RunContext) -> Result<String, String> {
+    let start = |name| Broker::start(BrokerKind::Ottla, context, name, &Settings::base());
+    let (source, target) = (start("metrics-source")?, start("metrics-mirror")?);
+    client::create_topic(context, &source.bootstrap(), "orders", 1)?;
+    mirror::catch_up(context, &source, &target)?;
+    http_get(&target.work_dir, "/metrics")
 }
 
 fn run_load_and_scrape(
