@@ -464,3 +464,33 @@ tests:
             exp_annotations:
               summary: Other brokers cannot reach a broker.
               runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
+
+  - interval: 1m
+    input_series:
+      - series: ottla_mirror_failed{job="ottla", topic="ill", partition="0"}
+        values: "1x30"
+      - series: ottla_mirror_failed{job="ottla", topic="well", partition="0"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaMirrorFailed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, topic: ill, severity: warning }
+            exp_annotations:
+              summary: A mirror cannot be kept equal to its source. The mirror tool describes the reason.
+              runbook: docs/reference/mirroring.md#failures
+
+  - interval: 1m
+    input_series:
+      - series: ottla_mirror_contact_age_seconds{job="ottla", topic="ill", partition="0"}
+        values: "90x30"
+      - series: ottla_mirror_contact_age_seconds{job="ottla", topic="well", partition="0"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaMirrorSilent
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, topic: ill, severity: warning }
+            exp_annotations:
+              summary: Nothing feeds a mirror, so its lag is unknown.
+              runbook: docs/reference/mirroring.md#failures

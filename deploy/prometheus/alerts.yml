@@ -147,6 +147,22 @@ groups:
           summary: The schema registry cannot load its schemas. The body of /health has the reason.
           runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
+      - alert: OttlaMirrorFailed
+        expr: max without (partition) (ottla_mirror_failed{job="ottla"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A mirror cannot be kept equal to its source. The mirror tool describes the reason.
+          runbook: docs/reference/mirroring.md#failures
+
+      - alert: OttlaMirrorSilent
+        expr: max without (partition) (ottla_mirror_contact_age_seconds{job="ottla"}) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Nothing feeds a mirror, so its lag is unknown.
+          runbook: docs/reference/mirroring.md#failures
+
       - alert: OttlaLogDirectoryStalled
         expr: ottla_log_directory_stalled{job="ottla"} > 0
         for: 1m

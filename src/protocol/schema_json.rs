@@ -130,7 +130,7 @@ mod tests {
     fn the_json_uses_the_notation_of_kafkas_schema_files() {
         let json: serde_json::Value = serde_json::from_str(&to_json()).unwrap();
         let messages = json.as_array().unwrap();
-        assert_eq!(messages.len(), 2 * 91 + 27 + 6 + 14 + 12 + 12 + 4 + 2 + 2 + 5);
+        assert_eq!(messages.len(), 2 * 92 + 27 + 6 + 14 + 12 + 12 + 4 + 2 + 2 + 5);
         let produce = &messages[0];
         assert_eq!(produce["name"], "ProduceRequest");
         assert_eq!(
