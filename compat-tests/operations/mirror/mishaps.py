@@ -13,6 +13,7 @@ from runner import eventually, expect
 from wire import call
 
 UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND = 25, 69
+LARGE_TESTS = {}
 
 
 def copy_table(source: Side, target: Side, tombstone_retention_ms: int) -> None:
@@ -74,7 +75,7 @@ def a_returning_cluster_that_lacks_the_first_records_is_not_opened(source, targe
     expect_words(reverse.refusal("--cut-over"), "a-0: The copy starts at offset 2")
 
 
-@between()
+@between(brokers=1)
 def a_damaged_copy_is_not_opened(source, target, link):
     catch_up(source, target)
     target.kit.stop_node(1)
@@ -125,7 +126,7 @@ def a_member_whose_address_was_turned_is_told_to_join_again(source, target, _):
     expect(heartbeat(), UNKNOWN_MEMBER_ID)
 
 
-@between(target_settings={"ottla.memory.max.bytes": 64 << 20})
+@between(target_settings={"ottla.memory.max.bytes": 64 << 20}, into=LARGE_TESTS)
 def a_topic_above_the_memory_ceiling_holds_up_no_other(source, target, link):
     source.run("topics --create --topic wide --partitions 3000")
     with link.start("--follow") as run:
