@@ -5,6 +5,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -23,6 +24,7 @@ import (
 
 var (
 	brokers    = flag.String("brokers", "", "bootstrap servers")
+	mirror     = flag.String("mirror", "", "a broker from which consumers read instead")
 	topic      = flag.String("topic", "", "a topic that exists")
 	partitions = flag.Int("partitions", 1, "the topic's partitions")
 	producers  = flag.Int("producers", 1, "clients that take turns to produce")
@@ -98,9 +100,9 @@ func valuePool() []byte {
 	return pool
 }
 
-func connect(options ...kgo.Opt) *kgo.Client {
+func connect(seeds string, options ...kgo.Opt) *kgo.Client {
 	// By default, a client that meets a partition without its leader waits five seconds.
-	options = append(options, kgo.SeedBrokers(strings.Split(*brokers, ",")...), kgo.MetadataMinAge(100*time.Millisecond))
+	options = append(options, kgo.SeedBrokers(strings.Split(seeds, ",")...), kgo.MetadataMinAge(100*time.Millisecond))
 	client, err := kgo.NewClient(options...)
 	if err != nil {
 		log.Fatal(err)
@@ -121,7 +123,7 @@ func consume(first int, latencies *histogram) {
 	if !*sessions {
 		options = append(options, kgo.DisableFetchSessions())
 	}
-	client := connect(options...)
+	client := connect(cmp.Or(*mirror, *brokers), options...)
 	for {
 		client.PollFetches(context.Background()).EachRecord(latencies.add)
 	}
@@ -134,7 +136,7 @@ func produce(pool []byte, latencies *histogram) {
 	}
 	var clients []*kgo.Client
 	for range *producers {
-		clients = append(clients, connect(kgo.ProducerLinger(time.Duration(*lingerMs)*time.Millisecond), kgo.ProducerBatchCompression(codec)))
+		clients = append(clients, connect(*brokers, kgo.ProducerLinger(time.Duration(*lingerMs)*time.Millisecond), kgo.ProducerBatchCompression(codec)))
 	}
 	onAcknowledgement := func(record *kgo.Record, err error) {
 		if err != nil {

@@ -44,6 +44,7 @@ class Fleet:
     sessions: bool = True
     from_end: bool = False
     p99_max: str = "1h"
+    mirror: str = ""
 
 
 CROWD = Fleet(2000, partitions=100, producers=200, consumers=10)

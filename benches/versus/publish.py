@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """publish.py [RESULTS] : writes a run's figures into docs/internals/performance.md, its charts, docs/operate/sizing.md and README.md.
 
-The page has two runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
+The page has three runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
 
 import re
 import sys
@@ -40,6 +40,7 @@ PRODUCTION_ROWS = {
     "sustained": ["", ": processor"],
     "crowd-3": ["", ", p99"],
 }
+MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open"]
 LATENCY_PANELS = {
     "crowd": "many clients",
     "busy-disk": "busy disk",
@@ -140,17 +141,21 @@ def main(source: str | None = None) -> None:
     given = Results.load(Path(source)) if source else None
     results = chosen_run(given, "results.jsonl", ROWS)
     production = chosen_run(given, "production.jsonl", PRODUCTION_ROWS)
-    if given and given not in (results, production):
+    mirroring = chosen_run(given, "mirroring.jsonl", MIRRORING_ROWS)
+    if given and given not in (results, production, mirroring):
         sys.exit(f"{source} has none of the published rows")
     for row in results.rows.values():
         row.lines = {name: line for name, line in row.lines.items() if not UNPUBLISHED.search(name)}
     page, sizes, readme = ROOT / "docs/internals/performance.md", ROOT / "docs/operate/sizing.md", ROOT / "README.md"
     tables = {"production": production_table(production), **{name: results.table(rows) for name, rows in TABLES.items()}}
+    tables["mirroring"] = mirroring.table(MIRRORING_ROWS).replace("| Kafka |", "| MirrorMaker 2 |")
+    tables["mirroring-conditions"] = mirroring.describe()
     size_table = sizing.table(first_figure(production, "ottla", "sustained", ": processor"), partial(first_figure, results, "ottla"))
     files = {
         page: filled(page, {"production-conditions": production.describe(), "conditions": results.describe(), **tables}),
         sizes: filled(sizes, {"sizes": size_table}),
         FOLDER / "production.jsonl": production.path.read_text(),
+        FOLDER / "mirroring.jsonl": mirroring.path.read_text(),
         FOLDER / "latency.svg": latency_chart(production),
         readme: filled(readme, {"figures": headlines(results), **opening_figures(results)}),
         FOLDER / "results.jsonl": results.path.read_text(),

@@ -24,6 +24,7 @@ import groups
 import growth
 import lifecycle
 import loads
+import mirroring
 import production
 import publish
 import replication
@@ -50,6 +51,7 @@ ROW_SETS = {
     "cluster": cluster.ROWS,
     "features": {**scripts.ROWS, **spring.ROWS},
     "growth": growth.ROWS,
+    "mirroring": mirroring.ROWS,
 }
 ROWS = {name: row for rows in ROW_SETS.values() for name, row in rows.items()}
 COUNTED_ROWS = {
