@@ -11,7 +11,7 @@ import wire
 
 @cache
 class Message(wire.Message.__wrapped__):
-    """Leaves out the fields that its version lacks, and writes nullable structures."""
+    """Leaves out the fields that its version lacks, and knows nullable structures."""
 
     def __init__(self, name: str, version: int) -> None:
         super().__init__(name, version)
@@ -23,6 +23,9 @@ class Message(wire.Message.__wrapped__):
             self.known_fields[key] = super().fields_of(owner)
         return self.known_fields[key]
 
+    def is_nullable_structure(self, field: dict) -> bool:
+        return field["type"][0].isupper() and field.get("default") == "null" and "tag" not in field
+
     def encode(self, field: dict, value) -> bytes:
         if field["type"].startswith("[]"):
             field = field | {"default": ""}
@@ -31,6 +34,13 @@ class Message(wire.Message.__wrapped__):
         if isinstance(value, dict):
             value = {name: inner for name, inner in value.items() if name in self.fields_of(field)}
         return super().encode(field, value)
+
+    def decode(self, field: dict, source: io.BytesIO):
+        if field["type"].startswith("[]"):
+            field = field | {"default": ""}
+        if self.is_nullable_structure(field) and wire.read_number(source, "b") < 0:
+            return None
+        return super().decode(field, source)
 
 
 @cache

@@ -71,10 +71,12 @@ class Side(KitBroker):
         return request("POST" if schema else "GET", f"{self.kit.registry_url}/{path}", headers, body).json()
 
 
-def between(source_settings: dict | None = None, target_settings: dict | None = None, into: dict = TESTS, **target_options: object) -> Callable:
+def between(source_settings: dict | None = None, target_settings: dict | None = None, into: dict = TESTS, **options: object) -> Callable:
+    """The `options` are the target's."""
+
     def register(test: Callable[[Side, Side, Link], None]) -> None:
         def run() -> None:
-            with Side(source_settings, seed=FIRST_RECORDS) as source, Side(target_settings, **target_options) as target:
+            with Side(source_settings, seed=FIRST_RECORDS) as source, Side(target_settings, **options) as target:
                 test(source, target, Link(source.bootstrap, target.bootstrap))
 
         into[test.__name__] = run

@@ -10,7 +10,7 @@ from nodes import start, stop
 from proof import REPLICATED
 from replicas import ReplicatedCluster
 from runner import eventually, expect
-from wire import call
+from wire import call, encode_request, receive_frame, send
 
 UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND = 25, 69
 LARGE_TESTS = {}
@@ -118,7 +118,9 @@ def the_way_back_notices_a_producer_on_an_idle_partition(source, target, link):
 @between()
 def a_member_whose_address_was_turned_is_told_to_join_again(source, target, _):
     def heartbeat() -> int:
-        return call(target.external, "ConsumerGroupHeartbeat", 1, group_id="readers", member_id="member", member_epoch=3).error_code
+        request = encode_request("ConsumerGroupHeartbeat", 1, group_id="readers", member_id="member", member_epoch=3)
+        # The codec cannot read a null assignment. The error code follows the header and the throttle time.
+        return int.from_bytes(receive_frame(send(target.external, request))[9:11], "big")
 
     ask.coordinators(target.external, ask.GROUP, ["readers"])
     eventually(lambda: expect(heartbeat(), GROUP_ID_NOT_FOUND))

@@ -108,9 +108,6 @@ class Message:
                 tagged.append(varint(inner["tag"]) + varint(len(data)) + data)
         return plain + (varint(len(tagged)) + b"".join(sorted(tagged)) if self.is_flexible else b"")
 
-    def is_nullable_structure(self, field: dict) -> bool:
-        return field["type"][0].isupper() and field.get("default") == "null" and "tag" not in field
-
     def decode(self, field: dict, source: io.BytesIO):
         kind = field["type"]
         if kind in NUMBERS:
@@ -122,10 +119,8 @@ class Message:
             if length < 0:
                 return None
             if kind.startswith("[]"):
-                return [self.decode(field | {"type": kind[2:], "default": ""}, source) for _ in range(length)]
+                return [self.decode(field | {"type": kind[2:]}, source) for _ in range(length)]
             return source.read(length).decode() if kind == "string" else source.read(length)
-        if self.is_nullable_structure(field) and read_number(source, "b") < 0:
-            return None
         fields = self.fields_of(field)
         values = {name: None if "tag" in inner else self.decode(inner, source) for name, inner in fields.items()}
         tags = read_tags(source) if self.is_flexible else {}
