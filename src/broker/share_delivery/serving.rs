@@ -28,6 +28,7 @@ use ottla_replica::share::{
     Acknowledgement, Acknowledgements, AcquireLimit, FINAL_EPOCH, ShareAccessCheck, ShareCall,
     ShareConnection, ShareFetchParams, ShareHost, ShareSessionKey, TopicIdPartition,
 };
+use ottla_security::ClientLibrary;
 
 /// How long the refusal of a session is delayed at most. A disconnection does not end that wait.
 const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -237,7 +238,7 @@ async fn fetch(
     let request = &call.request;
     if request.share_session_epoch != FINAL_EPOCH && !request.is_renew_ack {
         let bytes_max = quota_bytes.min(broker.config.load().network.fetch_max_bytes);
-        let mut params = to_params(request, bytes_max, access_revision);
+        let mut params = to_params(call, bytes_max, access_revision);
         let count = share.session.partition_count();
         let permit = match &broker.fetch_memory {
             Some(limit) if count > FetchMemoryLimit::FREE_PARTITIONS => {
@@ -262,10 +263,11 @@ fn release_frame(call: &mut Call<ShareFetchRequest>) {
 }
 
 fn to_params(
-    request: &ShareFetchRequest,
+    call: &Call<ShareFetchRequest>,
     bytes_max: i32,
     access_revision: Option<u64>,
 ) -> ShareFetchParams {
+    let request = &call.request;
     let max_bytes = request.max_bytes.min(bytes_max).max(0);
     ShareFetchParams {
         max_wait: millis(request.max_wait_ms),
@@ -277,6 +279,7 @@ fn to_params(
             is_exact: request.share_acquire_mode == 1,
         },
         access_revision,
+        takes_lone_markers: call.session.library() == ClientLibrary::Java,
     }
 }
 

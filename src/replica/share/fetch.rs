@@ -32,6 +32,8 @@ pub struct ShareFetchParams {
     pub limit: AcquireLimit,
     /// See [`ParkingTerms`]. Without it, the fetch reads the session's idle partitions too.
     pub access_revision: Option<u64>,
+    /// Java's client acknowledges a marker that comes alone, and librdkafka never does.
+    pub takes_lone_markers: bool,
 }
 
 /// What a ShareFetch has for one partition.
@@ -88,6 +90,7 @@ struct FetchBudget {
     bytes: usize,
     copied_bytes: usize,
     has_records: bool,
+    takes_lone_markers: bool,
 }
 
 type PartitionResults = Vec<(TopicIdPartition, Result<ShareDelivery, ShareError>)>;
@@ -241,6 +244,7 @@ impl ShareManager {
             bytes: params.max_bytes,
             copied_bytes: COPIED_BYTES_MAX,
             has_records: false,
+            takes_lone_markers: params.takes_lone_markers,
         };
         let (mut has_error, now) = (false, self.context.env.clock.now());
         let mut unconfirmed = if call.host.has_peers() { 0 } else { sources.len() };
@@ -287,9 +291,9 @@ impl ShareManager {
         let (acquired, next) = share.deliver(|states| {
             gap.iter().chain(aborted).for_each(|offsets| states.skip(offsets.clone()));
             let mut acquired = states.acquire(batches, budget.limit, self.lock_params(call));
-            // librdkafka never acknowledges a marker that comes alone.
-            for empty in acquired.extract_if(.., |it| !located.has_records(&it.offsets)) {
-                states.withhold(empty);
+            if !budget.takes_lone_markers {
+                let empty = acquired.extract_if(.., |it| !located.has_records(&it.offsets));
+                empty.for_each(|range| states.withhold(range));
             }
             (acquired, states.next_offset(settings))
         })?;

@@ -143,7 +143,12 @@ async fn a_change_of_leader_ends_all_waits() {
 async fn a_group_that_reads_committed_records_gets_none_of_open_or_aborted_transactions() {
     let queue = Queue::new(&[], &[("share.isolation.level", "read_committed")]).await;
     let member = queue.join("a");
-    for (id, commit, expected) in [(1, false, None), (2, true, Some((2..4, 1)))] {
+    let java = ShareFetchParams { takes_lone_markers: true, ..about(9) };
+    for (id, commit, params, expected) in [
+        (1, false, about(9), None),
+        (2, true, about(9), Some((2..4, 1))),
+        (3, false, java, Some((5..6, 1))),
+    ] {
         let (id, epoch) = (ProducerId(id), ProducerEpoch(0));
         let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
         let mut batch = BatchBuilder::new(0).producer(producer);
@@ -159,10 +164,10 @@ async fn a_group_that_reads_committed_records_gets_none_of_open_or_aborted_trans
         };
         let markers = vec![(Ok(queue.node.partition(0)), end)];
         queue.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
-        assert_eq!(queue.fetch(&member, about(9)).await, expected.as_slice());
+        assert_eq!(queue.fetch(&member, params).await, expected.as_slice());
     }
     queue.acknowledge(&member, 2..4, &[Accept]).await.unwrap();
-    assert_eq!(queue.world().start_offset, 4, "a lone marker needs no acknowledgement");
+    assert_eq!(queue.world().start_offset, 5, "a withheld marker needs no acknowledgement");
 }
 
 #[tokio::test(start_paused = true)]

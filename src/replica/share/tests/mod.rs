@@ -269,6 +269,7 @@ fn about(max_records: i64) -> ShareFetchParams {
         max_bytes: 1 << 20,
         limit,
         access_revision: Some(0),
+        takes_lone_markers: false,
     }
 }
 
