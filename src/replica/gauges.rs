@@ -74,7 +74,7 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>, clock
 }
 
 fn report_mirrors(topics: &TopicTable, now: Instant, page: &mut MetricsPage) {
-    for partition in topics.local_partitions() {
+    for partition in topics.local_partitions().into_iter().filter(|it| it.has_mirror()) {
         let Some(status) = partition.mirror_status(now).filter(|it| it.is_closed) else { continue };
         let labels = &[&*partition.index.to_string(), &partition.topic];
         page.put_labelled(ScrapedMetric::MirrorFailed, labels, u8::from(status.failure.is_some()));

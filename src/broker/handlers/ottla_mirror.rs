@@ -10,7 +10,7 @@ use crate::error_mapping::{self, Outcome};
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::partition_memory::PartitionMemoryError;
 use crate::{Broker, ControllerApis};
-use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, TopicId, truncate_chars};
+use ottla_base::common::{LeaderEpoch, NO_OFFSET, TopicId, truncate_chars};
 use ottla_controller::{MirrorChange, MirrorTopicsParams, NewPartitions, NewTopic};
 use ottla_coordinator::txn::{AdoptTxnParams, ProducerIdAndEpoch, TxnState};
 use ottla_metadata::{PartitionRegistration, SCHEMAS_TOPIC, TXN_TOPIC, TopicImage};
@@ -25,7 +25,6 @@ use ottla_replica::{
 const REPLICATION_WAIT: Duration = Duration::from_secs(1);
 const FAILURE_CHARS_MAX: usize = 500;
 const ADOPTIONS_IN_FLIGHT: usize = 500;
-const RESTART_OFFSET_MAX: Offset = 1 << 62;
 
 impl Handler<ControllerApis> for OttlaMirrorRequest {
     async fn handle(controller: &ControllerApis, call: &Call<Self>) -> Self::Response {
@@ -205,7 +204,7 @@ fn accept_report(
 
 fn truncation_of(request: &MirrorAppend) -> Option<Truncation> {
     let MirrorAppend { restart_offset, cut_offset, cut_epoch, end_offset, .. } = *request;
-    if end_offset < restart_offset && restart_offset < RESTART_OFFSET_MAX {
+    if end_offset < restart_offset && restart_offset < COPIED_OFFSET_MAX {
         Some(Truncation::RestartAt(restart_offset))
     } else if cut_offset >= 0 && cut_epoch >= 0 {
         Some(Truncation::Diverged { epoch: LeaderEpoch(cut_epoch), end_offset: cut_offset })

@@ -5,6 +5,8 @@ use crate::dsl::messages;
 
 /// ApiVersions lists this API only for a client with this software name.
 pub const MIRROR_SOFTWARE_NAME: &str = "ottla-mirror";
+/// This leaves room for the records after the opening.
+pub const COPIED_OFFSET_MAX: i64 = 1 << 62;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MirrorOperation {

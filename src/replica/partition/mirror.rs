@@ -13,9 +13,9 @@ use super::follow::{FetchPosition, fetch_position, log_at};
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId};
+use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
-use ottla_storage::StorageError;
+use ottla_storage::{Log, StorageError};
 
 /// The tool reports every second or two. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -98,7 +98,23 @@ pub(super) fn update_mirror_state(state: &mut PartitionState) {
     }
 }
 
+/// How far a follower may have a copied epoch whose successor's first batch is at `next_start`. The
+/// source may have been cut anywhere in a gap before that batch, so no record in the gap may stay.
+#[cold]
+pub(super) fn copied_epoch_end(log: &Log, next_start: Offset) -> Result<Offset, ReplicaError> {
+    match log.batches_end_below(next_start) {
+        // The read that comes to those batches has them repaired.
+        Err(error) if error.is_corruption() => Ok(next_start),
+        result => result.map_err(|error| ReplicaError::from_read_error(&error)),
+    }
+}
+
 impl Partition {
+    /// Whether the partition is or was a copy. This does not take the lock.
+    pub(crate) fn has_mirror(&self) -> bool {
+        lock(&self.registration).as_ref().is_some_and(|it| it.mirror.is_some())
+    }
+
     /// The high watermark, or -1 while a replica that could lead next may not have made the last cut.
     fn confirmed_end(&self, state: &PartitionState) -> Offset {
         let is_confirmed = state.role().isr().len() >= state.role().min_isr(&self.config())

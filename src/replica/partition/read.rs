@@ -7,6 +7,7 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use super::followers::FollowerProgress;
+use super::mirror::copied_epoch_end;
 use super::state::{PartitionState, last_stable_offset};
 use super::tickets::{Ticket, Tickets, WatchedOffset};
 use super::waiters::{WaitCondition, WaiterRegistration};
@@ -222,11 +223,12 @@ impl Partition {
     ) -> bool {
         let Some(broker) = &follower.registration else { return false };
         self.with_state(|state, wakeups| {
+            let copied_below = state.role().copied_epochs_end();
             let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else {
                 return false;
             };
             let leader_end_offset = log.end_offset();
-            if !matches!(check_position(log, params), Ok(None)) {
+            if !matches!(check_position(log, params, copied_below), Ok(None)) {
                 return false;
             }
             let is_eligible = broker.is_active()
@@ -259,6 +261,7 @@ impl Partition {
         let epoch = params.current_leader_epoch;
         let (mut preferred_replica, mut is_throttled) = (None, false);
         let (mut damaged_from, epoch_max) = (None, state.role().batch_epoch_max());
+        let mut copied_below = LeaderEpoch::NONE;
         let log = match reader {
             FetchReader::Repair => {
                 damaged_from = state.damaged_from();
@@ -282,6 +285,7 @@ impl Partition {
             }
             FetchReader::Follower(follower) => {
                 is_throttled = self.check_follower(state, follower.id, epoch)?;
+                copied_below = state.role().copied_epochs_end();
                 state.leader_log()?
             }
         };
@@ -294,7 +298,7 @@ impl Partition {
             last_stable_offset,
             log_start_offset: log.start_offset(),
             aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
-            diverging_epoch: check_position(log, params)?,
+            diverging_epoch: check_position(log, params, copied_below)?,
             slices: None,
             preferred_replica,
             is_throttled,
@@ -379,11 +383,13 @@ fn check_copy_reaches(state: &PartitionState, offset: Offset) -> Result<(), Repl
     Ok(())
 }
 
-/// Returns the diverging epoch and its end offset if the reader's log differs from `log`.
+/// Returns the diverging epoch and its end offset if the reader's log differs from `log`. The epochs
+/// before `copied_below` are those of a mirror's source.
 #[inline]
 fn check_position(
     log: &Log,
     params: &PartitionReadParams<'_>,
+    copied_below: LeaderEpoch,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
     let (offset, start, end) = (params.fetch_offset, log.start_offset(), log.end_offset());
     let out_of_range = || ReplicaClientError::OffsetOutOfRange { offset, start, end }.into();
@@ -391,8 +397,11 @@ fn check_position(
         return Err(out_of_range());
     }
     if let Some(last_fetched_epoch) = params.last_fetched_epoch {
-        let (epoch, epoch_end) =
+        let (epoch, mut epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
+        if epoch < copied_below && epoch_end < end {
+            epoch_end = copied_epoch_end(log, epoch_end)?;
+        }
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));
         }

@@ -442,13 +442,14 @@ impl ReplicaLifecycle {
             self.log_dirs.notify_placement_changed();
         }
         self.flush_if_waiting(partition);
-        if change.after.mirror.is_some() && partition.is_responsive() {
-            self.finish_opening(partition);
-        }
+        self.finish_opening(partition);
     }
 
     /// Housekeeping repeats this, because a full or slow disk may have put it off.
     pub(crate) fn finish_opening(&self, partition: &Arc<Partition>) {
+        if !partition.has_mirror() || !partition.is_responsive() {
+            return;
+        }
         match partition.finish_opening(self.clock.wall_ms()) {
             Ok(true) => self.log_dirs.schedule_flush(partition, FlushScope::WholeLog),
             Ok(false) => {}

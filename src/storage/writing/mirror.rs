@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use super::log::{Log, parse_txn_marker};
 use super::producer_state::NO_COORDINATOR_EPOCH;
-use crate::error::{LogClientError, StorageError};
+use crate::error::{DiskError, LogClientError, StorageError};
+use crate::reading::view::LogView;
+use crate::segments::batch_reader::HeaderReader;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerId, TxnEnd};
 use ottla_protocol::batch::{self, BatchBuilder, BatchHeader, Compression, compute_crc};
-
-/// This leaves room for the records after the opening.
-const OFFSET_MAX: Offset = 1 << 62;
+use ottla_protocol::messages::ottla_mirror::COPIED_OFFSET_MAX;
 
 #[derive(Clone, Copy)]
 pub(super) struct CopiedEnd {
@@ -85,6 +85,35 @@ impl Log {
         self.end_offset_for_epoch(last_closed).map_or(self.end_offset, |(_, end)| end)
     }
 
+    /// Where the last batch below `offset` ends, or else the log's start.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the headers near `offset` cannot be read.
+    pub fn batches_end_below(&self, offset: Offset) -> Result<Offset, DiskError> {
+        if self.is_never_compacted() {
+            return Ok(offset);
+        }
+        let view = LogView::new(self);
+        view.read(|| {
+            for segment in (0..=view.segment_index(offset - 1)).rev().map(|it| view.segment(it)) {
+                let position = match segment.sealed {
+                    Some(sealed) => sealed.position_before(offset - 1)?,
+                    None => self.active.position_before(offset - 1),
+                };
+                let mut headers = HeaderReader::new(segment.file, position, segment.size_bytes)?;
+                let mut end = None;
+                while let Some((_, header)) = headers.next()?.filter(|it| it.1.base_offset < offset)
+                {
+                    end = Some(header.next_offset());
+                }
+                if let Some(end) = end {
+                    return Ok(end.max(self.start_offset));
+                }
+            }
+            Ok(self.start_offset)
+        })
+    }
+
     fn find_copied_end(&self, opening_epoch: LeaderEpoch) -> CopiedEnd {
         let offset = self.copied_end(opening_epoch);
         let is_exact = self.epoch_for_offset(offset - 1).is_some_and(|epoch| epoch < opening_epoch);
@@ -145,7 +174,7 @@ fn find_problem(header: &BatchHeader, batch: &Bytes) -> Option<&'static str> {
     };
     if compute_crc(batch) != header.crc {
         Some("has a wrong CRC")
-    } else if !(0..OFFSET_MAX).contains(&header.base_offset) || span < 1 {
+    } else if !(0..COPIED_OFFSET_MAX).contains(&header.base_offset) || span < 1 {
         Some("has offsets that are out of range")
     } else if !(0..=span).contains(&header.records_count.into()) {
         Some("has more records than offsets")

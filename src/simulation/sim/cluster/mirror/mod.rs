@@ -220,8 +220,13 @@ fn a_copy_keeps_its_records_through_faults_and_openings() {
     seeds::run_each(0..SEED_COUNT / u64::from(seeds::stride()), run_seed).for_each(drop);
 }
 
-/// The only follower is in the ISR, hears nothing of the source's last `change`, and then leads.
-fn cut_over_and_lose_the_leader(batch_count: usize, change: fn(&mut Source, &Env)) {
+enum Sequel {
+    LeaderDies,
+    LinkReturns,
+}
+
+/// The only follower is in the ISR, and hears nothing of the source's last `change`.
+fn cut_over_unheard(batch_count: usize, sequel: Sequel, change: fn(&mut Source, &Env)) {
     let mut topology = Topology::new(&[1], &[2, 3]);
     topology.settings.push(("default.replication.factor", "2"));
     SimCluster::run(0, topology, async |cluster| {
@@ -237,7 +242,10 @@ fn cut_over_and_lose_the_leader(batch_count: usize, change: fn(&mut Source, &Env
         change(&mut lock(&source), &env);
         env.tasks.spawn_data(open(cluster.client(), source.clone(), CutOver));
         cluster.clock.sleep(Duration::from_secs(4)).await;
-        cluster.kill(&[leader]).await;
+        match sequel {
+            Sequel::LeaderDies => cluster.kill(&[leader]).await,
+            Sequel::LinkReturns => cluster.heal().await,
+        }
         let written = write_own(cluster.client(), 2, 1).await;
         faults::settle_with_second_copies(cluster).await;
         verify(cluster, &mut lock(&source), CutOver, &written);
@@ -246,12 +254,20 @@ fn cut_over_and_lose_the_leader(batch_count: usize, change: fn(&mut Source, &Env
 
 #[test]
 fn records_that_were_cut_do_not_return_after_the_cut_over() {
-    cut_over_and_lose_the_leader(6, |source, _| source.truncate(2));
+    cut_over_unheard(6, Sequel::LeaderDies, |source, _| source.truncate(2));
+}
+
+#[test]
+fn a_gap_after_a_cut_does_not_hide_the_cut_from_a_follower() {
+    cut_over_unheard(6, Sequel::LinkReturns, |source, env| {
+        source.truncate(2);
+        source.write_after_gap(env, &[20]);
+    });
 }
 
 #[test]
 fn offsets_that_were_skipped_are_not_used_after_the_cut_over() {
-    cut_over_and_lose_the_leader(0, |source, env| {
+    cut_over_unheard(0, Sequel::LeaderDies, |source, env| {
         source.write(env);
         source.start = source.end();
     });

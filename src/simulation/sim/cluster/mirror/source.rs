@@ -85,9 +85,13 @@ impl Source {
     }
 
     pub fn write(&mut self, env: &Env) {
+        self.write_after_gap(env, &[0, 0, 0, 0, 0, 3]);
+    }
+
+    /// Skips one of the `gaps`, as compaction does.
+    pub fn write_after_gap(&mut self, env: &Env, gaps: &[Offset]) {
         let id = pick(&env.random, &[SHARED_IDS[0], SHARED_IDS[1], FOREIGN_ID, FOREIGN_ID + 1]);
-        // Compaction leaves gaps.
-        let offset = self.end() + pick(&env.random, &[0, 0, 0, 0, 0, 3]);
+        let offset = self.end() + pick(&env.random, gaps);
         let base_sequence = self.last_batch_of(id).map_or(0, |it| it.0.last_sequence() + 1);
         let (id, epoch, transactional) =
             (ProducerId(id), ProducerEpoch((id % 2) as i16), id % 2 == 1);
