@@ -405,10 +405,13 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
             }
             RetriableReplicaError::TimedOut => ErrorCode::RequestTimedOut,
             RetriableReplicaError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
-            RetriableReplicaError::ResourceExhausted => ErrorCode::KafkaStorageError,
+            RetriableReplicaError::ResourceExhausted | RetriableReplicaError::RemoteUnavailable => {
+                ErrorCode::KafkaStorageError
+            }
         },
         ReplicaError::Offline => ErrorCode::KafkaStorageError,
         ReplicaError::Corrupt => ErrorCode::CorruptMessage,
+        ReplicaError::MovedToTieredStorage(_) => ErrorCode::OffsetMovedToTieredStorage,
     }
 }
 
@@ -460,6 +463,7 @@ fn batch_code(error: &BatchError) -> ErrorCode {
 fn log_code(error: &LogClientError) -> ErrorCode {
     match error {
         LogClientError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+        LogClientError::Evicted(_) => ErrorCode::KafkaStorageError,
         LogClientError::InvalidCopy { .. } => ErrorCode::InvalidRecord,
         LogClientError::BatchExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
         LogClientError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,

@@ -58,8 +58,8 @@ pub use encoding::decode as decode_text;
 pub use error::ConfigError;
 pub use image::zookeeper_broker::ZooKeeperConnect;
 pub use keys::broker::{
-    BrokerConfig, CleanerKeys, GroupKeys, ReplicationKeys, SaslKeys, ShareCoordinatorKeys, SslKeys,
-    TxnKeys,
+    BrokerConfig, CleanerKeys, GroupKeys, RemoteKeys, ReplicationKeys, SaslKeys,
+    ShareCoordinatorKeys, SslKeys, TxnKeys,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use keys::broker::{honoured_keys, key_fields};

@@ -92,11 +92,15 @@ impl TopicConfig {
             };
             config.ignore_setting(name, text, error.to_string(), fallback);
         }
-        if config.remote_storage_enable {
+        if config.remote_storage_enable && !config.has_remote_store {
             config.remote_storage_enable = false;
-            let reason = "remote storage is not supported".to_owned();
+            let reason = "remote storage needs ottla.remote.url".to_owned();
             let fallback = SettingFallback::Value("false".to_owned());
             config.ignore_setting("remote.storage.enable", "true", reason, fallback);
+        }
+        if config.remote_storage_enable && std::mem::take(&mut config.cleanup_policy.compact) {
+            let reason = "a topic with remote storage cannot be compacted".to_owned();
+            config.ignore_setting("cleanup.policy", "compact", reason, SettingFallback::NoEffect);
         }
         config
     }

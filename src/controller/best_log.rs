@@ -52,6 +52,14 @@ impl<'a> LogSurvey<'a> {
         self.best().filter(|_| is_safe)
     }
 
+    /// Whether every replica has reported an undamaged log, which has all that it ever flushed. The
+    /// last members alone would not do, since the leader that flushed a record may have left before them.
+    pub fn has_only_whole_replicas(&self) -> bool {
+        let is_whole =
+            |member: &BrokerId| self.reports().any(|(id, log)| id == *member && !log.is_damaged);
+        self.partition.replicas.iter().all(is_whole)
+    }
+
     /// The leader for a topic that allows unclean elections. Damaged replicas alone elect nobody.
     pub fn unclean_leader(&self) -> Option<BrokerId> {
         self.best().filter(|_| !self.has_pending() && self.first_whole().is_some())

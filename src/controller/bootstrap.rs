@@ -6,9 +6,10 @@ use super::request::RegisterBrokerParams;
 use super::security::security_feature_record;
 use ottla_base::common::Offset;
 use ottla_base::machine::{AppendMode, JournalBatch, Record};
+use ottla_config::BrokerConfig;
 use ottla_metadata::{
-    BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE, REPLICATION_FEATURE,
-    SECURITY_FEATURE, STREAMS_FEATURE, TXN_FEATURE,
+    BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE, REMOTE_FEATURE,
+    REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE, TXN_FEATURE,
 };
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -52,9 +53,9 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
     config.into()
 }
 
-/// The features that brokers register with and that a new cluster finalizes. `metadata.version`
+/// The features that this version knows and that a new cluster finalizes. `metadata.version`
 /// comes first because it determines how later records are read. The default levels are those of
-/// Kafka 4.4.0. Replication is finalized when the second broker registers, and the last two when
+/// Kafka 4.4.0. Replication is finalized when the second broker registers, and the last three when
 /// they are first needed.
 pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
@@ -67,7 +68,15 @@ pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: REPLICATION_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: SECURITY_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: MIRROR_FEATURE, min: 0, max: 1, default_level: 0 },
+    SupportedFeature { name: REMOTE_FEATURE, min: 0, max: 1, default_level: 0 },
 ];
+
+/// The features that a node with `config` registers with.
+pub fn supported_features(config: &BrokerConfig) -> Vec<FeatureRange> {
+    let usable =
+        FEATURES.iter().filter(|it| it.name != REMOTE_FEATURE || config.remote.url.is_some());
+    usable.map(SupportedFeature::range).collect()
+}
 
 /// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.
 pub type FeatureLevels = BTreeMap<&'static str, i16>;

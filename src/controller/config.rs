@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::bootstrap::supported_features;
 use super::config_rules::KafkaConfigRules;
 use super::error::ControllerError;
 use super::restore_topics::DeletedTopics;
 use super::security::TokenConfig;
 use ottla_base::common::BrokerId;
 use ottla_config::{BrokerConfig, ConfigEntry};
-use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, FeatureRange, Image};
 
 /// The signals of one command that stops several brokers arrive within this time.
 const SHUTDOWN_WINDOW: Duration = Duration::from_millis(200);
@@ -33,6 +34,7 @@ pub struct ControllerConfig {
     /// The broker in this process, if this node is the only voter. Its session cannot expire before
     /// its first heartbeat, so it need not send any.
     pub local_broker: Option<BrokerId>,
+    pub features: Vec<FeatureRange>,
     pub tokens: TokenConfig,
     pub rules: Arc<dyn ConfigRules>,
     /// `None` without `--test`.
@@ -55,6 +57,7 @@ impl ControllerConfig {
             session_timeout: timeout,
             shutdown_window: SHUTDOWN_WINDOW,
             local_broker,
+            features: supported_features(config),
             tokens: TokenConfig::new(config),
             rules: Arc::new(KafkaConfigRules::new(config.clone())),
             deleted_topics: None,

@@ -7,10 +7,12 @@ use super::config::{ConfigRules, ProposedConfigs};
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
 use ottla_base::common::{BrokerId, lock};
 use ottla_config::{
-    BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, KeyDialect,
-    TopicConfig, broker_key, topic, validate_group_setting,
+    BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
+    broker_key, topic, validate_group_setting,
 };
-use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_metadata::{
+    ConfigResource, ConfigResourceType, Configs, Image, SCHEMAS_TOPIC, is_internal_topic,
+};
 use ottla_security::client_metrics::{Subscription, SubscriptionError};
 
 /// Validates configs against this node's configuration, as Kafka's controller does.
@@ -42,10 +44,14 @@ fn is_valid_setting(
     resource: &ConfigResource,
     name: &str,
     value: &str,
-    dialect: KeyDialect,
+    defaults: &TopicConfig,
 ) -> bool {
+    let TopicConfig { dialect, has_remote_store, .. } = *defaults;
     match resource.kind {
-        ConfigResourceType::Topic => TopicConfig::default().with_overrides([(name, value)]).is_ok(),
+        ConfigResourceType::Topic => {
+            let plain = TopicConfig { has_remote_store, ..TopicConfig::default() };
+            plain.with_overrides([(name, value)]).is_ok()
+        }
         ConfigResourceType::Broker => {
             dynamic_scope(resource).check_stored_value(name, value, dialect).is_ok()
         }
@@ -99,11 +105,25 @@ impl KafkaConfigRules {
         config
     }
 
-    fn validate_topic(&self, image: &Image, settings: &ConfigMap) -> Result<(), ConfigError> {
+    fn validate_topic(
+        &self,
+        image: &Image,
+        topic: &str,
+        settings: &ConfigMap,
+    ) -> Result<(), ConfigError> {
         for name in settings.keys() {
             self.static_config.topic_defaults.dialect.topic_key(name)?;
         }
-        TopicConfig::resolve(&self.effective_config(image).topic_defaults, settings).map(|_| ())
+        let config = TopicConfig::resolve(&self.effective_config(image).topic_defaults, settings)?;
+        // Their state must load while the store is away.
+        if config.remote_storage_enable && (is_internal_topic(topic) || topic == SCHEMAS_TOPIC) {
+            let reason = format!("Topic {topic} cannot be configured with remote log storage.");
+            return Err(ConfigError::Rule { reason, hint: None });
+        }
+        if config.has_remote_store && image.is_tiered(topic) {
+            config.check_after_tiering()?;
+        }
+        Ok(())
     }
 
     /// Looks up a key that has the same name for topics and brokers: first in the topic's
@@ -150,17 +170,18 @@ impl ConfigRules for KafkaConfigRules {
     ) -> Result<(), ControllerError> {
         // A request may have 100 000 keys. Searching their list for each would take minutes.
         let set_keys: BTreeSet<_> = proposed.set_keys.iter().collect();
-        let dialect = self.static_config.topic_defaults.dialect;
+        let defaults = &self.static_config.topic_defaults;
+        let dialect = defaults.dialect;
         // An invalid setting written by another version must not block unrelated changes.
         let is_checked = |(name, value): &(&String, &String)| {
-            set_keys.contains(name) || is_valid_setting(resource, name, value, dialect)
+            set_keys.contains(name) || is_valid_setting(resource, name, value, defaults)
         };
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =
             settings.map(|(name, value)| (name.clone(), value.clone())).collect();
         match resource.kind {
             ConfigResourceType::Topic => self
-                .validate_topic(proposed.image, &settings)
+                .validate_topic(proposed.image, &resource.name, &settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
             ConfigResourceType::Broker => {
                 let scope = dynamic_scope(resource);

@@ -120,6 +120,7 @@ fn create_topic(
     };
     let reused_id = cx.inputs.deleted_topics.as_ref().and_then(|it| it.reusable_id(name));
     let reused_id = reused_id.filter(|id| image.topics().by_id(*id).is_none());
+    let reused_id = reused_id.filter(|id| !image.remote().deleted_topics.contains(id));
     let id = reused_id.unwrap_or_else(|| generate_topic_id(image, random));
     let created = CreatedTopic {
         id,

@@ -81,6 +81,8 @@ pub enum MirrorError {
     OutOfRange,
     #[error("The target has {0} partitions, which is more than the source has.")]
     MorePartitions(i32),
+    #[error("An earlier copy is still being deleted from the remote store. Try again later.")]
+    Unpurged,
     #[error("{role} {id} runs a release without mirrors. Upgrade or unregister it first.")]
     OldNode { role: &'static str, id: i32 },
 }
@@ -355,6 +357,8 @@ pub enum FeatureUpdateError {
          not supported in this version."
     )]
     UnsafeDowngrade { from: i16, to: i16 },
+    #[error("{role} {id} has no ottla.remote.url, or is of a release without tiered storage.")]
+    NoRemoteStore { role: &'static str, id: i32 },
 }
 
 /// Why a feature's requested level is invalid.

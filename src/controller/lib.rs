@@ -18,6 +18,7 @@
 //!   `elect_leaders.rs`, `reassign_partitions.rs`.
 //! - Partitions without an eligible replica: `log_reports.rs`, `best_log.rs`, `wait_warnings.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
+//! - The claim to the remote store: `remote.rs`.
 //! - Leaders that give way: `health.rs`.
 //! - ACLs, SCRAM credentials, delegation tokens and client quotas: `security/`.
 //! - Features, and new or recovered clusters: `update_features.rs`, `bootstrap.rs`, `recovery.rs`.
@@ -63,6 +64,7 @@ mod producer_ids;
 mod reassign_partitions;
 mod recovery;
 mod registration;
+mod remote;
 mod request;
 mod restore_topics;
 mod schema_ids;
@@ -77,7 +79,7 @@ mod wait_warnings;
 pub use alter_configs::{ConfigOperation, parse_node_id};
 pub use bootstrap::{
     FEATURES, FeatureLevels, GROUP_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, SHARE_FEATURE,
-    SupportedFeature, bootstrap, default_feature_levels, encode_metadata_batch,
+    bootstrap, default_feature_levels, encode_metadata_batch, supported_features,
 };
 pub use config::ControllerConfig;
 pub use cordon::supports_cordons;

@@ -212,6 +212,9 @@ impl Planner<'_> {
         if let Some(other) = self.image.topics().by_id(id) {
             return Err(ControllerError::TopicExists(other.name.clone()));
         }
+        if self.image.remote().deleted_topics.contains(&id) {
+            return Err(MirrorError::Unpurged.into());
+        }
         let mirror = self.closed_mirror(self.image.end_offset);
         let factor = self.cx.inputs.default_replication_factor;
         let mut records = vec![TopicRecord { name: source.name.clone(), topic_id: id.0 }.into()];

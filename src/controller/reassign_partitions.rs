@@ -117,6 +117,8 @@ fn cancel(
     if original.is_empty() || !(has_all_records || election.allows_unclean_election(topic)) {
         return Err(ReplicaAssignmentError::UncleanRevert(topic.name.clone(), index).into());
     }
+    // The election cannot tell any more that the replicas with the uploaded records have left.
+    change.target.is_recovering |= !has_all_records && election.image.is_tiered(&topic.name);
     change.end_reassignment(original);
     Ok(())
 }

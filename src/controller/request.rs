@@ -317,6 +317,17 @@ pub struct RaiseSchemaIdsParams {
     pub ids: BTreeMap<Arc<str>, i32>,
 }
 
+/// Confirms the pending token of the remote store and chooses the next. Source: the active
+/// controller's own node.
+#[derive(Debug, Clone)]
+pub struct RenewRemoteTokenParams {
+    /// The token in the store, or nil at first. Unless it is the pending one, nothing changes.
+    pub landed_token: Uuid,
+    pub new_token: Uuid,
+    /// Deleted topics that have no objects left.
+    pub purged_topics: Vec<TopicId>,
+}
+
 /// Allocates a block of producer ids to a broker. Source: AllocateProducerIds (key 67).
 #[derive(Debug, Clone, Copy)]
 pub struct AllocateProducerIdsParams {

@@ -2,9 +2,7 @@
 
 use indexmap::IndexMap;
 
-use super::bootstrap::{
-    ELR_FEATURE, FEATURES, KRAFT_FEATURE, METADATA_FEATURE, MIN_ISR, min_isr_record,
-};
+use super::bootstrap::{ELR_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, MIN_ISR, min_isr_record};
 use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
@@ -130,7 +128,7 @@ fn validate_update(
             return fail(FeatureLevelError::Replicated(topic.name.clone()));
         }
     }
-    if !FEATURES.iter().any(|known| known.name == feature) {
+    if !cx.inputs.features.iter().any(|known| *known.name == *feature) {
         return fail(FeatureLevelError::UnknownFeature(feature.to_owned()));
     }
     Ok(())
@@ -145,13 +143,11 @@ fn check_support(
     level: i16,
     cx: &ControllerContext<'_>,
 ) -> Result<(), FeatureLevelError> {
-    let local_range = FEATURES.iter().find(|known| known.name == feature);
-    let local_range = local_range.map_or((0, 0), |known| (known.min, known.max));
-    let local = ("Local controller", cx.inputs.node_id.0, local_range);
     let range_in = |ranges: &[FeatureRange]| {
         let range = ranges.iter().find(|range| *range.name == *feature);
         range.map_or((0, 0), |range| (range.min, range.max))
     };
+    let local = ("Local controller", cx.inputs.node_id.0, range_in(&cx.inputs.features));
     let brokers = image.brokers().map(|node| ("Broker", node.id.0, range_in(&node.features)));
     let controllers = image.controllers().filter(|node| node.id != cx.inputs.node_id);
     let controllers = controllers.map(|node| ("Controller", node.id.0, range_in(&node.features)));

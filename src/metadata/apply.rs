@@ -82,6 +82,7 @@ impl Image {
                 let skipped = max_by_key(record.skipped, self.skipped_producer_ids(), |it| it.end);
                 self.producer_ids = Some(record.clone().with_skipped(skipped));
             }
+            MetadataRecord::RemoteState(record) => self.remote.apply(record),
             MetadataRecord::NoOp(_) => {}
             MetadataRecord::ClearElr(record) => self.clear_elr(&record.topic_name),
             MetadataRecord::AccessControlEntry(_)
@@ -156,6 +157,7 @@ impl Image {
         let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
         self.topics.ids_by_name.insert(name, id);
         self.topics.by_id.insert(id, Arc::new(topic));
+        self.remote.deleted_topics.remove(&id);
     }
 
     /// Removes a topic together with its partitions and configs.
@@ -165,6 +167,9 @@ impl Image {
         if let Some(topic) = topic {
             self.topics.ids_by_name.remove(&topic.name);
             self.configs.remove(&ConfigResource::topic(topic.name.clone()));
+        }
+        if self.remote.generation > 0 {
+            self.remote.deleted_topics.insert(id);
         }
     }
 

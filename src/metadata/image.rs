@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use uuid::Uuid;
 
+use super::remote::RemoteImage;
 use super::security::SecurityImage;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
 use ottla_protocol::records::metadata::{PartitionMirror, ProducerIdRange, ProducerIdsRecord};
@@ -25,6 +26,7 @@ pub struct Image {
     pub(super) features: OrdMap<Arc<str>, i16>,
     pub(super) producer_ids: Option<ProducerIdsRecord>,
     pub(super) security: SecurityImage,
+    pub(super) remote: RemoteImage,
 }
 
 /// Topics by id and by name.
@@ -408,8 +410,12 @@ pub const SECURITY_FEATURE: &str = "ottla.security.version";
 /// would let clients write to a closed topic.
 pub const MIRROR_FEATURE: &str = "ottla.mirror.version";
 
+/// Ottla's own feature, which is finalized before the first upload. It keeps out the nodes that
+/// cannot read the remote store.
+pub const REMOTE_FEATURE: &str = "ottla.remote.version";
+
 /// The features that the controller finalizes when they are first needed, and never lowers.
-pub const AUTOMATIC_FEATURES: [&str; 2] = [SECURITY_FEATURE, MIRROR_FEATURE];
+pub const AUTOMATIC_FEATURES: [&str; 3] = [SECURITY_FEATURE, MIRROR_FEATURE, REMOTE_FEATURE];
 
 /// Kafka's `DirectoryId.LOST`. A replica with this directory lacks records that it once had.
 pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);

@@ -7,6 +7,7 @@
 //! - `security.rs`: all of the above for ACLs, SCRAM credentials, delegation tokens and quotas.
 //! - `delta.rs`: [`MetadataDelta`], the difference between two images.
 //! - `log_report.rs`: the [`LogReport`] of a replica, on which elections depend.
+//! - `remote.rs`: the cluster's claim to its remote store.
 //! - `schema_ids.rs`: the highest ids of the schema registry.
 //! - `publisher.rs`: the [`Publisher`], which applies committed records and notifies its
 //!   subscribers in a fixed order.
@@ -23,6 +24,7 @@ mod image;
 mod log_report;
 mod publisher;
 mod record;
+mod remote;
 mod schema_ids;
 mod security;
 #[cfg(test)]
@@ -34,11 +36,12 @@ pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     AUTOMATIC_FEATURES, BrokerRegistration, ConfigResource, ConfigResourceType, Configs,
     ControllerRegistration, Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID,
-    METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, REPLICATION_FEATURE,
-    SCHEMAS_TOPIC, SECURITY_FEATURE, SHARE_TOPIC, STREAMS_FEATURE, TXN_FEATURE, TXN_TOPIC,
-    TopicImage, TopicsImage, is_internal_topic,
+    METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, REMOTE_FEATURE,
+    REPLICATION_FEATURE, SCHEMAS_TOPIC, SECURITY_FEATURE, SHARE_TOPIC, STREAMS_FEATURE,
+    TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
 pub use log_report::LogReport;
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
+pub use remote::REMOTE_STORAGE_KEY;
 pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -15,7 +15,7 @@ const METADATA_VERSION: &str = "metadata.version";
 impl Image {
     /// Returns records that rebuild this image, except for `end_offset`, from an empty one. The
     /// order is features (`metadata.version` first), brokers, controllers, topics with their
-    /// partitions, configs, producer ids, [`Self::security_records`].
+    /// partitions, configs, producer ids, [`Self::security_records`], the remote state.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let level = |(name, level): (&std::sync::Arc<str>, i16)| {
             MetadataRecord::FeatureLevel(records::FeatureLevelRecord {
@@ -41,7 +41,7 @@ impl Image {
         });
         let producer_ids = self.producer_ids.clone().map(MetadataRecord::ProducerIds);
         let records = first.chain(others).chain(nodes).chain(topics).chain(configs);
-        records.chain(producer_ids).chain(self.security_records())
+        records.chain(producer_ids).chain(self.security_records()).chain(self.remote.to_records())
     }
 }
 

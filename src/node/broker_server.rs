@@ -10,7 +10,9 @@ use tokio_util::task::AbortOnDropHandle;
 use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
 use super::metadata_publisher::BrokerMetadataPublisher;
-use super::{NodeContext, NodeError, client_quotas, descriptors, dir_reports, gauges, settings};
+use super::{
+    NodeContext, NodeError, bucket_owner, client_quotas, descriptors, dir_reports, gauges, settings,
+};
 use crate::directories::dirs::{self, LogDirs};
 use crate::directories::{membership, metadata_dir};
 use crate::http::registry::{RegistryAccess, RegistryBackend};
@@ -24,9 +26,9 @@ use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::Broker;
 use ottla_broker::activity::Activity;
 use ottla_cluster::{BrokerLifecycle, HealthReporter, LogReporter, ReplicaFetchers, StartMode};
-use ottla_controller::{FEATURES, RegisterBrokerParams, SupportedFeature};
+use ottla_controller::{RegisterBrokerParams, supported_features};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
-use ottla_replica::{LogCleaner, Replicas, ReplicasConfig};
+use ottla_replica::{LogCleaner, RemoteStorage, RemoteStorageParams, Replicas, ReplicasConfig};
 use ottla_security::Authorizer;
 use ottla_security::client_metrics::ClientMetrics;
 use ottla_security::quota::ClientQuotas;
@@ -62,7 +64,7 @@ pub fn registration(
         id: context.id,
         incarnation_id: context.incarnation_id,
         endpoints,
-        features: FEATURES.iter().map(SupportedFeature::range).collect(),
+        features: supported_features(&context.config),
         rack: context.config.node.rack.clone(),
         log_dirs: log_dirs.online.iter().map(LogDir::directory_id).collect(),
         previous_broker_epoch: -1,
@@ -91,8 +93,10 @@ impl BrokerServer {
         link.committed_metadata.subscribe(client_quotas::track_addresses(rates, env.clone()));
         apply_stored_settings(context, &link.applied_metadata.image());
         watch_reachability(context, &link, &registration.endpoints);
+        Box::pin(bucket_owner::check_first_use(context, &link)).await?;
         let (replicas, epoch) =
             load_and_register(context, &link, log_dirs, registration, start_mode).await?;
+        attach_bucket(context, &link, &replicas, epoch).await?;
         #[cfg(any(test, feature = "testing"))]
         crate::testing::observe_replicas(&replicas);
 
@@ -162,6 +166,9 @@ impl BrokerServer {
         keep(env.tasks.spawn_data(logs.run()));
         keep(env.tasks.spawn_control(dir_reports::start_cordon_reports(broker).await));
         keep(env.tasks.spawn_data(replication));
+        if let Some(remote) = replicas.reader.remote.get() {
+            keep(env.tasks.spawn_data(remote.clone().run()));
+        }
         keep(env.tasks.spawn_data(replicas.repairer.clone().run(self.fetchers.repair_fetcher())));
         let keys = &self.context.config.ottla;
         let rate = keys.log_scan_bytes_per_second.unsigned_abs();
@@ -353,6 +360,27 @@ async fn load_and_register(
     let patience = context.config.node.initial_broker_registration_timeout;
     let epoch = ottla_cluster::register_broker(&link.client, registration, patience).await;
     Ok((replicas, epoch.map_err(NodeError::Register)?))
+}
+
+async fn attach_bucket(
+    context: &NodeContext,
+    link: &ControllerLink,
+    replicas: &Arc<Replicas>,
+    broker_epoch: i64,
+) -> Result<(), NodeError> {
+    let Some(bucket) = context.bucket.clone() else { return Ok(()) };
+    let params = RemoteStorageParams {
+        env: context.env.clone(),
+        bucket,
+        config: context.live_config.clone(),
+        metadata: link.applied_metadata.clone(),
+        broker_epoch,
+        memory_bytes: context.budget.remote_bytes(),
+    };
+    let replicas = replicas.clone();
+    let attaching =
+        context.env.tasks.spawn_blocking(move || RemoteStorage::attach(&replicas, params));
+    attaching.await.map_err(NodeError::Open)
 }
 
 /// Opens the logs in all directories.

@@ -15,6 +15,7 @@ use ottla_broker::RequestCounters;
 use ottla_config::BrokerConfig;
 use ottla_metadata::MetadataDelta;
 use ottla_net::{ClusterSize, ConnectionQuotas, MemoryPool, PendingLogins};
+use ottla_remote::{Bucket, open_store};
 use ottla_security::quota::ConnectionRates;
 
 /// What a node's broker and controller have in common.
@@ -38,6 +39,7 @@ pub struct NodeContext {
     pub connection_limits: Arc<ConnectionQuotas>,
     pub connection_rates: Arc<ConnectionRates>,
     pub security: NodeSecurity,
+    pub bucket: Option<Bucket>,
     /// Set when shutdown begins.
     pub draining: Arc<AtomicBool>,
 }
@@ -48,10 +50,13 @@ impl NodeContext {
         env: Env,
         is_embedded: bool,
         test_control: Option<Arc<TestControl>>,
+        bucket: Option<Bucket>,
     ) -> Result<Arc<Self>, NodeError> {
         let switch = test_control.as_ref().map(|_| PauseSwitch::default());
         let env = Env { tasks: env.tasks.with_pause_switch(switch), ..env };
         let security = NodeSecurity::load(&config, &env)?;
+        let store =
+            open_store(&config.remote, &env).map_err(|it| NodeError::Remote(it.to_string()))?;
         let metrics = Arc::new(Metrics::new());
         security.certificates.register_metrics(&metrics);
         let budget = MemoryBudget::from_config(&config, &env.files);
@@ -65,6 +70,7 @@ impl NodeContext {
             incarnation_id: env.random.uuid(),
             live_config: Arc::new(ArcSwap::new(config.clone())),
             is_embedded,
+            bucket: store.map(|store| bucket.unwrap_or(Bucket(store))),
             test_control,
             metrics,
             request_counters: Arc::default(),

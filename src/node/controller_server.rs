@@ -7,6 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use arc_swap::ArcSwap;
 
+use super::bucket_owner::BucketOwner;
 use super::error::NodeError;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::{NodeContext, SHUTDOWN_GRACE, client_quotas, controller_link, gauges};
@@ -23,9 +24,9 @@ use ottla_broker::{ControllerApis, ControllerDispatcher};
 use ottla_cluster::{ControllerClient, LocalController, RaftTransport};
 use ottla_config::SecurityProtocol;
 use ottla_controller::{
-    self, Controller, ControllerConfig, ControllerHandle, FEATURES, FeatureLevels, KRAFT_FEATURE,
-    RegisterBrokerParams, RegisterControllerParams, SupportedFeature, bootstrap,
-    default_feature_levels, encode_metadata_batch,
+    self, Controller, ControllerConfig, ControllerHandle, FeatureLevels, KRAFT_FEATURE,
+    RegisterBrokerParams, RegisterControllerParams, bootstrap, default_feature_levels,
+    encode_metadata_batch, supported_features,
 };
 use ottla_metadata::{Endpoint, Image, MetadataDelta, Publisher};
 use ottla_net::PeerConnector;
@@ -215,7 +216,7 @@ fn bootstrap_batches(
 
 fn start_background_tasks(
     context: &Arc<NodeContext>,
-    apis: &ControllerApis,
+    apis: &Arc<ControllerApis>,
 ) -> Vec<AbortOnDropHandle<()>> {
     let NodeContext { env, config, .. } = &**context;
     let has_broker_role = config.node.has_broker_role();
@@ -227,7 +228,7 @@ fn start_background_tasks(
         id: context.id,
         incarnation_id: context.incarnation_id,
         endpoints: apis.endpoints.clone(),
-        features: FEATURES.iter().map(SupportedFeature::range).collect(),
+        features: supported_features(config),
     };
     let client =
         client_for(&context.security.to_controllers, apis, apis.committed_metadata.clone());
@@ -241,6 +242,9 @@ fn start_background_tasks(
     let (metadata, draining) = (apis.committed_metadata.clone(), context.draining.clone());
     let watching = ottla_cluster::watch_brokers(connector, local, metadata, listener, draining);
     tasks.push(env.tasks.spawn_control(watching));
+    if let Some(bucket) = &context.bucket {
+        tasks.push(env.tasks.spawn_data(BucketOwner::run(apis.clone(), bucket.clone())));
+    }
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.
         let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());

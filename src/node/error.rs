@@ -86,6 +86,10 @@ pub enum NodeError {
     NoTestDirectory { dir: String },
     #[error(transparent)]
     Test(#[from] crate::TestError),
+    #[error("this cluster uses tiered storage, but this node has no `ottla.remote.url`")]
+    NoRemoteUrl,
+    #[error("{0}")]
+    Remote(String),
     #[error("opening the logs did not finish: {0}")]
     Open(tokio::task::JoinError),
     #[error("the controller does not answer: {0}")]
@@ -182,6 +186,7 @@ impl NodeError {
                 "start the ZooKeeper service, with Ottla's image and its data"
             }
             Self::NoTestDirectory { .. } => "add `--ephemeral`, or give an empty `--data-dir`",
+            Self::NoRemoteUrl => "set it to the cluster's store, on controllers too",
             Self::NoClusterId { .. } => "restore that file, or set `ottla.cluster.id`",
             Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",
             Self::EmptyDirectory { .. } => {

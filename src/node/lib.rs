@@ -20,12 +20,14 @@
 //! applies dynamic settings, `client_quotas.rs` follows the quotas, `gauges/` reads node-wide
 //! metrics, and `http/` serves them. `coordinators.rs` builds the coordinators, `topics.rs` creates
 //! the topics of `--topic`, and `dir_reports.rs` tells the controller about the log directories.
-//! `monitoring.rs` starts the gauges of lag and the console.
+//! `monitoring.rs` starts the gauges of lag and the console. `bucket_owner.rs` holds the bucket of
+//! tiered storage for this cluster.
 //! `host/` gives a node threads of its own, and runs the local cluster of `--brokers`.
 //! `recovery.rs` brings back a quorum that has lost its majority. `test_control/` has the calls of
 //! `--test`.
 
 mod broker_server;
+mod bucket_owner;
 mod client_quotas;
 mod context;
 mod controller_link;
@@ -132,14 +134,19 @@ impl Node {
     async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
         let (env, bound_ports) = (options.adapt_env(env), options.bound_ports.clone());
-        let NodeOptions { config, mut topics, is_embedded, test_control, .. } = options;
+        let NodeOptions { config, mut topics, is_embedded, test_control, bucket, .. } = options;
         let own_control = match test_control {
             Some(_) => None,
             None => TestControl::open(&config, &mut topics, &env)?,
         };
         switches::write_files(&config, &env)?;
-        let context =
-            NodeContext::new(config, env, is_embedded, test_control.or(own_control.clone()))?;
+        let context = NodeContext::new(
+            config,
+            env,
+            is_embedded,
+            test_control.or(own_control.clone()),
+            bucket,
+        )?;
         let NodeContext { env, config, metrics, security, test_control, .. } = &*context;
         let bound_listeners = listeners::bind_all(&context, &bound_ports)?;
         for listener in &bound_listeners {

@@ -143,6 +143,11 @@ impl MemoryBudget {
         MemoryPool::new(self.share(divisor, max) as usize)
     }
 
+    /// The memory for the uploads and downloads of tiered storage.
+    pub(super) fn remote_bytes(self) -> usize {
+        self.share(8, 64 << 20) as usize
+    }
+
     pub(super) fn replica_limits(self) -> ReplicaMemoryLimits {
         let defaults = ReplicaMemoryLimits::default();
         let Some(ceiling) = self.ceiling_bytes else { return defaults };

@@ -27,6 +27,8 @@ pub struct NodeOptions {
     pub test_control: Option<Arc<TestControl>>,
     /// The sockets that a local cluster hands to its nodes.
     pub bound_ports: BoundPorts,
+    /// A simulation's bucket, in place of the one that `ottla.remote.url` names.
+    pub bucket: Option<ottla_remote::Bucket>,
 }
 
 impl NodeOptions {
@@ -41,6 +43,7 @@ impl NodeOptions {
             is_embedded: false,
             test_control: None,
             bound_ports: BoundPorts::default(),
+            bucket: None,
         }
     }
 

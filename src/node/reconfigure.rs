@@ -195,6 +195,10 @@ mod tests {
                 .collect();
             let (after, ignored) = before.with_dynamic(&ConfigMap::new(), &overrides);
             problems.extend(ignored.iter().map(ToString::to_string));
+            // Tiered storage reads the live configuration at each use.
+            if before.remote != after.remote {
+                continue;
+            }
             if !Reconfigurable::ALL.iter().any(|component| component.is_affected(&before, &after)) {
                 problems.push(format!("{}: no `Reconfigurable` is affected by it", key.name));
             }

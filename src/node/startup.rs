@@ -15,7 +15,7 @@ use crate::ports::listeners::{AdvertisedEndpoints, BoundListener};
 use ottla_base::common::format_uuid;
 use ottla_cluster::ControllerClient;
 use ottla_cluster::StartMode::{Member, SoleVoter};
-use ottla_metadata::Publisher;
+use ottla_metadata::{Image, Publisher, REMOTE_FEATURE};
 use ottla_storage::MetaProperties;
 
 /// The parts of a node. At least one is there.
@@ -67,6 +67,9 @@ pub struct Startup {
 impl Startup {
     /// Starts the node's roles. `controller_dirs` is given if it has the controller role.
     pub async fn run(self, controller_dirs: Option<ControllerDirs>) -> Result<Servers, NodeError> {
+        if let Some(dirs) = &controller_dirs {
+            check_remote_url(&self.context, &dirs.metadata.image())?;
+        }
         match controller_dirs {
             Some(dirs) if dirs.start_mode(&self.context.config) == SoleVoter => {
                 self.start_alone(dirs).await
@@ -129,6 +132,7 @@ impl Startup {
             if context.config.node.has_broker_role() {
                 return self.start_broker(ControllerLink::local(&context, &apis)).await.map(Some);
             }
+            check_remote_url(&context, &apis.committed_metadata.image())?;
             context.security.mark_caught_up();
             settings::warn_about_overridden(&context.live_config.load());
             warn_about_unenforced_acls(&apis.committed_metadata.image(), &context.config);
@@ -171,6 +175,7 @@ impl Startup {
         topics::share_min_isr(&context.config, &link.client).await?;
         let image = link.applied_metadata.image();
         check_features(&image)?;
+        check_remote_url(&context, &image)?;
         let (opener, cluster_id) = (context.clone(), link.cluster_id.clone());
         let founding_id = link.founding_id();
         let open = move || log_dirs.open_in_cluster(&opener, &cluster_id, founding_id, &image);
@@ -182,5 +187,13 @@ impl Startup {
         broker.serve(self.client_listeners).await?;
         topics::create(&broker.broker, self.topics).await?;
         Ok(broker)
+    }
+}
+
+/// Without the store, a node would take the local tail of a tiered log for all of it.
+fn check_remote_url(context: &NodeContext, image: &Image) -> Result<(), NodeError> {
+    match image.feature_level(REMOTE_FEATURE) > 0 && context.config.remote.url.is_none() {
+        true => Err(NodeError::NoRemoteUrl),
+        false => Ok(()),
     }
 }

@@ -65,7 +65,9 @@ pub fn all_messages() -> Vec<&'static MessageSchema> {
 /// A message has `name`, `validVersions`, `flexibleVersions` and `fields`. A field has `name`,
 /// `type` and `versions`, and where applicable `nullableVersions`, `tag`, `default` and `fields`.
 pub fn to_json() -> String {
-    let messages = all_messages();
+    let mut messages = all_messages();
+    // Kafka has no schema file for a record of Ottla's own.
+    messages.retain(|message| message.schema.name != "RemoteStateRecord");
     let mut out = String::from("[\n");
     for (index, message) in messages.iter().enumerate() {
         let _ = write!(

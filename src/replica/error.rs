@@ -1,5 +1,7 @@
 //! The errors of this crate, grouped by whether the client, a retry or the operator can fix them.
 
+use bytes::Bytes;
+
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::batch::BatchError;
 use ottla_storage::{DiskError, LogClientError, StorageError};
@@ -20,6 +22,9 @@ pub enum ReplicaError {
     /// logged when it was detected.
     #[error("the records are corrupt on disk")]
     Corrupt,
+    /// Another replica asks for evicted records. A follower gets an encoded `LocalBase` to go on from.
+    #[error("the records are only in remote storage")]
+    MovedToTieredStorage(Box<Bytes>),
 }
 
 /// An error caused by the client's request.
@@ -93,6 +98,9 @@ pub enum RetriableReplicaError {
     /// A transient [`DiskError`], which does not take the directory offline.
     #[error("the disk is full, or the process is out of descriptors or memory")]
     ResourceExhausted,
+    /// The cause was logged.
+    #[error("the records cannot be read from remote storage")]
+    RemoteUnavailable,
 }
 
 impl ReplicaError {

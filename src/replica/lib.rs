@@ -17,6 +17,7 @@
 //! | `replication/` | `IsrManager` | takes changes of ISRs to the controller |
 //! | `cleaner/` | [`LogCleaner`] | schedules compaction |
 //! | `repair/` | `LogRepairer` | scans for corruption, and patches it from other replicas |
+//! | `remote/` | [`RemoteStorage`] | uploads, evicts and downloads the records of tiered topics |
 //! | `disks.rs` | `Disks` | work that its caller can leave at a stalled disk |
 //! | `restore.rs` | [`LogRestore`] | replaces the logs with those of a test's snapshot |
 //! | `housekeeping.rs` | `Housekeeper` | periodic retention, checkpoints and flushes |
@@ -46,6 +47,7 @@ mod log_dirs;
 mod memory;
 mod partition;
 mod produce;
+mod remote;
 mod repair;
 mod replicas;
 mod replication;
@@ -81,6 +83,7 @@ pub use partition::{ReplicaChange, ReplicaSnapshot};
 pub use produce::{
     PartitionAppend, PartitionAppendResult, PartitionJournal, ProduceParams, ProduceResult,
 };
+pub use remote::{RemoteStorage, RemoteStorageParams};
 pub use repair::{RepairFetch, RepairFetchCallback, ReplicaRecords};
 pub use replicas::{Replicas, ReplicasConfig};
 pub use replication::{AlterPartitionCallback, PendingTruncation};

@@ -31,6 +31,8 @@ pub enum LogClientError {
     InvalidCopy { offset: Offset, problem: &'static str },
     #[error("offset {offset} is not within {start}..={end}")]
     OffsetOutOfRange { offset: Offset, start: Offset, end: Offset },
+    #[error("offset {0} is only in remote storage")]
+    Evicted(Offset),
     #[error("a batch of {size_bytes} bytes is over the segment size of {segment_bytes}")]
     BatchExceedsSegment { size_bytes: usize, segment_bytes: usize },
     #[error("producer {producer_id}: sequence {sent} does not follow {last} (epoch {epoch})")]

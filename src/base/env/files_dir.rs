@@ -58,6 +58,27 @@ impl Files {
         Ok(has_match)
     }
 
+    /// Creates `dir` if it is missing, but never its parent.
+    pub fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        if let Self::Sim(sim) = self {
+            sim.stat(dir.parent().unwrap_or(dir))?;
+            return sim.create_dir_all(dir);
+        }
+        match fs::create_dir(dir) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Fails unless `dir` is empty.
+    pub fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        match self {
+            Self::Real | Self::Unsynced => fs::remove_dir(dir),
+            Self::Sim(sim) if sim.list(dir)?.is_empty() => sim.remove(dir),
+            Self::Sim(_) => Err(io::ErrorKind::DirectoryNotEmpty.into()),
+        }
+    }
+
     fn scan_dir(
         &self,
         path: &Path,

@@ -391,6 +391,10 @@ fn failed_partition(
     {
         (response.log_start_offset, response.high_watermark) = (start, end);
     }
+    // A field of its own would make every other partition of every response larger in memory.
+    if let ReplicaError::MovedToTieredStorage(base) = error {
+        response.records = Some(ResponseRecords::InMemory((**base).clone()));
+    }
     if call.header.version >= 16
         && let Some((leader_id, leader_epoch)) = leaders.record_leader(error)
     {

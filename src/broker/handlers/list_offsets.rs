@@ -51,7 +51,9 @@ impl Handler for ListOffsetsRequest {
                 .with_partitions(partitions.collect())
         });
         let mut topics: Vec<_> = topics.collect();
-        let results = broker.replicas.reader.list_offsets(lookups).await;
+        let timeout =
+            (request.timeout_ms > 0).then(|| ottla_base::common::millis(request.timeout_ms));
+        let results = broker.replicas.reader.list_offsets_within(lookups, timeout).await;
         // The partitions without an error so far are those that were looked up, in the same order.
         let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let requested =

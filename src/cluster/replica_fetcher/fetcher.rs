@@ -346,7 +346,16 @@ impl Fetcher {
                     Some(ResponseRecords::InMemory(batches)) => batches,
                     _ => &Bytes::new(),
                 };
-                if !self.apply_partition(key, position, &data, batches) {
+                let goes_on = if data.error_code == ErrorCode::OffsetMovedToTieredStorage as i16 {
+                    let partition = self.partitions[&key].partition.clone();
+                    Box::pin(
+                        self.context.replicas.follower.skip_history(partition, position, batches),
+                    )
+                    .await
+                } else {
+                    self.apply_partition(key, position, &data, batches)
+                };
+                if !goes_on {
                     self.pause(key);
                 }
                 lag = lag.max(data.high_watermark - position.end_offset);

@@ -4,6 +4,7 @@
 //!   remaining broker keys, grouped by why they have none. `group_settings` resolves a group's values.
 //! - `subscription` declares the keys of a subscription to clients' metrics, and `dialect` those
 //!   in which Kafka 3 differs.
+//! - `tiering` has the rules of a topic's remote storage.
 //! - `table` has the macros, `key` and `duration` parse values, and `value` converts them to field
 //!   types.
 //! - `reference` generates the reference in `docs/reference/settings.md`.
@@ -21,5 +22,6 @@ pub(crate) mod share_settings;
 pub(crate) mod streams_settings;
 pub(crate) mod subscription;
 pub(crate) mod table;
+pub(crate) mod tiering;
 pub mod topic;
 pub(crate) mod value;

@@ -1,7 +1,6 @@
 //! Generates the reference in `docs/reference/settings.md` from the key tables, and tests that it is
 //! current.
 
-use crate::keys::topic::UNUSED_TOPIC_KEYS;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker::BrokerConfig;
@@ -53,10 +52,6 @@ fn format_names(keys: &[&ConfigKey], all_keys: &[&ConfigKey]) -> String {
     };
     let names: BTreeSet<_> = keys.iter().map(|key| abbreviate(key.name)).collect();
     Vec::from_iter(names).join(", ")
-}
-
-fn is_used_topic_key(key: &ConfigKey) -> bool {
-    !UNUSED_TOPIC_KEYS.contains(&key.name)
 }
 
 /// A group key takes effect if the broker key that supplies its default does.
@@ -119,34 +114,20 @@ fn keys_without_effect_table() -> String {
     let broker_keys: Vec<_> = known::broker_keys().collect();
     let mut by_reason = BTreeMap::<&str, Vec<&ConfigKey>>::new();
     for key in &broker_keys {
-        let topic_key = topic::key_for_broker_synonym(key.name);
-        let reason = match key.support {
-            KeySupport::NoEffect | KeySupport::NotImplemented => key.doc.trim(),
-            _ if topic_key.is_some_and(|name| UNUSED_TOPIC_KEYS.contains(&name)) => {
-                "Defaults of topic keys without effect. They cause no warning."
-            }
-            KeySupport::Honoured | KeySupport::Rejected(_) => continue,
-        };
-        by_reason.entry(reason).or_default().push(key);
+        if matches!(key.support, KeySupport::NoEffect | KeySupport::NotImplemented) {
+            by_reason.entry(key.doc.trim()).or_default().push(key);
+        }
     }
     let broker_rows = by_reason.into_iter().map(|(reason, keys)| {
         ["broker".to_owned(), reason.to_owned(), format_names(&keys, &broker_keys)]
     });
-    let unused_names = |keys: &[ConfigKey], is_used: fn(&ConfigKey) -> bool| {
-        let unused: Vec<_> = keys.iter().filter(|key| !is_used(key)).collect();
-        format_names(&unused, &Vec::from_iter(keys))
-    };
-    let topic_row = [
-        "topic".to_owned(),
-        "There is no tiered storage.".to_owned(),
-        unused_names(TopicConfig::KEYS, is_used_topic_key),
-    ];
+    let unused: Vec<_> = group::KEYS.iter().filter(|key| !is_used_group_key(key)).collect();
     let group_row = [
         "group".to_owned(),
         "There are no warm-up tasks, other assignors or assignor threads.".to_owned(),
-        unused_names(group::KEYS, is_used_group_key),
+        format_names(&unused, &Vec::from_iter(group::KEYS)),
     ];
-    format_table(["resource", "reason", "keys"], broker_rows.chain([topic_row, group_row]))
+    format_table(["resource", "reason", "keys"], broker_rows.chain([group_row]))
 }
 
 fn rejected_keys_table() -> String {
@@ -161,7 +142,7 @@ fn rejected_keys_table() -> String {
 fn configuration_docs_are_current() {
     assert_current(PAGE, "ottla-keys", &ottla_keys_table());
     assert_current(PAGE, "broker-keys", &broker_keys_table());
-    assert_current(PAGE, "topic-keys", &resource_keys_table(TopicConfig::KEYS, is_used_topic_key));
+    assert_current(PAGE, "topic-keys", &resource_keys_table(TopicConfig::KEYS, |_| true));
     assert_current(PAGE, "group-keys", &resource_keys_table(group::KEYS, is_used_group_key));
     assert_current(PAGE, "keys-without-effect", &keys_without_effect_table());
     assert_current(PAGE, "rejected-keys", &rejected_keys_table());

@@ -48,7 +48,7 @@ pub(crate) fn defaults<T>(read: fn(&dyn RawConfig) -> Result<T, ConfigError>) ->
 ///
 /// ```text
 /// /// Documentation, which DescribeConfigs sends to clients.
-/// field: Type = "default" | null | required, Validator;
+/// field: Type [as ConfigType] = "default" | null | required, Validator;
 ///     key "key.name", dynamic UpdateMode[, internal];
 /// ```
 ///
@@ -59,7 +59,7 @@ macro_rules! config_keys {
             $({ $($(#[doc = $derived_doc:literal])+ $derived:ident: $derived_type:ty,)+ })?;
         $(
             $(#[doc = $doc:literal])+
-            $field:ident: $type:ty = $default:tt, $validator:expr;
+            $field:ident: $type:ty $(as $kind:ident)? = $default:tt, $validator:expr;
                 key $name:literal, dynamic $dynamic:ident $(, $internal:ident)?;
         )+
     ) => {
@@ -72,9 +72,13 @@ macro_rules! config_keys {
 
         impl $family {
             pub const KEYS: &'static [$crate::ConfigKey] = &[
-                $($crate::keys::table::row!(
-                    $type, $name, $default, $validator, $dynamic, None, [$($internal)?], $($doc),+
-                ),)+
+                $($crate::ConfigKey {
+                    $(config_type: $crate::ConfigType::$kind,)?
+                    ..$crate::keys::table::row!(
+                        $type, $name, $default, $validator, $dynamic, None, [$($internal)?],
+                        $($doc),+
+                    )
+                },)+
             ];
 
             /// Pairs of key name and field name.
@@ -87,9 +91,12 @@ macro_rules! config_keys {
             ) -> Result<Self, $crate::ConfigError> {
                 Ok(Self {
                     $($field: {
-                        const KEY: $crate::ConfigKey = $crate::keys::table::row!(
-                            $type, $name, $default, $validator, $dynamic, None, [], $($doc),+
-                        );
+                        const KEY: $crate::ConfigKey = $crate::ConfigKey {
+                            $(config_type: $crate::ConfigType::$kind,)?
+                            ..$crate::keys::table::row!(
+                                $type, $name, $default, $validator, $dynamic, None, [], $($doc),+
+                            )
+                        };
                         $crate::keys::table::read_typed(&KEY, raw)?
                     },)+
                     $($($derived: Default::default(),)+)?

@@ -7,24 +7,12 @@ use super::broker::LogKeys;
 use super::dialect::{KeyDialect, TIMESTAMP_DIFFERENCE};
 use super::key::ConfigKey;
 use super::table::{RawConfig, read_typed, row};
+use super::tiering::URL_KEY;
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 use crate::ConfigMap;
 use crate::error::ConfigError;
 use crate::stored::IgnoredSetting;
 use ottla_base::common::BrokerId;
-
-/// Topic keys that have a typed field but no reader, because there is no remote
-/// storage. Their values are still validated and stored.
-#[cfg(any(test, feature = "testing"))]
-pub const UNUSED_TOPIC_KEYS: &[&str] = &[
-    "local.retention.bytes",
-    "local.retention.ms",
-    "remote.copy.lag.bytes",
-    "remote.copy.lag.ms",
-    "remote.log.copy.disable",
-    "remote.log.delete.on.disable",
-    "remote.storage.enable",
-];
 
 /// Declares [`TopicConfig`]. A row names its broker default in one of two ways:
 ///
@@ -47,6 +35,8 @@ macro_rules! topic_keys {
             /// The stored settings that could not be applied.
             pub ignored_settings: Vec<IgnoredSetting>,
             pub dialect: KeyDialect,
+            /// Whether the node has `ottla.remote.url`.
+            pub has_remote_store: bool,
             /// Only Kafka 3 has this key.
             pub message_timestamp_difference_max_ms: i64,
         }
@@ -83,6 +73,7 @@ macro_rules! topic_keys {
                     ),)+
                     ignored_settings: Vec::new(),
                     dialect: KeyDialect::of(raw),
+                    has_remote_store: raw.raw_value(URL_KEY).is_some(),
                     message_timestamp_difference_max_ms: i64::MAX,
                 })
             }
@@ -398,13 +389,7 @@ impl TopicConfig {
                  max.compaction.lag.ms ({max_lag_ms})"
             )));
         }
-        if self.remote_storage_enable {
-            return Err(ConfigError::rule(
-                "Tiered Storage functionality is disabled in the broker. Topic cannot be \
-                 configured with remote log storage.",
-            ));
-        }
-        Ok(())
+        if self.remote_storage_enable { self.check_tiering() } else { Ok(()) }
     }
 }
 

@@ -39,11 +39,12 @@ plain_fields! {
     Vec<String>: List, List;
 }
 
-/// A key of Kafka's type `int`, in milliseconds.
+/// A key of Kafka's type `int`, in milliseconds. One that is declared `as Long` is cut to the same
+/// 24 days, so that no deadline overflows.
 impl FromConfigValue for Duration {
     const TYPE: ConfigType = ConfigType::Int;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
-        i32::from_parsed(parsed).map(millis)
+        i64::from_parsed(parsed).map(|count| millis(count.min(i64::from(i32::MAX))))
     }
 }
 

@@ -9,6 +9,7 @@ use crate::keys::broker::BrokerConfig;
 use crate::keys::dialect::KeyDialect;
 use crate::keys::key::KeySupport;
 use crate::keys::known::{self, PROVIDERS_KEY};
+use crate::keys::tiering::{SWITCH_KEY, URL_KEY};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles;
 use crate::warnings::ConfigWarnings;
@@ -60,6 +61,9 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     test_mode::apply_defaults(&mut statics);
     if sources.port == Some(0) && statics.contains("ottla.registry") {
         statics.set_if_absent("ottla.registry.port", "0", crate::ConfigOrigin::OttlaDefault);
+    }
+    if statics.contains(URL_KEY) {
+        statics.set_if_absent(SWITCH_KEY, "true", ConfigOrigin::OttlaDefault);
     }
     let config = validate(&statics).or_else(|error| {
         let single_node = legacy::without_bootstrap_servers(&statics, sources);
@@ -190,6 +194,9 @@ fn check_key_support(statics: &StaticConfig) -> Result<ConfigWarnings, ConfigErr
         statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
         if KeyDialect::of(statics).own_keys().iter().any(|key| key.broker_synonym == Some(name)) {
+            continue;
+        }
+        if name == SWITCH_KEY && statics.contains(URL_KEY) && value.eq_ignore_ascii_case("true") {
             continue;
         }
         let Some(key) = known::broker_key(name) else {

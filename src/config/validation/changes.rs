@@ -112,31 +112,13 @@ fn check_advertised(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), S
 /// Kafka checks the tiered storage limits whenever the topic defaults change, even if tiered
 /// storage is disabled.
 fn check_local_retention(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
-    const SAME_AS_RETENTION: i64 = -2;
     let topic = &after.topic_defaults;
     if *topic == before.topic_defaults {
         return Ok(());
     }
-    for (unit, total, local, lag) in [
-        ("ms", topic.retention_ms, topic.local_retention_ms, topic.remote_copy_lag_ms),
-        ("bytes", topic.retention_bytes, topic.local_retention_bytes, topic.remote_copy_lag_bytes),
-    ] {
-        let total_key = format!("log.retention.{unit}");
-        let local_key = format!("log.local.retention.{unit}");
-        let local = if local == SAME_AS_RETENTION { total } else { local };
-        let (key, value, rule) = if total >= 0 && local == -1 {
-            (local_key, local, format!("be -1 as {total_key} value is set as {total}."))
-        } else if total >= 0 && local > total {
-            (local_key, local, format!("be more than {total_key} property value: {total}"))
-        } else if local >= 0 && lag > local {
-            let rule = format!("exceed {local_key} (effective value: {local})");
-            (format!("log.remote.copy.lag.{unit}"), lag, rule)
-        } else {
-            continue;
-        };
-        return Err(format!(
-            "Invalid value {value} for configuration {key}: Value must not {rule}"
-        ));
+    for limits in [topic.time_limits(), topic.size_limits()] {
+        let checked = limits.check_retention("log.").and_then(|()| limits.check_lag("log."));
+        checked.map_err(|error| error.to_string())?;
     }
     Ok(())
 }

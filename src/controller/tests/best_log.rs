@@ -3,7 +3,8 @@
 use super::replication::fixture;
 use super::*;
 use ottla_base::common::LeaderEpoch;
-use ottla_metadata::LogReport;
+use ottla_metadata::{LogReport, REMOTE_STORAGE_KEY};
+use ottla_protocol::records::metadata::ConfigRecord;
 
 impl ControllerFixture {
     /// A whole log of `t-0` whose epochs end at these offsets, the newest first.
@@ -138,6 +139,37 @@ fn a_replaced_or_unregistered_broker_has_answered() {
             false => fixture.submit(UnregisterBrokerParams { id: BrokerId(3) }).unwrap(),
         }
         assert_eq!(fixture.leader(), Some(2));
+    }
+}
+
+#[test]
+fn a_tiered_leader_recovers_unless_all_replicas_are_whole() {
+    for fate in ["whole", "replaced", "unregistered", "given up"] {
+        let mut fixture = stopped_cluster("2");
+        fixture.replay(&[MetadataRecord::from(ConfigRecord {
+            resource_type: ConfigResourceType::Topic as i8,
+            resource_name: "t".into(),
+            name: REMOTE_STORAGE_KEY.into(),
+            value: Some("true".into()),
+        })]);
+        fixture.return_from_crash(1, 10);
+        fixture.return_from_crash(2, 100);
+        match fate {
+            "whole" => fixture.return_from_crash(3, 10),
+            "replaced" => fixture.return_replaced(3),
+            "unregistered" => fixture.submit(UnregisterBrokerParams { id: BrokerId(3) }).unwrap(),
+            _ => {
+                fixture.fence(3);
+                assert_eq!(fixture.elect(1), 0);
+            }
+        }
+        let expected = (Some(2), fate != "whole");
+        assert_eq!((fixture.leader(), fixture.partition().is_recovering), expected, "{fate}");
+        if fate == "unregistered" {
+            fixture.return_from_crash(2, 100);
+            fixture.report_end(1, 10);
+            assert_eq!((fixture.leader(), fixture.partition().is_recovering), expected);
+        }
     }
 }
 

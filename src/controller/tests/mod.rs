@@ -11,6 +11,7 @@ mod large_brokers;
 mod mirror;
 mod placement;
 mod registration;
+mod remote;
 mod replication;
 mod restore_topics;
 mod rights;
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::bootstrap::SupportedFeature;
 use super::brokers::ControllerSoftState;
 use super::config::{ConfigRules, ProposedConfigs};
 use super::machine::ControllerContext;
@@ -236,6 +238,7 @@ pub(super) fn controller_config() -> ControllerConfig {
         session_timeout: Duration::from_secs(9),
         shutdown_window: Duration::ZERO,
         local_broker: None,
+        features: FEATURES.iter().map(SupportedFeature::range).collect(),
         tokens: security::TokenConfig::default(),
         rules: Arc::new(StubConfigRules),
         deleted_topics: None,

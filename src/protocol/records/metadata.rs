@@ -130,6 +130,8 @@ metadata_records! {
         27 RegisterController        RegisterControllerRecord        0;
         28 ClearElr                  ClearElrRecord                  0;
         29 UnregisterController      UnregisterControllerRecord      0;
+    //  Ottla's own, far from the ids that Kafka may use.
+        10000 RemoteState            RemoteStateRecord               0;
     }
 
     /// A metadata record that Kafka writes but Ottla's controller does not. Together with
@@ -392,6 +394,17 @@ messages! {
     /// A controller was permanently removed from the cluster.
     struct UnregisterControllerRecord "0" flexible "0+" {
         controller_id: int32, "0+";
+    }
+
+    /// Ottla's own: the cluster's claim to its remote store, which replaces the previous one, and
+    /// changes to the set of deleted topics that may still have objects there.
+    struct RemoteStateRecord "0" flexible "0+" {
+        generation: int64, "0+";
+        confirmed_token: uuid, "0+";
+        pending_token: uuid, "0+";
+        pending_offset: int64, "0+";
+        deleted_topics: [uuid], "0+";
+        purged_topics: [uuid], "0+";
     }
 }
 

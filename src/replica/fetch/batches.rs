@@ -14,7 +14,7 @@ use crate::partition::{
 };
 use ottla_base::common::Offset;
 use ottla_protocol::wire::ResponseRecords;
-use ottla_storage::{DiskError, LogSlices, ReadPlan};
+use ottla_storage::{DiskError, LogClientError, LogSlices, ReadPlan};
 
 /// Headers are read on the connection's thread, so only this far where they may come from the disk.
 const COLD_BYTES_MAX: usize = 1 << 20;
@@ -74,10 +74,10 @@ impl BatchReadParams {
             high_watermark: Offset::MAX,
         };
         match partition.plan_read(&params, None) {
-            Ok((read, plan)) if self.isolation == IsolationLevel::ReadCommitted => {
-                Ok((plan, read.last_stable_offset))
+            Ok((read, _)) if read.is_evicted => {
+                Err(ReplicaClientError::Log(LogClientError::Evicted(self.offsets.start)).into())
             }
-            Ok((read, plan)) => Ok((plan, read.high_watermark)),
+            Ok((read, plan)) => Ok((plan, read.readable_end(self.isolation))),
             Err(ReplicaError::Client(ReplicaClientError::OffsetOutOfRange { start, .. })) => {
                 Ok((None, start))
             }
@@ -137,10 +137,16 @@ impl ReplicaReader {
         params: &BatchReadParams,
     ) -> Result<LocatedBatches, ReplicaError> {
         let on_error = |error| self.handle_read_error(partition, error);
-        let mut located = retry_if_segment_deleted(|| {
+        let located = retry_if_segment_deleted(|| {
             let (plan, end) = params.plan(partition)?;
             params.locate(plan.as_ref(), end).map_err(on_error)
-        })?;
+        });
+        if let Err(ReplicaError::Client(ReplicaClientError::Log(LogClientError::Evicted(_)))) =
+            located
+        {
+            return Box::pin(self.locate_evicted_batches(partition, params)).await;
+        }
+        let mut located = located?;
         let size_bytes = located.size_bytes();
         if located.slices.is_unverified() && located.slices.prefix(size_bytes).is_unverified() {
             // Verifying ahead spares the next small fetches the change of threads.
@@ -153,6 +159,26 @@ impl ReplicaReader {
             let end = located.batches.last().map_or(0, |batch| batch.end);
             located.aborted.retain(|batch| batch.end <= end);
         }
+        Ok(located)
+    }
+
+    /// All that the bucket has is below the last stable offset.
+    async fn locate_evicted_batches(
+        &self,
+        partition: &Arc<Partition>,
+        params: &BatchReadParams,
+    ) -> Result<LocatedBatches, ReplicaError> {
+        let (remote, offset) = (self.remote_storage()?, params.offsets.start);
+        let chunk = remote.chunk(partition, offset).await?;
+        let plan = chunk.plan_read(offset..chunk.end_offset(), params.max_bytes);
+        let located = params.locate(Some(&plan), offset);
+        let located = located.map_err(|error| remote.discard(partition, &chunk, &error))?;
+        remote.note_read(
+            partition,
+            &chunk,
+            offset,
+            located.size_bytes() == located.slices.available_bytes(),
+        );
         Ok(located)
     }
 

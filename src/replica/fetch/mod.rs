@@ -20,13 +20,14 @@ mod planner;
 mod records;
 mod session;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::error::{ReplicaError, RetriableReplicaError};
 use crate::gauges::DelayedRequests;
 use crate::log_dirs::LogDirectories;
 use crate::memory::ReplicaMemoryLimits;
 use crate::partition::Partition;
+use crate::remote::RemoteStorage;
 use crate::replication::{IsrManager, ReplicationThrottle};
 use crate::topics::{TopicRef, TopicTable};
 use ottla_base::common::LeaderEpoch;
@@ -55,6 +56,8 @@ pub struct ReplicaReader {
     pub(super) delayed_requests: DelayedRequests,
     isr_manager: Arc<IsrManager>,
     pub leader_throttle: ReplicationThrottle,
+    /// It is set at startup if the broker has a bucket.
+    pub remote: OnceLock<Arc<RemoteStorage>>,
 }
 
 pub(super) struct ReaderLimits {
@@ -82,7 +85,13 @@ impl ReplicaReader {
             delayed_requests: DelayedRequests::new("Fetch"),
             isr_manager: isr_manager.clone(),
             leader_throttle: ReplicationThrottle::new(&env.clock),
+            remote: OnceLock::new(),
         }
+    }
+
+    /// The way to evicted records.
+    pub(crate) fn remote_storage(&self) -> Result<&Arc<RemoteStorage>, ReplicaError> {
+        self.remote.get().ok_or(RetriableReplicaError::RemoteUnavailable.into())
     }
 
     /// Whether a disk hangs. Its partitions then fail their reads, but cannot return their tickets.

@@ -15,6 +15,7 @@ use crate::partition::{
 };
 use crate::topics::TopicRef;
 use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_storage::{DiskError, ReadPlan};
 
 /// A task yields after 128 units of tokio's budget, and locating records takes one.
 const IDLE_READS_PER_BUDGET_UNIT: usize = 16;
@@ -132,6 +133,8 @@ struct FetchTotals {
     /// How many partitions have no local replica that the fetch could wait on.
     absent_partitions: usize,
     backlog: FetchBacklog,
+    /// Some partition's records are on their way from the bucket.
+    awaits_download: bool,
 }
 
 /// The data available to a fetch, regardless of how much of it fits into the response. As in Kafka,
@@ -164,9 +167,12 @@ impl ReplicaReader {
         if parking.is_err() {
             params.max_wait = Duration::ZERO;
         }
-        let parked_count = parking.unwrap_or(0);
+        let (may_wait, parked_count) = (parking.is_ok(), parking.unwrap_or(0));
         let mut plan = FetchPlan::new(&params, parked);
         self.plan_fetch(&params, &mut plan).await;
+        if plan.totals.awaits_download && plan.totals.bytes == 0 && may_wait {
+            Box::pin(self.allow_for_download(&mut params, &mut plan)).await;
+        }
         if params.by_topic_id && plan.totals.absent_partitions > 0 {
             self.reject_recreated_topics(&mut plan);
         }
@@ -180,6 +186,18 @@ impl ReplicaReader {
             _ => self.count_fetched(&result),
         }
         result
+    }
+
+    /// A local topic would have given the records at once, so even a fetch that may not wait does.
+    async fn allow_for_download(&self, params: &mut FetchParams, plan: &mut FetchPlan) {
+        let has_tickets = plan.returned.is_some() && params.min_bytes > 0;
+        let wait = self.remote.get().map_or(Duration::ZERO, |it| it.fetch_wait());
+        params.max_wait = params.max_wait.max(wait);
+        params.min_bytes = params.min_bytes.max(1);
+        if !has_tickets {
+            *plan = FetchPlan::new(params, plan.parked.take());
+            self.plan_fetch(params, plan).await;
+        }
     }
 
     /// Notes how far the follower is in all partitions before any is read, since that is what
@@ -304,7 +322,7 @@ impl ReplicaReader {
 
     fn locate_records(
         &self,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         params: &FetchParams,
         request: &FetchPartition,
         totals: &mut FetchTotals,
@@ -313,23 +331,49 @@ impl ReplicaReader {
         let limit = request.partition_max_bytes.min(totals.remaining_bytes);
         let read_params = request.read_params(params, limit.max(0) as usize);
         let (mut read, plan) = partition.plan_read(&read_params, ticket)?;
-        let Some(plan) = plan else { return Ok(read) };
-        let bytes =
-            usize::try_from(limit).map_err(|_| ReplicaClientError::NegativeFetchSize(limit))?;
-        let min_one_batch = totals.bytes == 0;
-        let on_error = |error| self.handle_read_error(partition, error);
-        let slices = plan.locate(bytes, min_one_batch).map_err(on_error)?;
-        if let Some(aborted) = &mut read.aborted_transactions {
-            *aborted = plan.aborted_txns(&slices).map_err(on_error)?;
+        if plan.is_none() && !read.is_evicted {
+            return Ok(read);
         }
-        let partition_limit = usize::try_from(request.partition_max_bytes).unwrap_or(0);
-        totals.backlog.bytes += slices.available_bytes().min(partition_limit);
-        totals.backlog.is_behind |= plan.starts_in_older_segment();
-        totals.bytes += slices.size_bytes();
-        if !slices.is_empty() {
-            read.slices = Some(slices);
+        if limit < 0 {
+            return Err(ReplicaClientError::NegativeFetchSize(limit).into());
+        }
+        match plan {
+            Some(plan) => {
+                let located = totals.locate(&plan, request, &mut read);
+                located.map_err(|error| self.handle_read_error(partition, error))?;
+            }
+            None => self.locate_evicted(partition, &read_params, request, totals, &mut read)?,
         }
         Ok(read)
+    }
+
+    /// A miss parks only this partition, whose ticket returns when the download has ended.
+    #[cold]
+    fn locate_evicted(
+        &self,
+        partition: &Arc<Partition>,
+        params: &PartitionReadParams<'_>,
+        request: &FetchPartition,
+        totals: &mut FetchTotals,
+        read: &mut LogReadInfo,
+    ) -> Result<(), ReplicaError> {
+        let (remote, offsets) =
+            (self.remote_storage()?, read.fetch_offset..read.readable_end(params.isolation));
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let Some(chunk) = remote.poll_chunk(partition, offsets.start)? else {
+            totals.awaits_download = true;
+            return Ok(());
+        };
+        let located = totals.locate(&chunk.plan_read(offsets, params.max_bytes), request, read);
+        located.map_err(|error| remote.discard(partition, &chunk, &error))?;
+        if let Some(slices) = &read.slices {
+            totals.backlog.is_behind = true;
+            let is_read_through = slices.size_bytes() == slices.available_bytes();
+            remote.note_read(partition, &chunk, read.fetch_offset, is_read_through);
+        }
+        Ok(())
     }
 
     fn count_replicated(&self, result: &FetchResult) {
@@ -362,11 +406,8 @@ impl ReplicaReader {
 /// this never holds for a replica.
 #[inline]
 fn is_at_end(read: &LogReadInfo, params: &FetchParams) -> bool {
-    match (&params.reader, params.isolation) {
-        (FetchReader::Follower(_) | FetchReader::Repair, _) => false,
-        (_, IsolationLevel::ReadUncommitted) => read.fetch_offset >= read.high_watermark,
-        (_, IsolationLevel::ReadCommitted) => read.fetch_offset >= read.last_stable_offset,
-    }
+    !matches!(params.reader, FetchReader::Follower(_) | FetchReader::Repair)
+        && read.fetch_offset >= read.readable_end(params.isolation)
 }
 
 impl FetchPlan {
@@ -402,6 +443,28 @@ impl FetchPlan {
 }
 
 impl FetchTotals {
+    /// Gives `read` as many of the plan's records as the limits allow, and counts them.
+    #[inline(always)]
+    fn locate(
+        &mut self,
+        plan: &ReadPlan,
+        request: &FetchPartition,
+        read: &mut LogReadInfo,
+    ) -> Result<(), DiskError> {
+        let max_bytes = request.partition_max_bytes.min(self.remaining_bytes) as usize;
+        let slices = plan.locate(max_bytes, self.bytes == 0)?;
+        if let Some(aborted) = &mut read.aborted_transactions {
+            *aborted = plan.aborted_txns(&slices)?;
+        }
+        self.backlog.bytes += slices.available_bytes().min(request.partition_max_bytes as usize);
+        self.backlog.is_behind |= plan.starts_in_older_segment();
+        self.bytes += slices.size_bytes();
+        if !slices.is_empty() {
+            read.slices = Some(slices);
+        }
+        Ok(())
+    }
+
     #[inline]
     fn is_enough(&self, params: &FetchParams) -> bool {
         let min_bytes = usize::try_from(params.min_bytes).unwrap_or(0);

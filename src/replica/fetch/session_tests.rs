@@ -60,6 +60,7 @@ fn empty_read(
         preferred_replica: None,
         is_throttled: false,
         purged_below: 0,
+        is_evicted: false,
     })
 }
 

@@ -179,15 +179,11 @@ impl UnclaimedLogs {
         let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
         let has_vanished = self.vanished.remove(&claim.name) && claim.is_startup;
         let damaged_from = match &current {
-            Some(UnclaimedLog { damaged_from: Some(from), .. }) if !claim.is_replicated => {
-                tracing::warn!(partition = %claim.name, from, "a sole replica may have lost records");
-                None
-            }
-            _ if !claim.is_replicated => None,
+            _ if !claim.is_replicated => claim.find_sole_damage(current.as_ref()),
             Some(current) => claim.find_damage(current, &self.changes),
             None => (claim.is_dir_gone() || has_vanished).then_some(0),
         };
-        let is_damaged = damaged_from.is_some();
+        let is_damaged = damaged_from.is_some() && claim.is_replicated;
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),
             None if may_be_offline && (!is_damaged || log_dirs.has_offline_dirs()) => {
@@ -261,6 +257,7 @@ pub struct LogClaim<'a> {
     /// Other brokers have replicas too.
     pub is_replicated: bool,
     pub has_other_leader: bool,
+    pub is_tiered: bool,
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
     pub has_restarted: bool,
     pub epoch_floor: LeaderEpoch,
@@ -314,6 +311,16 @@ impl LogClaim<'_> {
         });
         let offsets = [cut_segment, current.damaged_from, is_outdated.then(|| log.end_offset())];
         offsets.into_iter().flatten().min()
+    }
+
+    /// A sole replica goes on with what it has, unless the bucket may have more.
+    fn find_sole_damage(&self, current: Option<&UnclaimedLog>) -> Option<Offset> {
+        let Some(current) = current else {
+            return (self.is_tiered && self.is_startup).then_some(0);
+        };
+        let from = current.damaged_from?;
+        tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
+        self.is_tiered.then_some(from)
     }
 
     /// The sole replica of a closed mirror gets lost records back from the source, but only at its end.

@@ -12,7 +12,7 @@ use crate::disks::JobOutcome;
 use crate::error::ReplicaError;
 use ottla_base::common::Offset;
 use ottla_base::env::Files;
-use ottla_storage::{DiskError, Log, ReadPlan, StorageError};
+use ottla_storage::{DiskError, Log, LogClientError, ReadPlan, StorageError};
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
 const FINAL_COPY_BYTES_MAX: usize = 1 << 20;
@@ -66,7 +66,12 @@ impl FutureLog {
         // Compaction waits for a move, but not for a copy whose directory is away.
         let misses_purges = self.log.size_bytes() > 0
             && self.log.end_offset().max(self.log.purged_below()) < current.purged_below();
-        if start_offset > self.log.end_offset() || misses_purges {
+        if current.has_evicted_records() && current.local_start_offset() > self.log.end_offset() {
+            let base = current.local_base_at(current.local_start_offset());
+            let evicted = || MoveError::in_current(LogClientError::Evicted(self.log.end_offset()));
+            let base = base.map_err(MoveError::in_current)?.ok_or_else(evicted)?;
+            self.log.skip_to(&base, now_ms).map_err(MoveError::in_future)?;
+        } else if start_offset > self.log.end_offset() || misses_purges {
             self.log.restart_copy(start_offset, now_ms).map_err(MoveError::in_future)?;
         } else {
             self.log.advance_start_offset(start_offset).map_err(MoveError::in_future)?;
@@ -150,7 +155,7 @@ impl Partition {
             state.needs_dir_assignment().then(|| ReplicaDirPlacement {
                 dir_index: future.map_or(self.dir_index(), FutureLog::dir_index),
                 assigned_id: state.role().directory_id,
-                is_damaged: state.damaged_from().is_some(),
+                is_damaged: state.damaged_from().is_some() && state.role().is_replicated(),
             })
         })
     }

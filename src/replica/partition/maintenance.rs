@@ -1,4 +1,4 @@
-//! The steps of flushing, retention, compaction and checkpointing that need a partition's lock.
+//! The steps of flushing, compaction and checkpointing that need a partition's lock.
 
 use super::Partition;
 use super::purges::may_purge;
@@ -6,10 +6,8 @@ use super::state::{flushes_every_append, last_stable_offset};
 use crate::replication::BrokerClocks;
 use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
-use ottla_config::TopicConfig;
 use ottla_storage::{
     CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log, LogDir,
-    SegmentInfo, StorageError,
 };
 
 /// How much of a log to flush. A greater scope includes a lesser one.
@@ -118,7 +116,7 @@ impl Partition {
     }
 }
 
-/// Checkpoints and retention.
+/// Checkpoints and expiry.
 impl Partition {
     /// The checkpoint entry for the current or the future log, whichever is in this directory.
     pub(crate) fn checkpoint_row(&self, dir_index: usize) -> Option<CheckpointRow> {
@@ -127,6 +125,10 @@ impl Partition {
             false => self.disk().lock_unless_stalled(&self.state)?,
         };
         self.run_locked(state, |state, _| {
+            if let Some(log) = state.log_mut().filter(|_| self.dir_index() == dir_index) {
+                // `tidy_up` tries again, and reports an error.
+                let _ = log.store_history();
+            }
             let log = match state.future().filter(|future| future.dir_index() == dir_index) {
                 Some(future) => future.log(),
                 None => {
@@ -179,75 +181,4 @@ impl Partition {
             }
         });
     }
-
-    /// Deletes the segments that are past retention at `expiry_ms`. The caller removes their files.
-    pub(crate) fn delete_old_segments(
-        &self,
-        now_ms: i64,
-        expiry_ms: i64,
-    ) -> Result<DeletedSegments, StorageError> {
-        let config = self.config();
-        let _call = self.disk().begin_long_call();
-        self.with_state(|state, _| {
-            let high_watermark = state.high_watermark();
-            let follows_source = state.role().partition.is_closed() || state.mirror.is_some();
-            let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
-            if follows_source {
-                return Ok(log.delete_segments_below(log.start_offset())?);
-            }
-            let (until, includes_active) =
-                deletable_until(log, high_watermark, &config, expiry_ms)?;
-            if includes_active {
-                return Ok(log.delete_all_segments(now_ms)?);
-            }
-            Ok(log.delete_segments_below(until)?)
-        })
-    }
-}
-
-/// Computes which segments retention may delete: those that end at or below the returned offset.
-/// The returned flag says whether they include the active segment.
-///
-/// Sealed segments below the log start offset are always deletable. With `cleanup.policy=delete`,
-/// so are the oldest committed segments that exceed `retention.bytes` and then `retention.ms`.
-fn deletable_until(
-    log: &Log,
-    high_watermark: Offset,
-    config: &TopicConfig,
-    now_ms: i64,
-) -> Result<(Offset, bool), StorageError> {
-    let segments = log.segments();
-    let mut until = log.start_offset();
-    let first_live = segments.partition_point(|s| !s.is_active && s.next_base_offset <= until);
-    let is_committed = |segment: &&SegmentInfo| segment.next_base_offset <= high_watermark;
-    let mut candidates = segments[first_live..].iter().take_while(is_committed).peekable();
-    if !config.cleanup_policy.delete || config.retains_all_records() {
-        return Ok((until, false));
-    }
-    let mut includes_active = false;
-    let size_bytes: u64 = segments[first_live..].iter().map(|segment| segment.size_bytes).sum();
-    let retention_bytes = u64::try_from(config.retention_bytes).ok();
-    if let Some(mut excess_bytes) = retention_bytes.and_then(|it| size_bytes.checked_sub(it)) {
-        while let Some(oldest) = candidates.next_if(|segment| segment.size_bytes <= excess_bytes) {
-            excess_bytes -= oldest.size_bytes;
-            until = oldest.next_base_offset;
-            includes_active = oldest.is_active;
-        }
-    }
-    if config.retention_ms >= 0 {
-        // Records that are missing have no timestamps, and expire with the segment after them.
-        let corrupt = log.corrupt_segments();
-        let is_missing = |it: &SegmentInfo| it.size_bytes == 0 && corrupt.contains(&it.base_offset);
-        for segment in candidates.filter(|segment| !is_missing(segment)) {
-            let newest = log.segment_largest_timestamp(segment.base_offset)?;
-            if newest
-                .is_none_or(|newest_ms| now_ms.saturating_sub(newest_ms) <= config.retention_ms)
-            {
-                break;
-            }
-            until = segment.next_base_offset;
-            includes_active = segment.is_active;
-        }
-    }
-    Ok((until, includes_active))
 }

@@ -9,7 +9,8 @@
 //! - `mirror.rs`: a leader that copies a partition of another cluster.
 //! - `log_report.rs`: how far the log goes, for an election.
 //! - `offsets.rs`: offset queries and DeleteRecords.
-//! - `maintenance.rs`: flushes, retention, compaction and checkpoints.
+//! - `maintenance.rs`: flushes, compaction and checkpoints. `retention.rs` finds the old segments.
+//! - `tier.rs`: the steps of tiered storage.
 //! - `purges.rs`: when compaction may remove tombstones and markers.
 //! - `repair.rs`: replacing a corrupt segment.
 //! - `restore.rs`: a test's reset, snapshot and restore.
@@ -38,11 +39,13 @@ mod purges;
 mod read;
 mod repair;
 mod restore;
+mod retention;
 mod role;
 mod snapshot;
 mod state;
 mod stats;
 mod tickets;
+mod tier;
 mod waiters;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -82,11 +85,13 @@ pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
 pub(super) use read::{LeaderOffsets, PartitionReadParams, SentOffsets, retry_if_segment_deleted};
 pub(super) use repair::RewritePermit;
+pub(super) use retention::Retention;
 pub(super) use role::ReplicaRole;
 pub(super) use state::flushes_every_append;
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
 pub(super) use tickets::{ReturnedTickets, Ticket, TicketList};
+pub(super) use tier::{Duty, Term, TierStatus};
 pub(super) use waiters::WaiterRegistration;
 #[cfg(any(test, feature = "testing"))]
 pub use {exposure::ReplicaChange, snapshot::ReplicaSnapshot};
@@ -225,6 +230,7 @@ impl Partition {
     pub(crate) fn apply_role(self: &Arc<Self>, role: ReplicaRole, now: Instant) {
         *lock(&self.registration) = Some(role.partition.clone());
         self.change_state(move |partition, state, wakeups| {
+            state.tier.is_enabled = partition.config().remote_storage_enable;
             state.apply_role(role, partition.broker_id, now, wakeups);
             partition.notify_leadership(state);
             partition.advance_high_watermark(state, wakeups);
@@ -249,14 +255,15 @@ impl Partition {
 
     /// Gives up a log whose directory is gone, so that an empty one is created in `dir_index`.
     pub(crate) fn give_up_lost_log(self: &Arc<Self>, dir_index: usize) {
-        self.change_state(move |partition, state, _| {
+        self.change_state(move |partition, state, wakeups| {
             if state.log().is_none() {
                 tracing::warn!(
                     partition = %partition.name(),
                     "a partition whose only replica is lost begins anew, empty"
                 );
                 partition.dir_index.store(dir_index, Ordering::Release);
-                state.give_up_lost_log();
+                state.tier.is_enabled = partition.config().remote_storage_enable;
+                state.give_up_lost_log(wakeups);
             }
         });
     }

@@ -138,7 +138,9 @@ impl Partition {
                 }
                 OffsetSpec::Latest => without_timestamp(max_offset, epoch),
                 OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
-                    let offset = log.start_offset();
+                    let is_local = spec == OffsetSpec::EarliestLocal;
+                    let offset =
+                        if is_local { log.local_start_offset() } else { log.start_offset() };
                     without_timestamp(
                         offset,
                         log.epoch_for_offset(offset).unwrap_or(LeaderEpoch::NONE),

@@ -109,12 +109,45 @@ pub struct LogReadInfo {
     pub is_throttled: bool,
     /// See [`Log::purged_below`]. It is 0 unless another replica reads from an earlier offset.
     pub purged_below: Offset,
+    /// The records are only in the bucket, so the log has no plan for them.
+    pub is_evicted: bool,
 }
 
 impl LogReadInfo {
+    #[inline]
+    fn without_records(
+        log: &mut Log,
+        params: &PartitionReadParams<'_>,
+        high_watermark: Offset,
+    ) -> Self {
+        Self {
+            fetch_offset: params.fetch_offset,
+            high_watermark,
+            last_stable_offset: last_stable_offset(log, high_watermark),
+            log_start_offset: log.start_offset(),
+            aborted_transactions: (params.isolation == IsolationLevel::ReadCommitted)
+                .then(Vec::new),
+            diverging_epoch: None,
+            slices: None,
+            preferred_replica: None,
+            is_throttled: false,
+            purged_below: 0,
+            is_evicted: false,
+        }
+    }
+
     /// Whether the client is told to read at another offset or from another replica.
     pub(crate) fn is_redirect(&self) -> bool {
         self.diverging_epoch.is_some() || self.preferred_replica.is_some()
+    }
+
+    /// Where the records end that a consumer may read.
+    #[inline]
+    pub(crate) fn readable_end(&self, isolation: IsolationLevel) -> Offset {
+        match isolation {
+            IsolationLevel::ReadUncommitted => self.high_watermark,
+            IsolationLevel::ReadCommitted => self.last_stable_offset,
+        }
     }
 
     pub fn size_bytes(&self) -> usize {
@@ -142,6 +175,7 @@ impl SentOffsets {
 pub struct LeaderOffsets {
     pub epoch: LeaderEpoch,
     pub log_start: Offset,
+    pub local_start: Offset,
     pub last_stable: Offset,
     pub high_watermark: Offset,
     pub log_end: Offset,
@@ -155,7 +189,15 @@ impl Partition {
             let log = state.leader_log()?;
             let (log_start, log_end) = (log.start_offset(), log.end_offset());
             let last_stable = last_stable_offset(log, high_watermark);
-            Ok(LeaderOffsets { epoch, log_start, last_stable, high_watermark, log_end })
+            let local_start = log.local_start_offset();
+            Ok(LeaderOffsets {
+                epoch,
+                log_start,
+                local_start,
+                last_stable,
+                high_watermark,
+                log_end,
+            })
         })
     }
 
@@ -203,7 +245,7 @@ impl Partition {
                 _ if state.high_watermark() != sent.high_watermark => false,
                 _ => matches!(
                     self.plan_read_locked(state, params),
-                    Ok((read, None)) if SentOffsets::of(&read) == sent && !read.is_redirect()
+                    Ok((read, None)) if SentOffsets::of(&read) == sent && !read.is_redirect() && !read.is_evicted
                 ),
             };
             if is_idle {
@@ -256,12 +298,12 @@ impl Partition {
         state: &mut PartitionState,
         params: &PartitionReadParams<'_>,
     ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
-        let PartitionReadParams { reader, isolation, fetch_offset, max_bytes, .. } = *params;
+        let PartitionReadParams { reader, isolation, fetch_offset, .. } = *params;
         let high_watermark = state.high_watermark();
         let epoch = params.current_leader_epoch;
         let (mut preferred_replica, mut is_throttled) = (None, false);
         let (mut damaged_from, epoch_max) = (None, state.role().batch_epoch_max());
-        let mut copied_below = LeaderEpoch::NONE;
+        let (mut copied_below, uploads) = (LeaderEpoch::NONE, state.tier.uploads);
         let log = match reader {
             FetchReader::Repair => {
                 damaged_from = state.damaged_from();
@@ -289,38 +331,32 @@ impl Partition {
                 state.leader_log()?
             }
         };
-        let last_stable_offset = last_stable_offset(log, high_watermark);
         let is_peer = matches!(reader, FetchReader::Follower(_) | FetchReader::Repair);
         let is_purged = is_peer && log.purged_below() > fetch_offset;
         let read = LogReadInfo {
-            fetch_offset,
-            high_watermark,
-            last_stable_offset,
-            log_start_offset: log.start_offset(),
-            aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
             diverging_epoch: check_position(log, params, copied_below)?,
-            slices: None,
             preferred_replica,
             is_throttled,
             purged_below: if is_purged { log.purged_below() } else { 0 },
+            is_evicted: fetch_offset < log.local_start_offset(),
+            ..LogReadInfo::without_records(log, params, high_watermark)
         };
-        let max_offset = match (reader, isolation) {
-            _ if reader.is_held_back(&read) => fetch_offset,
-            (FetchReader::Follower(_), _) => log.end_offset(),
-            (FetchReader::Repair, _) => log.end_offset().min(damaged_from.unwrap_or(Offset::MAX)),
-            (_, IsolationLevel::ReadUncommitted) => high_watermark,
-            (_, IsolationLevel::ReadCommitted) => last_stable_offset,
+        if read.is_redirect() {
+            return Ok((LogReadInfo { is_evicted: false, ..read }, None));
+        }
+        if is_peer && log.history().is_some() {
+            self.check_peer_reaches(log, params, uploads)?;
+        }
+        let max_offset = match reader {
+            _ if reader.is_held_back(&read) || read.is_evicted => fetch_offset,
+            FetchReader::Follower(_) => log.end_offset(),
+            FetchReader::Repair => log.end_offset().min(damaged_from.unwrap_or(Offset::MAX)),
+            _ => read.readable_end(isolation),
         };
-        if fetch_offset >= max_offset || read.is_redirect() {
+        if fetch_offset >= max_offset {
             return Ok((read, None));
         }
-        let plan = match isolation {
-            IsolationLevel::ReadUncommitted => log.plan_read(fetch_offset, max_offset),
-            IsolationLevel::ReadCommitted => {
-                log.plan_read_committed(fetch_offset, max_offset, max_bytes)
-            }
-        };
-        Ok((read, Some(plan.map_err(ReplicaError::from_storage_error)?.with_epoch_max(epoch_max))))
+        Ok((read, Some(plan_until(log, params, max_offset)?.with_epoch_max(epoch_max))))
     }
 
     /// Names the leader, if this follower is out of sync and has no more records for a consumer,
@@ -336,20 +372,9 @@ impl Partition {
         let leader = state.role().partition.leader.filter(|_| !is_in_sync)?;
         let (high_watermark, is_damaged) = (state.high_watermark(), state.damaged_from().is_some());
         let log = state.online_log().ok()?;
-        let last_stable_offset = last_stable_offset(log, high_watermark);
-        (is_damaged || params.fetch_offset >= last_stable_offset).then(|| LogReadInfo {
-            fetch_offset: params.fetch_offset,
-            high_watermark,
-            last_stable_offset,
-            log_start_offset: log.start_offset(),
-            aborted_transactions: (params.isolation == IsolationLevel::ReadCommitted)
-                .then(Vec::new),
-            diverging_epoch: None,
-            slices: None,
-            preferred_replica: Some(leader),
-            is_throttled: false,
-            purged_below: 0,
-        })
+        let read = LogReadInfo::without_records(log, params, high_watermark);
+        (is_damaged || params.fetch_offset >= read.last_stable_offset)
+            .then_some(LogReadInfo { preferred_replica: Some(leader), ..read })
     }
 
     /// Checks that this broker leads and `id` follows. Returns whether that follower is throttled.
@@ -371,6 +396,21 @@ impl Partition {
         let throttled = &self.config().leader_replication_throttled_replicas;
         Ok(!role.isr().contains(&id) && is_throttled_replica(throttled, self.index, self.broker_id))
     }
+}
+
+#[inline]
+fn plan_until(
+    log: &Log,
+    params: &PartitionReadParams<'_>,
+    until: Offset,
+) -> Result<ReadPlan, ReplicaError> {
+    let plan = match params.isolation {
+        IsolationLevel::ReadUncommitted => log.plan_read(params.fetch_offset, until),
+        IsolationLevel::ReadCommitted => {
+            log.plan_read_committed(params.fetch_offset, until, params.max_bytes)
+        }
+    };
+    plan.map_err(ReplicaError::from_storage_error)
 }
 
 /// A consumer may come from a mirror's source before its records do. It has to wait, not reset.

@@ -10,6 +10,7 @@ use super::mirror::{MirrorState, update_mirror_state};
 use super::purges::{CopySource, may_purge};
 use super::role::ReplicaRole;
 use super::tickets::Tickets;
+use super::tier::TierState;
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
@@ -68,6 +69,7 @@ pub(super) struct PartitionState {
     pub is_restoring: bool,
     /// Present while a leader takes no writes from clients, because of its mirror.
     pub mirror: Option<Box<MirrorState>>,
+    pub tier: TierState,
 }
 
 /// Lifecycle and leadership.
@@ -78,7 +80,7 @@ impl PartitionState {
         high_watermark: Offset,
         damaged_from: Option<Offset>,
     ) -> Self {
-        let start_offset = log.as_deref().map_or(0, Log::start_offset);
+        let start_offset = log.as_deref().map_or(0, Log::local_start_offset);
         let end_offset = log.as_deref().map_or(0, Log::end_offset);
         Self {
             needs_log: log.is_none(),
@@ -103,6 +105,7 @@ impl PartitionState {
             last_out_of_sync: None,
             is_restoring: false,
             mirror: None,
+            tier: TierState::default(),
         }
     }
 
@@ -137,14 +140,17 @@ impl PartitionState {
         let is_uncleanly_elected = role.is_leader
             && self.role.directory_id == LOST_DIRECTORY_ID
             && role.directory_id.is_nil();
-        if is_uncleanly_elected || !role.is_replicated() {
+        // The bucket may have what a sole replica has lost.
+        if is_uncleanly_elected || (!role.is_replicated() && !self.tier.is_enabled) {
             self.damaged_from = None;
         }
         // Metadata from a backup may name an epoch that the log is past, until that is reported.
         let last_epoch = self.log.as_deref().and_then(Log::last_epoch);
         let is_ahead =
             last_epoch.is_some_and(|it| LogReport::is_epoch_ahead(it, role.leader_epoch));
-        role.is_leader &= self.damaged_from.is_none() && !is_ahead;
+        role.is_leader &= !is_ahead;
+        self.tier.note_role(&self.role, &role, self.damaged_from.is_some());
+        role.is_leader &= self.damaged_from.is_none() && !self.tier.awaits_bucket;
         if role.isr().contains(&local_id) {
             self.committed_before_start = 0;
         }
@@ -189,7 +195,10 @@ impl PartitionState {
         self.followers.iter_mut().for_each(|followers| followers.forget_offsets());
     }
 
-    pub fn give_up_lost_log(&mut self) {
+    pub fn give_up_lost_log(&mut self, wakeups: &mut PendingWakeups) {
+        if self.tier.is_enabled {
+            self.mark_damaged(0, wakeups);
+        }
         self.has_dir_failed = false;
         self.needs_log = true;
         self.high_watermark = 0;
@@ -424,7 +433,7 @@ impl PartitionState {
     /// Sets a follower's high watermark, within the bounds of its log.
     pub fn set_high_watermark(&mut self, offset: Offset) {
         let Some(log) = &mut self.log else { return };
-        self.high_watermark = offset.clamp(log.start_offset(), log.end_offset());
+        self.high_watermark = offset.clamp(log.local_start_offset(), log.end_offset());
         self.forget_replicated_transactions();
     }
 

@@ -125,6 +125,11 @@ impl Tickets {
         at_log_end.into_iter().chain(at_high_watermark).for_each(TicketList::give_back);
     }
 
+    /// The consumers' tickets, for a change that no snapshot shows.
+    pub fn take_of_consumers(&mut self) -> TicketList {
+        take(&mut self.at_high_watermark)
+    }
+
     pub fn drop_ownerless(&mut self) {
         self.at_high_watermark.drop_ownerless();
         self.at_log_end.drop_ownerless();

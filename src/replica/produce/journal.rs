@@ -205,6 +205,7 @@ fn producer_error(error: &StorageError) -> Option<JournalProducerError> {
         LogClientError::OffsetOutOfRange { .. }
         | LogClientError::InvalidCopy { .. }
         | LogClientError::BatchExceedsSegment { .. }
+        | LogClientError::Evicted(_)
         | LogClientError::OutOfOrderSequence { .. } => None,
     }
 }

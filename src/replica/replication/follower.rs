@@ -12,7 +12,7 @@ use crate::partition::{
 use ottla_base::common::Offset;
 use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
-use ottla_storage::DiskError;
+use ottla_storage::{DiskError, LocalBase};
 
 /// A flush that was already queued can undo the preparation of a cut. Nothing queues another one.
 const TRUNCATION_ATTEMPTS_MAX: usize = 2;
@@ -107,6 +107,27 @@ impl ReplicaFollower {
         let follower = self.clone();
         let truncating = self.env.tasks.spawn_blocking(move || follower.truncate_now(truncations));
         truncating.await.unwrap_or(false)
+    }
+
+    /// Replaces the log with an empty one after the records that the leader has left to the bucket.
+    /// Returns `false` if that has to be tried again later.
+    pub async fn skip_history(
+        self: &Arc<Self>,
+        partition: Arc<Partition>,
+        position: FetchPosition,
+        base: &[u8],
+    ) -> bool {
+        let base = LocalBase::decode(base).filter(|it| it.history.end_offset > position.end_offset);
+        let Some(base) = base else {
+            tracing::warn!(partition = %partition.name(), "the leader has no producer snapshot to begin with, until it has uploaded another segment");
+            return false;
+        };
+        let follower = self.clone();
+        let skipping = self.env.tasks.spawn_blocking(move || {
+            let result = partition.skip_to(position, &base, follower.env.clock.wall_ms());
+            result.inspect_err(|error| follower.handle_error(&partition, error)).is_ok()
+        });
+        skipping.await.unwrap_or(false)
     }
 
     fn truncate_now(&self, mut truncations: Vec<PendingTruncation>) -> bool {

@@ -49,7 +49,8 @@ pub(super) struct FetchSource {
     pub id: TopicIdPartition,
     topic: LocalArc<Topic>,
     pub share: Arc<SharePartition>,
-    /// From the next offset to the end of what the group may read. `None` if too many are in flight.
+    /// From the next offset to the end of what the group may read. `None` if too many are in flight,
+    /// or while the records are on their way from the bucket.
     backlog: Option<Range<Offset>>,
     result: Result<ShareDelivery, ShareError>,
 }
@@ -63,10 +64,15 @@ impl FetchSource {
         let backlog = self.share.log_offsets().and_then(|log| {
             let is_committed = call.settings.is_read_committed;
             let end = if is_committed { log.last_stable } else { log.high_watermark };
-            self.share.deliver(|states| {
+            let mut next = self.share.deliver(|states| {
                 states.follow_log_start(log.log_start, &call.settings);
-                states.next_offset(&call.settings).map(|next| next..end)
-            })
+                states.next_offset(&call.settings)
+            })?;
+            if let Some(offset) = next.filter(|it| (log.log_start..log.local_start).contains(it)) {
+                let remote = call.host.reader().remote_storage()?;
+                next = remote.poll_chunk(&self.share.replica, offset)?.and(next);
+            }
+            Ok(next.map(|next| next..end))
         });
         (self.backlog, self.result) = match backlog {
             Ok(backlog) => (backlog, Ok(ShareDelivery::default())),

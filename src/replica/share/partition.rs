@@ -219,7 +219,7 @@ impl SharePartition {
         inner.tickets.push(ticket.clone());
         // The replica's lock may wait for a disk.
         drop(inner);
-        matches!(self.replica.plan_read(&position, Some(ticket)), Ok((_, None)))
+        matches!(self.replica.plan_read(&position, Some(ticket)), Ok((read, None)) if !read.is_evicted)
     }
 
     /// Looks at the states, if they are loaded.

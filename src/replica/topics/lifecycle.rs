@@ -414,6 +414,7 @@ impl ReplicaLifecycle {
             has_restarted: change.after.restart_epoch().is_some(),
             epoch_floor: change.after.epoch_floor(),
             mirror: change.after.mirror.clone(),
+            is_tiered: topic.config().remote_storage_enable,
             is_replicated: change.after.replicas.len() > 1,
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         }

@@ -34,17 +34,17 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("standby_replicas",         &["group.streams.num.standby.replicas"]),
     ("rack_tags",                &["group.streams.rack.aware.assignment.tags"]),
     ("size_max",                 &["group.consumer.max.size", "group.share.max.size", "group.streams.max.size"]),
+    ("check_after_tiering",      &["remote.log.delete.on.disable"]),
+    ("effective_copy_lag_ms",    &["remote.copy.lag.ms"]),
+    ("effective_copy_lag_bytes", &["remote.copy.lag.bytes"]),
+    ("effective_local_retention_ms",    &["local.retention.ms"]),
+    ("effective_local_retention_bytes", &["local.retention.bytes"]),
 ];
 
 /// The default and the bounds of a group's setting are read as that setting: `share_min_x` as `x`.
 fn group_setting(field: &str) -> Option<&str> {
     let name = ["consumer_", "share_", "streams_"].iter().find_map(|it| field.strip_prefix(it))?;
     Some(name.trim_start_matches("min_").trim_start_matches("max_"))
-}
-
-/// Whether a setting is validated and stored, but has no effect yet.
-fn is_unused_setting(key: &str) -> bool {
-    ottla_config::topic::UNUSED_TOPIC_KEYS.contains(&key)
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn every_honoured_setting_has_a_reader_outside_config() {
         }
     }
     let mut problems = Vec::new();
-    for (key, field) in ottla_config::key_fields().filter(|(key, _)| !is_unused_setting(key)) {
+    for (key, field) in ottla_config::key_fields() {
         let alias = READ_AS.iter().find(|(_, keys)| keys.contains(&key));
         let name = alias.map_or(field, |(name, _)| name);
         if !fields_read.contains(name)

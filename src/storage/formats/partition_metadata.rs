@@ -13,8 +13,11 @@ const CHECKSUM_KEY: &str = " crc32c=";
 /// Nearly all logs keep this line for life, so it is neither formatted nor parsed for each of them.
 const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000000 \
     purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
-/// Only a mirror has this fourth line. If it is torn or corrupt, it counts as absent.
+/// Only a mirror has this last line. If it is torn or corrupt, it counts as absent.
 const COPY_KEY: &str = "copy_id: ";
+/// Only a tiered log has this line, before that of a mirror. It too counts as absent if it is corrupt,
+/// and the bucket then tells where the log starts.
+const TIERED_KEY: &str = "tiered: ";
 const FILE_BYTES: usize = 180;
 
 /// What a log must remember, and its segments do not show.
@@ -29,6 +32,49 @@ pub(crate) struct LogState {
     pub damaged_from: Option<Offset>,
     /// Which of the mirrors with this topic id the log belongs to.
     pub copy_id: Option<i64>,
+    pub history: Option<History>,
+}
+
+/// The records of a tiered log that have been evicted. There are none unless the start is below the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct History {
+    /// The log's start, which its first segment no longer shows.
+    pub start_offset: Offset,
+    /// The bucket was seen to reach this far. Segments that are missing above it are lost.
+    pub end_offset: Offset,
+    /// None of the records is newer. Retention needs this while the store is away.
+    pub newest_ms: i64,
+}
+
+impl History {
+    pub fn is_empty(&self) -> bool {
+        self.start_offset >= self.end_offset
+    }
+
+    fn to_line(self) -> String {
+        let Self { start_offset, end_offset, newest_ms } = self;
+        with_checksum(&format!(
+            "{TIERED_KEY}start={start_offset:019} local_start={end_offset:019} newest_ms={newest_ms:019}"
+        ))
+    }
+
+    fn parse(file: &str) -> Option<Self> {
+        let mut numbers = numbers_in(without_checksum(&file[file.find(TIERED_KEY)?..])?);
+        Some(Self {
+            start_offset: numbers.next()?,
+            end_offset: numbers.next()?,
+            newest_ms: numbers.next()?,
+        })
+    }
+}
+
+/// Whether the log with this `partition.metadata` has records only in the bucket.
+pub fn has_evicted_records(file: &str) -> bool {
+    History::parse(file).is_some_and(|history| !history.is_empty())
+}
+
+fn numbers_in(line: &str) -> impl Iterator<Item = i64> {
+    line.split(' ').filter_map(|it| it.split_once('=')?.1.parse().ok())
 }
 
 /// What `partition.metadata` says of the state.
@@ -61,7 +107,8 @@ impl LogState {
         );
         let copy_line = self.copy_id.map(|id| with_checksum(&format!("{COPY_KEY}{id:019}")));
         let head = encode_partition_metadata(topic_id);
-        format!("{head}\n{}{}", with_checksum(&line), copy_line.unwrap_or_default())
+        let tiered_line = self.history.map(History::to_line).unwrap_or_default();
+        format!("{head}\n{}{tiered_line}{}", with_checksum(&line), copy_line.unwrap_or_default())
     }
 
     pub fn decode(file: &str) -> StateLine {
@@ -72,7 +119,11 @@ impl LogState {
         let line = file.find("ottla_").and_then(|start| file[start..].lines().next());
         let line = line.unwrap_or_default().trim_end();
         match Self::parse(line) {
-            Some(state) => StateLine::Intact(Self { copy_id: parse_copy_id(file), ..state }),
+            Some(state) => StateLine::Intact(Self {
+                copy_id: parse_copy_id(file),
+                history: History::parse(file),
+                ..state
+            }),
             None if file.trim_end_matches('\0').len() >= FILE_BYTES => StateLine::Corrupt,
             None => StateLine::Absent { is_never_compacted: line.starts_with(NEVER_COMPACTED) },
         }
@@ -80,13 +131,14 @@ impl LogState {
 
     fn parse(line: &str) -> Option<Self> {
         let line = without_checksum(line)?;
-        let mut offsets = line.split(' ').filter_map(|it| it.split_once('=')?.1.parse().ok());
+        let mut offsets = numbers_in(line);
         Some(Self {
             is_never_compacted: line.starts_with(NEVER_COMPACTED),
             first_dirty_offset: offsets.next()?,
             purged_below: offsets.next()?,
             damaged_from: Some(offsets.next()?).filter(|offset| *offset >= 0),
             copy_id: None,
+            history: None,
         })
     }
 }

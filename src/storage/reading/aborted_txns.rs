@@ -12,6 +12,7 @@ use crate::formats::index::{self, OffsetEntry};
 use crate::formats::txn_index::AbortedTxn;
 use crate::segments::batch_reader::HeaderReader;
 use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::ActiveSegment;
 use crate::startup::reindex::rebuild_aborted_txns;
 use crate::writing::log::Log;
 use ottla_base::common::Offset;
@@ -22,6 +23,24 @@ pub(crate) struct ActiveAbortedTxns {
     /// The index entry of a batch beyond everything the read can return from this segment, or
     /// `None` if no such batch is indexed yet.
     upper_bound: Option<OffsetEntry>,
+}
+
+impl ActiveAbortedTxns {
+    pub(super) fn new(segment: &ActiveSegment, from: Offset, max_bytes: usize) -> Self {
+        let offsets = segment.offset_index.entries();
+        let relative = (from - segment.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
+        // The first batch is returned whole regardless of its size; it ends before the index entry
+        // of any later batch.
+        let first = offsets.partition_point(|entry| entry.relative_offset < relative);
+        let end = offsets
+            .get(first)
+            .map(|entry| (entry.position as usize).saturating_add(max_bytes.max(1)));
+        let upper_bound = end.and_then(|end| {
+            let after = offsets.partition_point(|entry| (entry.position as usize) < end);
+            offsets.get(after).copied()
+        });
+        Self { txns: segment.aborted_txns.clone(), upper_bound }
+    }
 }
 
 impl Log {
@@ -36,21 +55,8 @@ impl Log {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadPlan, StorageError> {
-        let offsets = self.active().offset_index.entries();
-        let relative = (from - self.active().base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
-        // The first batch is returned whole regardless of its size; it ends before the index entry
-        // of any later batch.
-        let first = offsets.partition_point(|entry| entry.relative_offset < relative);
-        let end = offsets
-            .get(first)
-            .map(|entry| (entry.position as usize).saturating_add(max_bytes.max(1)));
-        let upper_bound = end.and_then(|end| {
-            let after = offsets.partition_point(|entry| (entry.position as usize) < end);
-            offsets.get(after).copied()
-        });
-        let aborted = ActiveAbortedTxns { txns: self.active().aborted_txns.clone(), upper_bound };
         let mut plan = self.plan_read(from, until)?;
-        plan.active_aborted = Some(aborted);
+        plan.active_aborted = Some(ActiveAbortedTxns::new(self.active(), from, max_bytes));
         Ok(plan)
     }
 }

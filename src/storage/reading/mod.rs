@@ -2,6 +2,7 @@
 //! or by time (`timestamp_search`). `crc_check` verifies batches on their first read.
 
 pub(crate) mod aborted_txns;
+pub(crate) mod chunks;
 pub(crate) mod crc_check;
 pub(crate) mod read;
 pub(crate) mod timestamp_search;

@@ -16,7 +16,7 @@ use crate::error::{DiskError, IoContext, LogClientError, StorageError};
 use crate::formats::file_names::FileKind;
 use crate::repair::gaps::GapMeaning;
 use crate::segments::batch_reader::{BatchLocation, HeaderReader, PositionedHeader, find_batch};
-use crate::segments::segment::PositionHint;
+use crate::segments::segment::{ActiveSegment, PositionHint};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -32,7 +32,7 @@ const WARM_BYTES: u64 = 8 << 20;
 pub struct ReadPlan {
     pub(crate) view: LogView,
     pub(crate) from: Offset,
-    until: Offset,
+    pub(super) until: Offset,
     /// The hints apply only if `from` or `until` is in the active segment.
     from_hint: PositionHint,
     until_hint: PositionHint,
@@ -41,6 +41,18 @@ pub struct ReadPlan {
 }
 
 impl ReadPlan {
+    #[inline]
+    pub(super) fn new(view: LogView, active: &ActiveSegment, offsets: Range<Offset>) -> Self {
+        Self {
+            view,
+            from: offsets.start,
+            until: offsets.end,
+            from_hint: active.position_hint(offsets.start),
+            until_hint: active.position_hint(offsets.end),
+            active_aborted: None,
+        }
+    }
+
     /// Makes a batch of a later leader epoch count as corrupt on its first read, if the log was never
     /// compacted. No CRC covers that field, and a follower would stop at such a batch.
     #[inline]
@@ -344,21 +356,16 @@ impl Log {
     /// last stable offset or the log end offset.
     ///
     /// # Errors
-    /// [`LogClientError::OffsetOutOfRange`] if `from` is outside the log.
+    /// [`LogClientError::OffsetOutOfRange`] if `from` is outside the log, or [`LogClientError::Evicted`].
     pub fn plan_read(&self, from: Offset, until: Offset) -> Result<ReadPlan, StorageError> {
         let (start, end) = (self.start_offset(), self.end_offset());
         if from < start || from > end {
             return Err(LogClientError::OffsetOutOfRange { offset: from, start, end }.into());
         }
-        let until = until.min(end);
-        Ok(ReadPlan {
-            view: LogView::new(self),
-            from,
-            until,
-            from_hint: self.active().position_hint(from),
-            until_hint: self.active().position_hint(until),
-            active_aborted: None,
-        })
+        if from < self.local_start_offset() {
+            return Err(LogClientError::Evicted(from).into());
+        }
+        Ok(ReadPlan::new(LogView::new(self), self.active(), from..until.min(end)))
     }
 
     /// Combines [`Log::plan_read`] and [`ReadPlan::locate`].

@@ -7,7 +7,7 @@ use crate::error::DiskError;
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{TimeEntry, lookup};
 use crate::segments::batch_reader::{HeaderReader, PositionedHeader, find_batch, read_batch};
-use crate::segments::segment::MaxTimestamp;
+use crate::segments::segment::{ActiveSegment, MaxTimestamp};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -35,6 +35,26 @@ pub struct TimestampSearch {
 }
 
 impl TimestampSearch {
+    pub(super) fn new(
+        view: LogView,
+        active: &ActiveSegment,
+        start_offset: Offset,
+        timestamp: i64,
+    ) -> Self {
+        let entry = active.time_index.lookup(timestamp);
+        let hint_offset =
+            active.base_offset() + entry.map_or(0, |it| i64::from(it.relative_offset));
+        Self {
+            view,
+            start_offset,
+            active_max: active.max_timestamp,
+            timestamp,
+            hint_offset,
+            hint_timestamp: entry.map(|entry| entry.timestamp),
+            hint_position: active.position_before(hint_offset),
+        }
+    }
+
     /// Finds the first record at or above the log start offset whose timestamp is ≥ the target.
     /// Individual records are examined, also in compressed batches.
     ///
@@ -167,31 +187,18 @@ fn find_record(
 impl Log {
     /// Plans [`TimestampSearch::first_at_or_after`] for `timestamp`.
     pub fn plan_timestamp_search(&self, timestamp: i64) -> TimestampSearch {
-        let base_offset = self.active().base_offset();
-        let entry = self.active().time_index.lookup(timestamp);
-        let relative = entry.map_or(0, |entry| entry.relative_offset);
-        let hint_timestamp = entry.map(|entry| entry.timestamp);
-        TimestampSearch {
-            hint_timestamp,
-            ..self.new_timestamp_search(timestamp, base_offset + i64::from(relative))
-        }
+        TimestampSearch::new(
+            LogView::new(self),
+            self.active(),
+            self.local_start_offset(),
+            timestamp,
+        )
     }
 
     /// Plans [`TimestampSearch::find_max`].
     pub fn plan_max_timestamp(&self) -> TimestampSearch {
-        self.new_timestamp_search(i64::MAX, self.active().max_timestamp.offset)
-    }
-
-    fn new_timestamp_search(&self, timestamp: i64, hint_offset: Offset) -> TimestampSearch {
-        TimestampSearch {
-            view: LogView::new(self),
-            start_offset: self.start_offset(),
-            active_max: self.active().max_timestamp,
-            timestamp,
-            hint_offset,
-            hint_timestamp: None,
-            hint_position: self.active().position_before(hint_offset),
-        }
+        let hint_position = self.active().position_before(self.active().max_timestamp.offset);
+        TimestampSearch { hint_position, ..self.plan_timestamp_search(i64::MAX) }
     }
 
     /// Plans and runs a timestamp search. Returns `None` unless the record is below `until`.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::error::DiskError;
 use crate::repair::gaps::GapMeaning;
 use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::segment::ActiveSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -47,6 +48,20 @@ impl LogView {
             gap_meaning: log.gap_meaning(),
             epoch_max: LeaderEpoch(i32::MAX),
             truncation_count: log.truncation_count(),
+        }
+    }
+
+    /// The view of a downloaded chunk, whose checksum covers its batches and its gaps.
+    pub fn of_chunk(chunk: &ActiveSegment, end_offset: Offset) -> Self {
+        Self {
+            sealed: Arc::default(),
+            active: chunk.file.clone(),
+            active_bytes: chunk.size_bytes,
+            end_offset,
+            verified_from: 0,
+            gap_meaning: GapMeaning::Compaction,
+            epoch_max: LeaderEpoch(i32::MAX),
+            truncation_count: 0,
         }
     }
 

@@ -14,6 +14,16 @@ pub struct LeaderEpochs {
     last_deleted: Option<(LeaderEpoch, Offset)>,
 }
 
+impl FromIterator<(LeaderEpoch, Offset)> for LeaderEpochs {
+    fn from_iter<T: IntoIterator<Item = (LeaderEpoch, Offset)>>(entries: T) -> Self {
+        let mut epochs = Self::default();
+        for (epoch, start_offset) in entries {
+            epochs.assign(epoch, start_offset);
+        }
+        epochs
+    }
+}
+
 impl LeaderEpochs {
     pub fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.entries

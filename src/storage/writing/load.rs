@@ -106,6 +106,11 @@ impl LogLoader {
         Ok(log)
     }
 
+    /// The higher of the start in the checkpoint and that in a tiered log's state.
+    fn stored_start(&self) -> Offset {
+        self.state_file.state().history.map_or(0, |it| it.start_offset).max(self.start_offset)
+    }
+
     /// Where the log began, if its first segments are gone and the broker was not deleting them.
     fn find_lost_start(
         &self,
@@ -113,6 +118,10 @@ impl LogLoader {
         epochs: &LeaderEpochs,
     ) -> Option<Offset> {
         let first = listing.segments.first()?.base_offset;
+        if let Some(history) = self.state_file.state().history {
+            let start = history.end_offset.max(self.stored_start());
+            return (start < first).then_some(start);
+        }
         let noted = match epochs.entries() {
             // Any other log may be from Kafka or an earlier release, whose epochs can lag.
             _ if !self.is_never_compacted() => None,
@@ -163,7 +172,7 @@ impl LogLoader {
 
     /// Creates an empty log and the data file of its first segment.
     fn create_log(&self) -> Result<Log, DiskError> {
-        let log = self.empty_log(self.start_offset);
+        let log = self.empty_log(self.stored_start());
         let path = log.active.file.path(FileKind::Log);
         self.dir.files.open(&path, OpenMode::Create).context("create", &path)?;
         Ok(log)
@@ -329,7 +338,8 @@ impl LogLoader {
     /// Sets the log start offset from the checkpoint or the first segment. A log that lost all
     /// records above its start offset restarts empty there, so that no lower offset is reused.
     fn restore_start_offset(&self, log: &mut Log) -> Result<(), DiskError> {
-        let mut start_offset = self.start_offset.max(log.first_base_offset());
+        let own_start = log.history().map_or(log.first_base_offset(), |it| it.start_offset);
+        let mut start_offset = self.start_offset.max(own_start);
         let is_uncommitted =
             self.high_watermark.is_some_and(|committed| committed < self.start_offset);
         if log.end_offset < start_offset && is_uncommitted {
@@ -337,7 +347,7 @@ impl LogLoader {
                 dir = %log.location.dir().display(), start = start_offset,
                 "ignoring a checkpointed log start offset above the high watermark"
             );
-            start_offset = log.first_base_offset();
+            start_offset = own_start;
         }
         if log.end_offset < start_offset {
             log.lost_start = None;
@@ -347,9 +357,9 @@ impl LogLoader {
         if !self.had_clean_shutdown && log.first_base_offset() > 0 {
             log.location.set_deletion_unsynced();
         }
-        log.start_offset = start_offset;
+        log.set_start_offset(start_offset);
         log.epochs.truncate_from_end(log.end_offset);
-        log.epochs.truncate_from_start(log.lost_start.unwrap_or(start_offset));
+        log.epochs.truncate_from_start(log.lost_start.unwrap_or(start_offset).min(start_offset));
         Ok(())
     }
 }

@@ -2,7 +2,8 @@
 //! `preallocation`, and `copy` appends another log's batches, for `mirror` too. `flush` makes them
 //! durable, and `durability` knows what is left to sync.
 //! `truncation` shortens a log at either end, and `set_aside` keeps what is cut. `state` stores
-//! what the segments do not show.
+//! what the segments do not show. `history` evicts segments that the bucket has, and `local_base` lets a
+//! new replica begin after them.
 //!
 //! `load` opens a log, with `producer_replay` and, after a crash, `recovery`. `takeover` gives it the
 //! state of another log or of a test's snapshot.
@@ -13,9 +14,11 @@
 pub(crate) mod copy;
 mod durability;
 pub(crate) mod flush;
+pub(crate) mod history;
 mod invariants;
 pub(crate) mod leader_epochs;
 pub(crate) mod load;
+pub(crate) mod local_base;
 pub(crate) mod log;
 mod mirror;
 mod parts;

@@ -325,7 +325,7 @@ impl Log {
     }
 
     /// The segment that holds `offset`, and its first batch that does not end before that.
-    fn find_in_segment(
+    pub(super) fn find_in_segment(
         &self,
         offset: Offset,
     ) -> Result<Option<(SealedSegment, PositionedHeader)>, DiskError> {

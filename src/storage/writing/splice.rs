@@ -17,7 +17,7 @@ impl Log {
     /// Starts the log with `placeholder`, which stands for its lost first segments.
     pub(crate) fn cover_lost_start(&mut self, placeholder: Arc<SealedSegment>) {
         self.lost_start = None;
-        self.start_offset = placeholder.base_offset();
+        self.set_start_offset(self.start_offset.min(placeholder.base_offset()));
         self.splice_sealed(0..0, &[placeholder]);
     }
 

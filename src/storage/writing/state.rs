@@ -17,13 +17,16 @@ pub(crate) struct StateFile {
     topic_id: TopicId,
     state: LogState,
     is_stored: bool,
+    /// The file may be longer than its next content.
+    has_shrunk: bool,
 }
 
 impl StateFile {
     pub fn new(topic_id: TopicId, state: LogState) -> Self {
-        Self { topic_id, state, is_stored: true }
+        Self { topic_id, state, is_stored: true, has_shrunk: false }
     }
 
+    #[inline]
     pub fn state(&self) -> LogState {
         self.state
     }
@@ -36,6 +39,7 @@ impl StateFile {
         let before = self.state;
         change(&mut self.state);
         self.is_stored &= self.state == before;
+        self.has_shrunk |= before.history.is_some() && self.state.history.is_none();
     }
 }
 
@@ -124,7 +128,11 @@ impl Log {
         }
         let open = || self.dir.files.open(&path, OpenMode::Create);
         let file = self.dir.fd_cache.open_with_eviction(open).context("open", &path)?;
-        file.write_all_at(&[self.state_file.encode().as_bytes()], 0).context("write", &path)?;
+        let content = self.state_file.encode();
+        file.write_all_at(&[content.as_bytes()], 0).context("write", &path)?;
+        if self.state_file.has_shrunk {
+            file.set_len(content.len() as u64).context("truncate", &path)?;
+        }
         file.sync_data().context("sync", &path)?;
         self.state_file.is_stored = true;
         Ok(())

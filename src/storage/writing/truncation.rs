@@ -73,7 +73,7 @@ impl Log {
 
     fn raise_start_offset(&mut self, offset: Offset) {
         if offset > self.start_offset {
-            self.start_offset = offset;
+            self.set_start_offset(offset);
             self.epochs.truncate_from_start(offset);
             self.producers.remove_txns_below(offset);
         }
@@ -138,6 +138,14 @@ impl Log {
         self.sync_snapshots(count)?;
         let first = self.sealed.get(count).map_or(self.active.base_offset(), |it| it.base_offset());
         self.raise_start_offset(first);
+        self.store_history()?;
+        self.remove_first_segments(count)
+    }
+
+    pub(super) fn remove_first_segments(
+        &mut self,
+        count: usize,
+    ) -> Result<DeletedSegments, DiskError> {
         let result = self.sealed[..count].iter().try_for_each(|segment| {
             segment.file.mark_deleted()?;
             let is_needed = self.producers.snapshot_offset == segment.base_offset();
@@ -188,7 +196,7 @@ impl Log {
     /// Lowers the recovery point to where a truncation to `offset` can cut at the earliest. It also
     /// lowers a start offset above that, which would hide the new records after a crash.
     pub fn prepare_truncation(&mut self, offset: Offset) {
-        self.start_offset = self.start_offset.min(offset.max(self.first_base_offset()));
+        self.set_start_offset(self.start_offset.min(offset.max(self.first_base_offset())));
         let base_offset = self.segment_base_for(offset).min(offset);
         self.durability.prepare_cut(base_offset);
         self.location.count_truncation();
@@ -236,7 +244,9 @@ impl Log {
             return Ok(false);
         }
         if offset < self.first_base_offset() {
-            self.truncate_fully(offset, now_ms)?;
+            // Starting among evicted records would give up those before them.
+            let is_evicted = self.history().is_some() && self.start_offset < offset;
+            self.truncate_fully(if is_evicted { self.start_offset } else { offset }, now_ms)?;
             return Ok(true);
         }
         self.store_cut(offset)?;
@@ -263,7 +273,7 @@ impl Log {
         }
         active.truncate(position, self.end_offset)?;
         self.verified_from = self.verified_from.min(self.end_offset);
-        self.start_offset = self.start_offset.min(self.end_offset);
+        self.set_start_offset(self.start_offset.min(self.end_offset));
         self.durability.note_cut(self.active.base_offset(), self.end_offset);
         self.epochs.truncate_from_end(self.end_offset);
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
@@ -284,6 +294,7 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.restart_history(offset);
         self.store_cut(0)?;
         self.begin_cut();
         self.active.file.delete_now()?;

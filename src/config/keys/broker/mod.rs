@@ -10,6 +10,7 @@ mod network;
 mod node;
 mod ottla;
 mod quota;
+mod remote;
 mod replication;
 mod sasl;
 mod security;
@@ -30,6 +31,7 @@ pub use network::NetworkKeys;
 pub use node::NodeKeys;
 use ottla::OttlaKeys;
 pub use quota::QuotaKeys;
+pub use remote::RemoteKeys;
 pub use replication::ReplicationKeys;
 pub use sasl::SaslKeys;
 pub use security::SecurityKeys;
@@ -74,6 +76,7 @@ pub struct BrokerConfig {
     pub sasl: SaslKeys,
     pub security: SecurityKeys,
     pub quota: QuotaKeys,
+    pub remote: RemoteKeys,
     pub ottla: OttlaKeys,
     /// The configuration of a topic without overrides.
     pub topic_defaults: TopicConfig,
@@ -156,6 +159,7 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
         SaslKeys::KEYS,
         SecurityKeys::KEYS,
         QuotaKeys::KEYS,
+        RemoteKeys::KEYS,
         OttlaKeys::KEYS,
     ];
     families.into_iter().flatten().chain(topic::broker_keys())
@@ -178,6 +182,7 @@ pub fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)> {
         SaslKeys::FIELDS,
         SecurityKeys::FIELDS,
         QuotaKeys::FIELDS,
+        RemoteKeys::FIELDS,
         OttlaKeys::FIELDS,
         TopicConfig::FIELDS,
     ];
@@ -249,6 +254,7 @@ impl BrokerConfig {
             sasl: SaslKeys::read(&*layers.statics)?,
             security: SecurityKeys::read(&*layers.statics)?,
             quota: QuotaKeys::read(&layers)?,
+            remote: RemoteKeys::read(&layers)?,
             ottla: OttlaKeys::read(&layers)?,
             topic_defaults: TopicConfig::from_broker(&layers, &log)?.with_removed_keys(&layers)?,
             log,

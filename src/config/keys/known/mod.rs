@@ -88,7 +88,8 @@ pub(crate) const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.
 pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     let others = [
         not_implemented::FEATURES,
-        not_implemented::TIERED_STORAGE,
+        tuning::TIERED_STORAGE,
+        tuning::TIERED_STORAGE_SWITCH,
         not_implemented::CLUSTER,
         not_implemented::POLICIES,
         tuning::SOCKET_BUFFERS,

@@ -1,4 +1,4 @@
-//! Keys of features that Ottla does not implement yet, such as two-phase commit and tiered storage.
+//! Keys of features that Ottla does not implement yet, such as two-phase commit.
 
 use super::untyped_keys;
 
@@ -17,46 +17,6 @@ untyped_keys! {
     "group.streams.max.warmup.replicas": Int = "20", AtLeast(0), ReadOnly, internal;
     "group.streams.num.warmup.replicas": Int = "2", AtLeast(0), ReadOnly, internal;
     "transaction.two.phase.commit.enable": Boolean = "false", Any, ReadOnly;
-}
-
-untyped_keys! {
-    /// Tiered storage is not built yet.
-    TIERED_STORAGE, NotImplemented;
-
-    "follower.fetch.last.tiered.offset.enable": Boolean = "false", Any, ClusterWide;
-    "remote.fetch.max.wait.ms": Int = "500", AtLeast(1), ClusterWide;
-    "remote.list.offsets.request.timeout.ms": Long = "30000", AtLeast(1), ClusterWide;
-    "remote.log.index.file.cache.total.size.bytes": Long = "1073741824", AtLeast(1), ClusterWide;
-    "remote.log.index.file.cache.ttl.ms": Long = "900000", AtLeast(-1), ReadOnly, internal;
-    "remote.log.manager.copier.thread.pool.size": Int = "10", AtLeast(1), ClusterWide;
-    "remote.log.manager.copy.max.bytes.per.second": Long =
-        "9223372036854775807", AtLeast(1), ClusterWide;
-    "remote.log.manager.copy.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
-    "remote.log.manager.copy.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
-    "remote.log.manager.expiration.thread.pool.size": Int = "10", AtLeast(1), ClusterWide;
-    "remote.log.manager.fetch.max.bytes.per.second": Long =
-        "9223372036854775807", AtLeast(1), ClusterWide;
-    "remote.log.manager.fetch.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
-    "remote.log.manager.fetch.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
-    "remote.log.manager.follower.thread.pool.size": Int = "2", AtLeast(1), ClusterWide;
-    "remote.log.manager.task.interval.ms": Long = "30000", AtLeast(1), ReadOnly;
-    "remote.log.manager.task.retry.backoff.max.ms": Long = "30000", AtLeast(1), ReadOnly, internal;
-    "remote.log.manager.task.retry.backoff.ms": Long = "500", AtLeast(1), ReadOnly, internal;
-    "remote.log.manager.task.retry.jitter": Double =
-        "0.2", BetweenDoubles(0.0, 0.5), ReadOnly, internal;
-    "remote.log.manager.thread.pool.size": Int = "2", AtLeast(1), ReadOnly;
-    "remote.log.metadata.custom.metadata.max.bytes": Int = "128", AtLeast(0), ReadOnly;
-    "remote.log.metadata.manager.class.name": String =
-        "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager", NotEmpty, ReadOnly;
-    "remote.log.metadata.manager.class.path": String = null, Any, ReadOnly;
-    "remote.log.metadata.manager.impl.prefix": String = "rlmm.config.", NotEmpty, ReadOnly;
-    "remote.log.metadata.manager.listener.name": String = null, NotEmpty, ReadOnly;
-    "remote.log.reader.max.pending.tasks": Int = "100", AtLeast(1), ReadOnly;
-    "remote.log.reader.threads": Int = "10", AtLeast(1), ClusterWide;
-    "remote.log.storage.manager.class.name": String = null, NotEmpty, ReadOnly;
-    "remote.log.storage.manager.class.path": String = null, Any, ReadOnly;
-    "remote.log.storage.manager.impl.prefix": String = "rsm.config.", NotEmpty, ReadOnly;
-    "remote.log.storage.system.enable": Boolean = "false", Any, ReadOnly;
 }
 
 untyped_keys! {

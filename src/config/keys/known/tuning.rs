@@ -71,3 +71,39 @@ untyped_keys! {
     "metadata.log.max.record.bytes.between.snapshots": Long = "20971520", AtLeast(1), ReadOnly;
     "metadata.log.max.snapshot.interval.ms": Long = "3600000", AtLeast(0), ReadOnly;
 }
+
+untyped_keys! {
+    /// Tiered storage is built in, without plug-ins, thread pools or remote indexes.
+    TIERED_STORAGE, NoEffect;
+
+    "remote.log.index.file.cache.total.size.bytes": Long = "1073741824", AtLeast(1), ClusterWide;
+    "remote.log.index.file.cache.ttl.ms": Long = "900000", AtLeast(-1), ReadOnly, internal;
+    "remote.log.manager.copier.thread.pool.size": Int = "10", AtLeast(1), ClusterWide;
+    "remote.log.manager.copy.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
+    "remote.log.manager.copy.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
+    "remote.log.manager.expiration.thread.pool.size": Int = "10", AtLeast(1), ClusterWide;
+    "remote.log.manager.fetch.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
+    "remote.log.manager.fetch.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
+    "remote.log.manager.follower.thread.pool.size": Int = "2", AtLeast(1), ClusterWide;
+    "remote.log.manager.task.retry.jitter": Double =
+        "0.2", BetweenDoubles(0.0, 0.5), ReadOnly, internal;
+    "remote.log.manager.thread.pool.size": Int = "2", AtLeast(1), ReadOnly;
+    "remote.log.metadata.custom.metadata.max.bytes": Int = "128", AtLeast(0), ReadOnly;
+    "remote.log.metadata.manager.class.name": String =
+        "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager", NotEmpty, ReadOnly;
+    "remote.log.metadata.manager.class.path": String = null, Any, ReadOnly;
+    "remote.log.metadata.manager.impl.prefix": String = "rlmm.config.", NotEmpty, ReadOnly;
+    "remote.log.metadata.manager.listener.name": String = null, NotEmpty, ReadOnly;
+    "remote.log.reader.max.pending.tasks": Int = "100", AtLeast(1), ReadOnly;
+    "remote.log.reader.threads": Int = "10", AtLeast(1), ClusterWide;
+    "remote.log.storage.manager.class.name": String = null, NotEmpty, ReadOnly;
+    "remote.log.storage.manager.class.path": String = null, Any, ReadOnly;
+    "remote.log.storage.manager.impl.prefix": String = "rsm.config.", NotEmpty, ReadOnly;
+}
+
+untyped_keys! {
+    /// Tiered storage is on exactly if `ottla.remote.url` is set.
+    TIERED_STORAGE_SWITCH, NoEffect;
+
+    "remote.log.storage.system.enable": Boolean = "false", Any, ReadOnly;
+}

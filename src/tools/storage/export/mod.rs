@@ -4,7 +4,7 @@
 //!
 //! `inspection.rs` locks and checks the directories, and `groups.rs` the records of groups.
 //! `snapshot.rs` builds the snapshot, and `replacement.rs` puts it in the place of Ottla's
-//! metadata log.
+//! metadata log. `tiering.rs` checks that no record is only in the remote store.
 //!
 //! # Invariants
 //! - A refused export changes nothing, and no export deletes metadata.
@@ -17,6 +17,7 @@ mod replacement;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod tiering;
 
 use std::path::PathBuf;
 
@@ -52,6 +53,7 @@ pub fn run(options: &ExportOptions, files: &Files, out: &mut Output) -> ToolResu
         )));
     }
     dirs.iter().try_for_each(|dir| groups::check_tombstones(files, dir))?;
+    tiering::check_records_are_local(files, &dirs, &cluster.image)?;
     let snapshot = KafkaSnapshot::new(&cluster, jiff::Timestamp::now().as_millisecond())?;
 
     // All checks have passed. The first write follows.

@@ -10,7 +10,7 @@ use crate::storage::bootstrap::{dynamic_quorum_records, parse_endpoint, voter};
 use crate::{ToolError, ToolResult};
 use ottla_base::common::BrokerId;
 use ottla_base::machine::Record;
-use ottla_metadata::{AUTOMATIC_FEATURES, REPLICATION_FEATURE};
+use ottla_metadata::{AUTOMATIC_FEATURES, REMOTE_STORAGE_KEY, REPLICATION_FEATURE};
 use ottla_protocol::records::control::{Endpoint, Voter};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_quorum::{KafkaCheckpoint, ReplicaKey};
@@ -64,6 +64,9 @@ fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRec
             }
         }
         MetadataRecord::ProducerIds(ids) => ids.skipped = Default::default(),
+        // Kafka cannot read Ottla's remote store.
+        MetadataRecord::RemoteState(_) => return None,
+        MetadataRecord::Config(config) if *config.name == *REMOTE_STORAGE_KEY => return None,
         // These describe Ottla's features. Kafka's controllers register when they start.
         MetadataRecord::RegisterController(_) => return None,
         MetadataRecord::FeatureLevel(feature)

@@ -394,3 +394,28 @@ fn a_closed_mirror_is_refused_and_an_opened_one_becomes_a_plain_topic() {
     [&opened, &plain].iter().for_each(|disk| disk.export("/1").unwrap());
     assert_eq!(opened.snapshot("/1"), plain.snapshot("/1"));
 }
+
+#[test]
+fn evicted_records_are_refused_and_a_whole_tiered_topic_becomes_a_plain_one() {
+    let [evicted, whole] = [(7, "57504531"), (0, "c56eec0a")].map(|(end, crc)| {
+        let (disk, mut records) = (Disk::new(), metadata(33, &[1], &["t"]));
+        let name = ottla_metadata::REMOTE_FEATURE.into();
+        records.push(FeatureLevelRecord { name, feature_level: 1 }.into());
+        records.push(RemoteStateRecord { generation: 1, ..Default::default() }.into());
+        let (name, value) = (ottla_metadata::REMOTE_STORAGE_KEY.into(), Some("true".into()));
+        records
+            .push(ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value }.into());
+        disk.format("/1", 1, 1);
+        disk.add_partition("/1", BROKER_EPOCH);
+        let head = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ";
+        let content =
+            format!("{head}\ntiered: start=0 local_start={end} newest_ms=0 crc32c={crc}\n");
+        disk.write("/1/t-0/partition.metadata", &content);
+        disk.add_log("/1", 1, &[1], &records);
+        disk
+    });
+    evicted.assert_refuses_untouched("/1", "t-0 has evicted records");
+    let plain = Disk::with_single_node(33);
+    [&whole, &plain].iter().for_each(|disk| disk.export("/1").unwrap());
+    assert_eq!(whole.snapshot("/1"), plain.snapshot("/1"));
+}

@@ -1,0 +1,64 @@
+//! The keys of tiered storage.
+
+use std::time::Duration;
+
+use crate::keys::table::config_keys;
+use ottla_base::common::Secret;
+
+config_keys! {
+    /// The remote store, and the pace of the work on it.
+    RemoteKeys;
+
+    /// The store of tiered topics: `s3://bucket/prefix`, or a `file:///directory` that all nodes
+    /// share. Once a cluster has used it, every node needs it.
+    url: Option<String> = null, NotEmpty;
+        key "ottla.remote.url", dynamic ReadOnly;
+    /// The URL of an S3 service other than Amazon's. Defaults to `AWS_ENDPOINT_URL`.
+    s3_endpoint: Option<String> = null, NotEmpty;
+        key "ottla.remote.s3.endpoint", dynamic ReadOnly;
+    /// The bucket's region. Defaults to `AWS_REGION`.
+    s3_region: Option<String> = null, NotEmpty;
+        key "ottla.remote.s3.region", dynamic ReadOnly;
+    /// The id of the access key. Defaults to `AWS_ACCESS_KEY_ID`.
+    s3_access_key_id: Option<String> = null, NotEmpty;
+        key "ottla.remote.s3.access.key.id", dynamic ReadOnly;
+    /// The secret of the access key. Defaults to `AWS_SECRET_ACCESS_KEY`.
+    s3_secret_access_key: Option<Secret> = null, NotEmpty;
+        key "ottla.remote.s3.secret.access.key", dynamic ReadOnly;
+    /// A PEM file of the authorities to trust for the endpoint. Defaults to `AWS_CA_BUNDLE`.
+    s3_ca_location: Option<String> = null, NotEmpty;
+        key "ottla.remote.s3.ca.location", dynamic ReadOnly;
+    /// `static` uses only the access key. `platform` may ask for a role or a metadata address.
+    s3_credentials: String = "static", OneOf(&["static", "platform"]);
+        key "ottla.remote.s3.credentials", dynamic ReadOnly;
+    /// The longest that a stable record of a tiered topic waits for its upload.
+    upload_interval: Duration = "60000", AtLeast(10);
+        key "ottla.remote.upload.interval.ms", dynamic ReadOnly;
+    /// Disk space for downloaded records, in the first log directory.
+    cache_bytes: i64 = "1073741824", AtLeast(1 << 20);
+        key "ottla.remote.cache.bytes", dynamic ReadOnly;
+    /// How long a fetch that has nothing else waits for remote records, at least.
+    fetch_max_wait: Duration = "500", AtLeast(1);
+        key "remote.fetch.max.wait.ms", dynamic ClusterWide;
+    /// How long ListOffsets waits for the remote store, unless the request has its own timeout.
+    list_offsets_timeout: Duration as Long = "30000", AtLeast(1);
+        key "remote.list.offsets.request.timeout.ms", dynamic ClusterWide;
+    /// How often a replica with segments to evict looks whether the remote store has them.
+    task_interval: Duration as Long = "30000", AtLeast(1);
+        key "remote.log.manager.task.interval.ms", dynamic ReadOnly;
+    /// The first wait after a failure of the remote store.
+    task_retry_backoff: Duration as Long = "500", AtLeast(1);
+        key "remote.log.manager.task.retry.backoff.ms", dynamic ReadOnly, internal;
+    /// The longest wait after repeated failures of the remote store.
+    task_retry_backoff_max: Duration as Long = "30000", AtLeast(1);
+        key "remote.log.manager.task.retry.backoff.max.ms", dynamic ReadOnly, internal;
+    /// Maximum rate of a broker's uploads to the remote store.
+    copy_bytes_per_second: i64 = "9223372036854775807", AtLeast(1);
+        key "remote.log.manager.copy.max.bytes.per.second", dynamic ClusterWide;
+    /// Maximum rate of a broker's downloads from the remote store.
+    fetch_bytes_per_second: i64 = "9223372036854775807", AtLeast(1);
+        key "remote.log.manager.fetch.max.bytes.per.second", dynamic ClusterWide;
+    /// Whether an empty follower skips the leader's local segments that are in the remote store.
+    follower_fetch_last_tiered_offset: bool = "false", Any;
+        key "follower.fetch.last.tiered.offset.enable", dynamic ClusterWide;
+}

@@ -1,0 +1,93 @@
+//! The cluster's claim to its remote store, and the deleted topics that it has yet to purge there.
+
+use imbl::OrdSet;
+use uuid::Uuid;
+
+use super::image::Image;
+use ottla_base::common::{Offset, TopicId};
+use ottla_protocol::records::metadata::{MetadataRecord, RemoteStateRecord};
+
+/// The topic config that turns tiering on. It has no default among the broker's keys.
+pub const REMOTE_STORAGE_KEY: &str = "remote.storage.enable";
+const TOPICS_PER_RECORD_MAX: usize = 1_000;
+
+/// The store belongs to this cluster while it has one of the two tokens.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RemoteImage {
+    /// 0 until the cluster first claims a store.
+    pub generation: i64,
+    /// The last token that is known to have reached the store.
+    pub confirmed_token: Uuid,
+    pub pending_token: Uuid,
+    /// Where the metadata log ended when the pending token was chosen.
+    pub pending_offset: Offset,
+    /// It never has the id of a topic that exists.
+    pub deleted_topics: OrdSet<TopicId>,
+}
+
+impl RemoteImage {
+    pub(super) fn apply(&mut self, record: &RemoteStateRecord) {
+        self.generation = record.generation;
+        self.confirmed_token = record.confirmed_token;
+        self.pending_token = record.pending_token;
+        self.pending_offset = record.pending_offset;
+        self.deleted_topics.extend(record.deleted_topics.iter().copied().map(TopicId));
+        for id in &record.purged_topics {
+            self.deleted_topics.remove(&TopicId(*id));
+        }
+    }
+
+    pub(super) fn to_records(&self) -> Vec<MetadataRecord> {
+        let record = |ids: &[Uuid]| {
+            MetadataRecord::from(RemoteStateRecord {
+                generation: self.generation,
+                confirmed_token: self.confirmed_token,
+                pending_token: self.pending_token,
+                pending_offset: self.pending_offset,
+                deleted_topics: ids.to_vec(),
+                purged_topics: Vec::new(),
+            })
+        };
+        let ids: Vec<Uuid> = self.deleted_topics.iter().map(|id| id.0).collect();
+        if self.generation > 0 && ids.is_empty() {
+            return vec![record(&[])];
+        }
+        ids.chunks(TOPICS_PER_RECORD_MAX).map(record).collect()
+    }
+}
+
+impl Image {
+    pub fn remote(&self) -> &RemoteImage {
+        &self.remote
+    }
+
+    /// Whether the topic has `remote.storage.enable`.
+    pub fn is_tiered(&self, topic: &str) -> bool {
+        let value = self.topic_configs(topic).and_then(|configs| configs.get(REMOTE_STORAGE_KEY));
+        value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_keeps_the_claim_and_any_number_of_deleted_topics() {
+        for (topic_count, record_count) in [(0, 1), (1_000, 1), (1_001, 2)] {
+            let (mut image, mut copy) = (Image::default(), Image::default());
+            image.remote.apply(&RemoteStateRecord {
+                generation: 1,
+                confirmed_token: Uuid::from_u128(2),
+                pending_token: Uuid::from_u128(3),
+                pending_offset: 4,
+                deleted_topics: (0..topic_count).map(Uuid::from_u128).collect(),
+                purged_topics: Vec::new(),
+            });
+            for record in image.to_records() {
+                copy.apply_record(&MetadataRecord::decode(&record.encode().unwrap()).unwrap());
+            }
+            assert_eq!((&copy, image.to_records().count()), (&image, record_count));
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Changing a partition in the bucket: put the new objects, swap the manifest, delete the old ones.
+
+use std::collections::BTreeSet;
+
+use crate::chunk::Chunk;
+use crate::folder::{MANIFEST_NAME, PartitionFolder};
+use crate::manifest::{Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name};
+use crate::object::{RemoteError, encode};
+use crate::store::Precondition;
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::env::Env;
+use ottla_base::invariant;
+use ottla_protocol::batch::{BatchBuilder, batches};
+
+/// Every replica keeps up to this many entries in memory. A reader takes pages of any length.
+const CHUNKS_PER_PAGE: usize = if cfg!(any(test, feature = "testing")) { 4 } else { 256 };
+
+/// The next version of a manifest. After an error, begin anew.
+pub struct ManifestChange<'a> {
+    folder: &'a PartitionFolder,
+    env: &'a Env,
+    stamp: Stamp,
+    precondition: Precondition,
+    manifest: Manifest,
+    is_changed: bool,
+    /// The keys that the next version no longer names.
+    garbage: Vec<String>,
+}
+
+impl<'a> ManifestChange<'a> {
+    pub async fn begin(
+        folder: &'a PartitionFolder,
+        env: &'a Env,
+        stamp: Stamp,
+    ) -> Result<Self, RemoteError> {
+        let (manifest, precondition) = folder.manifest_to_swap().await?;
+        if manifest.stamp > stamp {
+            return Err(RemoteError::Fenced);
+        }
+        Ok(Self {
+            folder,
+            env,
+            stamp,
+            precondition,
+            manifest,
+            is_changed: false,
+            garbage: Vec::new(),
+        })
+    }
+
+    /// The manifest with the changes so far, which the bucket has only after [`Self::commit`].
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    fn new_entry(&self, base_offset: Offset) -> Entry {
+        let (version, random) = (self.manifest.version, self.env.random.next_u64());
+        Entry { version, random, base_offset, max_timestamp: -1, ..Entry::default() }
+    }
+
+    fn discard(&mut self, entries: &[Entry], kind: ObjectKind) {
+        self.garbage.extend(entries.iter().map(|it| self.folder.key(&it.name(kind))));
+    }
+
+    /// Uploads a chunk that continues the last one, or that replaces it and ends later.
+    pub async fn add_chunk(&mut self, chunk: Chunk) -> Result<(), RemoteError> {
+        let old_end = self.manifest.end_offset;
+        let replaced = self.manifest.chunks.pop_if(|it| it.base_offset == chunk.base_offset);
+        invariant!(replaced.is_some() || chunk.base_offset == old_end, "a chunk leaves a hole");
+        self.discard(replaced.as_slice(), ObjectKind::Chunk);
+        let mut entry = self.new_entry(chunk.base_offset);
+        for (header, _) in batches(&chunk.batches).flatten() {
+            entry.max_timestamp = entry.max_timestamp.max(header.max_timestamp);
+            if header.next_offset() > old_end {
+                self.manifest.note_batch(&header);
+            }
+        }
+        entry.end_offset = self.manifest.end_offset;
+        invariant!(entry.end_offset > old_end, "a chunk has no new record");
+        entry.size_bytes = chunk.batches.len() as u64;
+        entry.newest_ms =
+            if entry.max_timestamp < 0 { self.env.clock.wall_ms() } else { entry.max_timestamp };
+        let key = self.folder.key(&entry.name(ObjectKind::Chunk));
+        self.folder
+            .store
+            .put(&key, chunk.into_parts(entry.random).await, Precondition::None)
+            .await?;
+        if self.manifest.chunks.len() >= CHUNKS_PER_PAGE {
+            let chunks = std::mem::take(&mut self.manifest.chunks);
+            let page = self.put_page(chunks).await?;
+            self.manifest.pages.push(page);
+        }
+        self.manifest.chunks.push(entry);
+        self.is_changed = true;
+        Ok(())
+    }
+
+    async fn put_page(&self, chunks: Vec<Entry>) -> Result<Entry, RemoteError> {
+        let mut page = self.new_entry(chunks[0].base_offset);
+        for chunk in &chunks {
+            page.end_offset = chunk.end_offset;
+            page.size_bytes += chunk.size_bytes;
+            page.max_timestamp = page.max_timestamp.max(chunk.max_timestamp);
+            page.newest_ms = page.newest_ms.max(chunk.newest_ms);
+        }
+        let key = self.folder.key(&page.name(ObjectKind::Page));
+        self.folder.store.put(&key, vec![encode(&Page { chunks }, 0)], Precondition::None).await?;
+        Ok(page)
+    }
+
+    /// Gives up the records below `offset`, which may lie beyond the end.
+    pub async fn raise_start(&mut self, offset: Offset) -> Result<(), RemoteError> {
+        if offset <= self.manifest.start_offset {
+            return Ok(());
+        }
+        while let Some(&page) = self.manifest.pages.first().filter(|it| it.base_offset < offset) {
+            let chunks = match self.folder.chunks_of(&page).await {
+                // A lost page must not stop retention. A sweep finds its chunks.
+                Err(RemoteError::Missing(_) | RemoteError::Unreadable { .. }) => [page].into(),
+                chunks => chunks?,
+            };
+            let (old, rest) = chunks.split_at(chunks.partition_point(|it| it.end_offset <= offset));
+            if old.is_empty() {
+                break;
+            }
+            self.discard(old, ObjectKind::Chunk);
+            self.discard(&[page], ObjectKind::Page);
+            if !rest.is_empty() {
+                self.manifest.pages[0] = self.put_page(rest.to_vec()).await?;
+                break;
+            }
+            self.manifest.pages.remove(0);
+        }
+        let old = Vec::from_iter(self.manifest.chunks.extract_if(.., |it| it.end_offset <= offset));
+        self.discard(&old, ObjectKind::Chunk);
+        self.manifest.note_start(offset);
+        self.is_changed = true;
+        Ok(())
+    }
+
+    /// Gives up all records, so that uploads can begin again at `offset`.
+    pub async fn clear(&mut self, offset: Offset) -> Result<(), RemoteError> {
+        self.raise_start(self.manifest.end_offset).await?;
+        let Manifest { version, stamp, .. } = self.manifest;
+        self.manifest = Manifest {
+            version,
+            stamp,
+            start_offset: offset,
+            end_offset: offset,
+            ..Manifest::default()
+        };
+        self.is_changed = true;
+        Ok(())
+    }
+
+    /// Ends the open transactions for a leader that lacks their rest. The markers land together with
+    /// the note that the earlier chunks need, so no later leader can decide otherwise.
+    pub async fn abort_open_txns(&mut self) -> Result<(), RemoteError> {
+        let (base_offset, mut markers) = (self.manifest.end_offset, Vec::new());
+        for (txn, marker_offset) in self.manifest.open_txns.iter().zip(base_offset..) {
+            let end = TxnEnd {
+                producer_id: ProducerId(txn.producer_id),
+                producer_epoch: ProducerEpoch(txn.producer_epoch as i16),
+                commit: false,
+                coordinator_epoch: -1,
+                transaction_version: 0,
+            };
+            let marker = BatchBuilder::marker(marker_offset, &end, self.env.clock.wall_ms());
+            markers.extend(marker.leader_epoch(LeaderEpoch(self.stamp.leader_epoch)).build());
+            self.manifest.late_aborts.push(Transaction { marker_offset, ..*txn });
+        }
+        if markers.is_empty() {
+            return Ok(());
+        }
+        self.add_chunk(Chunk { base_offset, batches: markers.into(), aborted_txns: Vec::new() })
+            .await
+    }
+
+    /// Swaps the manifest if anything has changed. Returns how many objects that has deleted.
+    pub async fn commit(&mut self) -> Result<usize, RemoteError> {
+        if self.is_changed { self.swap().await } else { Ok(0) }
+    }
+
+    /// Like [`Self::commit`], but in any case. No swap from an earlier version can land afterwards.
+    pub async fn swap(&mut self) -> Result<usize, RemoteError> {
+        invariant!(self.manifest.is_consistent(), "{:?} has a hole", self.manifest);
+        self.manifest.version += 1;
+        self.manifest.stamp = self.stamp;
+        let (key, parts) = (self.folder.key(MANIFEST_NAME), vec![encode(&self.manifest, 0)]);
+        let tag = self.folder.store.put(&key, parts, self.precondition.clone()).await?;
+        self.precondition = Precondition::Unchanged(tag);
+        self.is_changed = false;
+        self.delete_garbage().await
+    }
+
+    async fn delete_garbage(&mut self) -> Result<usize, RemoteError> {
+        let count = self.garbage.len();
+        if count > 0 {
+            self.folder.store.delete(std::mem::take(&mut self.garbage)).await?;
+        }
+        Ok(count)
+    }
+
+    /// Deletes what failed and deposed writers have left, and returns how many objects that were.
+    pub async fn sweep(&mut self) -> Result<usize, RemoteError> {
+        invariant!(!self.is_changed, "only the bucket's manifest tells what is garbage");
+        let mut names = BTreeSet::from_iter(self.folder.store.list(&self.folder.path).await?);
+        for page in &self.manifest.pages {
+            names.remove(&page.name(ObjectKind::Page));
+            for chunk in self.folder.chunks_of(page).await?.iter() {
+                names.remove(&chunk.name(ObjectKind::Chunk));
+            }
+        }
+        for chunk in &self.manifest.chunks {
+            names.remove(&chunk.name(ObjectKind::Chunk));
+        }
+        let version = self.manifest.version;
+        names.retain(|name| version_in_name(name).is_some_and(|it| it <= version));
+        self.garbage.extend(names.iter().map(|name| self.folder.key(name)));
+        // Until the version has moved on, a swap may yet add an object that has it.
+        if names.iter().any(|name| version_in_name(name) == Some(version)) {
+            return self.swap().await;
+        }
+        self.delete_garbage().await
+    }
+}

@@ -1,0 +1,81 @@
+//! A chunk is whole, unchanged batches, and a footer. One put writes it, and one get reads it.
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use prost::Message;
+
+use crate::manifest::Transaction;
+use crate::object::{Body, RemoteError, encode, read_message};
+use ottla_base::common::Offset;
+
+pub struct Chunk {
+    /// The first batch may begin later after a gap, or earlier at the start of a log.
+    pub base_offset: Offset,
+    pub batches: Bytes,
+    /// All that overlap the batches, wherever their markers are.
+    pub aborted_txns: Vec<Transaction>,
+}
+
+#[derive(Message)]
+struct Footer {
+    #[prost(message, repeated, tag = "1")]
+    aborted_txns: Vec<Transaction>,
+    /// The random part of the object's name, which tells it from any other chunk.
+    #[prost(fixed64, tag = "2")]
+    random: u64,
+}
+
+/// A task yields after checksumming this much.
+const CRC_STEP_BYTES: usize = 512 << 10;
+
+impl Chunk {
+    pub(crate) async fn into_parts(self, random: u64) -> Vec<Bytes> {
+        let mut crc = 0;
+        for step in self.batches.chunks(CRC_STEP_BYTES) {
+            crc = crc32c::crc32c_append(crc, step);
+            tokio::task::yield_now().await;
+        }
+        vec![self.batches, encode(&Footer { aborted_txns: self.aborted_txns, random }, crc)]
+    }
+}
+
+/// Nothing of it may be used before [`Self::finish`] has checked it.
+pub struct ChunkDownload {
+    pub(crate) key: String,
+    pub(crate) random: u64,
+    pub(crate) body: Body,
+    pub(crate) remaining_bytes: usize,
+    pub(crate) late_aborts: Vec<Transaction>,
+    pub(crate) crc: u32,
+    pub(crate) footer: Vec<u8>,
+}
+
+impl ChunkDownload {
+    /// Returns at least `bytes_min` of the batches, or their rest, or nothing at their end.
+    pub async fn next_parts(&mut self, bytes_min: usize) -> Result<Vec<Bytes>, RemoteError> {
+        let (mut parts, rest_bytes) = (Vec::new(), self.remaining_bytes.saturating_sub(bytes_min));
+        while self.remaining_bytes > rest_bytes {
+            let part = self.body.try_next().await?;
+            let mut part =
+                part.ok_or_else(|| RemoteError::unreadable(&self.key, "is cut short"))?;
+            self.footer.extend_from_slice(&part.split_off(part.len().min(self.remaining_bytes)));
+            self.remaining_bytes -= part.len();
+            self.crc = crc32c::crc32c_append(self.crc, &part);
+            parts.push(part);
+        }
+        Ok(parts)
+    }
+
+    /// Returns the aborted transactions that overlap the chunk.
+    pub async fn finish(self) -> Result<Vec<Transaction>, RemoteError> {
+        let footer: Footer = read_message(&self.key, self.body, self.footer, self.crc).await?;
+        if footer.random != self.random {
+            return Err(RemoteError::unreadable(&self.key, "is another chunk"));
+        }
+        // A late abort replaces one whose marker an election has cut.
+        let mut txns = [self.late_aborts, footer.aborted_txns].concat();
+        txns.sort_by_key(|it| (it.first_offset, it.producer_id));
+        txns.dedup_by_key(|it| (it.first_offset, it.producer_id));
+        Ok(txns)
+    }
+}

@@ -1,0 +1,131 @@
+//! Reading the objects of one partition, which are in `topics/ID/PARTITION/`.
+
+use std::sync::{Arc, Mutex};
+
+use crate::chunk::ChunkDownload;
+use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run};
+use crate::object::{RemoteError, get_message};
+use crate::store::{Precondition, Store};
+use ottla_base::common::{Offset, lock};
+
+pub(crate) const MANIFEST_NAME: &str = "manifest";
+
+pub struct PartitionFolder {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) path: String,
+    /// A sequential reader stays within one page for long.
+    last_page: Mutex<Option<(Entry, Arc<[Entry]>)>>,
+}
+
+/// What retention may take from the start of a partition.
+#[derive(Clone, Copy)]
+pub struct Expiry {
+    pub excess_bytes: u64,
+    pub before_ms: i64,
+}
+
+impl Expiry {
+    /// Returns the first of `entries` that stays.
+    fn consume(&mut self, entries: &[Entry]) -> Option<Entry> {
+        for entry in entries {
+            if entry.size_bytes > self.excess_bytes && entry.newest_ms >= self.before_ms {
+                return Some(*entry);
+            }
+            self.excess_bytes = self.excess_bytes.saturating_sub(entry.size_bytes);
+        }
+        None
+    }
+}
+
+impl PartitionFolder {
+    pub(crate) fn new(store: Arc<dyn Store>, path: String) -> Self {
+        Self { store, path, last_page: Mutex::default() }
+    }
+
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.path)
+    }
+
+    pub async fn manifest(&self) -> Result<Manifest, RemoteError> {
+        Ok(self.manifest_to_swap().await?.0)
+    }
+
+    pub(crate) async fn manifest_to_swap(&self) -> Result<(Manifest, Precondition), RemoteError> {
+        let key = self.key(MANIFEST_NAME);
+        let (manifest, precondition) = get_message(&*self.store, &key).await?;
+        let manifest = Some(manifest.unwrap_or_default()).filter(Manifest::is_consistent);
+        Ok((manifest.ok_or_else(|| RemoteError::unreadable(&key, "is malformed"))?, precondition))
+    }
+
+    pub(crate) async fn chunks_of(&self, page: &Entry) -> Result<Arc<[Entry]>, RemoteError> {
+        if let Some((_, chunks)) = lock(&self.last_page).as_ref().filter(|it| it.0 == *page) {
+            return Ok(chunks.clone());
+        }
+        let key = self.key(&page.name(ObjectKind::Page));
+        let (Some(Page { chunks }), _) = get_message(&*self.store, &key).await? else {
+            return Err(RemoteError::Missing(key));
+        };
+        if start_of_run(&chunks, page.end_offset) != Some(page.base_offset) {
+            return Err(RemoteError::unreadable(&key, "is another page"));
+        }
+        Ok(lock(&self.last_page).insert((*page, chunks.into())).1.clone())
+    }
+
+    /// The first chunk that ends after `offset` and has a timestamp of at least `timestamp`.
+    pub async fn find_chunk(
+        &self,
+        manifest: &Manifest,
+        offset: Offset,
+        timestamp: i64,
+    ) -> Result<Option<Entry>, RemoteError> {
+        let is_match = |it: &Entry| it.end_offset > offset && it.max_timestamp >= timestamp;
+        for page in &manifest.pages {
+            if is_match(page)
+                && let Some(chunk) = self.chunks_of(page).await?.iter().copied().find(is_match)
+            {
+                return Ok(Some(chunk));
+            }
+        }
+        Ok(manifest.chunks.iter().copied().find(is_match))
+    }
+
+    /// Where the chunks end that have expired.
+    pub async fn expired_until(
+        &self,
+        manifest: &Manifest,
+        mut expiry: Expiry,
+    ) -> Result<Offset, RemoteError> {
+        for page in &manifest.pages {
+            if expiry.consume(&[*page]).is_some()
+                && let Some(chunk) = expiry.consume(&self.chunks_of(page).await?)
+            {
+                return Ok(chunk.base_offset);
+            }
+        }
+        Ok(expiry.consume(&manifest.chunks).map_or(manifest.end_offset, |it| it.base_offset))
+    }
+
+    pub async fn download(
+        &self,
+        manifest: &Manifest,
+        chunk: &Entry,
+    ) -> Result<ChunkDownload, RemoteError> {
+        let key = self.key(&chunk.name(ObjectKind::Chunk));
+        let Some(object) = self.store.get(&key).await? else {
+            return Err(RemoteError::Missing(key));
+        };
+        let mut late_aborts = manifest.late_aborts.clone();
+        late_aborts.retain(|it| {
+            it.first_offset < chunk.end_offset && it.marker_offset >= chunk.base_offset
+        });
+        Ok(ChunkDownload {
+            key,
+            random: chunk.random,
+            body: object.body,
+            remaining_bytes: chunk.size_bytes as usize,
+            late_aborts,
+            crc: 0,
+            footer: Vec::new(),
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! The bucket of tiered storage: its stores, its formats, and the rules for changing it (D48).
+//!
+//! - `store/`: S3, a directory, and a simulated store.
+//! - `object.rs`: the trailer of every object.
+//! - `owner.rs`: the object `cluster`, which says who may write, and the folders of topics.
+//! - `manifest.rs`, `chunk.rs`: the objects of a partition. `folder.rs` reads them, and `change.rs`
+//!   changes them.
+//!
+//! # Invariants
+//!
+//! - Only `cluster` and manifests change, and only by a swap, which is a conditional put.
+//! - A writer that finds a higher [`Stamp`] in a manifest stops.
+//! - An object's name has the version of the manifest that its writer read, and only the swap from
+//!   that version may add it. So it is garbage exactly if a higher version does not name it.
+//! - A failed swap may have landed, or may land later.
+//!
+//! # Out of scope
+//!
+//! Logs, leadership and schedules belong to `replica`, and the owner's token to `node`.
+
+mod change;
+mod chunk;
+mod folder;
+mod manifest;
+mod object;
+mod owner;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use change::ManifestChange;
+pub use chunk::{Chunk, ChunkDownload};
+pub use folder::{Expiry, PartitionFolder};
+pub use manifest::{Entry, Manifest, Stamp, Transaction};
+pub use object::RemoteError;
+pub use owner::{Bucket, Owner};
+pub use store::{Precondition, Store, StoreError, open_store};
+#[cfg(any(test, feature = "testing"))]
+pub use store::{SimStore, StoreFaults};

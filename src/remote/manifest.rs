@@ -1,0 +1,202 @@
+//! What the bucket has of one partition. No other place lists its chunks.
+
+use prost::Message;
+
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_protocol::batch::BatchHeader;
+
+/// Orders the writers of a manifest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Stamp {
+    #[prost(int64, tag = "1")]
+    pub generation: i64,
+    #[prost(int32, tag = "2")]
+    pub leader_epoch: i32,
+}
+
+/// A missing manifest counts as the default one.
+#[derive(Clone, PartialEq, Message)]
+pub struct Manifest {
+    /// Each swap raises this.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(message, required, tag = "2")]
+    pub stamp: Stamp,
+    #[prost(int64, tag = "3")]
+    pub start_offset: Offset,
+    #[prost(int64, tag = "4")]
+    pub end_offset: Offset,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) epochs: Vec<EpochStart>,
+    /// Their markers lie beyond the end. They are ordered by producer.
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) open_txns: Vec<Transaction>,
+    /// Unclean elections have aborted these after their first chunks were written.
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) late_aborts: Vec<Transaction>,
+    /// The older chunks are listed in pages, which keeps a swap small.
+    #[prost(message, repeated, tag = "8")]
+    pub(crate) pages: Vec<Entry>,
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) chunks: Vec<Entry>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct EpochStart {
+    #[prost(int32, tag = "1")]
+    epoch: i32,
+    #[prost(int64, tag = "2")]
+    offset: Offset,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Transaction {
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// Only an open transaction has this.
+    #[prost(int32, tag = "2")]
+    pub producer_epoch: i32,
+    #[prost(int64, tag = "3")]
+    pub first_offset: Offset,
+    /// Only an aborted transaction has this.
+    #[prost(int64, tag = "4")]
+    pub marker_offset: Offset,
+}
+
+/// A chunk, or a page with the sums of its chunks. Each begins where the one before it ends.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Entry {
+    #[prost(uint64, tag = "1")]
+    pub(crate) version: u64,
+    #[prost(fixed64, tag = "2")]
+    pub(crate) random: u64,
+    #[prost(int64, tag = "3")]
+    pub base_offset: Offset,
+    #[prost(int64, tag = "4")]
+    pub end_offset: Offset,
+    /// The size of the batches.
+    #[prost(uint64, tag = "5")]
+    pub size_bytes: u64,
+    #[prost(sint64, tag = "6")]
+    pub max_timestamp: i64,
+    /// Retention counts from here: the largest timestamp, or without any the time of the upload.
+    #[prost(int64, tag = "7")]
+    pub(crate) newest_ms: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Page {
+    #[prost(message, repeated, tag = "1")]
+    pub chunks: Vec<Entry>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum ObjectKind {
+    Chunk,
+    Page,
+}
+
+impl Entry {
+    pub(crate) fn name(&self, kind: ObjectKind) -> String {
+        let suffix = match kind {
+            ObjectKind::Chunk => "chunk",
+            ObjectKind::Page => "page",
+        };
+        format!("{:010}-{:016x}.{suffix}", self.version, self.random)
+    }
+}
+
+/// Returns `None` for a name that Ottla does not give.
+pub(crate) fn version_in_name(name: &str) -> Option<u64> {
+    let (version, rest) = name.split_once('-')?;
+    let random = u64::from_str_radix(rest.get(..16)?, 16).ok()?;
+    let entry = Entry { version: version.parse().ok()?, random, ..Entry::default() };
+    let is_ours = [ObjectKind::Chunk, ObjectKind::Page].iter().any(|it| entry.name(*it) == name);
+    is_ours.then_some(entry.version)
+}
+
+/// Where `entries` begin, if they lead up to `end_offset` without a hole.
+pub(crate) fn start_of_run(entries: &[Entry], end_offset: Offset) -> Option<Offset> {
+    entries.iter().try_rfold(end_offset, |end, it| {
+        (it.end_offset == end && (0..end).contains(&it.base_offset)).then_some(it.base_offset)
+    })
+}
+
+impl Manifest {
+    pub(crate) fn is_consistent(&self) -> bool {
+        let start = start_of_run(&self.chunks, self.end_offset);
+        let start = start.and_then(|offset| start_of_run(&self.pages, offset));
+        start.is_some_and(|it| (it.max(0)..=self.end_offset).contains(&self.start_offset))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.start_offset == self.end_offset
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.pages.iter().chain(&self.chunks)
+    }
+
+    pub fn last_chunk(&self) -> Option<&Entry> {
+        self.chunks.last()
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.entries().map(|it| it.size_bytes).fold(0, u64::saturating_add)
+    }
+
+    pub fn max_timestamp(&self) -> Option<i64> {
+        self.entries().map(|it| it.max_timestamp).max()
+    }
+
+    /// The latest time from which the retention of any chunk counts.
+    pub fn newest_ms(&self) -> i64 {
+        self.entries().map(|it| it.newest_ms).fold(0, i64::max)
+    }
+
+    /// Each leader epoch with its first offset.
+    pub fn epochs(&self) -> impl DoubleEndedIterator<Item = (LeaderEpoch, Offset)> {
+        self.epochs.iter().map(|it| (LeaderEpoch(it.epoch), it.offset))
+    }
+
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.epochs().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| epoch)
+    }
+
+    /// Moves the end past one more batch.
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader) {
+        let (epoch, offset) = (header.leader_epoch.0, header.base_offset);
+        if epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
+            self.epochs.push(EpochStart { epoch, offset });
+        }
+        self.end_offset = header.next_offset();
+        let producer_id = header.producer_id.0;
+        match self.open_txns.binary_search_by_key(&producer_id, |it| it.producer_id) {
+            Ok(index) if header.is_control() => _ = self.open_txns.remove(index),
+            Err(index) if header.is_transactional() && !header.is_control() => {
+                let producer_epoch = header.producer_epoch.0.into();
+                let txn = Transaction {
+                    producer_id,
+                    producer_epoch,
+                    first_offset: offset,
+                    marker_offset: 0,
+                };
+                self.open_txns.insert(index, txn);
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets all but the entries of what lies below `offset`.
+    pub(crate) fn note_start(&mut self, offset: Offset) {
+        self.start_offset = offset;
+        if offset > self.end_offset {
+            self.end_offset = offset;
+            self.epochs.clear();
+            self.open_txns.clear();
+        }
+        self.epochs
+            .drain(..self.epochs.partition_point(|it| it.offset <= offset).saturating_sub(1));
+        self.late_aborts.retain(|it| it.marker_offset >= offset);
+    }
+}

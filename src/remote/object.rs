@@ -1,0 +1,76 @@
+//! Every object ends with its format number and a CRC-32C of all before that checksum. What is not
+//! batches is a Protobuf message, so a later release can add fields without a new number.
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use futures_util::stream::BoxStream;
+use prost::Message;
+
+use crate::store::{Precondition, Store, StoreError};
+
+const FORMAT: u32 = 1;
+/// The manifest of a partition of 500 TB is still smaller.
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+pub(crate) type Body = BoxStream<'static, Result<Bytes, StoreError>>;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("the object `{0}` is missing from the bucket")]
+    Missing(String),
+    #[error("the object `{key}` in the bucket {problem}")]
+    Unreadable { key: String, problem: &'static str },
+    #[error("a later leader has written the partition's manifest")]
+    Fenced,
+}
+
+impl RemoteError {
+    pub(crate) fn unreadable(key: &str, problem: &'static str) -> Self {
+        Self::Unreadable { key: key.to_owned(), problem }
+    }
+}
+
+/// Returns the end of an object. `crc` is the checksum of what precedes it, or 0.
+pub(crate) fn encode(message: &impl Message, crc: u32) -> Bytes {
+    let mut bytes = message.encode_to_vec();
+    bytes.extend(FORMAT.to_be_bytes());
+    bytes.extend(crc32c::crc32c_append(crc, &bytes).to_be_bytes());
+    bytes.into()
+}
+
+pub(crate) fn decode<M: Message + Default>(bytes: &[u8], crc: u32) -> Result<M, &'static str> {
+    let (checked, checksum) = bytes.split_last_chunk().ok_or("is cut short")?;
+    if crc32c::crc32c_append(crc, checked) != u32::from_be_bytes(*checksum) {
+        return Err("is corrupt, or not Ottla's");
+    }
+    let message = checked.strip_suffix(&FORMAT.to_be_bytes()).ok_or("has a later format")?;
+    M::decode(message).map_err(|_| "is malformed")
+}
+
+/// Appends the rest of `body` to `bytes`, and decodes them.
+pub(crate) async fn read_message<M: Message + Default>(
+    key: &str,
+    mut body: Body,
+    mut bytes: Vec<u8>,
+    crc: u32,
+) -> Result<M, RemoteError> {
+    while let Some(part) = body.try_next().await? {
+        bytes.extend_from_slice(&part);
+        if bytes.len() > MESSAGE_BYTES_MAX {
+            return Err(RemoteError::unreadable(key, "is too large"));
+        }
+    }
+    decode(&bytes, crc).map_err(|problem| RemoteError::unreadable(key, problem))
+}
+
+/// Also returns the precondition of a swap from what was read.
+pub(crate) async fn get_message<M: Message + Default>(
+    store: &dyn Store,
+    key: &str,
+) -> Result<(Option<M>, Precondition), RemoteError> {
+    let Some(object) = store.get(key).await? else { return Ok((None, Precondition::Absent)) };
+    let message = read_message(key, object.body, Vec::new(), 0).await?;
+    Ok((Some(message), Precondition::Unchanged(object.tag)))
+}

@@ -1,0 +1,114 @@
+//! The top of the bucket: the object `cluster`, and a folder for each topic.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use uuid::Uuid;
+
+use crate::folder::{MANIFEST_NAME, PartitionFolder};
+use crate::manifest::version_in_name;
+use crate::object::{RemoteError, encode, get_message};
+use crate::store::{Precondition, Store, StoreError};
+use ottla_base::common::{Offset, TopicId};
+
+const OWNER_KEY: &str = "cluster";
+const TOPICS_FOLDER: &str = "topics/";
+
+/// The cluster that may change the bucket. A copy of its disks has the same ids, so what counts is a
+/// random token that it keeps renewing.
+#[derive(Clone, PartialEq, Message)]
+pub struct Owner {
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    #[prost(int64, tag = "2")]
+    pub generation: i64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub token: Vec<u8>,
+    /// Where the metadata log ended when the token was drawn.
+    #[prost(int64, tag = "4")]
+    pub token_offset: Offset,
+}
+
+impl Owner {
+    pub fn has_token(&self, token: Uuid) -> bool {
+        self.token == token.as_bytes()
+    }
+}
+
+#[derive(Clone)]
+pub struct Bucket(pub Arc<dyn Store>);
+
+impl std::fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Bucket")
+    }
+}
+
+/// Hexadecimal digits also suit a file system that ignores case.
+fn topic_path(id: TopicId) -> String {
+    format!("{TOPICS_FOLDER}{}/", id.0.simple())
+}
+
+impl Bucket {
+    pub fn partition(&self, topic_id: TopicId, index: i32) -> PartitionFolder {
+        PartitionFolder::new(self.0.clone(), format!("{}{index}/", topic_path(topic_id)))
+    }
+
+    /// Also returns the precondition for [`Self::swap_owner`].
+    pub async fn owner(&self) -> Result<(Option<Owner>, Precondition), RemoteError> {
+        get_message(&*self.0, OWNER_KEY).await
+    }
+
+    pub async fn swap_owner(&self, owner: &Owner, only: Precondition) -> Result<(), StoreError> {
+        self.0.put(OWNER_KEY, vec![encode(owner, 0)], only).await.map(drop)
+    }
+
+    /// Tries each call that tiering needs, on an object that `name` keeps apart from other nodes'.
+    pub async fn probe(&self, name: Uuid) -> Result<(), StoreError> {
+        let key = format!("probe-{}", name.simple());
+        let put = |content: &'static str, only| self.0.put(&key, vec![Bytes::from(content)], only);
+        let first = Precondition::Unchanged(put("first", Precondition::None).await?);
+        let swaps = async {
+            put("second", first.clone()).await?;
+            for stale in [first.clone(), Precondition::Absent] {
+                match put("stale", stale).await {
+                    Err(StoreError::Conflict) => {}
+                    Err(error) => return Err(error),
+                    Ok(_) => {
+                        let cause = "the store ignores conditional puts (If-Match and \
+                            If-None-Match), without which a deposed leader could overwrite records";
+                        return Err(StoreError::Refused(cause.to_owned()));
+                    }
+                }
+            }
+            self.0.list(TOPICS_FOLDER).await.map(drop)
+        };
+        let result = swaps.await;
+        result.and(self.0.delete(vec![key.clone()]).await)
+    }
+
+    /// The names in `topics/`, each with its id if it is one.
+    pub async fn topics(&self) -> Result<Vec<(String, Option<TopicId>)>, StoreError> {
+        let with_id = |name: String| {
+            let id = name.strip_suffix('/').and_then(|it| Uuid::try_parse(it).ok());
+            (name, id.map(TopicId))
+        };
+        Ok(self.0.list(TOPICS_FOLDER).await?.into_iter().map(with_id).collect())
+    }
+
+    /// Deletes the objects that Ottla has written for a topic, and returns how many there were.
+    pub async fn purge_topic(&self, id: TopicId) -> Result<usize, StoreError> {
+        let (topic, mut count) = (topic_path(id), 0);
+        let mut partitions = self.0.list(&topic).await?;
+        partitions.retain(|it| it.strip_suffix('/').is_some_and(|it| it.parse::<u32>().is_ok()));
+        for partition in partitions {
+            let path = format!("{topic}{partition}");
+            let mut names = self.0.list(&path).await?;
+            names.retain(|name| name == MANIFEST_NAME || version_in_name(name).is_some());
+            count += names.len();
+            self.0.delete(names.iter().map(|name| format!("{path}{name}")).collect()).await?;
+        }
+        Ok(count)
+    }
+}

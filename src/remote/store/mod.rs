@@ -1,0 +1,71 @@
+//! The calls of an object store. Keys are relative to the URL's prefix, and `/` separates folders.
+//!
+//! - `settings.rs`: which store the settings and the `AWS_*` variables name.
+//! - `s3.rs`, `transport.rs`: S3's calls and errors, and the connections that carry them.
+//! - `directory.rs`: a directory that all nodes share.
+//! - `sim.rs`: a bucket in memory, with faults.
+
+mod directory;
+mod s3;
+mod settings;
+#[cfg(any(test, feature = "testing"))]
+mod sim;
+#[cfg(test)]
+mod tests;
+mod transport;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+
+pub use settings::open_store;
+#[cfg(any(test, feature = "testing"))]
+pub use sim::{SimStore, StoreFaults};
+
+/// Names one content of an object, like an ETag. Equal bytes may have equal tags.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tag(pub String);
+
+/// What must be under a key for a put to take effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Precondition {
+    None,
+    Absent,
+    Unchanged(Tag),
+}
+
+pub struct Object {
+    pub tag: Tag,
+    pub body: BoxStream<'static, Result<Bytes, StoreError>>,
+}
+
+/// Each text names the cause, and has no secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    #[error("another writer has changed the object")]
+    Conflict,
+    /// Only the operator can help, for example with another key or bucket.
+    #[error("{0}")]
+    Refused(String),
+    /// A change may have taken effect nevertheless, or may do so later.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+pub type StoreCall<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// No call is retried, and each one ends if the store stops answering.
+pub trait Store: Send + Sync {
+    /// A missing bucket may look like a missing key.
+    fn get<'a>(&'a self, key: &'a str) -> StoreCall<'a, Option<Object>>;
+
+    /// Stores the joined `parts` atomically and durably.
+    fn put<'a>(&'a self, key: &'a str, parts: Vec<Bytes>, only: Precondition)
+    -> StoreCall<'a, Tag>;
+
+    /// The names directly in `folder`, which ends with `/`. So do the names of its folders.
+    fn list<'a>(&'a self, folder: &'a str) -> StoreCall<'a, Vec<String>>;
+
+    /// A missing key is no error.
+    fn delete(&self, keys: Vec<String>) -> StoreCall<'_, ()>;
+}

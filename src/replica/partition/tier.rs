@@ -1,0 +1,287 @@
+//! The steps of tiered storage that need a partition's lock (D48).
+//!
+//! The lock is released while the store is asked. Each step therefore takes the [`Term`] in which
+//! that began, and does nothing if it is over.
+
+use super::Partition;
+use super::follow::{FetchPosition, fetch_position, log_at};
+use super::read::{FetchReader, PartitionReadParams};
+use super::retention::Retention;
+use super::role::ReplicaRole;
+use super::state::{PartitionState, last_stable_offset};
+use crate::error::ReplicaError;
+use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::env::Instant;
+use ottla_config::TopicConfig;
+use ottla_storage::{DiskError, LocalBase, Log};
+
+#[derive(Default)]
+pub(super) struct TierState {
+    /// `remote.storage.enable`, as of the last change of the role.
+    pub is_enabled: bool,
+    /// The replica is elected, but may lack records that the bucket has. It does not lead yet.
+    pub awaits_bucket: bool,
+    reconciled_epoch: Option<LeaderEpoch>,
+    /// The time of a retention check that has yet to reach the evicted records.
+    pub expiry_ms: Option<i64>,
+    pub uploads: Uploads,
+}
+
+/// What a leader needs to know of the bucket to serve its followers.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Uploads {
+    end_offset: Offset,
+    /// `follower.fetch.last.tiered.offset.enable` (KIP-1023)
+    are_skipped: bool,
+}
+
+impl TierState {
+    pub fn note_role(&mut self, old: &ReplicaRole, new: &ReplicaRole, is_damaged: bool) {
+        // Nobody clears the flag of a sole replica, so its own damage decides instead.
+        let is_unclean = new.partition.is_recovering
+            && (new.is_replicated() || old.is_replicated())
+            && !(old.is_leader && old.leader_epoch == new.leader_epoch)
+            && self.reconciled_epoch != Some(new.leader_epoch);
+        let may_lack_records =
+            if is_damaged { !new.is_replicated() } else { is_unclean || self.awaits_bucket };
+        self.awaits_bucket = self.is_enabled && new.is_leader && may_lack_records;
+        if old.leader_epoch != new.leader_epoch {
+            self.uploads = Uploads::default();
+        }
+    }
+}
+
+/// While this stays the same, so do the replica's role and its records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Term {
+    pub leader_epoch: LeaderEpoch,
+    pub duty: Duty,
+    truncation_count: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Duty {
+    /// The leader of a closed mirror has this too, because its source may still cut the log.
+    Follow,
+    Lead,
+    Reconcile,
+}
+
+fn term_of(state: &PartitionState) -> Option<Term> {
+    let role = state.role();
+    let duty = if state.tier.awaits_bucket {
+        Duty::Reconcile
+    } else if role.is_leader && state.mirror.is_none() {
+        Duty::Lead
+    } else {
+        Duty::Follow
+    };
+    Some(Term {
+        leader_epoch: role.leader_epoch,
+        duty,
+        truncation_count: state.log()?.truncation_count(),
+    })
+}
+
+/// How far a log may be uploaded and evicted, whatever the bucket has.
+#[derive(Debug, Clone, Copy)]
+pub struct TierStatus {
+    pub start_offset: Offset,
+    pub local_start: Offset,
+    pub uploadable_end: Offset,
+    pub evictable_end: Offset,
+    pub active_base: Offset,
+    pub is_adopted: bool,
+    pub has_retention_check: bool,
+}
+
+/// Also evicts corrupt segments, whose records the bucket has intact.
+fn evictable_end(
+    log: &Log,
+    config: &TopicConfig,
+    stable_offset: Offset,
+    now_ms: i64,
+) -> Result<Offset, DiskError> {
+    let retention = Retention {
+        bytes: config.effective_local_retention_bytes(),
+        ms: config.effective_local_retention_ms(),
+    };
+    let corrupt_end = log.corrupt_segments().last().and_then(|base| {
+        let segment = log.segments().into_iter().find(|it| it.base_offset == *base)?;
+        Some(segment.next_base_offset.min(stable_offset))
+    });
+    Ok(retention.exceeded_until(log, stable_offset, now_ms)?.max(corrupt_end).unwrap_or(0))
+}
+
+fn uploadable_end(
+    log: &Log,
+    config: &TopicConfig,
+    stable_offset: Offset,
+    now_ms: i64,
+) -> Result<Offset, DiskError> {
+    let lag =
+        Retention { bytes: config.effective_copy_lag_bytes(), ms: config.effective_copy_lag_ms() };
+    if lag.bytes == 0 || lag.ms == 0 {
+        return Ok(stable_offset);
+    }
+    Ok(lag.exceeded_until(log, stable_offset, now_ms)?.unwrap_or(0))
+}
+
+impl Partition {
+    /// Returns `None` unless the replica is tiered, or still has traces of that.
+    pub(crate) fn tier_term(&self) -> Option<Term> {
+        let is_enabled = self.config().remote_storage_enable;
+        self.with_state(|state, _| {
+            let has_traces = state.log()?.history().is_some() || state.tier.awaits_bucket;
+            term_of(state).filter(|_| is_enabled || has_traces)
+        })
+    }
+
+    /// Calls `step` with the log and its last stable offset.
+    pub(crate) fn in_term<R>(
+        &self,
+        term: Term,
+        step: impl FnOnce(&mut Log, Offset) -> R,
+    ) -> Option<R> {
+        self.with_state(|state, _| {
+            term_of(state).filter(|it| *it == term)?;
+            let high_watermark = state.high_watermark();
+            let log = state.log_mut()?;
+            let stable_offset = last_stable_offset(log, high_watermark);
+            Some(step(log, stable_offset))
+        })
+    }
+
+    /// On a disk that `is_crowded`, no segment waits for the local retention or the copy lag.
+    pub(crate) fn tier_status(
+        &self,
+        term: Term,
+        now_ms: i64,
+        is_crowded: bool,
+    ) -> Result<Option<TierStatus>, DiskError> {
+        let config = self.config();
+        let has_retention_check = self.with_state(|state, _| state.tier.expiry_ms.is_some());
+        let status = self.in_term(term, |log, stable_offset| {
+            let (uploadable_end, evictable_end) =
+                if !config.remote_storage_enable || config.remote_log_copy_disable {
+                    (0, 0)
+                } else if is_crowded {
+                    (stable_offset, stable_offset)
+                } else {
+                    (
+                        uploadable_end(log, &config, stable_offset, now_ms)?,
+                        evictable_end(log, &config, stable_offset, now_ms)?,
+                    )
+                };
+            Ok(TierStatus {
+                start_offset: log.start_offset(),
+                local_start: log.local_start_offset(),
+                uploadable_end: uploadable_end.max(evictable_end),
+                evictable_end,
+                active_base: log.active_base_offset(),
+                is_adopted: log.history().is_some(),
+                has_retention_check: has_retention_check && log.has_evicted_records(),
+            })
+        });
+        status.transpose()
+    }
+
+    pub(crate) fn take_retention_check(&self) -> Option<i64> {
+        self.with_state(|state, _| state.tier.expiry_ms.take())
+    }
+
+    pub(crate) fn note_uploads(&self, term: Term, end_offset: Offset, are_skipped: bool) {
+        self.with_state(|state, _| {
+            if term_of(state) == Some(term) {
+                state.tier.uploads = Uploads { end_offset, are_skipped };
+            }
+        });
+    }
+
+    /// Fails if another replica is to leave the records that it asks for to the bucket.
+    #[cold]
+    pub(super) fn check_peer_reaches(
+        &self,
+        log: &Log,
+        params: &PartitionReadParams<'_>,
+        uploads: Uploads,
+    ) -> Result<(), ReplicaError> {
+        let (offset, local_start) = (params.fetch_offset, log.local_start_offset());
+        let skips = uploads.are_skipped && params.last_fetched_epoch.is_none();
+        if matches!(params.reader, FetchReader::Follower(_)) && (skips || offset < local_start) {
+            let last = log.segment_base_for(uploads.end_offset);
+            let bases = if skips { [last, local_start] } else { [local_start, last] };
+            for base in bases.into_iter().filter(|base| *base > offset) {
+                let base = self.disk().call(|| log.local_base_at(base));
+                if let Some(base) = base.map_err(|error| ReplicaError::from_read_error(&error))? {
+                    return Err(ReplicaError::MovedToTieredStorage(Box::new(base.encode())));
+                }
+            }
+        }
+        if offset < local_start {
+            Err(ReplicaError::MovedToTieredStorage(Box::default()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Where the log ends, while the leader of `epoch` awaits the bucket.
+    pub(crate) fn reconciling_position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
+        self.with_state(|state, _| {
+            fetch_position(state).filter(|it| it.leader_epoch == epoch && state.tier.awaits_bucket)
+        })
+    }
+
+    /// See [`Log::skip_to`]. Does nothing if the replica has left `position`.
+    pub(crate) fn skip_to(
+        &self,
+        position: FetchPosition,
+        base: &LocalBase,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        let _call = self.disk().begin_long_call();
+        self.with_state(|state, wakeups| {
+            state.marked_log();
+            let Some(log) = log_at(state, position) else { return Ok(()) };
+            let result = log.skip_to(base, now_ms);
+            let (from, to) = (position.end_offset, log.end_offset());
+            tracing::info!(partition = %self.name(), from, to, "the log goes on after records that the bucket has");
+            state.set_high_watermark(to);
+            state.set_damaged_from(state.damaged_from().and(Some(to)));
+            state.waiters_mut().wake_all(wakeups);
+            result
+        })
+    }
+
+    /// Ends the wait for the bucket, whose records end at `bucket_end`.
+    pub(crate) fn lead_after_reconciling(
+        &self,
+        epoch: LeaderEpoch,
+        bucket_end: Offset,
+        now: Instant,
+    ) {
+        self.with_state(|state, wakeups| {
+            if !state.tier.awaits_bucket || state.role().leader_epoch != epoch {
+                return;
+            }
+            state.tier.awaits_bucket = false;
+            state.tier.reconciled_epoch = Some(epoch);
+            state.set_damaged_from(state.damaged_from().filter(|_| state.role().is_replicated()));
+            state.set_high_watermark(state.high_watermark().max(bucket_end));
+            let role = ReplicaRole::for_broker(&state.role().partition, self.broker_id);
+            state.apply_role(role, self.broker_id, now, wakeups);
+            self.notify_leadership(state);
+            self.advance_high_watermark(state, wakeups);
+        });
+    }
+
+    /// Has the waiting fetches look again, because a download has ended.
+    pub(crate) fn wake_readers(self: &std::sync::Arc<Self>) {
+        self.change_state(|_, state, wakeups| {
+            state.waiters_mut().wake_all(wakeups);
+            if let Some(tickets) = &mut state.tickets {
+                tickets.take_of_consumers().give_back();
+            }
+        });
+    }
+}

@@ -1,0 +1,140 @@
+//! Bringing a chunk into the cache. All readers share one download, which outlives them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, watch};
+
+use super::cache::{CHUNKS_AHEAD_MAX, Outcome};
+use super::{RemoteLog, RemoteStorage, TierError};
+use ottla_base::common::{Offset, ProducerId};
+use ottla_remote::{Entry, Manifest, Transaction};
+use ottla_storage::{AbortedTxn, ChunkFile};
+
+const WRITE_BYTES_MIN: usize = 256 << 10;
+/// An operator may raise the quota meanwhile.
+const THROTTLE_STEP: Duration = Duration::from_secs(1);
+
+/// A chunk, and the manifest that names it.
+#[derive(Clone)]
+pub(super) struct ChunkSource {
+    pub log: Arc<RemoteLog>,
+    pub manifest: Arc<Manifest>,
+    pub chunk: Entry,
+}
+
+fn to_aborted_txn(txn: &Transaction) -> AbortedTxn {
+    let Transaction { producer_id, first_offset, marker_offset, .. } = *txn;
+    AbortedTxn {
+        producer_id: ProducerId(producer_id),
+        first_offset,
+        last_offset: marker_offset,
+        last_stable_offset: 0,
+    }
+}
+
+impl RemoteStorage {
+    /// The first log directory that works.
+    pub(super) fn cache_dir(&self) -> Option<usize> {
+        let dirs = &self.log_dirs;
+        (0..dirs.opened().len()).find(|index| !dirs.is_offline(*index) && !dirs.is_stalled(*index))
+    }
+
+    fn cached(&self, source: &ChunkSource) -> Option<watch::Receiver<Outcome>> {
+        self.cache.get(source.log.id, source.chunk.end_offset - 1)
+    }
+
+    pub(super) async fn load(
+        self: &Arc<Self>,
+        source: ChunkSource,
+    ) -> Result<Arc<ChunkFile>, TierError> {
+        let mut outcome = match self.cached(&source) {
+            Some(outcome) => outcome,
+            None => self.start_in_turn(source).await?,
+        };
+        let outcome = outcome.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        outcome.unwrap_or(Err(TierError::Postponed))
+    }
+
+    async fn start_in_turn(
+        self: &Arc<Self>,
+        source: ChunkSource,
+    ) -> Result<watch::Receiver<Outcome>, TierError> {
+        let _turn = self.cache.queue.lock().await;
+        if let Some(outcome) = self.cached(&source) {
+            return Ok(outcome);
+        }
+        let permit = self.download_permits.clone().acquire_owned().await;
+        let permit = permit.map_err(|_| TierError::Postponed)?;
+        while !self.fetch_throttle.delay().is_zero() {
+            self.env.clock.sleep(self.fetch_throttle.delay().min(THROTTLE_STEP)).await;
+        }
+        loop {
+            if let Some(sender) = self.cache.reserve(source.log.id, &source.chunk) {
+                let outcome = sender.subscribe();
+                self.start(source, sender, permit);
+                return Ok(outcome);
+            }
+            self.cache.wait_for_room().await;
+        }
+    }
+
+    /// Downloads the chunks from `offset` on, as far as that keeps no reader waiting.
+    pub(super) async fn load_ahead(
+        self: &Arc<Self>,
+        log: Arc<RemoteLog>,
+        mut offset: Offset,
+        until: Offset,
+    ) -> Option<()> {
+        let manifest = log.manifest()?;
+        for _ in 0..CHUNKS_AHEAD_MAX {
+            let chunk = log.folder.find_chunk(&manifest, offset, i64::MIN).await.ok()?;
+            let chunk = chunk.filter(|it| it.base_offset < until)?;
+            let source = ChunkSource { log: log.clone(), manifest: manifest.clone(), chunk };
+            let _turn = self.cache.queue.try_lock().ok()?;
+            if self.cached(&source).is_none() && self.fetch_throttle.delay().is_zero() {
+                let permit = self.download_permits.clone().try_acquire_owned().ok()?;
+                self.start(source, self.cache.reserve(log.id, &chunk)?, permit);
+            }
+            offset = chunk.end_offset;
+        }
+        Some(())
+    }
+
+    fn start(
+        self: &Arc<Self>,
+        source: ChunkSource,
+        sender: watch::Sender<Outcome>,
+        permit: OwnedSemaphorePermit,
+    ) {
+        let storage = self.clone();
+        self.fetch_throttle.record(source.chunk.size_bytes as usize);
+        self.spawn(async move {
+            let result = storage.download(&source).await;
+            match result {
+                Ok(_) => storage.cache.note_loaded(source.log.id, source.chunk.end_offset),
+                Err(_) => storage.cache.remove(source.log.id, source.chunk.end_offset),
+            }
+            drop(permit);
+            sender.send_replace(Some(result.map(Arc::new)));
+        });
+    }
+
+    async fn download(&self, source: &ChunkSource) -> Result<ChunkFile, TierError> {
+        let dir_index = self.cache_dir().ok_or(TierError::Postponed)?;
+        let mut download = source.log.folder.download(&source.manifest, &source.chunk).await?;
+        let mut parts = download.next_parts(WRITE_BYTES_MIN).await?;
+        // A batch begins with its offset.
+        let head = parts.iter().flatten().take(size_of::<Offset>());
+        let base_offset = head.fold(0, |offset, byte| (offset << 8) | Offset::from(*byte)).max(0);
+        let dirs = self.log_dirs.clone();
+        let create = move || dirs.opened()[dir_index].storage().create_chunk_file(base_offset);
+        let mut file = self.on_disk(dir_index, create).await?;
+        while !parts.is_empty() {
+            file = self.on_disk(dir_index, move || file.append(&parts).map(|()| file)).await?;
+            parts = download.next_parts(WRITE_BYTES_MIN).await?;
+        }
+        let aborted_txns = download.finish().await?.iter().map(to_aborted_txn).collect();
+        self.on_disk(dir_index, move || file.index(aborted_txns).map(|()| file)).await
+    }
+}

@@ -1,0 +1,188 @@
+//! One visit of a replica to the bucket.
+
+use std::time::Duration;
+
+use super::schedule::is_disabled_with_deletion;
+use super::{RemoteLog, RemoteStorage, TierError};
+use crate::log_dirs::DeletedFiles;
+use crate::partition::{Duty, FlushScope, TierStatus};
+use ottla_base::common::RetryBackoff;
+use ottla_remote::{Manifest, ManifestChange, Stamp};
+use ottla_storage::{History, Log};
+
+const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
+const FLUSH_POLL_MAX: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urgency {
+    Routine,
+    CrowdedDisk,
+    /// A test pretends that this many milliseconds have passed.
+    Ahead(i64),
+}
+
+pub(super) struct Job<'a> {
+    pub storage: &'a RemoteStorage,
+    pub log: &'a RemoteLog,
+    pub urgency: Urgency,
+}
+
+pub(super) fn history_of(manifest: &Manifest) -> History {
+    let Manifest { start_offset, end_offset, .. } = *manifest;
+    History { start_offset, end_offset, newest_ms: manifest.newest_ms() }
+}
+
+/// Whether `log` has, or had, the records of `manifest`. As between replicas, the epoch of the last one tells.
+pub(super) fn continues(log: &Log, manifest: &Manifest) -> bool {
+    let last = manifest.end_offset - 1;
+    let has_epoch = match (log.epoch_for_offset(last), manifest.epoch_for_offset(last)) {
+        (_, None) => true,
+        (Some(own), Some(epoch)) => own == epoch,
+        (None, Some(epoch)) => {
+            log.epoch_for_offset(log.start_offset()).is_none_or(|own| own >= epoch)
+        }
+    };
+    last < log.end_offset() && has_epoch
+}
+
+impl Job<'_> {
+    /// Returns whether more is to be uploaded at once.
+    pub async fn run(self) -> Result<bool, TierError> {
+        let Self { storage, log, .. } = self;
+        let generation = storage.ownership.check().await?;
+        if log.term.duty == Duty::Follow {
+            let manifest = log.folder.manifest().await?;
+            self.adopt(&manifest).await?;
+            return self.release(manifest).await.map(|()| false);
+        }
+        let stamp = Stamp { generation, leader_epoch: log.term.leader_epoch.0 };
+        let mut change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
+        if log.term.duty == Duty::Reconcile {
+            return self.reconcile(change).await.map(|()| false);
+        }
+        let mut manifest = change.manifest().clone();
+        self.check_agreement(&manifest).await?;
+        self.adopt(&manifest).await?;
+        let result = self.update_bucket(&mut change).await;
+        if result.is_ok() {
+            manifest = change.manifest().clone();
+        }
+        self.release(manifest).await?;
+        let has_more = result?;
+        self.sweep_if_due(&mut change).await?;
+        Ok(has_more)
+    }
+
+    pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
+        let (partition, term) = (self.log.partition.clone(), self.log.term);
+        let ahead_ms = if let Urgency::Ahead(ms) = self.urgency { ms } else { 0 };
+        let now_ms = self.storage.env.clock.wall_ms().saturating_add(ahead_ms);
+        let is_crowded = self.urgency == Urgency::CrowdedDisk;
+        let status = self.storage.on_disk(partition.dir_index(), move || {
+            partition.tier_status(term, now_ms, is_crowded)
+        });
+        status.await?.ok_or(TierError::Postponed)
+    }
+
+    async fn check_agreement(&self, manifest: &Manifest) -> Result<(), TierError> {
+        let (manifest, bucket_end) = (manifest.clone(), manifest.end_offset);
+        if is_disabled_with_deletion(&self.log.partition.config()) {
+            return Ok(());
+        }
+        let problem = self.storage.with_log(self.log, move |log, _| {
+            let evicted_end =
+                log.history().map_or(0, |it| it.end_offset).min(log.local_start_offset());
+            Ok(if evicted_end > bucket_end.max(log.start_offset()) {
+                Some("has evicted later ones, so its manifest was removed or replaced")
+            } else if !manifest.is_empty() && !continues(log, &manifest) {
+                Some("has fewer or other records")
+            } else {
+                None
+            })
+        });
+        problem
+            .await?
+            .map_or(Ok(()), |problem| Err(TierError::Disagreement { bucket_end, problem }))
+    }
+
+    /// The higher of the log's and the manifest's start counts.
+    pub(super) async fn adopt(&self, manifest: &Manifest) -> Result<(), TierError> {
+        self.log.keep_manifest(manifest.clone());
+        let manifest = manifest.clone();
+        let is_enabled = self.log.partition.config().remote_storage_enable;
+        let adoption = self.storage.with_log(self.log, move |log, stable_offset| {
+            // An empty manifest may be left from an earlier time of tiering.
+            let limit = if manifest.is_empty() { log.local_start_offset() } else { stable_offset };
+            // The offset is within the log, so this cannot fail.
+            let _ = log.advance_start_offset(manifest.start_offset.min(limit));
+            if is_enabled {
+                log.adopt_history(history_of(&manifest), manifest.epochs())
+            } else {
+                Ok(())
+            }
+        });
+        adoption.await
+    }
+
+    /// Flushes the log until `is_flushed` holds.
+    pub(super) async fn flush(
+        &self,
+        is_flushed: impl Fn(&Log) -> bool + Copy + Send + 'static,
+    ) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        let (clock, mut backoff) = (&storage.env.clock, RetryBackoff::default());
+        let mut deadline = None;
+        while !storage.with_log(log, move |log, _| Ok(is_flushed(log))).await? {
+            let deadline = deadline.get_or_insert_with(|| {
+                storage.log_dirs.schedule_flush(&log.partition, FlushScope::WriteBehind);
+                clock.deadline_in(FLUSH_WAIT_MAX)
+            });
+            if clock.now() >= *deadline {
+                return Err(TierError::Postponed);
+            }
+            clock.sleep(backoff.next_delay(FLUSH_POLL_MAX)).await;
+        }
+        Ok(())
+    }
+
+    /// Lets go of what the bucket's `manifest` makes needless here.
+    async fn release(&self, manifest: Manifest) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        log.keep_manifest(manifest.clone());
+        let status = self.status().await?;
+        let has_evicted = status.start_offset < status.local_start;
+        if manifest.is_empty() && !has_evicted && !log.partition.config().remote_storage_enable {
+            return storage.with_log(log, |log, _| log.forget_history()).await;
+        }
+        let (until, now_ms) =
+            (status.evictable_end.min(manifest.end_offset), storage.env.clock.wall_ms());
+        if until <= status.local_start || manifest.start_offset > status.start_offset {
+            return Ok(());
+        }
+        // On a crowded disk, even a segment that keeps growing must be able to go.
+        let is_crowded = self.urgency == Urgency::CrowdedDisk;
+        let rolling = storage.with_log(log, move |log, _| {
+            if until == log.end_offset() || (is_crowded && until > log.active_base_offset()) {
+                log.roll(now_ms)
+            } else {
+                Ok(())
+            }
+        });
+        // A full disk may fail these two, and older segments can go without them.
+        let preparation =
+            rolling.await.and(self.flush(move |log| log.has_flushed_segments_below(until)).await);
+        let eviction = storage.with_log(log, move |log, _| {
+            log.evict(|end, epoch| end <= until && manifest.epoch_for_offset(end - 1) == epoch)
+        });
+        let segments = eviction.await?;
+        if !segments.is_empty() {
+            let delay_ms = if is_crowded { 0 } else { log.partition.config().file_delete_delay_ms };
+            storage.log_dirs.schedule_removal(
+                log.partition.dir_index(),
+                delay_ms,
+                DeletedFiles::Segments(segments),
+            );
+        }
+        preparation
+    }
+}

@@ -1,0 +1,281 @@
+//! Reading evicted records. A missing or corrupt chunk is an error, and is never skipped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::download::ChunkSource;
+use super::{RemoteLog, RemoteStorage, TierError};
+use crate::error::{ReplicaError, RetriableReplicaError};
+use crate::partition::{ListedOffset, OffsetSpec, Partition};
+use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, lock};
+use ottla_base::env::Instant;
+use ottla_remote::{Manifest, RemoteError, StoreError};
+use ottla_storage::{ChunkFile, DiskError, Log, TimestampAndOffset};
+
+/// An immediate error would make consumers spin.
+const RETRY_TIME: Duration = Duration::from_secs(3);
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A download leaves the queue when its reader has not asked for this long.
+const ABANDON_TIME: Duration = Duration::from_secs(10);
+const MISSES_MAX: usize = 64;
+
+/// The offsets that fetches have found missing in the cache.
+pub(super) type Misses = BTreeMap<Offset, Miss>;
+
+#[derive(Clone, Copy)]
+pub(super) enum Miss {
+    AskedAt(Instant),
+    FailedAt(Instant),
+}
+
+fn unavailable() -> ReplicaError {
+    RetriableReplicaError::RemoteUnavailable.into()
+}
+
+impl RemoteStorage {
+    /// `remote.fetch.max.wait.ms`
+    pub(crate) fn fetch_wait(&self) -> Duration {
+        self.config.load().remote.fetch_max_wait
+    }
+
+    /// `remote.list.offsets.request.timeout.ms`
+    pub(crate) fn lookup_timeout(&self) -> Duration {
+        self.config.load().remote.list_offsets_timeout
+    }
+
+    /// Returns `None` while the chunk of `offset` is on its way. The partition's readers are woken then.
+    pub(crate) fn poll_chunk(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        offset: Offset,
+    ) -> Result<Option<Arc<ChunkFile>>, ReplicaError> {
+        let (log, now) = (self.log_of(partition).ok_or_else(unavailable)?, self.env.clock.now());
+        let mut misses = lock(&log.misses);
+        if let Some(Ok(chunk)) = self.cache.get(log.id, offset).and_then(|it| it.borrow().clone()) {
+            return Ok(Some(chunk));
+        }
+        misses.retain(|_, miss| !matches!(miss, Miss::FailedAt(time) if *time + RETRY_TIME < now));
+        if misses.len() >= MISSES_MAX && !misses.contains_key(&offset) {
+            return Ok(None);
+        }
+        match misses.insert(offset, Miss::AskedAt(now)) {
+            None => self.spawn(self.clone().serve_miss(log.clone(), offset)),
+            Some(Miss::AskedAt(_)) => {}
+            Some(Miss::FailedAt(_)) => {
+                misses.remove(&offset);
+                return Err(unavailable());
+            }
+        }
+        Ok(None)
+    }
+
+    async fn serve_miss(self: Arc<Self>, log: Arc<RemoteLog>, offset: Offset) {
+        let clock = &self.env.clock;
+        let deadline = || match lock(&log.misses).get(&offset) {
+            Some(Miss::AskedAt(time)) => Some(*time + ABANDON_TIME).filter(|it| *it > clock.now()),
+            _ => None,
+        };
+        let mut loading = Box::pin(self.load_patiently(&log, offset, i64::MIN));
+        let mut result = None;
+        while let Some(deadline) = deadline().filter(|_| result.is_none()) {
+            result = clock.timeout_at(deadline, &mut loading).await;
+        }
+        match result {
+            Some(Err(_)) => lock(&log.misses).insert(offset, Miss::FailedAt(clock.now())),
+            _ => lock(&log.misses).remove(&offset),
+        };
+        log.partition.wake_readers();
+    }
+
+    /// Waits for the chunk of an evicted `offset`.
+    pub async fn chunk(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        offset: Offset,
+    ) -> Result<Arc<ChunkFile>, ReplicaError> {
+        let log = self.log_of(partition).ok_or_else(unavailable)?;
+        if let Some(Ok(chunk)) = self.cache.get(log.id, offset).and_then(|it| it.borrow().clone()) {
+            return Ok(chunk);
+        }
+        let deadline = self.env.clock.deadline_in(ABANDON_TIME);
+        let loading = Box::pin(self.load_patiently(&log, offset, i64::MIN));
+        self.env
+            .clock
+            .timeout_at(deadline, loading)
+            .await
+            .transpose()?
+            .flatten()
+            .ok_or_else(unavailable)
+    }
+
+    /// Notes a read of `chunk` from `offset` on.
+    pub fn note_read(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        chunk: &ChunkFile,
+        offset: Offset,
+        is_read_through: bool,
+    ) {
+        let Some(log) = self.log_of(partition) else { return };
+        let (storage, end_offset) = (self.clone(), chunk.end_offset());
+        if self.cache.note_read(log.id, offset..end_offset, is_read_through) {
+            let until = partition.with_log(Log::local_start_offset).unwrap_or(0);
+            self.spawn(async move { _ = storage.load_ahead(log, end_offset, until).await });
+        }
+    }
+
+    /// Has a chunk whose file cannot be read downloaded again.
+    pub(crate) fn discard(
+        &self,
+        partition: &Arc<Partition>,
+        chunk: &ChunkFile,
+        error: &DiskError,
+    ) -> ReplicaError {
+        if let Some(log) = self.log_of(partition) {
+            self.cache.remove(log.id, chunk.end_offset());
+        }
+        self.report_read_failure(partition, error)
+    }
+
+    fn report_read_failure(
+        &self,
+        partition: &Partition,
+        error: &dyn std::fmt::Display,
+    ) -> ReplicaError {
+        if self.read_warnings.try_acquire(self.env.clock.now().0).is_some() {
+            tracing::error!(partition = %partition.name(), %error, "cannot read evicted records");
+        }
+        unavailable()
+    }
+
+    /// Repeats `attempt` for a while, and then logs why it fails. Its argument says whether the known
+    /// manifest may be the cause.
+    async fn retry<T, F>(
+        &self,
+        log: &RemoteLog,
+        attempt: impl Fn(bool) -> F,
+    ) -> Result<T, ReplicaError>
+    where
+        F: Future<Output = Result<T, TierError>>,
+    {
+        let clock = &self.env.clock;
+        let (deadline, mut pause) = (clock.deadline_in(RETRY_TIME), Duration::ZERO);
+        loop {
+            let error = match attempt(!pause.is_zero()).await {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let may_pass =
+                matches!(error, TierError::Remote(RemoteError::Store(StoreError::Unavailable(_))));
+            if !pause.is_zero() && (!may_pass || clock.now() >= deadline) {
+                clock.sleep_until(deadline).await;
+                return Err(self.report_read_failure(&log.partition, &error));
+            }
+            clock.sleep(pause).await;
+            pause = FIRST_RETRY_PAUSE.max(2 * pause);
+        }
+    }
+
+    /// A manifest that reaches `end_offset`, if the bucket has one.
+    async fn manifest_until(
+        &self,
+        log: &RemoteLog,
+        end_offset: Offset,
+        is_suspect: bool,
+    ) -> Result<Arc<Manifest>, TierError> {
+        match log.manifest() {
+            Some(manifest) if !is_suspect && manifest.end_offset >= end_offset => Ok(manifest),
+            _ => Ok(log.keep_manifest(log.folder.manifest().await?)),
+        }
+    }
+
+    /// Loads the first chunk with evicted records from `offset` on that reach `timestamp`.
+    async fn load_patiently(
+        self: &Arc<Self>,
+        log: &Arc<RemoteLog>,
+        offset: Offset,
+        timestamp: i64,
+    ) -> Result<Option<Arc<ChunkFile>>, ReplicaError> {
+        let local_start = log.partition.with_log(Log::local_start_offset)?;
+        let attempt = |is_suspect| async move {
+            let manifest = self.manifest_until(log, local_start, is_suspect).await?;
+            if offset < manifest.start_offset {
+                // The reader learns from the log's start that retention was faster.
+                let start = manifest.start_offset.min(local_start);
+                log.partition.in_term(log.term, |log, _| log.advance_start_offset(start).is_ok());
+            }
+            match log.folder.find_chunk(&manifest, offset, timestamp).await? {
+                Some(chunk) if chunk.base_offset < local_start => {
+                    self.load(ChunkSource { log: log.clone(), manifest, chunk }).await.map(Some)
+                }
+                None if manifest.end_offset.max(offset) < local_start => {
+                    Err(TierError::Disagreement {
+                        bucket_end: manifest.end_offset,
+                        problem: "lacks later ones too",
+                    })
+                }
+                _ => Ok(None),
+            }
+        };
+        self.retry(log, attempt).await
+    }
+
+    /// Completes the result that the local segments have given. They come first, so that an eviction in
+    /// between hides nothing.
+    pub(crate) async fn list_offset(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        spec: OffsetSpec,
+        local: ListedOffset,
+    ) -> Result<ListedOffset, ReplicaError> {
+        let Some(log) = self.log_of(partition) else { return Ok(local) };
+        let (start_offset, local_start, newest_ms) = partition.with_log(|log| {
+            (log.start_offset(), log.local_start_offset(), log.newest_evicted_ms())
+        })?;
+        let manifest =
+            self.retry(&log, |is_suspect| self.manifest_until(&log, local_start, is_suspect));
+        let timestamp = match spec {
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => {
+                let manifest = manifest.await?;
+                return partition.with_log(|log| upload_offset(log, &manifest, spec));
+            }
+            OffsetSpec::AtOrAfter(timestamp) if newest_ms >= Some(timestamp) => timestamp,
+            OffsetSpec::MaxTimestamp if newest_ms >= Some(local.timestamp) => {
+                manifest.await?.max_timestamp().unwrap_or(0).max(local.timestamp).max(0)
+            }
+            _ => return Ok(local),
+        };
+        // As in a segment, the largest timestamp may be below the start.
+        let floor = if spec == OffsetSpec::MaxTimestamp { 0 } else { start_offset };
+        let mut offset = start_offset;
+        while let Some(chunk) = self.load_patiently(&log, offset, timestamp).await? {
+            offset = chunk.end_offset();
+            let search = move || chunk.plan_timestamp_search(floor, timestamp).first_at_or_after();
+            let found = self.on_disk(self.cache_dir().unwrap_or(0), search).await;
+            self.cache.release(log.id, offset);
+            let found = found.inspect_err(|_| self.cache.remove(log.id, offset));
+            if let Some(TimestampAndOffset { timestamp, offset, leader_epoch }) =
+                found.map_err(|error| self.report_read_failure(partition, &error))?
+            {
+                return Ok(ListedOffset { offset, timestamp, leader_epoch });
+            }
+        }
+        Ok(local)
+    }
+}
+
+/// The last offset that the bucket has, or the first that it lacks.
+fn upload_offset(log: &Log, manifest: &Manifest, spec: OffsetSpec) -> ListedOffset {
+    let offset = match spec {
+        OffsetSpec::LatestTiered if manifest.is_empty() => return ListedOffset::NONE,
+        OffsetSpec::LatestTiered => manifest.end_offset - 1,
+        _ => manifest.end_offset.max(log.start_offset()),
+    };
+    let leader_epoch = log.epoch_for_offset(offset).unwrap_or(LeaderEpoch::NONE);
+    if offset < log.end_offset() {
+        ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch }
+    } else {
+        ListedOffset::NONE
+    }
+}

@@ -1,0 +1,251 @@
+//! When a replica needs the store. An idle partition costs no request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::job::{Job, Urgency};
+use super::{RemoteLog, RemoteStorage, TierError};
+use crate::partition::{Duty, TierStatus};
+use ottla_base::common::lock;
+use ottla_base::env::Instant;
+use ottla_config::TopicConfig;
+use ottla_storage::DiskError;
+
+const TICK_MIN: Duration = Duration::from_millis(10);
+const TICK_MAX: Duration = Duration::from_secs(1);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    /// All that could be uploaded at this time is in the bucket.
+    pub caught_up_at: Instant,
+    /// The size of the local records after the bucket's end.
+    pub pending_bytes: u64,
+    pub last_upload: Option<Instant>,
+    pub next_sweep: Instant,
+    last_job: Option<Instant>,
+    backoff: Duration,
+}
+
+impl Progress {
+    pub fn new(now: Instant) -> Self {
+        Self {
+            caught_up_at: now,
+            pending_bytes: 0,
+            last_upload: None,
+            next_sweep: now + SWEEP_INTERVAL,
+            last_job: None,
+            backoff: Duration::ZERO,
+        }
+    }
+
+    fn has_rested_for(&self, time: Duration, now: Instant) -> bool {
+        self.last_job.is_none_or(|last| last + time <= now)
+    }
+}
+
+/// Only this pair of settings gives up the bucket's records (KIP-950).
+pub(super) fn is_disabled_with_deletion(config: &TopicConfig) -> bool {
+    !config.remote_storage_enable && config.remote_log_delete_on_disable
+}
+
+impl RemoteStorage {
+    /// Starts the jobs when they are due. Dropping the future ends all work.
+    pub async fn run(self: Arc<Self>) {
+        let _stop = self.stopping.clone().drop_guard();
+        join_all((0..self.log_dirs.opened().len()).map(|index| self.keep_directory(index))).await;
+    }
+
+    /// Uploads and evicts as if `ahead_ms` had passed. A store that is away is tried for a while.
+    pub async fn sweep_ahead(&self, ahead_ms: i64) {
+        let deadline = self.env.clock.deadline_in(10 * TICK_MAX);
+        let logs =
+            Vec::from_iter(self.topics.responsive_partitions().filter_map(|it| self.log_of(&it)));
+        for duty in [Duty::Lead, Duty::Follow] {
+            for log in &logs {
+                let _turn = log.turn.lock().await;
+                while log.term.duty == duty
+                    && !self.run_job(log, Urgency::Ahead(ahead_ms)).await
+                    && self.env.clock.now() < deadline
+                {
+                    self.env.clock.sleep(10 * TICK_MIN).await;
+                }
+            }
+        }
+    }
+
+    fn tick(&self) -> Duration {
+        let keys = &self.config.load().remote;
+        keys.task_interval.min(keys.upload_interval).clamp(TICK_MIN, TICK_MAX)
+    }
+
+    async fn keep_directory(self: &Arc<Self>, dir_index: usize) {
+        loop {
+            let storage = self.clone();
+            // A disk that hangs is looked at again when it is back.
+            let _ = self.env.tasks.spawn_blocking(move || storage.start_jobs(dir_index)).await;
+            self.env.clock.sleep(self.tick()).await;
+        }
+    }
+
+    fn start_jobs(self: &Arc<Self>, dir_index: usize) {
+        let keys = &self.config.load().remote;
+        self.copy_throttle.set_rate(keys.copy_bytes_per_second);
+        self.fetch_throttle.set_rate(keys.fetch_bytes_per_second);
+        let is_crowded = self.log_dirs.opened()[dir_index].storage().is_near_reserve();
+        let urgency = if is_crowded { Urgency::CrowdedDisk } else { Urgency::Routine };
+        if self.cache_dir() == Some(dir_index) {
+            self.cache.trim(is_crowded);
+        }
+        let mut logs =
+            Vec::from_iter(self.topics.partitions_in(dir_index).filter_map(|it| self.log_of(&it)));
+        let ids = std::collections::BTreeSet::from_iter(logs.iter().map(|it| it.id));
+        lock(&self.logs)
+            .retain(|_, it| it.partition.dir_index() != dir_index || ids.contains(&it.id));
+        // Under a quota, the partitions take turns.
+        logs.sort_by_cached_key(|log| lock(&log.progress).last_upload);
+        for log in logs {
+            let is_due = self.has_work(&log, urgency).unwrap_or_else(|error| {
+                self.handle_disk_error(&log, &error);
+                false
+            });
+            if is_due && let Ok(turn) = log.turn.clone().try_lock_owned() {
+                let storage = self.clone();
+                self.spawn(async move {
+                    storage.run_job(&log, urgency).await;
+                    drop(turn);
+                });
+            }
+        }
+    }
+
+    /// Also does what needs no store.
+    fn has_work(&self, log: &RemoteLog, urgency: Urgency) -> Result<bool, DiskError> {
+        let (partition, term, now) = (&log.partition, log.term, self.env.clock.now());
+        let (config, is_crowded) = (partition.config(), urgency == Urgency::CrowdedDisk);
+        if term.duty == Duty::Reconcile && !config.remote_storage_enable {
+            partition.lead_after_reconciling(term.leader_epoch, 0, now);
+        }
+        if is_disabled_with_deletion(&config) {
+            partition.in_term(term, |log, _| log.advance_start_offset(log.local_start_offset()));
+        }
+        let Some(status) = partition.tier_status(term, self.env.clock.wall_ms(), is_crowded)?
+        else {
+            return Ok(false);
+        };
+        let is_due = match term.duty {
+            Duty::Reconcile => return Ok(true),
+            Duty::Lead => self.has_leader_work(log, &status),
+            Duty::Follow => false,
+        };
+        let progress = *lock(&log.progress);
+        let interval =
+            if is_crowded { Duration::ZERO } else { self.config.load().remote.task_interval };
+        let has_chore = !status.is_adopted
+            || status.evictable_end > status.local_start
+            || is_disabled_with_deletion(&config);
+        let is_due = is_due || (has_chore && progress.has_rested_for(interval, now));
+        Ok(is_due && progress.has_rested_for(progress.backoff, now))
+    }
+
+    /// Also measures the lag, which must go on while the store is away.
+    fn has_leader_work(&self, log: &RemoteLog, status: &TierStatus) -> bool {
+        let (manifest, now) = (log.manifest(), self.env.clock.now());
+        let keys = &self.config.load().remote;
+        let bucket_end = manifest.as_ref().map_or(0, |it| it.end_offset).max(status.local_start);
+        let pending_bytes = log
+            .partition
+            .in_term(log.term, |log, _| log.bytes_from(bucket_end).unwrap_or(log.size_bytes()));
+        let progress = {
+            let mut progress = lock(&log.progress);
+            progress.pending_bytes = pending_bytes.unwrap_or(0);
+            if status.uploadable_end <= bucket_end || progress.pending_bytes == 0 {
+                progress.caught_up_at = now;
+            }
+            *progress
+        };
+        // A failed job may have found that the manifest is not of this log.
+        let Some(manifest) =
+            manifest.filter(|_| progress.last_job.is_some() && progress.backoff.is_zero())
+        else {
+            return true;
+        };
+        log.partition.note_uploads(log.term, bucket_end, keys.follower_fetch_last_tiered_offset);
+        self.is_upload_due(&progress, status, bucket_end)
+            || (status.start_offset > manifest.start_offset && !manifest.is_empty())
+            || status.has_retention_check
+            || progress.next_sweep <= now
+    }
+
+    pub(super) fn is_upload_due(
+        &self,
+        progress: &Progress,
+        status: &TierStatus,
+        bucket_end: i64,
+    ) -> bool {
+        let deadline = progress.caught_up_at + self.config.load().remote.upload_interval;
+        let is_ripe = bucket_end < status.active_base
+            || progress.pending_bytes >= self.chunk_bytes as u64
+            || deadline <= self.env.clock.deadline_in(self.tick());
+        is_ripe
+            && progress.pending_bytes > 0
+            && bucket_end < status.uploadable_end
+            && self.copy_throttle.delay().is_zero()
+    }
+
+    /// Returns whether the job has succeeded.
+    async fn run_job(&self, log: &RemoteLog, urgency: Urgency) -> bool {
+        let result = loop {
+            let _permit = self.job_permits.acquire().await;
+            match Box::pin(Job { storage: self, log, urgency }.run()).await {
+                Ok(true) => {}
+                result => break result,
+            }
+        };
+        let (keys, now) = (&self.config.load().remote, self.env.clock.now());
+        let mut progress = lock(&log.progress);
+        progress.last_job = Some(now);
+        progress.backoff = match &result {
+            Ok(_) => Duration::ZERO,
+            Err(TierError::Postponed) => TICK_MIN,
+            Err(_) => progress
+                .backoff
+                .saturating_mul(2)
+                .max(keys.task_retry_backoff)
+                .min(keys.task_retry_backoff_max),
+        };
+        drop(progress);
+        result.inspect_err(|error| self.report_failure(log, error)).is_ok()
+    }
+
+    fn report_failure(&self, log: &RemoteLog, error: &TierError) {
+        match error {
+            TierError::Postponed => return,
+            TierError::Disk(error) => self.handle_disk_error(log, error),
+            _ => {}
+        }
+        if self.job_warnings.try_acquire(self.env.clock.now().0).is_none() {
+            return;
+        }
+        let partition = log.partition.name();
+        match (log.term.duty, error) {
+            (Duty::Reconcile, _) => {
+                tracing::error!(%partition, %error, "a replica that may lack records does not lead before it has seen the bucket")
+            }
+            (_, TierError::NotOwner(_) | TierError::Disagreement { .. }) => {
+                tracing::error!(%partition, %error, "nothing is uploaded or evicted")
+            }
+            _ => tracing::warn!(%partition, %error, "uploads and evictions wait"),
+        }
+    }
+
+    fn handle_disk_error(&self, log: &RemoteLog, error: &DiskError) {
+        if error.is_corruption() {
+            self.log_dirs.report_corruption();
+        } else {
+            self.log_dirs.handle_dir_error(log.partition.dir_index(), error);
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! A broker's replicas on a simulated store.

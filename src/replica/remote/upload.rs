@@ -1,0 +1,173 @@
+//! A leader's changes of the bucket: retention, uploads, and the removal of orphans.
+
+use std::ops::Range;
+
+use super::TierError;
+use super::job::{Job, Urgency};
+use super::schedule::{SWEEP_INTERVAL, is_disabled_with_deletion};
+use crate::partition::Retention;
+use ottla_base::common::{Offset, lock};
+use ottla_remote::{Chunk, Expiry, Manifest, ManifestChange, Transaction};
+use ottla_storage::{AbortedTxn, CheckedBatches};
+
+/// A smaller last chunk is replaced by a longer one, so that nothing ever needs merging.
+const CHUNK_BYTES_MIN: u64 = 1 << 20;
+/// After these, other partitions get their turn.
+const CHUNKS_PER_SWAP_MAX: usize = 8;
+
+fn to_transaction(txn: &AbortedTxn) -> Transaction {
+    let AbortedTxn { producer_id, first_offset, last_offset, .. } = *txn;
+    Transaction {
+        producer_id: producer_id.0,
+        producer_epoch: 0,
+        first_offset,
+        marker_offset: last_offset,
+    }
+}
+
+impl Job<'_> {
+    /// Returns whether more is to be uploaded at once.
+    pub(super) async fn update_bucket(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<bool, TierError> {
+        let previous_upload = lock(&self.log.progress).last_upload;
+        let result = self.change_manifest(change).await;
+        let mut progress = lock(&self.log.progress);
+        // This leader or the one before it may have left orphans.
+        if result.is_err() || (previous_upload.is_none() && progress.last_upload.is_some()) {
+            progress.next_sweep = self.storage.env.clock.now();
+        }
+        result
+    }
+
+    async fn change_manifest(&self, change: &mut ManifestChange<'_>) -> Result<bool, TierError> {
+        let Self { storage, log, .. } = self;
+        let retention = self.apply_retention(change.manifest()).await;
+        let (time, status) = (storage.env.clock.now(), self.status().await?);
+        let manifest = change.manifest();
+        if is_disabled_with_deletion(&log.partition.config()) {
+            change.clear(status.local_start).await?;
+            change.commit().await?;
+            return Ok(false);
+        }
+        let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
+        let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
+        let is_due = self.urgency != Urgency::Routine
+            || is_outdated
+            || status.evictable_end > bucket_end
+            || storage.is_upload_due(&lock(&log.progress), &status, bucket_end);
+        let until = if is_due { status.uploadable_end } else { 0 };
+        // A power loss must not leave the bucket ahead of the log.
+        self.flush(move |log| log.durable_until() >= until.max(status.start_offset)).await?;
+        if is_outdated {
+            change.clear(status.start_offset).await?;
+        }
+        change.raise_start(status.start_offset).await?;
+        let mut count = 0;
+        while count < CHUNKS_PER_SWAP_MAX && self.upload_chunk(change, until).await? {
+            count += 1;
+        }
+        change.commit().await?;
+        if change.manifest().end_offset >= status.uploadable_end {
+            lock(&log.progress).caught_up_at = time;
+        }
+        retention.map(|()| count == CHUNKS_PER_SWAP_MAX)
+    }
+
+    /// Raises the log's start past the evicted records that have expired. Housekeeping does the rest.
+    async fn apply_retention(&self, manifest: &Manifest) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        let (partition, bucket_end) = (log.partition.clone(), manifest.end_offset);
+        let check =
+            storage.on_disk(partition.dir_index(), move || Ok(partition.take_retention_check()));
+        let Some(expiry_ms) = check.await? else { return Ok(()) };
+        let retention = Retention::total(&log.partition.config());
+        let pending_bytes = storage.with_log(log, move |log, _| log.bytes_from(bucket_end)).await?;
+        let size_bytes = manifest.size_bytes().saturating_add(pending_bytes);
+        let expiry = Expiry {
+            excess_bytes: u64::try_from(retention.bytes)
+                .map_or(0, |it| size_bytes.saturating_sub(it)),
+            before_ms: if retention.ms < 0 {
+                i64::MIN
+            } else {
+                expiry_ms.saturating_sub(retention.ms)
+            },
+        };
+        let until = log.folder.expired_until(manifest, expiry).await?;
+        let raising = storage.with_log(log, move |log, _| {
+            // The offset is within the log, so this cannot fail.
+            let _ = log.advance_start_offset(until.min(log.local_start_offset()));
+            Ok(())
+        });
+        raising.await
+    }
+
+    /// Returns `false` if nothing below `until` is left, or if the quota is used up.
+    async fn upload_chunk(
+        &self,
+        change: &mut ManifestChange<'_>,
+        until: Offset,
+    ) -> Result<bool, TierError> {
+        let Self { storage, log, .. } = self;
+        let bucket_end = change.manifest().end_offset;
+        if bucket_end >= until {
+            return Ok(false);
+        }
+        let small = change.manifest().last_chunk().filter(|it| it.size_bytes < CHUNK_BYTES_MIN);
+        let small_base = small.map(|it| it.base_offset);
+        let position = storage.with_log(log, move |log, _| {
+            let floor = log.segment_base_for(bucket_end).max(log.local_start_offset());
+            let base_offset = small_base.filter(|base| *base >= floor).unwrap_or(bucket_end);
+            Ok((base_offset, log.bytes_from(base_offset)?))
+        });
+        let (mut base_offset, pending_bytes) = position.await?;
+        let bytes_max = storage.chunk_bytes.min(pending_bytes as usize);
+        let _memory = storage.upload_memory.acquire_many(bytes_max as u32).await;
+        if !storage.copy_throttle.delay().is_zero() {
+            return Ok(false);
+        }
+        let mut read = self.read_batches(base_offset..until, bytes_max).await?;
+        // The next batch may not fit beside those of the small chunk.
+        if read.end_offset <= bucket_end && base_offset < bucket_end {
+            base_offset = bucket_end;
+            read = self.read_batches(base_offset..until, bytes_max).await?;
+        }
+        if read.batches.is_empty() {
+            return Ok(false);
+        }
+        storage.copy_throttle.record(read.batches.len());
+        lock(&log.progress).last_upload = Some(storage.env.clock.now());
+        let aborted_txns = read.aborted_txns.iter().map(to_transaction).collect();
+        change.add_chunk(Chunk { base_offset, batches: read.batches, aborted_txns }).await?;
+        Ok(true)
+    }
+
+    async fn read_batches(
+        &self,
+        offsets: Range<Offset>,
+        bytes_max: usize,
+    ) -> Result<CheckedBatches, TierError> {
+        let Self { storage, log, .. } = self;
+        let plan = storage.with_log(log, move |log, _| {
+            // A sole replica may have lost its first segments, which leaves a gap in the bucket.
+            let from = offsets.start.max(log.local_start_offset());
+            let plan = log.plan_read_committed(from, offsets.end, bytes_max).ok();
+            Ok(plan.filter(|_| offsets.start >= log.start_offset()))
+        });
+        let plan = plan.await?.ok_or(TierError::Postponed)?.with_epoch_max(log.term.leader_epoch);
+        storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max)).await
+    }
+
+    pub(super) async fn sweep_if_due(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
+        let clock = &self.storage.env.clock;
+        if lock(&self.log.progress).next_sweep <= clock.now() {
+            change.sweep().await?;
+            lock(&self.log.progress).next_sweep = clock.deadline_in(SWEEP_INTERVAL);
+        }
+        Ok(())
+    }
+}

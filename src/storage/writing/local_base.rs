@@ -1,0 +1,129 @@
+//! Beginning a replica of a tiered log after the records that the bucket has. It needs no store for
+//! that, only what its leader sends with OFFSET_MOVED_TO_TIERED_STORAGE.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::leader_epochs::LeaderEpochs;
+use super::log::Log;
+use super::producer_replay::rebuild_producers;
+use crate::error::{DiskError, IoContext};
+use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind};
+use crate::formats::partition_metadata::History;
+use crate::formats::producer_snapshot;
+use crate::optional_files::read_if_exists;
+use crate::segments::segment::ActiveSegment;
+use ottla_base::common::{LeaderEpoch, Offset};
+
+const FORMAT: u8 = 0;
+
+/// All that a log must know of the records before its first segment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalBase {
+    pub history: History,
+    epochs: LeaderEpochs,
+    producer_snapshot: Vec<u8>,
+}
+
+impl LocalBase {
+    pub fn without_producers(
+        history: History,
+        epochs: impl Iterator<Item = (LeaderEpoch, Offset)>,
+    ) -> Self {
+        let producer_snapshot = producer_snapshot::encode(std::iter::empty());
+        Self { history, epochs: epochs.collect(), producer_snapshot }
+    }
+
+    pub fn encode(&self) -> Bytes {
+        let (mut bytes, epochs) = (vec![FORMAT], self.epochs.encode());
+        bytes.put_i64(self.history.start_offset);
+        bytes.put_i64(self.history.end_offset);
+        bytes.put_i64(self.history.newest_ms);
+        bytes.put_u32(epochs.len() as u32);
+        bytes.extend(epochs);
+        bytes.extend(&self.producer_snapshot);
+        bytes.into()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut bytes = bytes.strip_prefix(&[FORMAT])?;
+        let mut number = || bytes.try_get_i64().ok().filter(|it| *it >= 0);
+        let history =
+            History { start_offset: number()?, end_offset: number()?, newest_ms: number()? };
+        let epochs_bytes = bytes.try_get_u32().ok()? as usize;
+        let (epochs, snapshot) = bytes.split_at_checked(epochs_bytes)?;
+        producer_snapshot::decode(snapshot).filter(|_| !history.is_empty())?;
+        Some(Self {
+            history,
+            epochs: LeaderEpochs::decode(epochs).ok()?,
+            producer_snapshot: snapshot.to_vec(),
+        })
+    }
+}
+
+impl Log {
+    /// Returns `None` if the segment at `end_offset` has no intact producer snapshot. An empty one in its
+    /// place would let a replica take repeats for new records, and show open transactions.
+    pub fn local_base_at(&self, end_offset: Offset) -> Result<Option<LocalBase>, DiskError> {
+        let path = self.location.segment_path(end_offset, FileKind::Snapshot);
+        let snapshot = read_if_exists(&self.dir.files, &path)?;
+        let Some(producer_snapshot) = snapshot.filter(|it| producer_snapshot::decode(it).is_some())
+        else {
+            return Ok(None);
+        };
+        let mut newest_ms = self.newest_evicted_ms().unwrap_or(0);
+        for segment in self.sealed.iter().take_while(|it| it.base_offset() < end_offset) {
+            let known = self.segment_largest_timestamp(segment.base_offset())?;
+            newest_ms =
+                newest_ms.max(known.filter(|_| !segment.file.is_corrupt()).unwrap_or(i64::MAX));
+        }
+        let history = History { start_offset: self.start_offset, end_offset, newest_ms };
+        Ok(Some(LocalBase {
+            history,
+            epochs: self.epochs.to_checkpoint(end_offset),
+            producer_snapshot,
+        }))
+    }
+
+    /// Removes all records, and continues at `base`. A crash may leave the log empty at its start.
+    ///
+    /// # Errors
+    /// [`DiskError`]. Unless it is transient, the log must be reloaded.
+    pub fn skip_to(&mut self, base: &LocalBase, now_ms: i64) -> Result<(), DiskError> {
+        let History { start_offset, end_offset, .. } = base.history;
+        self.restart_at(start_offset, now_ms).map_err(DiskError::into_fatal)?;
+        if base.history.is_empty() {
+            return Ok(());
+        }
+        let files = self.dir.files.clone();
+        self.checkpointed_epochs = None;
+        for (path, content) in [
+            (self.location.segment_path(end_offset, FileKind::Snapshot), &base.producer_snapshot),
+            (self.location.file_path(EPOCH_CHECKPOINT), &base.epochs.encode()),
+        ] {
+            files.write_atomic(&path, content).context("write", &path)?;
+        }
+        self.set_history(Some(base.history));
+        self.store_state()?;
+        self.sync_dir()?;
+        self.move_empty_segment(base, now_ms).map_err(DiskError::into_fatal)
+    }
+
+    /// This one rename makes the files of `base` count.
+    fn move_empty_segment(&mut self, base: &LocalBase, now_ms: i64) -> Result<(), DiskError> {
+        let offset = base.history.end_offset;
+        let (from, file) = (self.active.file.path(FileKind::Log), self.segment_files(offset));
+        self.dir.files.rename(&from, &file.path(FileKind::Log)).context("rename", &from)?;
+        self.active = ActiveSegment::empty(file, now_ms, self.random_jitter_ms());
+        self.end_offset = offset;
+        self.durability.note_all_segments_replaced(offset);
+        self.epochs = base.epochs.clone();
+        self.epochs.truncate_from_end(offset);
+        self.epochs.truncate_from_start(self.start_offset);
+        let dir = self.dir.files.dir(self.location.dir());
+        rebuild_producers(self, &dir, &BTreeSet::from([offset]), now_ms)?;
+        self.assert_invariants();
+        self.sync_dir()
+    }
+}
