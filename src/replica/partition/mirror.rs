@@ -17,7 +17,7 @@ use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
 use ottla_storage::{Log, StorageError};
 
-/// The tool reports every second or two. After this long without it, the lag is unknown.
+/// The tool reports every one to five seconds. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 const DAMAGE: &str = "The copy has corrupt or missing records. Unless another replica supplies them, \
     delete the copy to mirror it anew.";

@@ -32,6 +32,9 @@ use ottla_protocol::messages::ottla_mirror::{MirrorAppend, MirrorOperation, Mirr
 const FETCH_VERSION: i16 = 17;
 const FETCH_WAIT_MS: i32 = 250;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// More partitions than these are reported less often, but well before the target calls their lag unknown.
+const REPORTS_PER_INTERVAL: usize = 2_000;
+const REPORT_INTERVALS_MAX: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 const APPENDS_PER_REQUEST: usize = 1_000;
@@ -228,7 +231,8 @@ impl Fetcher {
         let mut due = Vec::from_iter(self.paused.iter().filter(|it| *it.1 <= now).map(|it| *it.0));
         self.paused.retain(|_, until| *until > now);
         if self.next_report <= now {
-            self.next_report = now + REPORT_INTERVAL;
+            let intervals = self.cursors.len().div_ceil(REPORTS_PER_INTERVAL);
+            self.next_report = now + REPORT_INTERVAL * intervals.min(REPORT_INTERVALS_MAX) as u32;
             due = self.cursors.keys().copied().collect();
         }
         for key in due {

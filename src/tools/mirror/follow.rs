@@ -1,7 +1,7 @@
 //! `--follow`.
 
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -20,10 +20,11 @@ pub fn run(mut copier: Copier, out: &mut Output) -> ToolResult {
     if copier.copies.is_empty() {
         ensure_none(&copier.refusals, "Nothing is mirrored.")?;
     }
-    let groups = spawn_group_copier(&copier.link)?;
+    let requests = spawn_group_copier(&copier.link)?;
     while !copier.is_all_open() {
-        // The thread takes this only when it is ready for its next round.
-        let _ = groups.try_send(copier.partitions.values().cloned().collect());
+        if let Ok(reply) = requests.try_recv() {
+            let _ = reply.send(copier.partitions.values().cloned().collect());
+        }
         sleep(TICK);
         copier.maintain(out)?;
     }
@@ -32,14 +33,22 @@ pub fn run(mut copier: Copier, out: &mut Output) -> ToolResult {
     writeln!(out, "All topics are open on the target, so nothing is left to follow.")
 }
 
+/// Asks for the closed partitions.
+type PartitionsRequest = Sender<Vec<Arc<PartitionCopy>>>;
+
 /// A coordinator that is down must not keep the fetchers from following the leaders.
-fn spawn_group_copier(link: &Link) -> Result<SyncSender<Vec<Arc<PartitionCopy>>>, Exception> {
-    let (sender, receiver) = sync_channel::<Vec<_>>(0);
+fn spawn_group_copier(link: &Link) -> Result<Receiver<PartitionsRequest>, Exception> {
+    let (sender, requests) = channel::<PartitionsRequest>();
+    let next_copies = move || {
+        let (request, reply) = channel();
+        sender.send(request).ok()?;
+        reply.recv().ok()
+    };
     let (mut source, mut target) = (link.source.duplicate(), link.target.duplicate());
     let notices = link.notices.clone();
     crate::console::spawn(move || {
         sleep(FIRST_GROUPS_DELAY);
-        for copies in receiver {
+        while let Some(copies) = next_copies() {
             let start = Instant::now();
             for admin in [&mut source, &mut target] {
                 admin.set_timeout(COMPARISON_INTERVAL);
@@ -55,5 +64,5 @@ fn spawn_group_copier(link: &Link) -> Result<SyncSender<Vec<Arc<PartitionCopy>>>
             sleep(next.saturating_duration_since(Instant::now()));
         }
     })?;
-    Ok(sender)
+    Ok(requests)
 }
