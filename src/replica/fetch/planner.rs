@@ -338,6 +338,8 @@ impl ReplicaReader {
             return Err(ReplicaClientError::NegativeFetchSize(limit).into());
         }
         match plan {
+            // A reader that is behind in thousands of partitions gets only a few of them each time.
+            Some(_) if limit == 0 && totals.bytes > 0 && totals.is_enough(params) => {}
             Some(plan) => {
                 let located = totals.locate(&plan, request, &mut read);
                 located.map_err(|error| self.handle_read_error(partition, error))?;
