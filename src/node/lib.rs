@@ -140,13 +140,8 @@ impl Node {
             None => TestControl::open(&config, &mut topics, &env)?,
         };
         switches::write_files(&config, &env)?;
-        let context = NodeContext::new(
-            config,
-            env,
-            is_embedded,
-            test_control.or(own_control.clone()),
-            bucket,
-        )?;
+        let test_control = test_control.or(own_control.clone());
+        let context = NodeContext::new(config, env, is_embedded, test_control, bucket)?;
         let NodeContext { env, config, metrics, security, test_control, .. } = &*context;
         let bound_listeners = listeners::bind_all(&context, &bound_ports)?;
         for listener in &bound_listeners {

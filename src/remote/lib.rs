@@ -29,7 +29,7 @@ mod store;
 mod tests;
 
 pub use change::ManifestChange;
-pub use chunk::{Chunk, ChunkDownload};
+pub use chunk::Chunk;
 pub use folder::{Expiry, PartitionFolder};
 pub use manifest::{Entry, Manifest, Stamp, Transaction};
 pub use object::RemoteError;
