@@ -494,3 +494,33 @@ tests:
             exp_annotations:
               summary: Nothing feeds a mirror, so its lag is unknown.
               runbook: docs/reference/mirroring.md#failures
+
+  - interval: 1m
+    input_series:
+      - series: ottla_remote_lag_seconds{job="ottla", instance="ill"}
+        values: "0+60x30"
+      - series: ottla_remote_lag_seconds{job="ottla", instance="well"}
+        values: "60x30"
+    alert_rule_test:
+      - alertname: OttlaUploadsLag
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Tiered topics have waited over ten minutes for the bucket, so the disks fill up.
+              runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
+  - interval: 1m
+    input_series:
+      - series: ottla_remote_waiting_partitions{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_remote_waiting_partitions{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaLeaderWaitsForBucket
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: A partition is not served until its leader can use the bucket.
+              runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used

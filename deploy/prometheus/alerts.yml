@@ -147,6 +147,22 @@ groups:
           summary: The schema registry cannot load its schemas. The body of /health has the reason.
           runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
+      - alert: OttlaUploadsLag
+        expr: ottla_remote_lag_seconds{job="ottla"} > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Tiered topics have waited over ten minutes for the bucket, so the disks fill up.
+          runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
+      - alert: OttlaLeaderWaitsForBucket
+        expr: ottla_remote_waiting_partitions{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A partition is not served until its leader can use the bucket.
+          runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
       - alert: OttlaMirrorFailed
         expr: max without (partition) (ottla_mirror_failed{job="ottla"}) > 0
         for: 1m

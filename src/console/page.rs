@@ -185,6 +185,18 @@ impl PageError {
         Self { status: 429, message: format!("Your quota is used up. Try again in {seconds} s.") }
     }
 
+    /// Like a quota, this makes a search wait and go on.
+    pub(crate) fn downloading() -> Self {
+        let message = "The records have not arrived from the bucket yet. Try again.";
+        Self { status: 429, message: message.to_owned() }
+    }
+
+    pub(crate) fn bucket_unreadable() -> Self {
+        Self::unavailable(
+            "Older records are only in the bucket, which cannot be read now. The leader's log says why.",
+        )
+    }
+
     pub(crate) fn is_throttle(&self) -> bool {
         self.status == 429
     }

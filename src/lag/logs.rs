@@ -1,6 +1,7 @@
 //! What leaders tell of their logs: offsets and sizes, and what lies after a group's offset.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use ottla_broker::Broker;
 use ottla_coordinator::group::GroupOverview;
 use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::batch::BatchHeader;
-use ottla_replica::Partition;
+use ottla_replica::{Partition, RemoteStorage};
 use ottla_storage::{AbortedTxn, Log, SegmentInfo};
 
 /// Where offsets are not counts, batches are counted: this many after one offset, and about this many
@@ -38,6 +39,9 @@ pub struct PartitionSurvey {
     pub end_offset: Offset,
     pub stable_offset: Offset,
     pub size_bytes: u64,
+    /// The size in the bucket, which also has most of the local records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote_bytes: Option<u64>,
     pub last_record_ms: Option<i64>,
     /// The producer whose open transaction begins at the stable offset.
     pub open_producer: Option<i64>,
@@ -132,6 +136,7 @@ impl LogsQuery {
         let batches_max =
             (ANSWER_BATCHES / offset_count.max(1)).clamp(BACKLOG_BATCHES_MIN, BACKLOG_BATCHES_MAX);
         let partitions = broker.replicas.topics.local_partitions();
+        let remote = broker.replicas.reader.remote.get().map(|it| &**it);
         let wanted =
             partitions.iter().filter(|it| self.wants_all || self.topics.contains_key(&*it.topic));
         Vec::from_iter(wanted.filter_map(|partition| {
@@ -141,7 +146,7 @@ impl LogsQuery {
             let range = (partition.index, 0)..=(partition.index, Offset::MAX);
             let offsets =
                 self.topics.get(&*partition.topic).map(|it| it.range(range)).unwrap_or_default();
-            let mut reader = LogReader::open(partition, batches_max)?;
+            let mut reader = LogReader::open(partition, remote, batches_max)?;
             reader.log.transactional_producers.take_if(|_| !has_transactions);
             if self.topics.contains_key(&*partition.topic) {
                 reader.timeline = lock(arrivals).note_end(
@@ -159,8 +164,11 @@ impl LogsQuery {
 
 struct LogReader<'a> {
     partition: &'a Partition,
+    remote: Option<&'a RemoteStorage>,
     log: PartitionSurvey,
     segments: Vec<SegmentInfo>,
+    local_start: Offset,
+    newest_evicted_ms: Option<i64>,
     timeline: Timeline,
     /// Whether markers or compaction may have left offsets without records.
     is_sparse: bool,
@@ -172,8 +180,13 @@ fn newest_ms(log: &Log, segment: &SegmentInfo) -> Option<i64> {
 }
 
 impl<'a> LogReader<'a> {
-    fn open(partition: &'a Partition, batches_max: usize) -> Option<Self> {
+    fn open(
+        partition: &'a Partition,
+        remote: Option<&'a RemoteStorage>,
+        batches_max: usize,
+    ) -> Option<Self> {
         let is_compacted = partition.config().cleanup_policy.compact;
+        let remote_bytes = remote.and_then(|it| it.size_bytes(partition));
         partition.with_leader_log(|log, stable_offset, end_offset| {
             let (segments, start_offset) = (log.segments(), log.start_offset().min(end_offset));
             let transactional_producers =
@@ -182,27 +195,41 @@ impl<'a> LogReader<'a> {
             let producers = log.producers().iter().take_while(|_| stable_offset < end_offset);
             let oldest_open =
                 producers.filter_map(|(id, it)| Some((it.txn_first_offset?, id.0))).min();
+            let local_start = log.local_start_offset().min(end_offset);
+            let newest_evicted_ms = log.newest_evicted_ms().filter(|it| *it < i64::MAX);
             let log = PartitionSurvey {
                 index: partition.index,
                 start_offset,
                 end_offset,
                 stable_offset,
                 size_bytes: log.size_bytes(),
+                remote_bytes,
                 last_record_ms: segments
                     .last()
                     .filter(|_| start_offset < end_offset)
-                    .and_then(|it| newest_ms(log, it)),
+                    .and_then(|it| newest_ms(log, it))
+                    .or(newest_evicted_ms),
                 open_producer: oldest_open.map(|it| it.1),
                 transactional_producers: Some(transactional_producers),
                 rate: 0.0,
             };
-            Self { partition, log, segments, timeline: Timeline::default(), is_sparse, batches_max }
+            Self {
+                partition,
+                remote,
+                log,
+                segments,
+                local_start,
+                newest_evicted_ms,
+                timeline: Timeline::default(),
+                is_sparse,
+                batches_max,
+            }
         })
     }
 
     /// Reads only the headers of batches, and those without the partition's lock.
     fn count_records(&self, offset: Offset) -> Option<Backlog> {
-        let next = offset.max(self.log.start_offset);
+        let next = offset.max(self.local_start);
         let end = self.log.end_offset;
         let mut count = RecordCount { next, is_sparse: self.is_sparse, ..Default::default() };
         // Aborted transactions are looked up only from the first transactional batch on.
@@ -237,6 +264,13 @@ impl<'a> LogReader<'a> {
 
     fn backlog(&self, offset: Offset) -> Option<Backlog> {
         let mut backlog = self.count_records(offset)?;
+        let evicted = offset.max(self.log.start_offset)..self.local_start;
+        backlog.add_evicted(evicted, self.log.transactional_producers);
+        let first_evicted = backlog.first_offset.filter(|it| *it < self.local_start);
+        let chunk = first_evicted.and_then(|it| self.remote?.survey_chunk(self.partition, it));
+        if first_evicted.is_some() {
+            backlog.first_ms = chunk.as_ref().map_or(self.newest_evicted_ms, |it| it.newest_ms);
+        }
         if let Some(first) = backlog.first_offset {
             backlog.present_ms = self.timeline.present_ms(first);
             let earliest_ms = backlog.first_ms.max(self.timeline.absent_ms(first));
@@ -248,24 +282,50 @@ impl<'a> LogReader<'a> {
             && config.cleanup_policy.delete
             && !config.retains_all_records()
         {
-            let position = self.segments.partition_point(|it| it.next_base_offset <= first);
-            let (segment, later) = self.segments[position..].split_first()?;
-            let newest_ms = self.partition.with_log(|log| newest_ms(log, segment)).ok()?;
+            let (newest_ms, later_bytes) = match chunk {
+                Some(chunk) => (chunk.newest_ms, chunk.later_bytes as i64),
+                None if first_evicted.is_some() => return Some(backlog),
+                None => self.survey_segment(first)?,
+            };
             backlog.expiry_ms = newest_ms
                 .filter(|_| config.retention_ms >= 0)
                 .map(|it| it.saturating_add(config.retention_ms));
-            // A segment goes when the later ones alone reach the limit, so the active one must fill up first.
-            let unfilled = if segment.is_active {
-                i64::from(config.segment_size_bytes()) - segment.size_bytes as i64
-            } else {
-                0
-            };
-            backlog.room_bytes = (config.retention_bytes >= 0).then(|| {
-                let later_bytes: u64 = later.iter().map(|it| it.size_bytes).sum();
-                config.retention_bytes.saturating_add(unfilled.max(0)) - later_bytes as i64
-            });
+            backlog.room_bytes = (config.retention_bytes >= 0)
+                .then(|| config.retention_bytes.saturating_sub(later_bytes));
         }
         Some(backlog)
+    }
+
+    /// The largest timestamp in the segment of `offset`, and the size of the log after it.
+    fn survey_segment(&self, offset: Offset) -> Option<(Option<i64>, i64)> {
+        let position = self.segments.partition_point(|it| it.next_base_offset <= offset);
+        let (segment, later) = self.segments[position..].split_first()?;
+        let newest_ms = self.partition.with_log(|log| newest_ms(log, segment)).ok()?;
+        // A segment goes when the later ones alone reach the limit, so the active one must fill up first.
+        let unfilled = if segment.is_active {
+            i64::from(self.partition.config().segment_size_bytes()) - segment.size_bytes as i64
+        } else {
+            0
+        };
+        let later_bytes: u64 = later.iter().map(|it| it.size_bytes).sum();
+        Some((newest_ms, later_bytes as i64 - unfilled.max(0)))
+    }
+}
+
+impl Backlog {
+    /// Evicted offsets are not read, so each counts as a record. The last few may all be
+    /// markers, which many clients never commit, and must not look like a lag that keeps ageing.
+    fn add_evicted(&mut self, offsets: Range<Offset>, transactional_producers: Option<usize>) {
+        if offsets.is_empty() {
+            return;
+        }
+        let count = offsets.end - offsets.start;
+        let may_be_markers = transactional_producers.is_some_and(|it| count <= it.max(1) as i64);
+        self.is_estimate |= may_be_markers || transactional_producers > Some(0);
+        if !may_be_markers {
+            self.records = self.records.saturating_add(count);
+            self.first_offset = Some(offsets.start);
+        }
     }
 }
 
@@ -370,6 +430,17 @@ mod tests {
         assert_eq!(count(5, 7, &[(MARKER, 5, 1), (MARKER, 6, 1)]), (0, false));
         assert_eq!(count(2, 6, &[(TRANSACTIONAL, 0, 5), (MARKER, 5, 1)]), (3, false));
         assert_eq!(count(0, 92, &[(PLAIN, 90, 2)]), (2, false));
+    }
+
+    #[test]
+    fn evicted_offsets_are_lag_unless_they_may_all_be_markers() {
+        let lag = |from, transactional_producers| {
+            let mut backlog = Backlog::default();
+            backlog.add_evicted(from..10, transactional_producers);
+            (backlog.records, backlog.is_estimate)
+        };
+        assert_eq!([4, 9, 12].map(|it| lag(it, None)), [(6, false), (1, false), (0, false)]);
+        assert_eq!([4, 9, 12].map(|it| lag(it, Some(1))), [(6, true), (0, true), (0, false)]);
     }
 
     #[test]

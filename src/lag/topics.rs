@@ -182,8 +182,9 @@ impl PartitionLag {
     /// In how many milliseconds retention may delete the next record, and by which setting.
     pub fn deletion(&self, now_ms: i64) -> Option<(i64, RetentionLimit)> {
         let log = self.log?;
+        let size_bytes = log.size_bytes.max(log.remote_bytes.unwrap_or(0));
         let bytes_per_second =
-            log.rate * log.size_bytes as f64 / (log.end_offset - log.start_offset).max(1) as f64;
+            log.rate * size_bytes as f64 / (log.end_offset - log.start_offset).max(1) as f64;
         let room_bytes =
             self.backlog.room_bytes.filter(|room| *room <= 0 || bytes_per_second >= 1.0);
         let by_size = room_bytes.map(|room| {

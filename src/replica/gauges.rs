@@ -70,6 +70,9 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>, clock
         writer.delayed_requests.report(page);
         report_directories(log_dirs, page);
         replicas.shares.report(page);
+        if let Some(remote) = reader.remote.get() {
+            remote.report(page);
+        }
     });
 }
 

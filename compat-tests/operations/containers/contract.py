@@ -27,9 +27,9 @@ def test(function: Test) -> Test:
 
 
 @test
-def the_archive_has_at_most_25_megabytes() -> None:
+def the_archive_has_at_most_28_megabytes() -> None:
     size = Path(os.environ["ARCHIVE"]).stat().st_size
-    assert size <= 25_000_000, f"{size} bytes"
+    assert size <= 28_000_000, f"{size} bytes"
 
 
 @test

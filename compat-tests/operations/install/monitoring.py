@@ -45,7 +45,9 @@ def ask(prometheus: str, path: str, **parameters: str) -> Any:
 def every_query_has_data_and_a_full_disk_raises_its_alert(_: Path) -> None:
     python = CACHE / f"confluent-kafka-{os.environ['CONFLUENT_KAFKA']}/bin/python"
     no_space = [f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t"]
-    with Broker() as well, Broker(*no_space) as full, Broker("--tls=auto") as secured:
+    bucket = Path("bucket").absolute()
+    bucket.mkdir()
+    with Broker() as well, Broker(*no_space) as full, Broker("--tls=auto", f"--set=ottla.remote.url={bucket.as_uri()}") as secured:
         run(python, REPOSITORY / "compat-tests/operations/metrics/load.py", well.bootstrap, f"http://{well.http}/metrics", "0")
         producer = f"Producer({{'bootstrap.servers': '{full.bootstrap}', 'retries': 0}})"
         run(python, "-c", f"from confluent_kafka import Producer; p = {producer}; p.produce('t', b'x'); p.flush()")

@@ -365,6 +365,31 @@ scraped! {
     /// Log directories that are cordoned.
     gauge CordonedLogDirectories: "kafka_log_logmanager_cordonedlogdirectorycount";
 
+    /// Bytes of record batches uploaded to the bucket.
+    counter RemoteCopyBytes["topic"]: "kafka_server_brokertopicmetrics_remotecopybytes_total";
+    /// Chunks uploaded to the bucket.
+    counter RemoteCopyRequests["topic"]: "kafka_server_brokertopicmetrics_remotecopyrequests_total";
+    /// A leader's failed visits to the bucket while records waited for their upload.
+    counter RemoteCopyErrors["topic"]: "kafka_server_brokertopicmetrics_remotecopyerrors_total";
+    /// Bytes of record batches downloaded from the bucket.
+    counter RemoteFetchBytes["topic"]: "kafka_server_brokertopicmetrics_remotefetchbytes_total";
+    /// Attempts to download a chunk.
+    counter RemoteFetchRequests["topic"]: "kafka_server_brokertopicmetrics_remotefetchrequests_total";
+    /// Reads of evicted records that have failed.
+    counter RemoteFetchErrors["topic"]: "kafka_server_brokertopicmetrics_remotefetcherrors_total";
+    /// Objects that leaders have deleted from the bucket.
+    counter RemoteDeleteRequests["topic"]: "kafka_server_brokertopicmetrics_remotedeleterequests_total";
+    /// A leader's failed visits to the bucket while it had records to delete there.
+    counter RemoteDeleteErrors["topic"]: "kafka_server_brokertopicmetrics_remotedeleteerrors_total";
+    /// Bytes of tiered leader partitions that the bucket is not known to have.
+    gauge RemoteCopyLagBytes["topic"]: "kafka_server_brokertopicmetrics_remotecopylagbytes";
+    /// Bytes that the bucket has of leader partitions.
+    gauge RemoteLogSize["topic"]: "kafka_server_brokertopicmetrics_remotelogsizebytes";
+    /// The longest time for which a leader partition has waited for an upload, or failed to use the bucket.
+    gauge RemoteLag: "ottla_remote_lag_seconds";
+    /// Partitions that this broker is elected to lead, but does not serve before it has seen the bucket.
+    gauge RemoteWaitingPartitions: "ottla_remote_waiting_partitions";
+
     /// 1 on the active controller.
     gauge ActiveController: "kafka_controller_kafkacontroller_activecontrollercount";
     /// Brokers registered and not fenced.

@@ -189,7 +189,7 @@ if (document.getElementById("records")) {
       const progress = JSON.parse(new TextDecoder().decode(bytes.subarray(0, linesStart)));
       file = new Blob([file, bytes.subarray(linesStart)]);
       progress.problems.forEach((problem) => problems.add(problem));
-      const activity = progress.is_waiting ? "Waiting for your quota or for other pages" : "Exporting";
+      const activity = progress.is_waiting ? "Waiting for your quota, other pages or the bucket" : "Exporting";
       byId("export-status").textContent = `${activity}, with ${(file.size / 2 ** 20).toFixed(1)} MiB so far.`;
       if (progress.is_waiting) await pause(WAIT_MS);
       link = progress.next ?? "";

@@ -51,6 +51,11 @@ impl Query for TimeLookup {
         for topic in visit.send(&request, 7)?.topics {
             let found = offsets.entry(topic.name.to_string()).or_default();
             for partition in topic.partitions {
+                if ErrorCode::check(partition.error_code) == Err(ErrorCode::KafkaStorageError)
+                    && visit.image().is_tiered(&topic.name)
+                {
+                    return Err(PageError::bucket_unreadable());
+                }
                 PageError::check(partition.error_code, None)?;
                 if partition.offset >= 0 {
                     found.insert(partition.partition_index, partition.offset);

@@ -175,7 +175,7 @@ impl Export<'_> {
             }
             if self.progress.is_waiting || file.len() > BYTES_MAX || clock.now() >= deadline {
                 return Err(PageError::invalid(
-                    "This export is too long for one request, or must wait for your quota or for other pages. Narrow it, or click on its link in the list of records.",
+                    "This export is too long for one request, or must wait for your quota, other pages or the bucket. Narrow it, or click on its link in the list of records.",
                 ));
             }
         }

@@ -97,7 +97,7 @@ pub struct Scan<'a> {
 #[derive(Default)]
 pub struct Work {
     pub bytes: usize,
-    /// The user's quota or other pages keep it from reading.
+    /// The user's quota, other pages or a download keep it from reading.
     pub is_waiting: bool,
     /// The highest rank of the partitions that had their turn when no more could be read.
     pub postponed_rank: Option<i64>,

@@ -1,6 +1,7 @@
 //! Reads offsets and batches from this broker with the user's requests, and tells what became of them.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use crate::page::PageResult;
 use crate::text::wire;
 use crate::visit::Visit;
 use ottla_base::common::Offset;
-use ottla_base::env::Shortage;
+use ottla_base::env::{Instant, Shortage};
 use ottla_protocol::batch::{self, BatchError, EndTxnMarker};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{
@@ -21,11 +22,14 @@ use ottla_protocol::messages::fetch::{
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::wire::ResponseRecords;
+use ottla_replica::Partition;
 use ottla_security::{AclOperation, Resource};
 use ottla_storage::LogSlices;
 
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
+/// Long enough to learn that the bucket is away, and well below the time for which a page waits.
+const BUCKET_WAIT: Duration = Duration::from_secs(5);
 
 /// What a batch is to a consumer with `read_committed`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -97,6 +101,8 @@ pub struct LocalTopic<'a> {
     visit: &'a Visit,
     name: &'a str,
     memory: &'a Memory,
+    /// Until then it waits for evicted records. Their download goes on afterwards.
+    pub bucket_deadline: Instant,
 }
 
 impl Source for LocalTopic<'_> {
@@ -107,7 +113,7 @@ impl Source for LocalTopic<'_> {
         bytes_max: usize,
     ) -> PageResult<Option<FetchedBatches>> {
         // A response has its first batch whole, whatever its limit.
-        let first = self.locate_batch(partition, offset).unwrap_or(LogSlices::EMPTY);
+        let first = self.load_batch(partition, offset)?.unwrap_or(LogSlices::EMPTY);
         let size_bytes = first.size_bytes().max(bytes_max);
         // The broker may copy the batches into its response, which is then copied for the page.
         let mut charge = match self.memory.charge(2 * size_bytes) {
@@ -125,7 +131,30 @@ impl Source for LocalTopic<'_> {
 impl<'a> LocalTopic<'a> {
     pub fn open(visit: &'a Visit, name: &'a str, memory: &'a Memory) -> PageResult<Self> {
         visit.require(AclOperation::Read, Resource::Topic(name))?;
-        Ok(Self { visit, name, memory })
+        let bucket_deadline = visit.broker().env.clock.deadline_in(BUCKET_WAIT);
+        Ok(Self { visit, name, memory, bucket_deadline })
+    }
+
+    fn partition_if_evicted(&self, index: i32, offset: Offset) -> Option<Arc<Partition>> {
+        let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
+        let evicted =
+            partition.with_leader_log(|log, _, _| log.start_offset()..log.local_start_offset())?;
+        evicted.contains(&offset).then_some(partition)
+    }
+
+    /// Like [`Self::locate_batch`], but waits for an evicted one.
+    fn load_batch(&self, index: i32, offset: Offset) -> PageResult<Option<LogSlices>> {
+        let Some(partition) = self.partition_if_evicted(index, offset) else {
+            return Ok(self.locate_batch(index, offset));
+        };
+        let deadline = self.bucket_deadline;
+        let chunk = self.visit.wait(|broker| async move {
+            let remote = broker.replicas.reader.remote.get()?;
+            broker.env.clock.timeout_at(deadline, remote.chunk(&partition, offset)).await
+        })?;
+        // After the deadline the fetch takes over, whose attempt lasts from one step to the next.
+        let chunk = chunk.transpose().map_err(|_| PageError::bucket_unreadable())?;
+        Ok(chunk.and_then(|it| it.plan_read(offset..it.end_offset(), 1).locate(1, true).ok()))
     }
 
     fn locate_batch(&self, index: i32, offset: Offset) -> Option<LogSlices> {
@@ -181,6 +210,10 @@ impl<'a> LocalTopic<'a> {
             if ErrorCode::check(data.error_code) == Err(ErrorCode::OffsetOutOfRange) {
                 return Ok(None);
             }
+            let is_evicted = self.partition_if_evicted(partition, offset).is_some();
+            if is_evicted {
+                check_remote(data.error_code)?;
+            }
             check(data.error_code)?;
             if isolation_level == 0 {
                 data.aborted_transactions = self.aborted_transactions(partition, offset, bytes_max);
@@ -188,6 +221,9 @@ impl<'a> LocalTopic<'a> {
             let batches = label_batches(data, &open_before).map_err(PageError::unavailable)?;
             if !batches.is_empty() {
                 return Ok(Some(batches));
+            }
+            if is_evicted {
+                return Err(PageError::downloading());
             }
         }
         Ok(Some(Vec::new()))
@@ -208,13 +244,21 @@ impl<'a> LocalTopic<'a> {
             })
             .collect();
         let topics = vec![ListOffsetsTopic { name: wire(self.name), partitions }];
-        let response = self
-            .visit
-            .send(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 6)?;
-        let answers = response.topics.into_iter().flat_map(|it| it.partitions);
-        let mut offsets: HashMap<_, _> = answers
-            .map(|it| (it.partition_index, check(it.error_code).map(|()| it.offset)))
-            .collect();
+        let may_download = timestamp >= 0 && self.visit.image().is_tiered(self.name);
+        let mut request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+        if may_download {
+            let wait = self.bucket_deadline - self.visit.broker().env.clock.now();
+            request.timeout_ms = wait.as_millis().max(1) as i32;
+        }
+        let response = self.visit.send(&request, if may_download { 10 } else { 6 })?;
+        let check = if may_download { check_remote } else { check };
+        let mut offsets = HashMap::new();
+        for answer in response.topics.into_iter().flat_map(|it| it.partitions) {
+            match check(answer.error_code) {
+                Err(error) if error.is_throttle() => return Err(error),
+                result => offsets.insert(answer.partition_index, result.map(|()| answer.offset)),
+            };
+        }
         Ok(indexes.iter().map(|index| offsets.remove(index).unwrap_or(Ok(-1))).collect())
     }
 
@@ -222,7 +266,8 @@ impl<'a> LocalTopic<'a> {
     pub fn newest_timestamp(&self, index: i32) -> Option<i64> {
         let partition = self.visit.broker().replicas.topics.partition(self.name, index)?;
         partition.with_leader_log(|log, _, _| {
-            log.segment_largest_timestamp(log.segments().last()?.base_offset).ok()?
+            let Some(last) = log.segments().pop() else { return log.newest_evicted_ms() };
+            log.segment_largest_timestamp(last.base_offset).ok()?
         })?
     }
 
@@ -274,6 +319,14 @@ fn check(code: i16) -> PageResult<()> {
         code,
         Some("The leader has refused the read. Try again, or see Cluster for what is wrong."),
     )
+}
+
+fn check_remote(code: i16) -> PageResult<()> {
+    match ErrorCode::check(code) {
+        Err(ErrorCode::RequestTimedOut) => Err(PageError::downloading()),
+        Err(ErrorCode::KafkaStorageError) => Err(PageError::bucket_unreadable()),
+        _ => check(code),
+    }
 }
 
 fn label_batches(

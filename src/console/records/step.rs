@@ -161,7 +161,11 @@ impl StepQuery {
         if spans.is_empty() {
             return Ok(step);
         }
-        let source = LocalTopic::open(visit, &self.topic, memory)?;
+        let mut source = LocalTopic::open(visit, &self.topic, memory)?;
+        // A page that asks several leaders waits only briefly for each.
+        if spans.len() < self.spans.len() {
+            source.bucket_deadline = deadline;
+        }
         let _lanes = memory.charge(2 * spans.len() * size_of::<Lane>())?;
         let mut lanes = self.lanes(&source, &spans, &mut step)?;
         if self.options.order == Order::OldestFirst && lines.is_none() {

@@ -79,6 +79,7 @@ pub struct TopicSurvey {
     id: Option<TopicId>,
     /// The size of the leaders' copies.
     pub size_bytes: u64,
+    pub remote_bytes: Option<u64>,
     /// An estimate from offsets.
     pub records: i64,
     pub last_record_ms: Option<i64>,
@@ -190,6 +191,10 @@ impl TopicSurvey {
         Self {
             id,
             size_bytes: partitions.iter().map(|it| it.size_bytes).sum(),
+            remote_bytes: partitions
+                .iter()
+                .filter_map(|it| it.remote_bytes)
+                .reduce(u64::saturating_add),
             records: partitions
                 .iter()
                 .map(|it| it.end_offset - it.start_offset)

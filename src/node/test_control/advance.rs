@@ -36,7 +36,7 @@ pub struct AdvanceResult {
 }
 
 impl TestControl {
-    /// Runs retention, compaction and the coordinators' timeouts as if `params.ms` had passed.
+    /// Runs retention, compaction, tiering and the coordinators' timeouts as if `params.ms` had passed.
     ///
     /// # Errors
     /// The nodes have not settled after a stop, or a sweep could not write.
@@ -65,6 +65,12 @@ impl TestControl {
         share_high_watermarks(&running);
         let deleted_segments =
             sweep(&running, "sweep the logs", move |it| sweep_logs(it, ahead_ms)).await?;
+        if self.has_bucket() {
+            // A follower evicts only what its leader, on another broker, has uploaded before.
+            for _ in 0..running.brokers.len().min(2) {
+                sweep(&running, "upload and evict", move |it| sweep_bucket(it, ahead_ms)).await?;
+            }
+        }
         Ok(AdvanceResult { deleted_segments, aborted_transactions, expired_offsets })
     }
 }
@@ -140,4 +146,11 @@ async fn sweep_logs(broker: Arc<Broker>, ahead_ms: i64) -> Result<usize, String>
     compacted.map_err(|log| format!("{log} was not compacted; the broker's log says why"))?;
     broker.replicas.shares.expire_ahead(millis(ahead_ms)).await;
     Ok(deleted)
+}
+
+async fn sweep_bucket(broker: Arc<Broker>, ahead_ms: i64) -> Result<usize, String> {
+    if let Some(remote) = broker.replicas.reader.remote.get() {
+        remote.sweep_ahead(ahead_ms).await;
+    }
+    Ok(0)
 }

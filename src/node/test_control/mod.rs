@@ -124,6 +124,10 @@ impl TestControl {
         if !config.ottla.test {
             return Ok(None);
         }
+        let is_fork = config.ottla.test_from.is_some();
+        if is_fork {
+            snapshot::check_no_bucket(config)?;
+        }
         let hooks = Arc::new(TestHooks::new(release::configured_release(config)?));
         let dirs = config.log.directories();
         let dir = Path::new(&dirs[0]).join(DIR_NAME);
@@ -135,7 +139,6 @@ impl TestControl {
             }
             env.files.create_dir_all(&dir).map_err(NodeError::directory(&dir))?;
         }
-        let is_fork = config.ottla.test_from.is_some();
         let starts_with_records = is_fork || config.ottla.test_seed.is_some();
         Ok(Some(Arc::new(Self {
             config: config.clone(),
@@ -170,10 +173,14 @@ impl TestControl {
         }
         topics::create(&broker, self.late_topics.clone()).await?;
         self.seed_from_file().await?;
-        if !has_start()? {
+        if !has_start()? && !self.has_bucket() {
             self.snapshot(SnapshotParams { name: START_SNAPSHOT.to_owned() }).await?;
         }
         Ok(())
+    }
+
+    fn has_bucket(&self) -> bool {
+        self.config.remote.url.is_some()
     }
 
     pub(crate) fn hooks(&self) -> Arc<TestHooks> {

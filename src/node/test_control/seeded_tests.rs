@@ -306,3 +306,69 @@ async fn a_paused_node_refuses_calls_until_a_reset_and_can_be_shut_down() {
     control.pause(PauseParams { node: Some(1) }).await.unwrap();
     node.shut_down(Duration::from_secs(5)).await.unwrap();
 }
+
+const BUCKET: (&str, &str) = ("ottla.remote.url", "file:///bucket");
+
+async fn start_tiered() -> Node {
+    let files = Files::with_contents(&[]);
+    files.create_dir_all("/bucket".as_ref()).unwrap();
+    let topic = "t:1:remote.storage.enable=true:local.retention.ms=3600000";
+    try_start(files, topic, &[BUCKET]).await.unwrap()
+}
+
+fn metric(node: &Node, suffix: &str) -> u64 {
+    let page = node.broker().metrics.render();
+    page.lines().find_map(|it| it.split_once(suffix)?.1.trim().parse().ok()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn advance_evicts_and_then_deletes_tiered_records_and_a_reset_deletes_them_too() {
+    let node = start_tiered().await;
+    let partition = node.broker().replicas.topics.partition("t", 0).unwrap();
+    let evicted =
+        || partition.with_log(|log| log.start_offset()..log.local_start_offset()).unwrap();
+    for (offset, is_reset) in [(0, false), (1, true), (2, false)] {
+        control(&node).seed(vec![Record::new("t", "v")]).await.unwrap();
+        advance(&node, DAY_MS).await;
+        assert_eq!(evicted(), offset..offset + 1);
+        assert!(metric(&node, "remotelogsizebytes") > 0);
+        if is_reset {
+            control(&node).reset(ResetParams::default()).await.unwrap();
+        }
+        advance(&node, if is_reset { 0 } else { 8 * DAY_MS }).await;
+        assert_eq!((evicted().start, metric(&node, "remotelogsizebytes")), (offset + 1, 0));
+    }
+    let counts = ["copy", "delete"].map(|it| metric(&node, &format!("remote{it}requests_total")));
+    assert_eq!(counts, [3, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_remote_lag_grows_while_the_bucket_is_not_this_clusters() {
+    assert!(!start("t:1").await.broker().metrics.render().contains("ottla_remote"));
+    let node = start_tiered().await;
+    let Env { files, clock, .. } = &node.broker().env;
+    advance(&node, 0).await;
+    for (from, to, lags) in
+        [("/bucket/cluster", "/bucket/x", 119..130), ("/bucket/x", "/bucket/cluster", 0..2)]
+    {
+        files.rename(from.as_ref(), to.as_ref()).unwrap();
+        clock.sleep(Duration::from_secs(2)).await;
+        control(&node).seed(vec![Record::new("t", "v")]).await.unwrap();
+        clock.sleep(Duration::from_secs(120)).await;
+        assert!(lags.contains(&metric(&node, "ottla_remote_lag_seconds")));
+    }
+    assert!(metric(&node, "remotecopyerrors_total") > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_bucket_nothing_takes_offsets_back() {
+    let (node, name) = (start_tiered().await, SnapshotParams { name: "start".to_owned() });
+    let fork =
+        try_start(Files::with_contents(&[]), "t:1", &[BUCKET, ("ottla.test.from", "/s")]).await;
+    let errors = [
+        control(&node).snapshot(name.clone()).await.unwrap_err().to_string(),
+        control(&node).restore(name).await.unwrap_err().to_string(),
+        fork.err().unwrap().to_string(),
+    ];
+    assert!(errors.iter().all(|it| it.contains("take back offsets")), "{errors:?}");
+}

@@ -17,6 +17,7 @@ use super::snapshot_store::{
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Env;
 use ottla_broker::{Broker, GateHold};
+use ottla_config::BrokerConfig;
 use ottla_coordinator::group::GroupOffset;
 use ottla_metadata::Image;
 use ottla_storage::SnapshotDir;
@@ -59,6 +60,7 @@ impl TestControl {
 
     /// Where the snapshot of this name is, or would be.
     pub fn snapshot_path(&self, name: &str) -> Result<PathBuf, TestError> {
+        check_no_bucket(&self.config)?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if (1..=NAME_CHARS_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
             return Ok(self.dir.join(name));
@@ -113,6 +115,12 @@ impl TestControl {
         };
         self.run_blocking(move |_| Snapshot { manifest, logs }.commit().map_err(Failure)).await
     }
+}
+
+pub(super) fn check_no_bucket(config: &BrokerConfig) -> Result<(), TestError> {
+    let reason = "snapshots, restores and `--from` do not work with ottla.remote.url, because \
+                  they would take back offsets that the bucket has; use `reset`";
+    if config.remote.url.is_some() { Err(TestError::Invalid(reason.to_owned())) } else { Ok(()) }
 }
 
 /// Returns the work of linking the partitions that `broker` leads.

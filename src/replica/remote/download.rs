@@ -111,6 +111,10 @@ impl RemoteStorage {
         self.fetch_throttle.record(source.chunk.size_bytes as usize);
         self.spawn(async move {
             let result = storage.download(&source).await;
+            storage.count(&source.log.partition, |counts| {
+                counts.fetch_requests += 1;
+                counts.fetch_bytes += result.as_ref().map_or(0, |_| source.chunk.size_bytes);
+            });
             match result {
                 Ok(_) => storage.cache.note_loaded(source.log.id, source.chunk.end_offset),
                 Err(_) => storage.cache.remove(source.log.id, source.chunk.end_offset),

@@ -6,6 +6,7 @@
 //!   first makes the log continue the bucket (`reconcile.rs`).
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
+//! - `gauges.rs` has the metrics, and the sizes for the console.
 //!
 //! # Invariants
 //! - Only flushed records below the last stable offset are uploaded.
@@ -13,6 +14,7 @@
 
 mod cache;
 mod download;
+mod gauges;
 mod job;
 mod ownership;
 mod reads;
@@ -32,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::cache::ChunkCache;
+use self::gauges::Traffic;
 use self::ownership::Ownership;
 use self::reads::Misses;
 use self::schedule::Progress;
@@ -126,6 +129,7 @@ pub struct RemoteStorage {
     download_permits: Arc<Semaphore>,
     copy_throttle: ReplicationThrottle,
     fetch_throttle: ReplicationThrottle,
+    traffic: Mutex<Traffic>,
     job_warnings: RateLimit,
     read_warnings: RateLimit,
     stopping: CancellationToken,
@@ -149,6 +153,7 @@ impl RemoteStorage {
             log_dirs: replicas.log_dirs.clone(),
             follower: replicas.follower.clone(),
             logs: Mutex::default(),
+            traffic: Mutex::default(),
             next_log_id: AtomicU64::default(),
             chunk_bytes: CHUNK_BYTES_MAX.min(half_bytes),
             job_permits: Semaphore::new(JOBS_MAX),

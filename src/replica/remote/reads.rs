@@ -143,6 +143,7 @@ impl RemoteStorage {
         partition: &Partition,
         error: &dyn std::fmt::Display,
     ) -> ReplicaError {
+        self.count(partition, |counts| counts.fetch_errors += 1);
         if self.read_warnings.try_acquire(self.env.clock.now().0).is_some() {
             tracing::error!(partition = %partition.name(), %error, "cannot read evicted records");
         }

@@ -23,6 +23,8 @@ pub(super) struct Progress {
     pub caught_up_at: Instant,
     /// The size of the local records after the bucket's end.
     pub pending_bytes: u64,
+    /// Whether the bucket has records below the log's start.
+    has_deletions: bool,
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
     last_job: Option<Instant>,
@@ -34,6 +36,7 @@ impl Progress {
         Self {
             caught_up_at: now,
             pending_bytes: 0,
+            has_deletions: false,
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
             last_job: None,
@@ -98,6 +101,7 @@ impl RemoteStorage {
         let urgency = if is_crowded { Urgency::CrowdedDisk } else { Urgency::Routine };
         if self.cache_dir() == Some(dir_index) {
             self.cache.trim(is_crowded);
+            self.forget_counts_of_deleted_topics();
         }
         let mut logs =
             Vec::from_iter(self.topics.partitions_in(dir_index).filter_map(|it| self.log_of(&it)));
@@ -161,20 +165,23 @@ impl RemoteStorage {
         let progress = {
             let mut progress = lock(&log.progress);
             progress.pending_bytes = pending_bytes.unwrap_or(0);
-            if status.uploadable_end <= bucket_end || progress.pending_bytes == 0 {
+            progress.has_deletions = manifest
+                .as_ref()
+                .is_some_and(|it| status.start_offset > it.start_offset && !it.is_empty());
+            let is_uploaded = status.uploadable_end <= bucket_end || progress.pending_bytes == 0;
+            // While jobs fail, the bucket's end may be that of another cluster's records.
+            if is_uploaded && progress.backoff.is_zero() {
                 progress.caught_up_at = now;
             }
             *progress
         };
         // A failed job may have found that the manifest is not of this log.
-        let Some(manifest) =
-            manifest.filter(|_| progress.last_job.is_some() && progress.backoff.is_zero())
-        else {
+        if manifest.is_none() || progress.last_job.is_none() || !progress.backoff.is_zero() {
             return true;
-        };
+        }
         log.partition.note_uploads(log.term, bucket_end, keys.follower_fetch_last_tiered_offset);
         self.is_upload_due(&progress, status, bucket_end)
-            || (status.start_offset > manifest.start_offset && !manifest.is_empty())
+            || progress.has_deletions
             || status.has_retention_check
             || progress.next_sweep <= now
     }
@@ -226,6 +233,11 @@ impl RemoteStorage {
             TierError::Disk(error) => self.handle_disk_error(log, error),
             _ => {}
         }
+        let progress = *lock(&log.progress);
+        self.count(&log.partition, |counts| {
+            counts.copy_errors += u64::from(progress.pending_bytes > 0);
+            counts.delete_errors += u64::from(progress.has_deletions);
+        });
         if self.job_warnings.try_acquire(self.env.clock.now().0).is_none() {
             return;
         }

@@ -48,7 +48,7 @@ impl Job<'_> {
         let manifest = change.manifest();
         if is_disabled_with_deletion(&log.partition.config()) {
             change.clear(status.local_start).await?;
-            change.commit().await?;
+            self.count_deletions(change.commit().await?);
             return Ok(false);
         }
         let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
@@ -68,11 +68,15 @@ impl Job<'_> {
         while count < CHUNKS_PER_SWAP_MAX && self.upload_chunk(change, until).await? {
             count += 1;
         }
-        change.commit().await?;
+        self.count_deletions(change.commit().await?);
         if change.manifest().end_offset >= status.uploadable_end {
             lock(&log.progress).caught_up_at = time;
         }
         retention.map(|()| count == CHUNKS_PER_SWAP_MAX)
+    }
+
+    fn count_deletions(&self, count: usize) {
+        self.storage.count(&self.log.partition, |counts| counts.delete_requests += count as u64);
     }
 
     /// Raises the log's start past the evicted records that have expired. Housekeeping does the rest.
@@ -136,10 +140,15 @@ impl Job<'_> {
         if read.batches.is_empty() {
             return Ok(false);
         }
-        storage.copy_throttle.record(read.batches.len());
+        let size_bytes = read.batches.len();
+        storage.copy_throttle.record(size_bytes);
         lock(&log.progress).last_upload = Some(storage.env.clock.now());
         let aborted_txns = read.aborted_txns.iter().map(to_transaction).collect();
         change.add_chunk(Chunk { base_offset, batches: read.batches, aborted_txns }).await?;
+        storage.count(&log.partition, |counts| {
+            counts.copy_requests += 1;
+            counts.copy_bytes += size_bytes as u64;
+        });
         Ok(true)
     }
 
@@ -165,7 +174,7 @@ impl Job<'_> {
     ) -> Result<(), TierError> {
         let clock = &self.storage.env.clock;
         if lock(&self.log.progress).next_sweep <= clock.now() {
-            change.sweep().await?;
+            self.count_deletions(change.sweep().await?);
             lock(&self.log.progress).next_sweep = clock.deadline_in(SWEEP_INTERVAL);
         }
         Ok(())

@@ -22,7 +22,8 @@ const KAFKA_PAUSE_SECONDS: u32 = 65;
 pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let page = scrape_ottla(context)?;
     let mut tests = compare_with_kafka(context, &page)?;
-    let pages = page + &scrape_ottla_with_tls(context)? + &scrape_ottla_with_mirror(context)?;
+    let pages =
+        page + &scrape_ottla_with_tls_and_bucket(context)? + &scrape_ottla_with_mirror(context)?;
     for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
         let queries = read(&context.repository_dir().join(file))?;
         tests.push(TestResult::new(
@@ -140,10 +141,12 @@ fn scrape_ottla(context: &RunContext) -> Result<String, String> {
     Ok(page)
 }
 
-/// Only a broker with TLS has the metrics of certificates. Returns the whole HTTP response.
-fn scrape_ottla_with_tls(context: &RunContext) -> Result<String, String> {
+/// Only such a broker has the metrics of certificates and tiering. Returns the whole HTTP response.
+fn scrape_ottla_with_tls_and_bucket(context: &RunContext) -> Result<String, String> {
     let wrapper = vec!["env".into(), "OTTLA_TLS=auto".into()];
-    let settings = Settings::base();
+    let mut settings = Settings::base();
+    let url = format!("file://{}", context.scratch_dir("metrics-bucket")?.display());
+    settings.properties.insert("ottla.remote.url".into(), url);
     let ottla = Broker::start_wrapped(BrokerKind::Ottla, context, "tls", &settings, wrapper)?;
     http_get(&ottla.work_dir, "/metrics")
 }

@@ -12,7 +12,7 @@ use crate::ToolResult;
 use ottla_base::common::BrokerId;
 use ottla_base::env::Files;
 use ottla_config::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
-use ottla_storage::{CUT_RECORDS_DIR_NAME, META_PROPERTIES, MetaProperties};
+use ottla_storage::{CUT_RECORDS_DIR_NAME, META_PROPERTIES, MetaProperties, REMOTE_CACHE_DIR_NAME};
 
 const STAGING_DIR_NAME: &str = "__cluster_metadata-0.unfinished-stray";
 const BACKUP_SUFFIX: &str = "-stray";
@@ -75,6 +75,7 @@ pub fn replace_metadata(
         };
         result.map_err(|error| dir.error(error))?;
         set_cut_records_aside(files, &dir.path).map_err(|error| dir.error(error))?;
+        remove_remote_cache(files, &dir.path).map_err(|error| dir.error(error))?;
     }
     let retire = |dir: &NodeDir| {
         let backup = set_aside(files, &dir.path, METADATA_DIR_NAME, BackupKind::Ottla);
@@ -121,6 +122,14 @@ fn set_kafka_log_aside(files: &Files, dir: &Path) -> io::Result<()> {
 fn set_cut_records_aside(files: &Files, dir: &Path) -> io::Result<()> {
     if files.try_exists(&dir.join(CUT_RECORDS_DIR_NAME))? {
         set_aside(files, dir, CUT_RECORDS_DIR_NAME, BackupKind::CutRecords)?;
+    }
+    Ok(())
+}
+
+fn remove_remote_cache(files: &Files, dir: &Path) -> io::Result<()> {
+    if files.try_exists(&dir.join(REMOTE_CACHE_DIR_NAME))? {
+        files.remove_dir_all(&dir.join(REMOTE_CACHE_DIR_NAME))?;
+        files.sync_dir(dir)?;
     }
     Ok(())
 }

@@ -411,6 +411,7 @@ fn evicted_records_are_refused_and_a_whole_tiered_topic_becomes_a_plain_one() {
         let content =
             format!("{head}\ntiered: start=0 local_start={end} newest_ms=0 crc32c={crc}\n");
         disk.write("/1/t-0/partition.metadata", &content);
+        disk.write("/1/.ottla-remote-cache/chunk", "");
         disk.add_log("/1", 1, &[1], &records);
         disk
     });
@@ -418,4 +419,5 @@ fn evicted_records_are_refused_and_a_whole_tiered_topic_becomes_a_plain_one() {
     let plain = Disk::with_single_node(33);
     [&whole, &plain].iter().for_each(|disk| disk.export("/1").unwrap());
     assert_eq!(whole.snapshot("/1"), plain.snapshot("/1"));
+    assert!(!whole.files.try_exists("/1/.ottla-remote-cache".as_ref()).unwrap());
 }
