@@ -11,10 +11,10 @@ use super::controller_link::{ControllerLink, catch_up};
 use super::{NodeContext, NodeError};
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
-use ottla_base::machine::Journal;
+use ottla_base::machine::{Journal, SubmitError};
 use ottla_base::telemetry::RateLimit;
 use ottla_broker::ControllerApis;
-use ottla_controller::RenewRemoteTokenParams;
+use ottla_controller::{ControllerError, RenewRemoteTokenParams};
 use ottla_metadata::Image;
 use ottla_remote::{Bucket, Owner, Precondition, RemoteError, StoreError};
 
@@ -36,8 +36,10 @@ enum OwnerError {
          each cluster needs a prefix of its own in ottla.remote.url", .0.cluster_id, .0.generation
     )]
     Taken(Owner),
-    #[error("{0}")]
-    Controller(String),
+    #[error(transparent)]
+    Controller(#[from] ControllerError),
+    #[error(transparent)]
+    Inactive(#[from] SubmitError),
 }
 
 /// Until a cluster has taken its bucket, a broker waits for the store and refuses one that is unfit.
@@ -87,12 +89,14 @@ pub struct BucketOwner {
     /// The deleted topics that the metadata may forget.
     purged: Mutex<Vec<TopicId>>,
     warnings: RateLimit,
+    started: Instant,
 }
 
 impl BucketOwner {
     pub async fn run(apis: Arc<ControllerApis>, bucket: Bucket) {
         let (owning_image, purged) = Default::default();
         let owner = Self {
+            started: apis.env.clock.now(),
             apis,
             bucket,
             owning_image,
@@ -122,10 +126,7 @@ impl BucketOwner {
             let owned = match self.renew().await {
                 Ok(image) => image,
                 Err(error) => {
-                    if self.warnings.try_acquire(clock.now().0).is_some() {
-                        tracing::warn!(%error, "cannot confirm that this cluster owns its bucket");
-                    }
-                    clock.sleep(RETRY_PAUSE).await;
+                    self.pause_after(error).await;
                     continue;
                 }
             };
@@ -151,6 +152,20 @@ impl BucketOwner {
         }
     }
 
+    async fn pause_after(&self, error: OwnerError) {
+        let clock = &self.apis.env.clock;
+        // At first, `check_first_use` is about to end the process with the same error.
+        let is_news = match error {
+            OwnerError::Inactive(_) => return clock.sleep(RETRY_PAUSE / 10).await,
+            OwnerError::Controller(_) => true,
+            _ => self.image().remote().generation > 0 || self.started + RETRY_PAUSE < clock.now(),
+        };
+        if is_news && self.warnings.try_acquire(clock.now().0).is_some() {
+            tracing::warn!(%error, "cannot confirm that this cluster owns its bucket");
+        }
+        clock.sleep(RETRY_PAUSE).await;
+    }
+
     /// Returns the image whose pending token the bucket now has.
     async fn renew(&self) -> Result<Arc<Image>, OwnerError> {
         let (owner, precondition) = self.bucket.owner().await?;
@@ -171,13 +186,8 @@ impl BucketOwner {
         }
         let (landed_token, new_token) = (remote.pending_token, self.apis.env.random.uuid());
         let purged_topics = std::mem::take(&mut *lock(&self.purged));
-        let result = self
-            .apis
-            .handle
-            .submit(RenewRemoteTokenParams { landed_token, new_token, purged_topics })
-            .await;
-        let result = result.map_err(|error| OwnerError::Controller(error.to_string()))?;
-        result.map_err(|error| OwnerError::Controller(error.to_string()))?;
+        let params = RenewRemoteTokenParams { landed_token, new_token, purged_topics };
+        self.apis.handle.submit(params).await??;
         let image = Some(self.image()).filter(|it| it.remote().pending_token == new_token);
         let image = self.swap(image.ok_or(StoreError::Conflict)?, precondition).await?;
         self.owning_image.send_replace(Some(image.clone()));

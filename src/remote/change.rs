@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::chunk::Chunk;
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::{Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name};
-use crate::object::{RemoteError, encode};
+use crate::object::{RemoteError, crc_of_key, encode};
 use crate::store::Precondition;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Env;
@@ -22,7 +22,7 @@ pub struct ManifestChange<'a> {
     stamp: Stamp,
     precondition: Precondition,
     manifest: Manifest,
-    is_changed: bool,
+    landed: Manifest,
     /// The keys that the next version no longer names.
     garbage: Vec<String>,
 }
@@ -42,8 +42,8 @@ impl<'a> ManifestChange<'a> {
             env,
             stamp,
             precondition,
+            landed: manifest.clone(),
             manifest,
-            is_changed: false,
             garbage: Vec::new(),
         })
     }
@@ -51,6 +51,11 @@ impl<'a> ManifestChange<'a> {
     /// The manifest with the changes so far, which the bucket has only after [`Self::commit`].
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    /// The last version that the bucket is known to have had.
+    pub fn landed(&self) -> &Manifest {
+        &self.landed
     }
 
     fn new_entry(&self, base_offset: Offset) -> Entry {
@@ -81,17 +86,13 @@ impl<'a> ManifestChange<'a> {
         entry.newest_ms =
             if entry.max_timestamp < 0 { self.env.clock.wall_ms() } else { entry.max_timestamp };
         let key = self.folder.key(&entry.name(ObjectKind::Chunk));
-        self.folder
-            .store
-            .put(&key, chunk.into_parts(entry.random).await, Precondition::None)
-            .await?;
+        self.folder.store.put(&key, chunk.into_parts(&key).await, Precondition::None).await?;
         if self.manifest.chunks.len() >= CHUNKS_PER_PAGE {
             let chunks = std::mem::take(&mut self.manifest.chunks);
             let page = self.put_page(chunks).await?;
             self.manifest.pages.push(page);
         }
         self.manifest.chunks.push(entry);
-        self.is_changed = true;
         Ok(())
     }
 
@@ -104,7 +105,10 @@ impl<'a> ManifestChange<'a> {
             page.newest_ms = page.newest_ms.max(chunk.newest_ms);
         }
         let key = self.folder.key(&page.name(ObjectKind::Page));
-        self.folder.store.put(&key, vec![encode(&Page { chunks }, 0)], Precondition::None).await?;
+        self.folder
+            .store
+            .put(&key, vec![encode(&Page { chunks }, crc_of_key(&key))], Precondition::None)
+            .await?;
         Ok(page)
     }
 
@@ -134,7 +138,6 @@ impl<'a> ManifestChange<'a> {
         let old = Vec::from_iter(self.manifest.chunks.extract_if(.., |it| it.end_offset <= offset));
         self.discard(&old, ObjectKind::Chunk);
         self.manifest.note_start(offset);
-        self.is_changed = true;
         Ok(())
     }
 
@@ -149,7 +152,6 @@ impl<'a> ManifestChange<'a> {
             end_offset: offset,
             ..Manifest::default()
         };
-        self.is_changed = true;
         Ok(())
     }
 
@@ -178,7 +180,7 @@ impl<'a> ManifestChange<'a> {
 
     /// Swaps the manifest if anything has changed. Returns how many objects that has deleted.
     pub async fn commit(&mut self) -> Result<usize, RemoteError> {
-        if self.is_changed { self.swap().await } else { Ok(0) }
+        if self.manifest != self.landed { self.swap().await } else { Ok(0) }
     }
 
     /// Like [`Self::commit`], but in any case. No swap from an earlier version can land afterwards.
@@ -186,10 +188,11 @@ impl<'a> ManifestChange<'a> {
         invariant!(self.manifest.is_consistent(), "{:?} has a hole", self.manifest);
         self.manifest.version += 1;
         self.manifest.stamp = self.stamp;
-        let (key, parts) = (self.folder.key(MANIFEST_NAME), vec![encode(&self.manifest, 0)]);
+        let key = self.folder.key(MANIFEST_NAME);
+        let parts = vec![encode(&self.manifest, crc_of_key(&key))];
         let tag = self.folder.store.put(&key, parts, self.precondition.clone()).await?;
         self.precondition = Precondition::Unchanged(tag);
-        self.is_changed = false;
+        self.landed = self.manifest.clone();
         self.delete_garbage().await
     }
 
@@ -203,7 +206,10 @@ impl<'a> ManifestChange<'a> {
 
     /// Deletes what failed and deposed writers have left, and returns how many objects that were.
     pub async fn sweep(&mut self) -> Result<usize, RemoteError> {
-        invariant!(!self.is_changed, "only the bucket's manifest tells what is garbage");
+        invariant!(
+            self.manifest == self.landed,
+            "only the bucket's manifest tells what is garbage"
+        );
         let mut names = BTreeSet::from_iter(self.folder.store.list(&self.folder.path).await?);
         for page in &self.manifest.pages {
             names.remove(&page.name(ObjectKind::Page));
@@ -216,7 +222,8 @@ impl<'a> ManifestChange<'a> {
         }
         let version = self.manifest.version;
         names.retain(|name| version_in_name(name).is_some_and(|it| it <= version));
-        self.garbage.extend(names.iter().map(|name| self.folder.key(name)));
+        // A change that has failed half-way may have left keys here that are still named.
+        self.garbage = names.iter().map(|name| self.folder.key(name)).collect();
         // Until the version has moved on, a swap may yet add an object that has it.
         if names.iter().any(|name| version_in_name(name) == Some(version)) {
             return self.swap().await;

@@ -5,7 +5,7 @@ use futures_util::TryStreamExt;
 use prost::Message;
 
 use crate::manifest::Transaction;
-use crate::object::{Body, RemoteError, encode, read_message};
+use crate::object::{Body, RemoteError, crc_of_key, encode, read_message};
 use ottla_base::common::Offset;
 
 pub struct Chunk {
@@ -20,29 +20,25 @@ pub struct Chunk {
 struct Footer {
     #[prost(message, repeated, tag = "1")]
     aborted_txns: Vec<Transaction>,
-    /// The random part of the object's name, which tells it from any other chunk.
-    #[prost(fixed64, tag = "2")]
-    random: u64,
 }
 
 /// A task yields after checksumming this much.
 const CRC_STEP_BYTES: usize = 512 << 10;
 
 impl Chunk {
-    pub(crate) async fn into_parts(self, random: u64) -> Vec<Bytes> {
-        let mut crc = 0;
+    pub(crate) async fn into_parts(self, key: &str) -> Vec<Bytes> {
+        let mut crc = crc_of_key(key);
         for step in self.batches.chunks(CRC_STEP_BYTES) {
             crc = crc32c::crc32c_append(crc, step);
             tokio::task::yield_now().await;
         }
-        vec![self.batches, encode(&Footer { aborted_txns: self.aborted_txns, random }, crc)]
+        vec![self.batches, encode(&Footer { aborted_txns: self.aborted_txns }, crc)]
     }
 }
 
 /// Nothing of it may be used before [`Self::finish`] has checked it.
 pub struct ChunkDownload {
     pub(crate) key: String,
-    pub(crate) random: u64,
     pub(crate) body: Body,
     pub(crate) remaining_bytes: usize,
     pub(crate) late_aborts: Vec<Transaction>,
@@ -69,9 +65,6 @@ impl ChunkDownload {
     /// Returns the aborted transactions that overlap the chunk.
     pub async fn finish(self) -> Result<Vec<Transaction>, RemoteError> {
         let footer: Footer = read_message(&self.key, self.body, self.footer, self.crc).await?;
-        if footer.random != self.random {
-            return Err(RemoteError::unreadable(&self.key, "is another chunk"));
-        }
         // A late abort replaces one whose marker an election has cut.
         let mut txns = [self.late_aborts, footer.aborted_txns].concat();
         txns.sort_by_key(|it| (it.first_offset, it.producer_id));

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::chunk::ChunkDownload;
 use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run};
-use crate::object::{RemoteError, get_message};
+use crate::object::{RemoteError, crc_of_key, get_message};
 use crate::store::{Precondition, Store};
 use ottla_base::common::{Offset, lock};
 
@@ -66,9 +66,19 @@ impl PartitionFolder {
             return Err(RemoteError::Missing(key));
         };
         if start_of_run(&chunks, page.end_offset) != Some(page.base_offset) {
-            return Err(RemoteError::unreadable(&key, "is another page"));
+            return Err(RemoteError::unreadable(&key, "is malformed"));
         }
         Ok(lock(&self.last_page).insert((*page, chunks.into())).1.clone())
+    }
+
+    /// All chunks in order, without a request. A page that is not at hand stands for its chunks.
+    pub fn known_entries(&self, manifest: &Manifest) -> Vec<Entry> {
+        let last = lock(&self.last_page);
+        let paged = manifest.pages.iter().flat_map(|page| match &*last {
+            Some((known, chunks)) if known == page => &chunks[..],
+            _ => std::slice::from_ref(page),
+        });
+        paged.chain(&manifest.chunks).copied().collect()
     }
 
     /// The first chunk that ends after `offset` and has a timestamp of at least `timestamp`.
@@ -119,12 +129,11 @@ impl PartitionFolder {
             it.first_offset < chunk.end_offset && it.marker_offset >= chunk.base_offset
         });
         Ok(ChunkDownload {
+            crc: crc_of_key(&key),
             key,
-            random: chunk.random,
             body: object.body,
             remaining_bytes: chunk.size_bytes as usize,
             late_aborts,
-            crc: 0,
             footer: Vec::new(),
         })
     }

@@ -32,7 +32,12 @@ impl RemoteError {
     }
 }
 
-/// Returns the end of an object. `crc` is the checksum of what precedes it, or 0.
+/// A checksum begins with the key, so that an object in another's place counts as corrupt.
+pub(crate) fn crc_of_key(key: &str) -> u32 {
+    crc32c::crc32c(key.as_bytes())
+}
+
+/// Returns the end of an object. `crc` is the checksum of what precedes it.
 pub(crate) fn encode(message: &impl Message, crc: u32) -> Bytes {
     let mut bytes = message.encode_to_vec();
     bytes.extend(FORMAT.to_be_bytes());
@@ -43,7 +48,7 @@ pub(crate) fn encode(message: &impl Message, crc: u32) -> Bytes {
 pub(crate) fn decode<M: Message + Default>(bytes: &[u8], crc: u32) -> Result<M, &'static str> {
     let (checked, checksum) = bytes.split_last_chunk().ok_or("is cut short")?;
     if crc32c::crc32c_append(crc, checked) != u32::from_be_bytes(*checksum) {
-        return Err("is corrupt, or not Ottla's");
+        return Err("is corrupt, or was not written under this name by Ottla");
     }
     let message = checked.strip_suffix(&FORMAT.to_be_bytes()).ok_or("has a later format")?;
     M::decode(message).map_err(|_| "is malformed")
@@ -71,6 +76,6 @@ pub(crate) async fn get_message<M: Message + Default>(
     key: &str,
 ) -> Result<(Option<M>, Precondition), RemoteError> {
     let Some(object) = store.get(key).await? else { return Ok((None, Precondition::Absent)) };
-    let message = read_message(key, object.body, Vec::new(), 0).await?;
+    let message = read_message(key, object.body, Vec::new(), crc_of_key(key)).await?;
     Ok((Some(message), Precondition::Unchanged(object.tag)))
 }

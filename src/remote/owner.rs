@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::version_in_name;
-use crate::object::{RemoteError, encode, get_message};
+use crate::object::{RemoteError, crc_of_key, encode, get_message};
 use crate::store::{Precondition, Store, StoreError};
 use ottla_base::common::{Offset, TopicId};
 
@@ -61,7 +61,7 @@ impl Bucket {
     }
 
     pub async fn swap_owner(&self, owner: &Owner, only: Precondition) -> Result<(), StoreError> {
-        self.0.put(OWNER_KEY, vec![encode(owner, 0)], only).await.map(drop)
+        self.0.put(OWNER_KEY, vec![encode(owner, crc_of_key(OWNER_KEY))], only).await.map(drop)
     }
 
     /// Tries each call that tiering needs, on an object that `name` keeps apart from other nodes'.

@@ -1,1 +1,183 @@
-//! The rules of a partition's folder.
+//! The rules for changing a partition in the bucket, and what its readers notice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::manifest::ObjectKind;
+use crate::*;
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId};
+use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
+use ottla_protocol::batch::{BatchBuilder, BatchProducer};
+
+const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(1));
+const CONFLICT: RemoteError = RemoteError::Store(StoreError::Conflict);
+
+struct TestBucket {
+    env: Env,
+    store: SimStore,
+    bucket: Bucket,
+    folder: PartitionFolder,
+}
+
+/// One record of an open transaction, whose timestamp is its offset.
+fn chunk(offset: Offset) -> Chunk {
+    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
+    let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
+    let mut builder = BatchBuilder::new(offset).producer(producer);
+    builder.push(offset, None, Some(b"v"), &[]);
+    Chunk { base_offset: offset, batches: builder.build(), aborted_txns: Vec::new() }
+}
+
+impl TestBucket {
+    /// Four chunks make a page.
+    async fn with_chunks(count: Offset) -> Self {
+        let (clock, random) = (Clock::simulated(0), Random::seeded(1));
+        let (store, files) =
+            (SimStore::new(clock.clone(), random.clone()), Files::Sim(Default::default()));
+        let env = Env { clock, random, files, net: Net::default(), tasks: Tasks::current() };
+        let bucket = Bucket(Arc::new(store.clone()));
+        let it = Self { env, store, folder: bucket.partition(TOPIC, 0), bucket };
+        for offset in 0..count {
+            it.upload(chunk(offset)).await.commit().await.unwrap();
+        }
+        it
+    }
+
+    async fn begin(&self, leader_epoch: i32) -> Result<ManifestChange<'_>, RemoteError> {
+        ManifestChange::begin(&self.folder, &self.env, Stamp { generation: 1, leader_epoch }).await
+    }
+
+    async fn upload(&self, chunk: Chunk) -> ManifestChange<'_> {
+        let mut change = self.begin(0).await.unwrap();
+        change.add_chunk(chunk).await.unwrap();
+        change
+    }
+
+    async fn sweep(&self) -> usize {
+        self.begin(1).await.unwrap().sweep().await.unwrap()
+    }
+
+    /// Reads without a cached page.
+    async fn read(&self, offset: Offset) -> Result<(Bytes, Vec<Transaction>), RemoteError> {
+        let folder = self.bucket.partition(TOPIC, 0);
+        let manifest = folder.manifest().await?;
+        let entry = folder.find_chunk(&manifest, offset, i64::MIN).await?.unwrap();
+        let mut download = folder.download(&manifest, &entry).await?;
+        Ok((download.next_parts(usize::MAX).await?.concat().into(), download.finish().await?))
+    }
+
+    fn keys(&self, suffix: &str) -> Vec<String> {
+        self.store.objects().into_keys().filter(|key| key.ends_with(suffix)).collect()
+    }
+
+    fn put(&self, key: &str, content: impl Into<Bytes>) {
+        self.store.with_objects(|all| all.insert(key.to_owned(), content.into()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stamp_stops_an_earlier_leader_before_it_deletes_anything() {
+    let it = TestBucket::with_chunks(1).await;
+    let mut deposed = it.upload(chunk(1)).await;
+    deposed.raise_start(1).await.unwrap();
+    it.begin(1).await.unwrap().swap().await.unwrap();
+    assert_eq!(deposed.commit().await, Err(CONFLICT));
+    assert_eq!(it.begin(0).await.err(), Some(RemoteError::Fenced));
+    assert_eq!(it.sweep().await, 1);
+    assert_eq!(it.read(0).await.unwrap().0, chunk(0).batches);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_swap_lands_with_its_chunk_or_not_at_all() {
+    let (lateness_max, at_once) = (Duration::from_secs(3600), Duration::ZERO);
+    for (pause, orphan_count, end_offset) in [(at_once, 1, 1), (lateness_max, 0, 2)] {
+        let it = TestBucket::with_chunks(1).await;
+        let mut change = it.upload(chunk(1)).await;
+        it.store.set_faults(StoreFaults { late_percent: 100, lateness_max, ..Default::default() });
+        change.commit().await.unwrap_err();
+        it.store.set_faults(StoreFaults::default());
+        it.env.clock.sleep(pause).await;
+        assert_eq!(it.sweep().await, orphan_count);
+        it.env.clock.sleep(lateness_max).await;
+        assert_eq!(it.folder.manifest().await.unwrap().end_offset, end_offset);
+        it.read(end_offset - 1).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_stale_sweep_nor_a_purge_deletes_what_it_does_not_know() {
+    let it = TestBucket::with_chunks(6).await;
+    let mut stale = it.begin(0).await.unwrap();
+    it.upload(chunk(6)).await.commit().await.unwrap();
+    assert_eq!(stale.sweep().await, Err(CONFLICT));
+    let foreign = it.folder.key(&(Entry::default().name(ObjectKind::Chunk) + ".bak"));
+    it.put(&foreign, "copy");
+    assert_eq!((it.sweep().await, it.keys(".chunk").len()), (0, 7));
+    it.bucket.purge_topic(TOPIC).await.unwrap();
+    assert_eq!(it.keys(""), [foreign]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_by_size_or_time_may_end_at_any_chunk_of_any_page() {
+    for start in 0..=10 {
+        let it = TestBucket::with_chunks(10).await;
+        let mut change = it.begin(0).await.unwrap();
+        let bytes = change.manifest().size_bytes() / 10 * start as u64;
+        for (excess_bytes, before_ms) in [(bytes, 0), (0, start)] {
+            let expiry = Expiry { excess_bytes, before_ms };
+            assert_eq!(it.folder.expired_until(change.manifest(), expiry).await, Ok(start));
+        }
+        change.raise_start(start).await.unwrap();
+        change.commit().await.unwrap();
+        assert_eq!((it.keys(".chunk").len() as i64, it.sweep().await), (10 - start, 0));
+        for offset in start..10 {
+            assert_eq!(it.read(offset).await.unwrap().0, chunk(offset).batches);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flipped_cut_or_swapped_object_is_an_error_with_its_key() {
+    for suffix in [".chunk", ".page", "manifest"] {
+        let it = TestBucket::with_chunks(9).await;
+        let (keys, objects) = (it.keys(suffix), it.store.objects());
+        let intact = objects[&keys[0]].to_vec();
+        let mut contents = Vec::from_iter(keys.get(1).map(|other| objects[other].to_vec()));
+        for index in 0..intact.len() {
+            let mut flipped = intact.clone();
+            flipped[index] ^= 1;
+            contents.extend([flipped, intact[..index].to_vec()]);
+        }
+        for content in contents {
+            it.put(&keys[0], content);
+            let error = it.read(0).await.unwrap_err();
+            assert!(matches!(error, RemoteError::Unreadable { key, .. } if key == keys[0]));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_manifest_of_another_partition_is_refused() {
+    let it = TestBucket::with_chunks(1).await;
+    let other = it.bucket.partition(TOPIC, 1);
+    it.put(&other.key("manifest"), it.store.objects()[&it.folder.key("manifest")].clone());
+    other.manifest().await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_abort_reaches_all_its_chunks_and_replaces_a_marker_that_was_cut() {
+    let it = TestBucket::with_chunks(5).await;
+    let txn = |marker_offset| Transaction { producer_id: 7, marker_offset, ..Default::default() };
+    let mut change = it.upload(Chunk { aborted_txns: vec![txn(50)], ..chunk(5) }).await;
+    for _ in 0..2 {
+        change.abort_open_txns().await.unwrap();
+    }
+    change.add_chunk(chunk(7)).await.unwrap();
+    change.commit().await.unwrap();
+    for offset in 0..=6 {
+        assert_eq!(it.read(offset).await.unwrap().1, [txn(6)]);
+    }
+    assert_eq!(it.read(7).await.unwrap().1, []);
+}

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::cleaner::LogCleaner;
@@ -14,20 +16,22 @@ use super::log_dirs::{DirectorySettings, Flusher};
 use super::memory::ReplicaMemoryLimits;
 use super::partition::{FetchReader, FollowerFetch, IsolationLevel, Partition};
 use super::produce::{PartitionAppend, PartitionAppendResult, ProduceParams};
+use super::remote::{RemoteStorage, RemoteStorageParams};
 use super::replicas::{Replicas, ReplicasConfig};
 use ottla_base::common::{
     BrokerId, Offset, ProducerEpoch, ProducerId, Quota, TopicId, VerificationGuard,
 };
-use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
+use ottla_base::env::{Clock, Env, Files, Net, Random, SimFiles, Tasks};
 use ottla_base::machine::Position;
 use ottla_base::telemetry::Metrics;
 use ottla_config::{BrokerConfig, TopicConfig};
-use ottla_metadata::{BrokerRegistration, Image, MetadataDelta};
+use ottla_metadata::{BrokerRegistration, Image, MetadataDelta, Publisher};
 use ottla_protocol::batch::{BatchBuilder, BatchError, BatchProducer};
 use ottla_protocol::records::metadata::{
-    ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
-    TopicRecord,
+    ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoteStateRecord,
+    RemoveTopicRecord, TopicRecord,
 };
+use ottla_remote::{Bucket, Owner, Precondition, SimStore};
 use ottla_storage::{LogClientError, LogDir, LogDirOptions, LogDirOwner};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
@@ -98,7 +102,7 @@ impl TestNode {
             memory: ReplicaMemoryLimits::default(),
             schemas_topic: None,
             broker_id: BrokerId(1),
-            topic_defaults: TopicConfig::default(),
+            topic_defaults: TopicConfig { has_remote_store: true, ..TopicConfig::default() },
             recovery_threads: 1,
             fetch_bytes_max: 57_671_680,
             session_slots: 10,
@@ -274,6 +278,89 @@ impl TestNode {
     }
 }
 
+const TOKEN: Uuid = Uuid::from_u128(9);
+
+#[derive(Default)]
+pub struct TieredSetup {
+    pub config: BrokerConfig,
+    pub options: LogDirOptions,
+    /// The topic has at least one.
+    pub partition_count: i32,
+    sim: SimFiles,
+}
+
+impl TieredSetup {
+    pub async fn start(self) -> TieredNode {
+        let store = SimStore::new(Clock::simulated(NOW_MS), Random::seeded(2));
+        let owner =
+            Owner { generation: 1, token: TOKEN.into(), token_offset: 1, ..Owner::default() };
+        Bucket(Arc::new(store.clone())).swap_owner(&owner, Precondition::Absent).await.unwrap();
+        let node = self.start_on(store);
+        // A replica without a log at startup leads only when it has seen the bucket.
+        node.sleep(5).await;
+        node
+    }
+
+    fn start_on(self, store: SimStore) -> TieredNode {
+        let (files, tasks) = (Files::Sim(self.sim.clone()), Tasks::simulated(Random::seeded(3)));
+        let mut node = TestNode::with_tasks(files, &["/data"], &[], &self.options, tasks);
+        let configs = [
+            ("remote.storage.enable", "true"),
+            ("internal.segment.bytes", "3500"),
+            ("local.retention.bytes", "2000"),
+        ];
+        node.create_topic("t", 1, self.partition_count.max(1), &configs);
+        node.apply([RemoteStateRecord { confirmed_token: TOKEN, ..Default::default() }.into()]);
+        let params = RemoteStorageParams {
+            env: node.env.clone(),
+            bucket: Bucket(Arc::new(store.clone())),
+            config: Arc::new(ArcSwap::from_pointee(self.config.clone())),
+            metadata: Arc::new(Publisher::new()),
+            broker_epoch: 0,
+            memory_bytes: 8 << 20,
+        };
+        params.metadata.publish_image(node.image.clone());
+        RemoteStorage::attach(&node.replicas, params);
+        let remote = node.replicas.reader.remote_storage().unwrap().clone();
+        let jobs = AbortOnDropHandle::new(node.env.tasks.spawn_data(remote.run()));
+        TieredNode { node, store, setup: self, jobs }
+    }
+}
+
+/// The owner of a bucket, and the only replica of the tiered topic `t`. It needs paused time.
+pub struct TieredNode {
+    pub node: TestNode,
+    pub store: SimStore,
+    pub setup: TieredSetup,
+    jobs: AbortOnDropHandle<()>,
+}
+
+impl TieredNode {
+    /// Shuts down cleanly, and starts with the topic's first settings.
+    pub async fn restart(self, meanwhile: impl FnOnce(&Files)) -> Self {
+        self.jobs.abort();
+        self.sleep(1).await;
+        self.node.replicas.lifecycle.close(7).unwrap();
+        meanwhile(&self.node.env.files);
+        drop(self.node);
+        self.setup.sim.kill();
+        self.setup.start_on(self.store)
+    }
+
+    pub async fn sleep(&self, seconds: u64) {
+        self.node.env.clock.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    /// Lets all jobs run, and returns the start, the local start and the end of partition 0.
+    pub async fn settle(&self) -> [Offset; 3] {
+        self.sleep(150).await;
+        let partition = self.node.partition(0);
+        partition
+            .with_log(|it| [it.start_offset(), it.local_start_offset(), it.end_offset()])
+            .unwrap()
+    }
+}
+
 /// A record that creates a partition whose replicas are all in sync.
 pub fn partition_record(topic: u128, index: i32, leader: i32, isr: &[i32]) -> MetadataRecord {
     MetadataRecord::Partition(PartitionRecord {
@@ -351,6 +438,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
     match error {
         ReplicaError::Offline => "offline",
         ReplicaError::Corrupt => "corrupt on disk",
+        ReplicaError::MovedToTieredStorage(_) => "moved",
         ReplicaError::Retriable(retriable) => match retriable {
             RetriableReplicaError::UnknownPartition => "unknown",
             RetriableReplicaError::NotLeader { .. } => "not leader",
@@ -362,6 +450,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
             RetriableReplicaError::OffsetNotAvailable => "not available",
             RetriableReplicaError::ResourceExhausted => "full",
             RetriableReplicaError::ClosedMirror => "closed",
+            RetriableReplicaError::RemoteUnavailable => "remote",
         },
         ReplicaError::Client(client_error) => match client_error {
             ReplicaClientError::UnknownTopicId => "unknown id",

@@ -57,7 +57,7 @@ pub(super) enum Cause {
     Timeout,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("{0}")]
+    #[error("it gives no whole HTTP answer ({0})")]
     Http(#[from] hyper::Error),
 }
 

@@ -108,6 +108,10 @@ impl ReplicaReader {
             return ReplicaError::unknown_partition();
         }
         match self.topics.partition(fetched.topic.name(), fetched.partition) {
+            // The records may only have been evicted.
+            Some(partition) if error.is_deleted() && partition.config().remote_storage_enable => {
+                RetriableReplicaError::RemoteUnavailable.into()
+            }
             Some(partition) => self.handle_read_error(&partition, error),
             None => ReplicaError::from_read_error(&error),
         }

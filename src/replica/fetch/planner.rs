@@ -301,11 +301,18 @@ impl ReplicaReader {
             TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
         };
         totals.absent_partitions += usize::from(replica.is_err());
-        let result = replica.and_then(|partition| {
+        let mut result = replica.and_then(|partition| {
             retry_if_segment_deleted(|| {
                 self.locate_records(&partition, params, request, totals, ticket.take())
             })
         });
+        if let Err(ReplicaError::MovedToTieredStorage(base)) = &mut result {
+            // Producer snapshots count like records. A follower that gets none asks again.
+            if totals.bytes > 0 && base.len() > totals.remaining_bytes as usize {
+                **base = Default::default();
+            }
+            totals.bytes += base.len();
+        }
         totals.remaining_bytes =
             params.max_bytes.saturating_sub_unsigned(totals.bytes as u32).max(0);
         let is_follower = matches!(params.reader, FetchReader::Follower(_));

@@ -479,6 +479,11 @@ impl LogClaim<'_> {
                 "the topic id in partition.metadata is corrupt, rewriting it"
             );
         }
+        // With its state, a tiered log has lost its start. Leading would make the first segment's count.
+        if self.is_tiered && current.log.history().is_none() && current.log.start_offset() > 0 {
+            current.damaged_from = Some(0);
+            current.log.set_damaged_from(Some(0));
+        }
         if let Err(error) = current.log.set_topic_id(self.topic_id) {
             self.log_dirs.handle_dir_error(current.dir_index, &error);
         }

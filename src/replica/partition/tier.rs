@@ -216,6 +216,7 @@ impl Partition {
                 if let Some(base) = base.map_err(|error| ReplicaError::from_read_error(&error))? {
                     return Err(ReplicaError::MovedToTieredStorage(Box::new(base.encode())));
                 }
+                tracing::warn!(partition = %self.name(), "a segment lacks its producer snapshot, so a new replica must begin with another");
             }
         }
         if offset < local_start {

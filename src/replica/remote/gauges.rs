@@ -71,8 +71,7 @@ impl RemoteStorage {
     pub fn survey_chunk(&self, partition: &Partition, offset: Offset) -> Option<ChunkSurvey> {
         let log = self.known_log(partition)?;
         let (manifest, pending_bytes) = (log.manifest()?, lock(&log.progress).pending_bytes);
-        let entries = Vec::from_iter(manifest.last_chunk().copied());
-        let mut entries = entries.into_iter();
+        let mut entries = log.folder.known_entries(&manifest).into_iter();
         let chunk = entries.find(|it| (it.base_offset..it.end_offset).contains(&offset))?;
         Some(ChunkSurvey {
             newest_ms: Some(chunk.max_timestamp).filter(|it| *it >= 0),

@@ -6,7 +6,7 @@ use super::schedule::is_disabled_with_deletion;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{Duty, FlushScope, TierStatus};
-use ottla_base::common::RetryBackoff;
+use ottla_base::common::{RetryBackoff, lock};
 use ottla_remote::{Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
@@ -60,17 +60,12 @@ impl Job<'_> {
         if log.term.duty == Duty::Reconcile {
             return self.reconcile(change).await.map(|()| false);
         }
-        let mut manifest = change.manifest().clone();
-        self.check_agreement(&manifest).await?;
-        self.adopt(&manifest).await?;
+        self.check_agreement(change.manifest()).await?;
+        self.adopt(change.manifest()).await?;
         let result = self.update_bucket(&mut change).await;
-        if result.is_ok() {
-            manifest = change.manifest().clone();
-        }
-        self.release(manifest).await?;
-        let has_more = result?;
-        self.sweep_if_due(&mut change).await?;
-        Ok(has_more)
+        // After a failure, the bucket still has what it had.
+        self.release(change.landed().clone()).await?;
+        result
     }
 
     pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
@@ -107,7 +102,7 @@ impl Job<'_> {
 
     /// The higher of the log's and the manifest's start counts.
     pub(super) async fn adopt(&self, manifest: &Manifest) -> Result<(), TierError> {
-        self.log.keep_manifest(manifest.clone());
+        self.log.replace_manifest(manifest.clone());
         let manifest = manifest.clone();
         let is_enabled = self.log.partition.config().remote_storage_enable;
         let adoption = self.storage.with_log(self.log, move |log, stable_offset| {
@@ -148,10 +143,12 @@ impl Job<'_> {
     /// Lets go of what the bucket's `manifest` makes needless here.
     async fn release(&self, manifest: Manifest) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        log.keep_manifest(manifest.clone());
+        log.replace_manifest(manifest.clone());
         let status = self.status().await?;
         let has_evicted = status.start_offset < status.local_start;
-        if manifest.is_empty() && !has_evicted && !log.partition.config().remote_storage_enable {
+        let is_purged = manifest.is_empty() && !lock(&log.progress).may_have_orphans;
+        if is_purged && !has_evicted && !log.partition.config().remote_storage_enable {
+            self.flush(Log::has_flushed_start).await?;
             return storage.with_log(log, |log, _| log.forget_history()).await;
         }
         let (until, now_ms) =

@@ -103,7 +103,12 @@ impl RemoteLog {
         lock(&self.manifest).clone()
     }
 
-    /// Responses may overtake each other, so a lower version is not kept.
+    /// Jobs take turns, so what one of them has seen counts even if somebody has rolled the bucket back.
+    fn replace_manifest(&self, manifest: Manifest) {
+        *lock(&self.manifest) = Some(Arc::new(manifest));
+    }
+
+    /// The responses to readers may overtake each other, so a lower version is not kept.
     fn keep_manifest(&self, manifest: Manifest) -> Arc<Manifest> {
         let mut kept = lock(&self.manifest);
         kept.take_if(|it| it.version <= manifest.version);

@@ -237,7 +237,9 @@ impl RemoteStorage {
         let manifest =
             self.retry(&log, |is_suspect| self.manifest_until(&log, local_start, is_suspect));
         let timestamp = match spec {
-            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => {
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload
+                if partition.config().remote_storage_enable =>
+            {
                 let manifest = manifest.await?;
                 return partition.with_log(|log| upload_offset(log, &manifest, spec));
             }

@@ -27,8 +27,9 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let manifest = change.manifest().clone();
         let comparison = storage.with_log(log, move |log, _| {
-            Ok((!continues(log, &manifest))
-                .then(|| (log.start_offset(), common_end(log, &manifest))))
+            Ok((!continues(log, &manifest)).then(|| {
+                (log.history().map_or(0, |it| it.start_offset), common_end(log, &manifest))
+            }))
         });
         let Some((start_offset, common_end)) = comparison.await? else {
             change.swap().await?;

@@ -27,6 +27,7 @@ pub(super) struct Progress {
     has_deletions: bool,
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
+    pub may_have_orphans: bool,
     last_job: Option<Instant>,
     backoff: Duration,
 }
@@ -39,6 +40,7 @@ impl Progress {
             has_deletions: false,
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
+            may_have_orphans: false,
             last_job: None,
             backoff: Duration::ZERO,
         }

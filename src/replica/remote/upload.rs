@@ -7,7 +7,7 @@ use super::job::{Job, Urgency};
 use super::schedule::{SWEEP_INTERVAL, is_disabled_with_deletion};
 use crate::partition::Retention;
 use ottla_base::common::{Offset, lock};
-use ottla_remote::{Chunk, Expiry, Manifest, ManifestChange, Transaction};
+use ottla_remote::{Chunk, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
 
 /// A smaller last chunk is replaced by a longer one, so that nothing ever needs merging.
@@ -33,10 +33,16 @@ impl Job<'_> {
     ) -> Result<bool, TierError> {
         let previous_upload = lock(&self.log.progress).last_upload;
         let result = self.change_manifest(change).await;
-        let mut progress = lock(&self.log.progress);
+        let is_first_upload =
+            previous_upload.is_none() && lock(&self.log.progress).last_upload.is_some();
         // This leader or the one before it may have left orphans.
-        if result.is_err() || (previous_upload.is_none() && progress.last_upload.is_some()) {
+        if is_first_upload || matches!(result, Err(TierError::Remote(_))) {
+            let mut progress = lock(&self.log.progress);
             progress.next_sweep = self.storage.env.clock.now();
+            progress.may_have_orphans = true;
+        }
+        if change.manifest() == change.landed() {
+            self.sweep_if_due(change).await;
         }
         result
     }
@@ -64,15 +70,29 @@ impl Job<'_> {
             change.clear(status.start_offset).await?;
         }
         change.raise_start(status.start_offset).await?;
-        let mut count = 0;
-        while count < CHUNKS_PER_SWAP_MAX && self.upload_chunk(change, until).await? {
-            count += 1;
+        let has_more = self.upload_chunks(change, until).await;
+        // If only the log has failed, the chunks so far are good.
+        if let Err(TierError::Remote(_)) = has_more {
+            return has_more;
         }
         self.count_deletions(change.commit().await?);
         if change.manifest().end_offset >= status.uploadable_end {
             lock(&log.progress).caught_up_at = time;
         }
-        retention.map(|()| count == CHUNKS_PER_SWAP_MAX)
+        retention.and(has_more)
+    }
+
+    async fn upload_chunks(
+        &self,
+        change: &mut ManifestChange<'_>,
+        until: Offset,
+    ) -> Result<bool, TierError> {
+        for _ in 0..CHUNKS_PER_SWAP_MAX {
+            if !self.upload_chunk(change, until).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn count_deletions(&self, count: usize) {
@@ -131,12 +151,13 @@ impl Job<'_> {
         if !storage.copy_throttle.delay().is_zero() {
             return Ok(false);
         }
-        let mut read = self.read_batches(base_offset..until, bytes_max).await?;
-        // The next batch may not fit beside those of the small chunk.
-        if read.end_offset <= bucket_end && base_offset < bucket_end {
+        let mut read = self.read_batches(base_offset..until, bytes_max).await;
+        // The batches of the small chunk may be corrupt by now, or leave no room for the next.
+        if base_offset < bucket_end && !read.as_ref().is_ok_and(|it| it.end_offset > bucket_end) {
             base_offset = bucket_end;
-            read = self.read_batches(base_offset..until, bytes_max).await?;
+            read = self.read_batches(base_offset..until, bytes_max).await;
         }
+        let read = read?;
         if read.batches.is_empty() {
             return Ok(false);
         }
@@ -168,15 +189,26 @@ impl Job<'_> {
         storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max)).await
     }
 
-    pub(super) async fn sweep_if_due(
-        &self,
-        change: &mut ManifestChange<'_>,
-    ) -> Result<(), TierError> {
-        let clock = &self.storage.env.clock;
-        if lock(&self.log.progress).next_sweep <= clock.now() {
-            self.count_deletions(change.sweep().await?);
-            lock(&self.log.progress).next_sweep = clock.deadline_in(SWEEP_INTERVAL);
+    /// A sweep may fail for good, as with a lost page, and must not hold up the uploads then.
+    async fn sweep_if_due(&self, change: &mut ManifestChange<'_>) {
+        let Self { storage, log, .. } = self;
+        if lock(&log.progress).next_sweep > storage.env.clock.now() {
+            return;
         }
-        Ok(())
+        let result = change.sweep().await;
+        let pause = match &result {
+            Ok(count) => {
+                self.count_deletions(*count);
+                SWEEP_INTERVAL
+            }
+            Err(RemoteError::Store(_)) => storage.config.load().remote.task_retry_backoff_max,
+            Err(error) => {
+                tracing::warn!(partition = %log.partition.name(), %error, "cannot look for orphans");
+                SWEEP_INTERVAL
+            }
+        };
+        let mut progress = lock(&log.progress);
+        progress.next_sweep = storage.env.clock.deadline_in(pause);
+        progress.may_have_orphans = matches!(result, Err(RemoteError::Store(_)));
     }
 }

@@ -118,10 +118,7 @@ impl ReplicaFollower {
         base: &[u8],
     ) -> bool {
         let base = LocalBase::decode(base).filter(|it| it.history.end_offset > position.end_offset);
-        let Some(base) = base else {
-            tracing::warn!(partition = %partition.name(), "the leader has no producer snapshot to begin with, until it has uploaded another segment");
-            return false;
-        };
+        let Some(base) = base else { return false };
         let follower = self.clone();
         let skipping = self.env.tasks.spawn_blocking(move || {
             let result = partition.skip_to(position, &base, follower.env.clock.wall_ms());

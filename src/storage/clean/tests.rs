@@ -123,7 +123,7 @@ pub(super) fn run_pass(log: &mut Log, from: Option<Offset>, now_ms: i64) -> Clea
 /// Reads all batches of the log.
 pub(crate) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
     let mut all = Vec::new();
-    let mut next = log.start_offset();
+    let mut next = log.local_start_offset();
     while next < log.end_offset() {
         let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
         for batch in batches(&bytes) {

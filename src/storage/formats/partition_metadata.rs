@@ -15,9 +15,9 @@ const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000
     purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
 /// Only a mirror has this last line. If it is torn or corrupt, it counts as absent.
 const COPY_KEY: &str = "copy_id: ";
-/// Only a tiered log has this line, before that of a mirror. It too counts as absent if it is corrupt,
-/// and the bucket then tells where the log starts.
+/// Only a tiered log has this line, before that of a mirror. It may be torn only before anything is evicted.
 const TIERED_KEY: &str = "tiered: ";
+const TIERED_LINE_BYTES: usize = 112;
 const FILE_BYTES: usize = 180;
 
 /// What a log must remember, and its segments do not show.
@@ -68,9 +68,16 @@ impl History {
     }
 }
 
-/// Whether the log with this `partition.metadata` has records only in the bucket.
+/// Whether the log with this `partition.metadata` may have records only in the bucket.
 pub fn has_evicted_records(file: &str) -> bool {
-    History::parse(file).is_some_and(|history| !history.is_empty())
+    History::parse(file).is_some_and(|history| !history.is_empty()) || has_corrupt_history(file)
+}
+
+fn has_corrupt_history(file: &str) -> bool {
+    let line = file.as_bytes().get(FILE_BYTES..FILE_BYTES + TIERED_LINE_BYTES);
+    // A crash while the line was being removed leaves a mirror's line, and its rest after that.
+    line.is_some_and(|it| !it.contains(&0) && !it.starts_with(COPY_KEY.as_bytes()))
+        && History::parse(file).is_none()
 }
 
 fn numbers_in(line: &str) -> impl Iterator<Item = i64> {
@@ -118,7 +125,7 @@ impl LogState {
         // A corrupt topic id may have taken a line break with it, or added one.
         let line = file.find("ottla_").and_then(|start| file[start..].lines().next());
         let line = line.unwrap_or_default().trim_end();
-        match Self::parse(line) {
+        match Self::parse(line).filter(|_| !has_corrupt_history(file)) {
             Some(state) => StateLine::Intact(Self {
                 copy_id: parse_copy_id(file),
                 history: History::parse(file),

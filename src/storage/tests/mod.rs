@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod corruption;
+mod history;
 mod log;
 mod log_dir;
 mod mirror;

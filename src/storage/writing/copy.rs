@@ -14,12 +14,17 @@ impl Log {
     /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
     pub fn append_copied(&mut self, batches: &Bytes, now_ms: i64) -> Result<(), DiskError> {
         if let Ok(first) = BatchHeader::parse(batches)
-            && self.size_bytes() == 0
+            && self.is_blank()
             && first.base_offset > self.end_offset
         {
             self.truncate_fully(first.base_offset, now_ms)?;
         }
         self.append_batches(batches.clone(), LeaderEpoch(i32::MAX), now_ms)
+    }
+
+    /// Whether the log can start elsewhere without giving up a record.
+    pub(super) fn is_blank(&self) -> bool {
+        self.size_bytes() == 0 && !self.has_evicted_records()
     }
 
     /// Accounts for `batches` that a follower is about to append. `is_journal` says that they are a
@@ -96,7 +101,7 @@ impl Log {
             }
             let overlaps = header.base_offset < self.end_offset;
             let is_out_of_reach = header.last_offset() - self.end_offset > i64::from(i32::MAX);
-            if self.size_bytes() == 0 && (overlaps || is_out_of_reach) {
+            if (overlaps || is_out_of_reach) && self.is_blank() {
                 self.truncate_fully(header.base_offset, now_ms).map_err(DiskError::into_fatal)?;
             } else if overlaps {
                 return corrupt(self, "overlaps the end of the log");

@@ -78,11 +78,12 @@ impl Log {
             end_offset: start_offset,
             newest_ms: 0,
         });
-        let is_short = is_reached && known.end_offset.max(start_offset) < first;
-        self.set_history(Some(if is_short {
+        self.set_history(Some(if !is_reached {
+            known
+        } else if known.end_offset.max(start_offset) < first {
             History { start_offset, end_offset: first, ..bucket }
         } else {
-            known
+            History { newest_ms: known.newest_ms.min(bucket.newest_ms), ..known }
         }));
         if self.has_evicted_records() && self.epoch_for_offset(start_offset).is_none() {
             let earlier = epochs.take_while(|(_, offset)| *offset < first);
@@ -92,11 +93,16 @@ impl Log {
         self.store_state()
     }
 
-    /// Makes a tiered log without evicted records an ordinary one.
+    /// Whether a flush has noted the log's start in its epochs. Until then, the startup of an ordinary
+    /// log would miss the evicted segments.
+    pub fn has_flushed_start(&self) -> bool {
+        let first = self.checkpointed_epochs.as_ref().map(|epochs| epochs.entries().first());
+        first.is_some_and(|entry| entry.is_none_or(|(_, offset)| *offset >= self.start_offset - 1))
+    }
+
+    /// Makes a tiered log without evicted records an ordinary one, after [`Log::has_flushed_start`].
     pub fn forget_history(&mut self) -> Result<(), DiskError> {
         ottla_base::invariant!(!self.has_evicted_records(), "a log forgets its evicted records");
-        // The epochs must show the new start first, or a startup would miss the evicted segments.
-        self.flush()?;
         self.set_history(None);
         self.store_state()
     }

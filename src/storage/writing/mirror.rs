@@ -53,7 +53,7 @@ impl Log {
         let (mut end_offset, mut last_epoch) = (self.end_offset, self.last_epoch());
         let mut checked_bytes = 0;
         for (header, batch) in batch::batches(batches).flatten() {
-            let is_first = last_epoch.is_none() && self.size_bytes() == 0;
+            let is_first = last_epoch.is_none() && self.is_blank();
             let epochs = last_epoch.unwrap_or(LeaderEpoch(0))..leader_epoch;
             let problem = if let Some(problem) = find_problem(&header, &batch) {
                 problem

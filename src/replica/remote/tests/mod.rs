@@ -1,1 +1,100 @@
-//! A broker's replicas on a simulated store.
+//! Tests of one broker's tiered replicas, on a simulated store and paused time.
+
+mod damage;
+mod reads;
+mod uploads;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::testing::*;
+use crate::{FetchParams, IsolationLevel};
+use ottla_base::common::Offset;
+use ottla_protocol::batch::batches;
+use ottla_protocol::wire::ResponseRecords;
+use ottla_remote::{Manifest, StoreFaults};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Three of these fill a segment.
+fn record_at(timestamp: i64) -> Bytes {
+    timestamped_batch(&[(timestamp, &"v".repeat(1000))])
+}
+
+impl TieredNode {
+    /// The bucket has 20 records, of which the last two are local too.
+    async fn with_history() -> Self {
+        let it = TieredSetup::default().start().await;
+        it.fill(20).await;
+        assert_eq!(it.settle().await, [0, 18, 20]);
+        it
+    }
+
+    async fn fill(&self, count: usize) {
+        for _ in 0..count {
+            self.node.append(record_at(NOW_MS)).await;
+        }
+    }
+
+    fn configure(&mut self, key: &str, value: &str) {
+        self.node.apply([config_record("t", key, Some(value))]);
+    }
+
+    fn set_down(&self, is_down: bool) {
+        self.store.set_faults(StoreFaults { is_down, ..StoreFaults::default() });
+    }
+
+    fn keys(&self, suffix: &str) -> Vec<String> {
+        self.store.objects().into_keys().filter(|key| key.ends_with(suffix)).collect()
+    }
+
+    fn lose_first(&self, suffix: &str) {
+        let key = &self.keys(suffix)[0];
+        self.store.with_objects(|all| all.remove(key));
+    }
+
+    async fn in_bucket(&self) -> Range<Offset> {
+        let bucket = &self.node.replicas.reader.remote_storage().unwrap().bucket;
+        let folder = bucket.partition(self.node.partition(0).topic_id, 0);
+        let Manifest { start_offset, end_offset, .. } = folder.manifest().await.unwrap();
+        start_offset..end_offset
+    }
+
+    async fn expire(&self, ahead_ms: i64) -> [Offset; 3] {
+        self.node.replicas.housekeeper.sweep_ahead(ahead_ms);
+        self.settle().await
+    }
+
+    /// Fetches partition `i` from `offsets[i]` on.
+    fn params(&self, offsets: &[Offset]) -> FetchParams {
+        let wanted = (0..).zip(offsets).map(|(index, offset)| (index, *offset, 32 << 10));
+        let params = self.node.fetch_params(&Vec::from_iter(wanted));
+        FetchParams { isolation: IsolationLevel::ReadCommitted, ..params }
+    }
+
+    /// Reads each partition up to `end` without a gap, or returns the first error.
+    async fn consume(&self, offsets: &mut [Offset], end: Offset) -> Result<(), &'static str> {
+        let (reader, clock) = (&self.node.replicas.reader, &self.node.env.clock);
+        let deadline = clock.deadline_in(Duration::from_secs(600));
+        while offsets.iter().any(|offset| *offset < end) {
+            assert!(clock.now() < deadline, "stuck at {offsets:?}");
+            let mut result = reader.fetch(self.params(offsets)).await;
+            for (index, records) in
+                reader.prepare_records(&mut result).await.into_iter().enumerate()
+            {
+                let read = result.partitions[index].result.as_ref().map_err(error_label)?;
+                let bytes = match records {
+                    ResponseRecords::InMemory(bytes) => bytes,
+                    ResponseRecords::InFile(_) => read.slices.as_ref().unwrap().read().unwrap(),
+                };
+                for (header, _) in batches(&bytes).flatten() {
+                    assert_eq!(header.base_offset, offsets[index]);
+                    offsets[index] = header.next_offset();
+                }
+            }
+        }
+        Ok(())
+    }
+}

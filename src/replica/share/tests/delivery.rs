@@ -253,3 +253,20 @@ async fn metrics_that_would_fill_megabytes_are_summed() {
     let page = queue.node.metrics.render();
     assert!(page.contains("ottla_share_partition_lag{group=\"\",partition=\"\",topic=\"\"} 60\n"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn evicted_records_are_delivered_as_soon_as_they_are_downloaded() {
+    let tiered = TieredSetup::default().start().await;
+    for _ in 0..4 {
+        tiered.node.append(batch(&[&"v".repeat(3000)])).await;
+    }
+    assert_eq!(tiered.settle().await, [0, 3, 4]);
+    let queue = Queue::on(tiered.node, &[]);
+    let (member, start) = (queue.join("a"), queue.node.env.clock.now());
+    for offset in 0..4 {
+        assert_eq!(queue.fetch(&member, waiting(about(1))).await, [(offset..offset + 1, 1)]);
+    }
+    queue.acknowledge(&member, 0..1, &[Release]).await.unwrap();
+    assert_eq!(queue.fetch(&member, waiting(about(1))).await, [(0..1, 2)]);
+    assert!(queue.node.env.clock.now() - start < Duration::from_secs(1));
+}

@@ -7,9 +7,10 @@ mod subject;
 
 use self::model::Promise;
 use self::subject::{Outcome, Subject, epoch_at, sweep, sweep_after, sweep_startup};
+use super::history::EMPTY_BUCKET;
 use crate::clean::tests::{limits, plain_batch, run_pass_with};
 use crate::testing::{NOW, abort_marker_offsets, marker, producer_batch, row};
-use crate::{CleanError, CutReason, DiskError};
+use crate::{CleanError, CutReason, DiskError, History, LocalBase};
 use ottla_base::common::{LeaderEpoch, Offset};
 
 fn append_across_a_roll(it: &mut Subject) -> Outcome {
@@ -146,6 +147,35 @@ fn retention_of_the_only_segment() {
         it.checkpoint()?;
         it.model.promise(.., Promise::Absent);
         Ok(segments.remove()?)
+    });
+}
+
+fn evict(it: &mut Subject, until: Offset) -> Outcome {
+    it.log.adopt_history(EMPTY_BUCKET, std::iter::empty())?;
+    it.model.promise(..until, Promise::InBucket);
+    Ok(it.log.evict(|end, _| end <= until)?.remove()?)
+}
+
+#[test]
+fn an_eviction() {
+    sweep(|it| evict(it, 6));
+}
+
+#[test]
+fn an_eviction_of_all_records_ahead_of_the_checkpoint() {
+    sweep_after(
+        |it| it.append().and_then(|()| Ok(it.log.roll(NOW)?)).and_then(|()| it.flush()),
+        |it| evict(it, 9),
+    );
+}
+
+#[test]
+fn a_skip_of_what_the_bucket_has() {
+    sweep(|it| {
+        let history = History { end_offset: 20, ..EMPTY_BUCKET };
+        let base = LocalBase::without_producers(history, (0..20).map(|it| (epoch_at(it), it)));
+        it.model.promise(.., Promise::InBucket);
+        Ok(it.log.skip_to(&base, NOW)?)
     });
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
+use super::subject::epoch_at;
 use crate::Log;
 use crate::clean::tests::all_batches;
 use crate::formats::file_names::FileKind;
@@ -18,6 +19,8 @@ pub enum Promise {
     Durable,
     /// It is in the log, or in a file of records that were set aside.
     SetAside,
+    /// It may be evicted, but the log starts before it, and knows its epoch unless it ends before it.
+    InBucket,
     /// Its append has failed, or its deletion has begun.
     Nothing,
     /// It is not in the log.
@@ -56,6 +59,12 @@ impl Model {
             match promise {
                 Promise::Unflushed | Promise::Durable => panic!("the batch at {offset} is lost"),
                 Promise::SetAside => assert!(set_aside.contains(offset), "{offset} is in no file"),
+                Promise::InBucket => {
+                    assert!(log.start_offset() <= *offset, "{offset} is given up");
+                    assert_eq!(log.lost_start(), None);
+                    let epoch = (*offset < log.end_offset()).then(|| epoch_at(*offset));
+                    assert!(epoch.is_none() || log.epoch_for_offset(*offset) == epoch);
+                }
                 Promise::Nothing | Promise::Absent => {}
             }
         }
@@ -64,7 +73,7 @@ impl Model {
         if let (Some(_), Some(marker)) = (in_txn.next(), in_txn.next()) {
             let markers = [marker].into_iter().chain(in_txn.filter(|it| it.is_control()));
             assert_eq!(
-                abort_marker_offsets(log, log.start_offset()).unwrap(),
+                abort_marker_offsets(log, log.local_start_offset()).unwrap(),
                 Vec::from_iter(markers.map(|it| it.base_offset))
             );
         }

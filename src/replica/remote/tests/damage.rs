@@ -1,0 +1,83 @@
+//! Damage to a sole replica or to the bucket costs no more than what it has hit.
+
+use std::path::Path;
+
+use super::*;
+use ottla_base::env::Files;
+
+const STATE: &str = "/data/t-0/partition.metadata";
+
+fn edit(files: &Files, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut content = files.read(Path::new(path)).unwrap();
+    change(&mut content);
+    files.write(Path::new(path), &content).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_state_costs_no_consumer_its_position() {
+    let it = TieredNode::with_history().await;
+    it.set_down(true);
+    let it = it.restart(|files| files.remove_file(Path::new(STATE)).unwrap()).await;
+    let in_outage = it.consume(&mut [0], 20).await;
+    it.set_down(false);
+    assert_eq!((it.settle().await, it.consume(&mut [0], 20).await), ([0, 18, 20], Ok(())));
+    assert_ne!(in_outage, Err("out of range"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_is_gone_or_has_lost_its_state_and_its_end_continues_the_bucket() {
+    let remove: fn(&Files) = |files| files.remove_dir_all(Path::new("/data/t-0")).unwrap();
+    let cut: fn(&Files) = |files| {
+        edit(files, STATE, |state| state[100] ^= 1);
+        edit(files, &format!("/data/t-0/{:020}.log", 18), |log| log.truncate(1500));
+    };
+    for damage in [remove, cut] {
+        let it = TieredNode::with_history().await.restart(damage).await;
+        assert_eq!((it.settle().await, it.in_bucket().await), ([0, 20, 20], 0..20));
+        it.fill(1).await;
+        assert_eq!(it.consume(&mut [0], 21).await, Ok(()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_records_before_a_corrupt_batch_are_uploaded_once() {
+    let it = TieredSetup::default().start().await;
+    it.fill(20).await;
+    let path = format!("/data/t-0/{:020}.log", 9);
+    let it = it.restart(|files| edit(files, &path, |log| log[500] ^= 1)).await;
+    it.settle().await;
+    assert_eq!((it.in_bucket().await, it.keys(".chunk").len()), (0..9, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_page_does_not_slow_the_uploads() {
+    let it = TieredNode::with_history().await;
+    it.lose_first(".page");
+    let it = it.restart(|_| {}).await;
+    it.fill(300).await;
+    it.sleep(60).await;
+    assert_eq!(it.in_bucket().await, 0..320);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_manifest_or_owner_stops_uploads_evictions_and_sweeps() {
+    for name in ["manifest", "cluster"] {
+        let it = TieredNode::with_history().await;
+        it.lose_first(name);
+        let keys = it.keys("");
+        it.fill(9).await;
+        assert_eq!((it.settle().await, it.keys("")), ([0, 18, 29], keys));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_that_is_lost_before_any_eviction_is_written_anew() {
+    let it = TieredSetup::default().start().await;
+    for _ in 0..3 {
+        it.fill(1).await;
+        it.settle().await;
+    }
+    it.lose_first("manifest");
+    it.fill(17).await;
+    assert_eq!((it.settle().await, it.consume(&mut [0], 20).await), ([0, 18, 20], Ok(())));
+}

@@ -1,0 +1,99 @@
+//! What a leader puts into the bucket and deletes there, and when.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_partition_costs_no_request_and_a_slow_one_two_puts() {
+    let it = TieredNode::with_history().await;
+    let before = it.store.counts();
+    it.settle().await;
+    assert_eq!(it.store.counts(), before);
+    let it = it.restart(|_| {}).await;
+    it.expire(0).await;
+    assert_eq!(it.store.counts().puts, before.puts);
+    it.fill(1).await;
+    it.sleep(60).await;
+    assert_eq!((it.in_bucket().await, it.store.counts().puts), (0..21, before.puts + 2));
+}
+
+/// KAFKA-19530
+#[tokio::test(start_paused = true)]
+async fn the_lag_is_measured_in_an_outage() {
+    let it = TieredNode::with_history().await;
+    it.set_down(true);
+    it.fill(1).await;
+    it.sleep(100).await;
+    let page = it.node.metrics.render();
+    let line = page.lines().find(|line| line.starts_with("ottla_remote_lag_seconds")).unwrap();
+    assert!(line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() >= 99.0, "{line}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_timestamps_after_newer_ones_do_not_expire_them() {
+    let it = TieredSetup::default().start().await;
+    for age_days in [[5; 3], [0; 3], [6; 3], [6; 3]].concat() {
+        it.node.append(record_at(NOW_MS - age_days * DAY_MS)).await;
+    }
+    assert_eq!(it.settle().await, [0, 9, 12]);
+    assert_eq!((it.expire(3 * DAY_MS).await, it.in_bucket().await), ([3, 9, 12], 3..12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_by_size_counts_each_record_once() {
+    let mut it = TieredNode::with_history().await;
+    it.configure("retention.bytes", &(11 * record_at(0).len()).to_string());
+    assert_eq!((it.expire(0).await, it.in_bucket().await), ([9, 18, 20], 9..20));
+}
+
+/// Redpanda 7460
+#[tokio::test(start_paused = true)]
+async fn retention_in_an_outage_frees_the_disk_and_leaks_no_object() {
+    let it = TieredNode::with_history().await;
+    it.store.set_faults(StoreFaults { lost_reply_percent: 40, ..StoreFaults::default() });
+    it.fill(9).await;
+    it.settle().await;
+    it.set_down(true);
+    assert_eq!(it.expire(8 * DAY_MS).await, [29; 3]);
+    it.set_down(false);
+    it.settle().await;
+    assert_eq!((it.in_bucket().await, it.keys("").len()), (29..29, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn tiering_can_be_paused_ended_and_begun_again() {
+    let mut it = TieredNode::with_history().await;
+    it.configure("remote.log.copy.disable", "true");
+    it.configure("remote.log.delete.on.disable", "true");
+    it.fill(6).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 18, 26], 0..20));
+    it.configure("remote.storage.enable", "false");
+    assert_eq!((it.settle().await, it.keys("").len()), ([18, 18, 26], 2));
+    let it = it.restart(|_| {}).await;
+    assert_eq!((it.settle().await, it.consume(&mut [18], 26).await), ([18, 24, 26], Ok(())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn quotas_pace_uploads_and_downloads() {
+    let mut setup = TieredSetup::default();
+    setup.config.remote.copy_bytes_per_second = 200;
+    setup.config.remote.fetch_bytes_per_second = 200;
+    let it = setup.start().await;
+    it.fill(20).await;
+    it.sleep(40).await;
+    assert_eq!((it.in_bucket().await, it.settle().await), (0..9, [0, 18, 20]));
+    let start = it.node.env.clock.now();
+    it.consume(&mut [0], 20).await.unwrap();
+    assert!((75..100).contains(&(it.node.env.clock.now() - start).as_secs()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowded_disk_evicts_all_that_the_bucket_has_and_no_more() {
+    let mut it = TieredNode::with_history().await;
+    it.setup.options.reserve_bytes = Some((1 << 39) - (1 << 20));
+    it.set_down(true);
+    let it = it.restart(|_| {}).await;
+    it.fill(2).await;
+    assert_eq!(it.settle().await, [0, 18, 22]);
+    it.set_down(false);
+    assert_eq!((it.settle().await, it.consume(&mut [0], 22).await), ([0, 22, 22], Ok(())));
+}

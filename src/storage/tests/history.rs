@@ -1,0 +1,70 @@
+//! A tiered log keeps its start, which decides what the bucket may delete.
+
+use crate::testing::*;
+use crate::{CutReason, History, LocalBase, Log, LogDir};
+
+pub const EMPTY_BUCKET: History = History { start_offset: 0, end_offset: 0, newest_ms: 0 };
+
+/// The segment 0 is evicted with an open transaction, and the segments 7 and 14 are left.
+fn tiered_log() -> (TestDisk, LogDir, Log) {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    log.adopt_history(EMPTY_BUCKET, std::iter::empty()).unwrap();
+    append(&mut log, &producer_batch(1, 0, 0, 1, true)).unwrap();
+    fill(&mut log, 19);
+    assert!(log.evict(|_, _| true).unwrap().is_empty(), "nothing is flushed yet");
+    log.flush().unwrap();
+    log.evict(|end, _| end <= 7).unwrap().remove().unwrap();
+    (disk, dir, log)
+}
+
+fn offsets(log: &Log) -> [i64; 3] {
+    [log.start_offset(), log.local_start_offset(), log.end_offset()]
+}
+
+#[test]
+fn a_start_among_evicted_records_outlasts_lost_segments_and_a_cut() {
+    let (disk, dir, mut log) = tiered_log();
+    log.advance_start_offset(2).unwrap();
+    disk.shut_down(dir, log);
+    disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.log", 7))).unwrap();
+    let (_dir, mut log) = disk.reopen(Some(7));
+    log.settle_lost_start(true, NOW);
+    assert_eq!(offsets(&log), [2, 7, 20]);
+    log.set_aside_from(5, CutReason::Committed, NOW).unwrap();
+    assert_eq!(offsets(&log), [2, 2, 2]);
+}
+
+#[test]
+fn no_eviction_ends_at_a_corrupt_snapshot() {
+    let (disk, _dir, mut log) = tiered_log();
+    disk.files.write(&disk.path.join(format!("orders-0/{:020}.snapshot", 14)), b"").unwrap();
+    assert!(log.evict(|_, _| true).unwrap().is_empty());
+}
+
+fn new_replica() -> (TestDisk, Log) {
+    let base = tiered_log().2.local_base_at(7).unwrap().unwrap().encode();
+    assert!((0..base.len()).all(|size| LocalBase::decode(&base[..size]).is_none()));
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    log.skip_to(&LocalBase::decode(&base).unwrap(), NOW).unwrap();
+    (disk, log)
+}
+
+#[test]
+fn a_new_replica_knows_the_producers_and_epochs_that_it_has_skipped() {
+    let (disk, _log) = new_replica();
+    disk.sim.crash(1);
+    let (_dir, mut log) = disk.reopen(None);
+    assert_eq!(append(&mut log, &producer_batch(1, 0, 0, 1, true)).unwrap(), 0);
+    assert_eq!((offsets(&log), log.epoch_for_offset(0)), ([0, 7, 7], Some(EPOCH)));
+}
+
+#[test]
+fn a_move_whose_first_batch_follows_a_gap_keeps_the_start() {
+    let ((_disk, mut log), batch) = (new_replica(), batch(&[(NOW, "v")]));
+    let header = batch.patched_header(9, EPOCH, None);
+    log.append_copied(&[&header, &batch.bytes[header.len()..]].concat().into(), NOW).unwrap();
+    assert_eq!(offsets(&log), [0, 7, 10]);
+}
