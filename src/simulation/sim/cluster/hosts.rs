@@ -19,6 +19,7 @@ use ottla_base::env::{
 use ottla_metadata::Image;
 use ottla_node::{Node, NodeOptions, TestControl};
 use ottla_quorum::Quorum;
+use ottla_remote::{Bucket, SimStore};
 
 /// No test takes this much virtual time unless it is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
@@ -64,6 +65,8 @@ pub struct SimCluster {
     pub has_disk_faults: bool,
     /// The nodes that start from now on are under it.
     pub test_control: Option<Arc<TestControl>>,
+    /// The bucket of the nodes that have `ottla.remote.url`.
+    pub store: Option<SimStore>,
     scheduler: Scheduler,
     hosts: BTreeMap<NodeId, SimHost>,
     observer: SharedObserver,
@@ -109,10 +112,17 @@ impl SimCluster {
             expects_storage_errors: false,
             has_disk_faults: false,
             test_control: None,
+            store: None,
             scheduler,
             observer: SharedObserver::default(),
             model: Arc::default(),
         }
+    }
+
+    /// Another cluster with the same settings and store, on a network of its own.
+    pub fn neighbour(&self) -> Self {
+        let other = Self::new(self.scheduler.clone(), self.random.clone(), self.topology.clone());
+        Self { store: self.store.clone(), warnings: self.warnings.clone(), ..other }
     }
 
     pub fn client(&self) -> ClusterClient {
@@ -193,6 +203,7 @@ impl SimCluster {
         });
         let test_control = self.test_control.clone();
         let mut options = NodeOptions { test_control, ..self.topology.node_options(node) };
+        options.bucket = self.store.clone().map(|store| Bucket(Arc::new(store)));
         // Loading would refuse this for a node of several, but a local cluster's nodes have it.
         options.config.ottla.test = options.test_control.is_some();
         env.tasks.spawn_control(run_node(

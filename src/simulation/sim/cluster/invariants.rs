@@ -276,6 +276,11 @@ impl ClusterObserver {
         self.processes.get(&node)?.quorum.as_ref()?.quorum.upgrade()
     }
 
+    /// Also finds a replica while a loss suspends the checks.
+    pub fn replica(&self, node: NodeId, topic_id: TopicId, index: i32) -> Option<Arc<Partition>> {
+        self.processes.get(&node)?.replica(topic_id, index)
+    }
+
     pub fn term(&self) -> i32 {
         self.history.term_by_node.values().copied().max().unwrap_or(0)
     }

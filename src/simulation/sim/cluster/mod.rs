@@ -20,6 +20,7 @@
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
 //! - `shares.rs`, `registry.rs`: a share group and the schema registry among those faults.
 //! - `mirror/`: the copy of another cluster's topic among those faults.
+//! - `tiering/`: a tiered topic among those faults and the store's.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.
@@ -56,6 +57,7 @@ mod scenarios;
 mod seeds;
 mod sessions;
 mod shares;
+mod tiering;
 mod topics;
 mod topology;
 mod txns;
@@ -82,6 +84,7 @@ const LEDGER_PARTITION_COUNT: i32 = 3;
 struct ClusterModel {
     topics: TopicsModel,
     txns: super::txns::TxnModel,
+    tiering: tiering::TieringModel,
     producer_ids: std::collections::BTreeSet<i64>,
     last_value: super::model::RecordValue,
     /// Tells the clients to finish.

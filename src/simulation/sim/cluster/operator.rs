@@ -69,11 +69,21 @@ pub async fn elect_preferred(
 
 /// Asks for an unclean election in all partitions that have no leader.
 pub async fn elect_unclean(client: &mut ClusterClient) {
+    request_unclean_election(client, None).await;
+}
+
+async fn request_unclean_election(client: &mut ClusterClient, only: Option<Vec<TopicPartitions>>) {
     let request = ElectLeadersRequest::default()
         .with_election_type(1)
-        .with_topic_partitions(None)
+        .with_topic_partitions(only)
         .with_timeout_ms(30_000);
     client.request(Destination::AnyBroker, &request, 2, |it| it.error_code).await;
+}
+
+/// Only an election that names its partition gives up a sole replica whose disk is gone.
+pub async fn elect_unclean_in(client: &mut ClusterClient, topic: TopicName, index: i32) {
+    let partitions = TopicPartitions::default().with_topic(topic).with_partitions(vec![index]);
+    request_unclean_election(client, Some(vec![partitions])).await;
 }
 
 /// Returns the new log start offset.

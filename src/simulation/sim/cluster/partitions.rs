@@ -15,6 +15,7 @@ use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 use ottla_metadata::{Image, MetadataDelta, PartitionRegistration, is_internal_topic};
 use ottla_protocol::batch::{BatchHeader, batches};
 use ottla_replica::{Partition, ReplicaSnapshot};
+use ottla_storage::Log;
 
 const READ_BYTES_MAX: usize = 1 << 20;
 
@@ -217,7 +218,7 @@ impl PartitionHistory {
             "broker {node} has cut its log below its high watermark {checked_end}: {}",
             self.describe()
         );
-        checked_end.max(now.start_offset)
+        checked_end.max(partition.with_log(Log::local_start_offset).unwrap_or(now.start_offset))
     }
 
     /// Compares the batches of one segment with those seen before, and returns where they end.

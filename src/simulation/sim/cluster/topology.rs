@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::super::{DATA_DIR, empty_disk, node_options};
-use ottla_base::env::{Random, SimFiles};
+use ottla_base::env::{Files, Random, SimFiles};
 use ottla_node::NodeOptions;
 
 pub type NodeId = i32;
@@ -141,6 +141,12 @@ impl Topology {
 
     pub fn empty_disk(&self) -> SimFiles {
         let disk = empty_disk();
+        // Each log directory is a mount point, which no power loss removes.
+        for (_, dirs) in self.settings.iter().filter(|it| it.0 == "log.dirs") {
+            let files = Files::Sim(disk.clone());
+            dirs.split(',').for_each(|dir| files.create_dir_all(dir.as_ref()).expect("created"));
+            files.sync_dir("/".as_ref()).expect("synced");
+        }
         if self.has_preallocation {
             disk.support_preallocation();
         }
