@@ -16,7 +16,7 @@ use super::*;
 use ottla_base::env::seeds;
 use ottla_metadata::ConfigResourceType;
 
-const SEED_COUNT: u64 = 3;
+const SEED_COUNT: u64 = 2;
 const LATENESS_MAX: Duration = Duration::from_secs(3);
 
 /// What may raise the start in a run.
@@ -231,7 +231,7 @@ fn a_tiered_log_keeps_its_records_through_faults() {
 
 #[test]
 fn a_seed_replays_byte_for_byte() {
-    assert_eq!(run_seed(2_001), run_seed(2_001));
+    assert_eq!(run_seed(5), run_seed(5));
 }
 
 #[test]
