@@ -213,8 +213,11 @@ impl PartitionHistory {
             self.describe()
         );
         let checked_end = before.map_or(0, |before| before.high_watermark);
+        // An empty replica of a mirror goes back to the start of a leader that has deleted less.
+        let was_empty_copy = before.is_some_and(|it| it.start_offset == it.end_offset)
+            && partition.with_log(|log| log.copy_id().is_some()).unwrap_or(false);
         assert!(
-            now.end_offset >= checked_end || now.is_damaged,
+            now.end_offset >= checked_end || now.is_damaged || was_empty_copy,
             "broker {node} has cut its log below its high watermark {checked_end}: {}",
             self.describe()
         );
