@@ -154,12 +154,12 @@ impl BucketOwner {
 
     async fn pause_after(&self, error: OwnerError) {
         let clock = &self.apis.env.clock;
-        // At first, `check_first_use` is about to end the process with the same error.
-        let is_news = match error {
-            OwnerError::Inactive(_) => return clock.sleep(RETRY_PAUSE / 10).await,
-            OwnerError::Controller(_) => true,
-            _ => self.image().remote().generation > 0 || self.started + RETRY_PAUSE < clock.now(),
-        };
+        if matches!(error, OwnerError::Inactive(_)) {
+            return clock.sleep(RETRY_PAUSE / 10).await;
+        }
+        // At first the own broker has yet to register, or is about to end the process with this error.
+        let is_news =
+            self.image().remote().generation > 0 || self.started + RETRY_PAUSE < clock.now();
         if is_news && self.warnings.try_acquire(clock.now().0).is_some() {
             tracing::warn!(%error, "cannot confirm that this cluster owns its bucket");
         }

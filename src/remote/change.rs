@@ -144,8 +144,9 @@ impl<'a> ManifestChange<'a> {
     /// Gives up all records, so that uploads can begin again at `offset`.
     pub async fn clear(&mut self, offset: Offset) -> Result<(), RemoteError> {
         self.raise_start(self.manifest.end_offset).await?;
-        let Manifest { version, stamp, .. } = self.manifest;
+        let Manifest { version, stamp, end_offset, cleared_until, .. } = self.manifest;
         self.manifest = Manifest {
+            cleared_until: cleared_until.max(end_offset),
             version,
             stamp,
             start_offset: offset,

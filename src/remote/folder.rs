@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use crate::chunk::ChunkDownload;
-use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run};
+use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run, version_in_name};
 use crate::object::{RemoteError, crc_of_key, get_message};
 use crate::store::{Precondition, Store};
 use ottla_base::common::{Offset, lock};
@@ -69,6 +69,12 @@ impl PartitionFolder {
             return Err(RemoteError::unreadable(&key, "is malformed"));
         }
         Ok(lock(&self.last_page).insert((*page, chunks.into())).1.clone())
+    }
+
+    /// Whether any chunk or page is left that a sweep after an empty `manifest` would delete.
+    pub async fn has_orphans(&self, manifest: &Manifest) -> Result<bool, RemoteError> {
+        let names = self.store.list(&self.path).await?;
+        Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| it <= manifest.version))
     }
 
     /// All chunks in order, without a request. A page that is not at hand stands for its chunks.

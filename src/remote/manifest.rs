@@ -39,6 +39,9 @@ pub struct Manifest {
     pub(crate) pages: Vec<Entry>,
     #[prost(message, repeated, tag = "9")]
     pub(crate) chunks: Vec<Entry>,
+    /// The end of the records that the operator has given up, by disabling with deletion.
+    #[prost(int64, tag = "10")]
+    pub cleared_until: Offset,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

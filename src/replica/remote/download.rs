@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use super::cache::{CHUNKS_AHEAD_MAX, Outcome};
 use super::{RemoteLog, RemoteStorage, TierError};
 use ottla_base::common::{Offset, ProducerId};
-use ottla_remote::{Entry, Manifest, Transaction};
+use ottla_remote::{Entry, Manifest, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, ChunkFile};
 
 const WRITE_BYTES_MIN: usize = 256 << 10;
@@ -110,7 +110,12 @@ impl RemoteStorage {
         let storage = self.clone();
         self.fetch_throttle.record(source.chunk.size_bytes as usize);
         self.spawn(async move {
-            let result = storage.download(&source).await;
+            let result = storage.download(&source).await.map_err(|error| match error {
+                TierError::Remote(
+                    cause @ (RemoteError::Missing(_) | RemoteError::Unreadable { .. }),
+                ) => TierError::LostChunk { cause, end_offset: source.chunk.end_offset },
+                error => error,
+            });
             storage.count(&source.log.partition, |counts| {
                 counts.fetch_requests += 1;
                 counts.fetch_bytes += result.as_ref().map_or(0, |_| source.chunk.size_bytes);

@@ -6,7 +6,7 @@ use super::schedule::is_disabled_with_deletion;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{Duty, FlushScope, TierStatus};
-use ottla_base::common::{RetryBackoff, lock};
+use ottla_base::common::RetryBackoff;
 use ottla_remote::{Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
@@ -87,6 +87,10 @@ impl Job<'_> {
         let problem = self.storage.with_log(self.log, move |log, _| {
             let evicted_end =
                 log.history().map_or(0, |it| it.end_offset).min(log.local_start_offset());
+            // This replica was away while tiering was disabled, and now does what the others did then.
+            if (bucket_end + 1..=manifest.cleared_until).contains(&evicted_end) {
+                let _ = log.advance_start_offset(evicted_end);
+            }
             Ok(if evicted_end > bucket_end.max(log.start_offset()) {
                 Some("has evicted later ones, so its manifest was removed or replaced")
             } else if !manifest.is_empty() && !continues(log, &manifest) {
@@ -146,8 +150,12 @@ impl Job<'_> {
         log.replace_manifest(manifest.clone());
         let status = self.status().await?;
         let has_evicted = status.start_offset < status.local_start;
-        let is_purged = manifest.is_empty() && !lock(&log.progress).may_have_orphans;
-        if is_purged && !has_evicted && !log.partition.config().remote_storage_enable {
+        // Any replica may be the leader that has to finish the deletion.
+        if !log.partition.config().remote_storage_enable
+            && manifest.is_empty()
+            && !has_evicted
+            && !log.folder.has_orphans(&manifest).await?
+        {
             self.flush(Log::has_flushed_start).await?;
             return storage.with_log(log, |log, _| log.forget_history()).await;
         }

@@ -79,6 +79,8 @@ enum TierError {
     NotOwner(&'static str),
     #[error("the bucket's records end at offset {bucket_end}, and this replica {problem}")]
     Disagreement { bucket_end: Offset, problem: &'static str },
+    #[error("{cause}; the records after it begin at offset {end_offset}")]
+    LostChunk { cause: RemoteError, end_offset: Offset },
     /// Nothing is wrong. For example, the term is over or the owner's token is being renewed.
     #[error("the work was put off")]
     Postponed,
@@ -96,6 +98,8 @@ struct RemoteLog {
     /// Held by the running job.
     turn: Arc<tokio::sync::Mutex<()>>,
     misses: Mutex<Misses>,
+    /// An outage is logged once for all partitions, but damage for each.
+    damage_warnings: RateLimit,
 }
 
 impl RemoteLog {
@@ -196,6 +200,7 @@ impl RemoteStorage {
             progress: Mutex::new(Progress::new(self.env.clock.now())),
             turn: previous.map(|it| it.turn.clone()).unwrap_or_default(),
             misses: Mutex::default(),
+            damage_warnings: RateLimit::once_per(6 * WARNING_INTERVAL),
         });
         logs.insert(key, log.clone());
         Some(log)

@@ -10,7 +10,8 @@ use crate::error::{ReplicaError, RetriableReplicaError};
 use crate::partition::{ListedOffset, OffsetSpec, Partition};
 use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, lock};
 use ottla_base::env::Instant;
-use ottla_remote::{Manifest, RemoteError, StoreError};
+use ottla_base::telemetry::RateLimit;
+use ottla_remote::{Manifest, RemoteError};
 use ottla_storage::{ChunkFile, DiskError, Log, TimestampAndOffset};
 
 /// An immediate error would make consumers spin.
@@ -44,6 +45,15 @@ impl RemoteStorage {
         self.config.load().remote.list_offsets_timeout
     }
 
+    fn downloaded_chunk(&self, log: &RemoteLog, offset: Offset) -> Option<Arc<ChunkFile>> {
+        let chunk = self.cache.get(log.id, offset)?.borrow().clone()?.ok()?;
+        if chunk.is_cut_short() {
+            self.cache.remove(log.id, chunk.end_offset());
+            return None;
+        }
+        Some(chunk)
+    }
+
     /// Returns `None` while the chunk of `offset` is on its way. The partition's readers are woken then.
     pub(crate) fn poll_chunk(
         self: &Arc<Self>,
@@ -52,7 +62,7 @@ impl RemoteStorage {
     ) -> Result<Option<Arc<ChunkFile>>, ReplicaError> {
         let (log, now) = (self.log_of(partition).ok_or_else(unavailable)?, self.env.clock.now());
         let mut misses = lock(&log.misses);
-        if let Some(Ok(chunk)) = self.cache.get(log.id, offset).and_then(|it| it.borrow().clone()) {
+        if let Some(chunk) = self.downloaded_chunk(&log, offset) {
             return Ok(Some(chunk));
         }
         misses.retain(|_, miss| !matches!(miss, Miss::FailedAt(time) if *time + RETRY_TIME < now));
@@ -95,7 +105,7 @@ impl RemoteStorage {
         offset: Offset,
     ) -> Result<Arc<ChunkFile>, ReplicaError> {
         let log = self.log_of(partition).ok_or_else(unavailable)?;
-        if let Some(Ok(chunk)) = self.cache.get(log.id, offset).and_then(|it| it.borrow().clone()) {
+        if let Some(chunk) = self.downloaded_chunk(&log, offset) {
             return Ok(chunk);
         }
         let deadline = self.env.clock.deadline_in(ABANDON_TIME);
@@ -135,16 +145,17 @@ impl RemoteStorage {
         if let Some(log) = self.log_of(partition) {
             self.cache.remove(log.id, chunk.end_offset());
         }
-        self.report_read_failure(partition, error)
+        self.report_read_failure(partition, error, &self.read_warnings)
     }
 
     fn report_read_failure(
         &self,
         partition: &Partition,
         error: &dyn std::fmt::Display,
+        warnings: &RateLimit,
     ) -> ReplicaError {
         self.count(partition, |counts| counts.fetch_errors += 1);
-        if self.read_warnings.try_acquire(self.env.clock.now().0).is_some() {
+        if warnings.try_acquire(self.env.clock.now().0).is_some() {
             tracing::error!(partition = %partition.name(), %error, "cannot read evicted records");
         }
         unavailable()
@@ -162,16 +173,19 @@ impl RemoteStorage {
     {
         let clock = &self.env.clock;
         let (deadline, mut pause) = (clock.deadline_in(RETRY_TIME), Duration::ZERO);
+        let mut damage_count = 0;
         loop {
             let error = match attempt(!pause.is_zero()).await {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            let may_pass =
-                matches!(error, TierError::Remote(RemoteError::Store(StoreError::Unavailable(_))));
-            if !pause.is_zero() && (!may_pass || clock.now() >= deadline) {
+            let is_outage = matches!(error, TierError::Remote(RemoteError::Store(_)));
+            // A chunk may have been replaced since its manifest was read, but hardly twice.
+            damage_count += usize::from(!is_outage);
+            if damage_count > 1 || (is_outage && clock.now() >= deadline) {
                 clock.sleep_until(deadline).await;
-                return Err(self.report_read_failure(&log.partition, &error));
+                let warnings = if is_outage { &self.read_warnings } else { &log.damage_warnings };
+                return Err(self.report_read_failure(&log.partition, &error, warnings));
             }
             clock.sleep(pause).await;
             pause = FIRST_RETRY_PAUSE.max(2 * pause);
@@ -213,7 +227,7 @@ impl RemoteStorage {
                 None if manifest.end_offset.max(offset) < local_start => {
                     Err(TierError::Disagreement {
                         bucket_end: manifest.end_offset,
-                        problem: "lacks later ones too",
+                        problem: "lacks later ones too; is ottla.remote.url right?",
                     })
                 }
                 _ => Ok(None),
@@ -258,8 +272,8 @@ impl RemoteStorage {
             let found = self.on_disk(self.cache_dir().unwrap_or(0), search).await;
             self.cache.release(log.id, offset);
             let found = found.inspect_err(|_| self.cache.remove(log.id, offset));
-            if let Some(TimestampAndOffset { timestamp, offset, leader_epoch }) =
-                found.map_err(|error| self.report_read_failure(partition, &error))?
+            if let Some(TimestampAndOffset { timestamp, offset, leader_epoch }) = found
+                .map_err(|error| self.report_read_failure(partition, &error, &self.read_warnings))?
             {
                 return Ok(ListedOffset { offset, timestamp, leader_epoch });
             }

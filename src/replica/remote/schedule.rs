@@ -27,7 +27,6 @@ pub(super) struct Progress {
     has_deletions: bool,
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
-    pub may_have_orphans: bool,
     last_job: Option<Instant>,
     backoff: Duration,
 }
@@ -40,7 +39,6 @@ impl Progress {
             has_deletions: false,
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
-            may_have_orphans: false,
             last_job: None,
             backoff: Duration::ZERO,
         }
@@ -250,6 +248,9 @@ impl RemoteStorage {
             }
             (_, TierError::NotOwner(_) | TierError::Disagreement { .. }) => {
                 tracing::error!(%partition, %error, "nothing is uploaded or evicted")
+            }
+            _ if is_disabled_with_deletion(&log.partition.config()) => {
+                tracing::warn!(%partition, %error, "a topic that is no longer tiered stays in the bucket for now")
             }
             _ => tracing::warn!(%partition, %error, "uploads and evictions wait"),
         }

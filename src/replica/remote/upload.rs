@@ -36,10 +36,11 @@ impl Job<'_> {
         let is_first_upload =
             previous_upload.is_none() && lock(&self.log.progress).last_upload.is_some();
         // This leader or the one before it may have left orphans.
-        if is_first_upload || matches!(result, Err(TierError::Remote(_))) {
-            let mut progress = lock(&self.log.progress);
-            progress.next_sweep = self.storage.env.clock.now();
-            progress.may_have_orphans = true;
+        if is_first_upload
+            || matches!(result, Err(TierError::Remote(_)))
+            || is_disabled_with_deletion(&self.log.partition.config())
+        {
+            lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
         }
         if change.manifest() == change.landed() {
             self.sweep_if_due(change).await;
@@ -207,8 +208,6 @@ impl Job<'_> {
                 SWEEP_INTERVAL
             }
         };
-        let mut progress = lock(&log.progress);
-        progress.next_sweep = storage.env.clock.deadline_in(pause);
-        progress.may_have_orphans = matches!(result, Err(RemoteError::Store(_)));
+        lock(&log.progress).next_sweep = storage.env.clock.deadline_in(pause);
     }
 }

@@ -85,7 +85,9 @@ impl LogDir {
         const MARGIN_BYTES_MAX: u64 = 1 << 30;
         self.context.files.disk_space(self.path()).is_ok_and(|space| {
             let margin_bytes = MARGIN_BYTES_MAX.min(space.total_bytes / 5);
-            space.usable_bytes.saturating_sub(margin_bytes) <= self.context.reserve.reserve_bytes
+            let free_bytes = self.context.files.free_bytes(self.path()).unwrap_or(u64::MAX);
+            free_bytes.min(space.usable_bytes).saturating_sub(margin_bytes)
+                <= self.context.reserve.reserve_bytes
         })
     }
 
@@ -152,6 +154,12 @@ impl ChunkFile {
 
     pub fn end_offset(&self) -> Offset {
         self.end_offset
+    }
+
+    /// Somebody may have emptied the file to free the disk, which only its sending would show.
+    pub fn is_cut_short(&self) -> bool {
+        let file = self.segment.file.open_log();
+        file.is_ok_and(|it| it.size_bytes().is_ok_and(|size_bytes| size_bytes < self.written_bytes))
     }
 
     fn view(&self) -> LogView {

@@ -81,3 +81,15 @@ async fn a_manifest_that_is_lost_before_any_eviction_is_written_anew() {
     it.fill(17).await;
     assert_eq!((it.settle().await, it.consume(&mut [0], 20).await), ([0, 18, 20], Ok(())));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_file_of_the_cache_is_downloaded_again() {
+    let it = TieredNode::with_history().await;
+    it.consume(&mut [0], 20).await.unwrap();
+    let (files, cache) =
+        (&it.node.env.files, Path::new("/data").join(ottla_storage::REMOTE_CACHE_DIR_NAME));
+    for entry in files.list(&cache).unwrap() {
+        files.write(&cache.join(entry.name), &[]).unwrap();
+    }
+    assert_eq!(it.consume(&mut [0], 20).await, Ok(()));
+}

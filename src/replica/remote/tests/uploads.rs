@@ -97,3 +97,13 @@ async fn a_crowded_disk_evicts_all_that_the_bucket_has_and_no_more() {
     it.set_down(false);
     assert_eq!((it.settle().await, it.consume(&mut [0], 22).await), ([0, 22, 22], Ok(())));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_no_longer_tiered_has_no_lag_in_an_outage() {
+    let mut it = TieredNode::with_history().await;
+    it.set_down(true);
+    it.configure("remote.log.delete.on.disable", "true");
+    it.configure("remote.storage.enable", "false");
+    assert_eq!(it.settle().await, [18, 18, 20]);
+    assert!(it.node.metrics.render().contains("\nottla_remote_lag_seconds 0\n"));
+}

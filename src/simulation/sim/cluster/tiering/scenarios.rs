@@ -145,7 +145,6 @@ fn a_leader_removes_the_orphans_of_its_failed_uploads() {
 }
 
 #[test]
-#[ignore = "fails: no sweep follows the restart"]
 fn disabling_leaves_no_chunk_although_the_leader_dies_before_it_deletes() {
     run_with_history(single(), async |cluster| {
         let latency_max = SECOND / 2;
@@ -158,7 +157,6 @@ fn disabling_leaves_no_chunk_although_the_leader_dies_before_it_deletes() {
 }
 
 #[test]
-#[ignore = "fails: the leader takes the emptied manifest for a replaced one"]
 fn uploads_go_on_under_a_leader_that_has_missed_a_disabling() {
     let mut topology = three_brokers(2, 1);
     topology.settings.push(("follower.fetch.last.tiered.offset.enable", "true"));
