@@ -29,6 +29,8 @@ pub struct StoreFaults {
     pub lateness_max: Duration,
     pub broken_body_percent: u64,
     pub ignores_preconditions: bool,
+    /// Only objects that exist can be written.
+    pub is_full: bool,
 }
 
 /// Failed calls count too.
@@ -158,6 +160,9 @@ impl Store for SimStore {
         self.bucket().counts.put_bytes += content.len() as u64;
         Box::pin(self.call(move |bucket| {
             let old_tag = bucket.objects.get(&key).map(tag_of);
+            if bucket.faults.is_full && old_tag.is_none() {
+                return Err(StoreError::Refused("the simulated store is full".to_owned()));
+            }
             let state = old_tag.map_or(Precondition::Absent, Precondition::Unchanged);
             if only != Precondition::None && only != state && !bucket.faults.ignores_preconditions {
                 return Err(StoreError::Conflict);

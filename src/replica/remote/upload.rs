@@ -71,6 +71,8 @@ impl Job<'_> {
             change.clear(status.start_offset).await?;
         }
         change.raise_start(status.start_offset).await?;
+        // This comes first, because it is what frees a full bucket.
+        self.count_deletions(change.commit().await?);
         let has_more = self.upload_chunks(change, until).await;
         // If only the log has failed, the chunks so far are good.
         if let Err(TierError::Remote(_)) = has_more {

@@ -378,6 +378,8 @@ impl LogDir {
         let mut file = StateFile::new(topic_id.unwrap_or(TopicId::NONE), stored);
         file.change(|state| {
             state.is_never_compacted &= !self.written_by_kafka && cleaner_offset.is_none();
+            // Kafka has deleted segments since the export, not evicted them.
+            state.history.take_if(|_| self.written_by_kafka);
             state.first_dirty_offset = state.first_dirty_offset.min(first_dirty_offset);
         });
         file

@@ -68,3 +68,22 @@ fn a_move_whose_first_batch_follows_a_gap_keeps_the_start() {
     log.append_copied(&[&header, &batch.bytes[header.len()..]].concat().into(), NOW).unwrap();
     assert_eq!(offsets(&log), [0, 7, 10]);
 }
+
+#[test]
+fn the_segments_that_kafka_has_removed_are_not_evicted() {
+    let (disk, dir, log) = tiered_log();
+    disk.shut_down(dir, log);
+    let mut dir = disk.open().unwrap();
+    dir.written_by_kafka = true;
+    assert_eq!(offsets(&disk.load(&dir, None).logs[0].log), [7, 7, 20]);
+}
+
+#[test]
+fn a_corrupt_start_is_damage() {
+    let (disk, dir, log) = tiered_log();
+    disk.shut_down(dir, log);
+    let path = disk.path.join("orders-0/partition.metadata");
+    let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
+    disk.files.write(&path, state.replace(" start=0", " start=1").as_bytes()).unwrap();
+    assert_eq!(disk.reopen(Some(7)).1.damaged_from(), Some(0));
+}

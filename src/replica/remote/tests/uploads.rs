@@ -107,3 +107,13 @@ async fn a_topic_that_is_no_longer_tiered_has_no_lag_in_an_outage() {
     assert_eq!(it.settle().await, [18, 18, 20]);
     assert!(it.node.metrics.render().contains("\nottla_remote_lag_seconds 0\n"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_frees_a_bucket_that_takes_no_chunk() {
+    let it = TieredNode::with_history().await;
+    it.store.set_faults(StoreFaults { is_full: true, ..StoreFaults::default() });
+    it.fill(9).await;
+    it.node.partition(0).delete_records(12).unwrap();
+    it.settle().await;
+    assert_eq!((it.in_bucket().await, it.keys(".chunk").len()), (12..20, 3));
+}
