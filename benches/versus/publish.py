@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """publish.py [RESULTS] : writes a run's figures into docs/internals/performance.md, its charts, docs/operate/sizing.md and README.md.
 
-The page has three runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
+The page has five runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
 
 import re
 import sys
@@ -40,7 +40,14 @@ PRODUCTION_ROWS = {
     "sustained": ["", ": processor"],
     "crowd-3": ["", ", p99"],
 }
+# These take long on a small machine, so they have a run of their own too.
+CLUSTER_ROWS = {
+    "wide-3": ["", ", p99"],
+    "busy-disk-3": [", p99.9"],
+    "cold-disk-3": [", p99.9"],
+}
 MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open"]
+TIERING_ROWS = ["tiered-directory", "tiered-s3", "tiered-small"]
 LATENCY_PANELS = {
     "crowd": "many clients",
     "busy-disk": "busy disk",
@@ -119,9 +126,9 @@ def latency_chart(results: Results) -> str:
     return charts.draw_curves("One node: end-to-end latency by percentile, in ms (less is better)", PERCENTILES, panels)
 
 
-def production_table(results: Results) -> str:
+def production_table(results: Results, rows: dict[str, list[str]]) -> str:
     table = [["", "unit", "Kafka", "Ottla", "Ottla ÷ Kafka"]]
-    for row_name, endings in PRODUCTION_ROWS.items():
+    for row_name, endings in rows.items():
         row = results.rows[row_name]
         for name in (next(iter(row.lines)) + ending for ending in endings):
             ratio = row.ratio(name, "ottla", "kafka")
@@ -141,21 +148,29 @@ def main(source: str | None = None) -> None:
     given = Results.load(Path(source)) if source else None
     results = chosen_run(given, "results.jsonl", ROWS)
     production = chosen_run(given, "production.jsonl", PRODUCTION_ROWS)
+    cluster = chosen_run(given, "cluster.jsonl", CLUSTER_ROWS)
     mirroring = chosen_run(given, "mirroring.jsonl", MIRRORING_ROWS)
-    if given and given not in (results, production, mirroring):
+    tiering = chosen_run(given, "tiering.jsonl", TIERING_ROWS)
+    if given and given not in (results, production, cluster, mirroring, tiering):
         sys.exit(f"{source} has none of the published rows")
     for row in results.rows.values():
         row.lines = {name: line for name, line in row.lines.items() if not UNPUBLISHED.search(name)}
     page, sizes, readme = ROOT / "docs/internals/performance.md", ROOT / "docs/operate/sizing.md", ROOT / "README.md"
-    tables = {"production": production_table(production), **{name: results.table(rows) for name, rows in TABLES.items()}}
+    tables = {"production": production_table(production, PRODUCTION_ROWS), **{name: results.table(rows) for name, rows in TABLES.items()}}
+    tables["cluster"] = production_table(cluster, CLUSTER_ROWS)
+    tables["cluster-conditions"] = cluster.describe()
     tables["mirroring"] = mirroring.table(MIRRORING_ROWS).replace("| Kafka |", "| MirrorMaker 2 |")
     tables["mirroring-conditions"] = mirroring.describe()
+    tables["tiering"] = tiering.table(TIERING_ROWS)
+    tables["tiering-conditions"] = tiering.describe()
     size_table = sizing.table(first_figure(production, "ottla", "sustained", ": processor"), partial(first_figure, results, "ottla"))
     files = {
         page: filled(page, {"production-conditions": production.describe(), "conditions": results.describe(), **tables}),
         sizes: filled(sizes, {"sizes": size_table}),
         FOLDER / "production.jsonl": production.path.read_text(),
+        FOLDER / "cluster.jsonl": cluster.path.read_text(),
         FOLDER / "mirroring.jsonl": mirroring.path.read_text(),
+        FOLDER / "tiering.jsonl": tiering.path.read_text(),
         FOLDER / "latency.svg": latency_chart(production),
         readme: filled(readme, {"figures": headlines(results), **opening_figures(results)}),
         FOLDER / "results.jsonl": results.path.read_text(),

@@ -33,6 +33,7 @@ import security
 import shares
 import sizes
 import spring
+import tiering
 import transactions
 from results import Results
 from rows import Row
@@ -52,6 +53,7 @@ ROW_SETS = {
     "features": {**scripts.ROWS, **spring.ROWS},
     "growth": growth.ROWS,
     "mirroring": mirroring.ROWS,
+    "tiering": tiering.ROWS,
 }
 ROWS = {name: row for rows in ROW_SETS.values() for name, row in rows.items()}
 COUNTED_ROWS = {
