@@ -4,12 +4,15 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import urllib.parse
 import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from local_broker import Broker
+from local_broker import Broker, binary
 from processes import CACHE, REPOSITORY, run, server
 from verdicts import PATIENCE_SECONDS, eventually, expect, wait_until
 
@@ -42,17 +45,34 @@ def ask(prometheus: str, path: str, **parameters: str) -> Any:
         return json.load(answer)["data"]
 
 
+@contextmanager
+def standby_of(source: Broker) -> Iterator[Broker]:
+    """Only a broker with a closed topic has the metrics of mirrors."""
+    with Broker() as standby:
+        command = [binary(), "tools", "mirror", "--source", source.bootstrap, "--bootstrap-server", standby.bootstrap, "--follow"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as tool:
+            try:
+                yield standby
+            finally:
+                tool.kill()
+
+
 def every_query_has_data_and_a_full_disk_raises_its_alert(_: Path) -> None:
     python = CACHE / f"confluent-kafka-{os.environ['CONFLUENT_KAFKA']}/bin/python"
     no_space = [f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t"]
     bucket = Path("bucket").absolute()
     bucket.mkdir()
-    with Broker() as well, Broker(*no_space) as full, Broker("--tls=auto", f"--set=ottla.remote.url={bucket.as_uri()}") as secured:
+    with (
+        Broker() as well,
+        Broker(*no_space) as full,
+        Broker("--tls=auto", f"--set=ottla.remote.url={bucket.as_uri()}") as secured,
+        standby_of(full) as standby,
+    ):
         run(python, REPOSITORY / "compat-tests/operations/metrics/load.py", well.bootstrap, f"http://{well.http}/metrics", "0")
         producer = f"Producer({{'bootstrap.servers': '{full.bootstrap}', 'retries': 0}})"
         run(python, "-c", f"from confluent_kafka import Producer; p = {producer}; p.produce('t', b'x'); p.flush()")
         settings = (RULES / "prometheus.yml").read_text().replace("15s", "1s")
-        settings, count = re.subn(r"targets: .*", f"targets: {[well.http, full.http, secured.http]}", settings)
+        settings, count = re.subn(r"targets: .*", f"targets: {[well.http, full.http, secured.http, standby.http]}", settings)
         assert count == 1, "prometheus.yml has no list of targets"
         Path("prometheus.yml").write_text(settings)
         shutil.copy(RULES / "alerts.yml", ".")
