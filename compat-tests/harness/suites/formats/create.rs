@@ -2,8 +2,8 @@
 //! an on-disk format.
 
 use super::snapshot::{self, PRODUCER_KEY};
+use super::tiering::{self, BUCKET_DIR};
 use super::{ARCHIVE_SUFFIX, FIRST_NODE_DIR, FOLDER, SNAPSHOT_FILE, security, settings_for};
-use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
 use crate::context::RunContext;
 use crate::suites::from_kafka::{idempotent_batch_spec, produce};
@@ -48,14 +48,15 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Creates the archives `NAME-clean` and `NAME-killed`, of a single node or of three.
 pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Result<(), String> {
     for (signal, suffix) in [(StopSignal::Term, "clean"), (StopSignal::Kill, "killed")] {
-        let mut settings = Settings::from_dir(&context.root_dir.join(FOLDER))?;
-        security::enable_authorizer(&mut settings);
         let broker_name = format!("keep-{suffix}");
+        let bucket = context.scratch_dir(&format!("{broker_name}-ottla/{BUCKET_DIR}"))?;
+        let settings = settings_for(context, &bucket.with_file_name("data"), true)?;
         let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
         let producer = populate(&mut client, &broker)?;
         super::groups::populate(&mut client)?;
         super::mirrors::populate(context, &broker, &broker_name)?;
+        tiering::populate(&mut client)?;
         security::populate(&mut client)?;
         if is_cluster {
             broker = grow_into_cluster(context, broker, &broker_name)?;
@@ -71,7 +72,7 @@ pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Re
             context.root_dir.join(FOLDER).join(format!("{name}-{suffix}{ARCHIVE_SUFFIX}"));
         let mut tar = Command::new("tar");
         tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive);
-        tar.arg("-C").arg(&broker.work_dir).args(["data", SNAPSHOT_FILE]);
+        tar.arg("-C").arg(&broker.work_dir).args(["data", BUCKET_DIR, SNAPSHOT_FILE]);
         capture_stdout(tar)?;
         println!("created {}", archive.display());
     }
@@ -152,7 +153,7 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
 }
 
 /// Describes a batch of two records: one with headers and one without a key.
-fn batch_spec(codec: &str, round: i64) -> Value {
+pub fn batch_spec(codec: &str, round: i64) -> Value {
     let timestamp = FIRST_TIMESTAMP_MS + round * STEP_MS;
     let headers = json!([["first", "1"], ["first", "again"], ["empty", ""], ["none", null]]);
     let long =

@@ -10,6 +10,7 @@ mod groups;
 mod mirrors;
 mod security;
 mod snapshot;
+mod tiering;
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, StopSignal, ports};
@@ -59,6 +60,12 @@ fn settings_for(context: &RunContext, data: &Path, has_acls: bool) -> Result<Set
     let mut settings = Settings::from_dir(&context.root_dir.join(FOLDER))?;
     if has_acls {
         security::enable_authorizer(&mut settings);
+    }
+    let bucket = data.with_file_name(tiering::BUCKET_DIR);
+    if bucket.exists() {
+        let url = format!("file://{}", bucket.display());
+        settings.properties.insert("ottla.remote.url".into(), url);
+        settings.properties.insert("remote.log.manager.task.interval.ms".into(), "100".into());
     }
     if data.join(FIRST_NODE_DIR).exists() {
         let listener = format!("PLAINTEXT://127.0.0.1:{}", ports::find_consecutive(CLUSTER_NODES)?);

@@ -44,6 +44,7 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
     snapshot.insert("commits".into(), committed["topics"].clone());
     super::groups::capture(client, &mut snapshot)?;
     super::mirrors::capture(client, &mut snapshot)?;
+    super::tiering::capture(client, &mut snapshot)?;
     security::capture(client, &mut snapshot)?;
     Ok(snapshot)
 }
@@ -68,7 +69,7 @@ pub fn capture_topic_metadata(
     Ok(partitions as i64)
 }
 
-fn list_offset(
+pub fn list_offset(
     client: &mut Client,
     topic: &str,
     partition: i64,
