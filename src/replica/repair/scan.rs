@@ -76,7 +76,8 @@ impl LogRepairer {
         if target.partition.disk().is_stalled() {
             return Ok(());
         }
-        let check = target.partition.with_log(|log| log.check_segment(target.base_offset));
+        let now_ms = self.env.clock.wall_ms();
+        let check = target.partition.with_log(|log| log.scan_segment(target.base_offset, now_ms));
         let Ok(Some(mut check)) = check else { return Ok(()) };
         let step_bytes = bytes_per_second.clamp(STEP_BYTES_MIN.into(), STEP_BYTES.into()) as u32;
         let mut checked_bytes = 0;

@@ -17,12 +17,14 @@ use crate::segments::segment_files::SegmentFiles;
 use crate::writing::leader_epochs::LeaderEpochs;
 use crate::writing::log::{Log, LogDirContext};
 use ottla_base::common::Offset;
+use ottla_base::env::OpenMode;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// After this many bad ranges, the rest of the segment counts as one more.
 const RANGES_MAX: usize = 256;
 /// The error with which a disk refuses to read a bad sector.
 const EIO: i32 = 5;
+const GROWTH_PAUSE_MS_MAX: i64 = 60_000;
 
 /// Bytes that are no intact batches, and the offsets that belong there. Either can be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +58,8 @@ pub struct SegmentCheck {
     before_unconfirmed: Option<Boundary>,
     pub(super) bad_ranges: Vec<BadRange>,
     is_done: bool,
+    /// If the segment was written at this time or later, it is likely to be appended to again.
+    growing_since_ms: Option<i64>,
 }
 
 impl Log {
@@ -80,7 +84,16 @@ impl Log {
             before_unconfirmed: None,
             bad_ranges: Vec::new(),
             is_done: false,
+            growing_since_ms: None,
         })
+    }
+
+    /// Like [`Self::check_segment`], but a segment that is growing is read through the page cache.
+    /// A direct read keeps its file locked while it waits for the disk, so appends would wait too.
+    pub fn scan_segment(&self, base_offset: Offset, now_ms: i64) -> Option<SegmentCheck> {
+        let is_active = base_offset == self.active_base_offset();
+        let growing_since_ms = is_active.then_some(now_ms - GROWTH_PAUSE_MS_MAX);
+        Some(SegmentCheck { growing_since_ms, ..self.check_segment(base_offset)? })
     }
 
     /// The base offsets of the segments in which a read or a check has met corruption.
@@ -120,7 +133,11 @@ impl SegmentCheck {
     /// [`DiskError`] if a file operation fails for another reason than lost or unreadable bytes.
     pub fn step(&mut self, bytes_max: u32) -> Result<u32, DiskError> {
         let (path, from) = (self.file.path(FileKind::Log), self.checked.position);
-        match self.dir.fd_cache.open_with_eviction(|| self.dir.files.open_uncached(&path)) {
+        let open = || match self.reads_page_cache() {
+            true => self.dir.files.open(&path, OpenMode::Read),
+            false => self.dir.files.open_uncached(&path),
+        };
+        match self.dir.fd_cache.open_with_eviction(open) {
             Err(error) if error.kind() == ErrorKind::NotFound => self.skip_to(self.end, None),
             opened => {
                 let handle = opened.context("open", &path)?;
@@ -136,6 +153,14 @@ impl SegmentCheck {
             self.conclude();
         }
         Ok(self.checked.position.saturating_sub(from))
+    }
+
+    /// The page cache may have intact what is corrupt on the disk, so it must not remove a mark.
+    pub(super) fn reads_page_cache(&self) -> bool {
+        self.growing_since_ms.filter(|_| !self.file.is_corrupt()).is_some_and(|since_ms| {
+            let modified_ms = self.dir.files.modified_ms(&self.file.path(FileKind::Log));
+            modified_ms.is_ok_and(|it| it >= Some(since_ms))
+        })
     }
 
     fn check_batch(&mut self, window: &mut FileWindow<'_>) -> io::Result<()> {

@@ -136,6 +136,22 @@ impl Replica {
 }
 
 #[test]
+fn the_scan_spares_a_growing_segment_the_direct_reads_that_would_hold_up_its_appends() {
+    let replica = Replica::filled();
+    let scan = |segment: usize, age_ms: i64| {
+        replica.disk.sim.set_modified(&replica.path(segment), NOW - age_ms).unwrap();
+        replica.log.scan_segment(replica.log.segments()[segment].base_offset, NOW).unwrap()
+    };
+    assert!(scan(4, 1_000).reads_page_cache());
+    assert!(!scan(4, 61_000).reads_page_cache(), "an idle one");
+    assert!(!scan(3, 1_000).reads_page_cache(), "a sealed one");
+    replica.edit(4, |bytes| bytes[30] ^= 1);
+    scan(4, 1_000).step(u32::MAX).unwrap();
+    assert_eq!(replica.log.corrupt_segments().len(), 1);
+    assert!(!scan(4, 1_000).reads_page_cache(), "a corrupt one");
+}
+
+#[test]
 fn a_flip_in_any_byte_is_found_and_repaired() {
     let other = Replica::filled();
     for segment in [1, 4] {
