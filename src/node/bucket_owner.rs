@@ -29,8 +29,6 @@ enum OwnerError {
     Remote(#[from] RemoteError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the bucket lacks the object `cluster`; check ottla.remote.url")]
-    Missing,
     #[error(
         "the bucket belongs to the cluster {} in generation {}, or to another copy of its disks; \
          each cluster needs a prefix of its own in ottla.remote.url", .0.cluster_id, .0.generation
@@ -87,7 +85,7 @@ pub struct BucketOwner {
     /// The image whose token this controller has last put into the bucket.
     owning_image: tokio::sync::watch::Sender<Option<Arc<Image>>>,
     /// The deleted topics that the metadata may forget.
-    purged: Mutex<Vec<TopicId>>,
+    purged: Mutex<BTreeSet<TopicId>>,
     warnings: RateLimit,
     started: Instant,
 }
@@ -181,11 +179,11 @@ impl BucketOwner {
             Some(owner) if owner.has_token(remote.confirmed_token) => {
                 return self.swap(image, precondition).await;
             }
-            None => return Err(OwnerError::Missing),
+            None => return Err(RemoteError::NoOwner.into()),
             Some(owner) => return Err(OwnerError::Taken(owner)),
         }
         let (landed_token, new_token) = (remote.pending_token, self.apis.env.random.uuid());
-        let purged_topics = std::mem::take(&mut *lock(&self.purged));
+        let purged_topics = Vec::from_iter(std::mem::take(&mut *lock(&self.purged)));
         let params = RenewRemoteTokenParams { landed_token, new_token, purged_topics };
         self.apis.handle.submit(params).await??;
         let image = Some(self.image()).filter(|it| it.remote().pending_token == new_token);
@@ -263,7 +261,7 @@ impl BucketOwner {
                 empty_since.remove(id);
             }
             if *empty_since.entry(*id).or_insert(now) + PURGE_PATIENCE <= now {
-                lock(&self.purged).push(*id);
+                lock(&self.purged).insert(*id);
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Changing a partition in the bucket: put the new objects, swap the manifest, delete the old ones.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::chunk::Chunk;
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
@@ -22,7 +23,7 @@ pub struct ManifestChange<'a> {
     stamp: Stamp,
     precondition: Precondition,
     manifest: Manifest,
-    landed: Manifest,
+    landed: Arc<Manifest>,
     /// The keys that the next version no longer names.
     garbage: Vec<String>,
 }
@@ -42,7 +43,7 @@ impl<'a> ManifestChange<'a> {
             env,
             stamp,
             precondition,
-            landed: manifest.clone(),
+            landed: Arc::new(manifest.clone()),
             manifest,
             garbage: Vec::new(),
         })
@@ -54,7 +55,7 @@ impl<'a> ManifestChange<'a> {
     }
 
     /// The last version that the bucket is known to have had.
-    pub fn landed(&self) -> &Manifest {
+    pub fn landed(&self) -> &Arc<Manifest> {
         &self.landed
     }
 
@@ -181,7 +182,7 @@ impl<'a> ManifestChange<'a> {
 
     /// Swaps the manifest if anything has changed. Returns how many objects that has deleted.
     pub async fn commit(&mut self) -> Result<usize, RemoteError> {
-        if self.manifest != self.landed { self.swap().await } else { Ok(0) }
+        if self.manifest != *self.landed { self.swap().await } else { Ok(0) }
     }
 
     /// Like [`Self::commit`], but in any case. No swap from an earlier version can land afterwards.
@@ -193,7 +194,7 @@ impl<'a> ManifestChange<'a> {
         let parts = vec![encode(&self.manifest, crc_of_key(&key))];
         let tag = self.folder.store.put(&key, parts, self.precondition.clone()).await?;
         self.precondition = Precondition::Unchanged(tag);
-        self.landed = self.manifest.clone();
+        self.landed = Arc::new(self.manifest.clone());
         self.delete_garbage().await
     }
 
@@ -208,7 +209,7 @@ impl<'a> ManifestChange<'a> {
     /// Deletes what failed and deposed writers have left, and returns how many objects that were.
     pub async fn sweep(&mut self) -> Result<usize, RemoteError> {
         invariant!(
-            self.manifest == self.landed,
+            self.manifest == *self.landed,
             "only the bucket's manifest tells what is garbage"
         );
         let mut names = BTreeSet::from_iter(self.folder.store.list(&self.folder.path).await?);

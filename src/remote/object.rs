@@ -24,6 +24,8 @@ pub enum RemoteError {
     Unreadable { key: String, problem: &'static str },
     #[error("a later leader has written the partition's manifest")]
     Fenced,
+    #[error("the bucket lacks the object `cluster`; check ottla.remote.url")]
+    NoOwner,
 }
 
 impl RemoteError {

@@ -21,6 +21,7 @@ const LOCK_COUNT: u64 = 16;
 const LOCK_BACKOFF: Duration = Duration::from_millis(5);
 const DRAFT_AGE_MS_MAX: i64 = 600_000;
 const BLOCK_BYTES: u64 = 256 << 10;
+const TAG_BLOCK_BYTES: u64 = 4 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// A mount that hangs must not take the whole blocking pool.
 const THREADS_MAX: usize = 8;
@@ -160,8 +161,8 @@ impl DirectoryStore {
 /// have a checksum or a version at one of its ends.
 fn tag_of(file: &File) -> io::Result<Tag> {
     let (size, mut ends) = (file.size_bytes()?, Vec::new());
-    let head = size.min(BLOCK_BYTES);
-    let tail = (size - head).min(BLOCK_BYTES);
+    let head = size.min(TAG_BLOCK_BYTES);
+    let tail = (size - head).min(TAG_BLOCK_BYTES);
     file.read_append(&mut ends, 0, head as usize)?;
     file.read_append(&mut ends, size - tail, tail as usize)?;
     Ok(Tag(format!("{size}-{:x}", xxh3_128(&ends))))

@@ -1,5 +1,6 @@
 //! One visit of a replica to the bucket.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::schedule::is_disabled_with_deletion;
@@ -51,7 +52,7 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let generation = storage.ownership.check().await?;
         if log.term.duty == Duty::Follow {
-            let manifest = log.folder.manifest().await?;
+            let manifest = Arc::new(log.folder.manifest().await?);
             self.adopt(&manifest).await?;
             return self.release(manifest).await.map(|()| false);
         }
@@ -60,8 +61,8 @@ impl Job<'_> {
         if log.term.duty == Duty::Reconcile {
             return self.reconcile(change).await.map(|()| false);
         }
-        self.check_agreement(change.manifest()).await?;
-        self.adopt(change.manifest()).await?;
+        self.check_agreement(change.landed()).await?;
+        self.adopt(change.landed()).await?;
         let result = self.update_bucket(&mut change).await;
         // After a failure, the bucket still has what it had.
         self.release(change.landed().clone()).await?;
@@ -79,7 +80,7 @@ impl Job<'_> {
         status.await?.ok_or(TierError::Postponed)
     }
 
-    async fn check_agreement(&self, manifest: &Manifest) -> Result<(), TierError> {
+    async fn check_agreement(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
         let (manifest, bucket_end) = (manifest.clone(), manifest.end_offset);
         if is_disabled_with_deletion(&self.log.partition.config()) {
             return Ok(());
@@ -105,7 +106,7 @@ impl Job<'_> {
     }
 
     /// The higher of the log's and the manifest's start counts.
-    pub(super) async fn adopt(&self, manifest: &Manifest) -> Result<(), TierError> {
+    pub(super) async fn adopt(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
         self.log.replace_manifest(manifest.clone());
         let manifest = manifest.clone();
         let is_enabled = self.log.partition.config().remote_storage_enable;
@@ -145,7 +146,7 @@ impl Job<'_> {
     }
 
     /// Lets go of what the bucket's `manifest` makes needless here.
-    async fn release(&self, manifest: Manifest) -> Result<(), TierError> {
+    async fn release(&self, manifest: Arc<Manifest>) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
         log.replace_manifest(manifest.clone());
         let status = self.status().await?;

@@ -75,8 +75,10 @@ enum TierError {
     Remote(#[from] RemoteError),
     #[error(transparent)]
     Disk(Arc<DiskError>),
-    #[error("{0}")]
-    NotOwner(&'static str),
+    #[error(
+        "another cluster or a copy of this one owns the bucket, or this broker is cut off from its controller"
+    )]
+    NotOwner,
     #[error("the bucket's records end at offset {bucket_end}, and this replica {problem}")]
     Disagreement { bucket_end: Offset, problem: &'static str },
     #[error("{cause}; the records after it begin at offset {end_offset}")]
@@ -108,8 +110,8 @@ impl RemoteLog {
     }
 
     /// Jobs take turns, so what one of them has seen counts even if somebody has rolled the bucket back.
-    fn replace_manifest(&self, manifest: Manifest) {
-        *lock(&self.manifest) = Some(Arc::new(manifest));
+    fn replace_manifest(&self, manifest: Arc<Manifest>) {
+        *lock(&self.manifest) = Some(manifest);
     }
 
     /// The responses to readers may overtake each other, so a lower version is not kept.

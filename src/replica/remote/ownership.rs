@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use super::TierError;
 use ottla_base::env::{Clock, Instant};
 use ottla_metadata::{Image, Publisher};
-use ottla_remote::{Bucket, Owner};
+use ottla_remote::{Bucket, Owner, RemoteError};
 
 /// The jobs that begin within this time share one request.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
@@ -65,19 +65,13 @@ impl Ownership {
         if earlier.remote().confirmed_token.is_nil() {
             return Err(TierError::Postponed);
         }
-        let Some(owner) = self.bucket.owner().await?.0 else {
-            return Err(TierError::NotOwner(
-                "the bucket lacks the object `cluster`; check ottla.remote.url",
-            ));
-        };
+        let owner = self.bucket.owner().await?.0.ok_or(RemoteError::NoOwner)?;
         let is_known =
             || knows_token(&earlier, &owner) || knows_token(&self.metadata.image(), &owner);
         let mut applied = self.metadata.applied_offset();
         let deadline = self.clock.deadline_in(METADATA_WAIT);
         if self.clock.timeout_at(deadline, applied.wait_for(|_| is_known())).await.is_none() {
-            return Err(TierError::NotOwner(
-                "another cluster or a copy of this one owns the bucket, or this broker is cut off from its controller",
-            ));
+            return Err(TierError::NotOwner);
         }
         // A copy of the disks knows every token from before this broker's start.
         if owner.token_offset <= self.broker_epoch {

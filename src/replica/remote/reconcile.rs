@@ -25,7 +25,7 @@ fn common_end(log: &Log, manifest: &Manifest) -> Offset {
 impl Job<'_> {
     pub(super) async fn reconcile(&self, mut change: ManifestChange<'_>) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let manifest = change.manifest().clone();
+        let manifest = change.landed().clone();
         let comparison = storage.with_log(log, move |log, _| {
             Ok((!continues(log, &manifest)).then(|| {
                 (log.history().map_or(0, |it| it.start_offset), common_end(log, &manifest))
@@ -33,7 +33,7 @@ impl Job<'_> {
         });
         let Some((start_offset, common_end)) = comparison.await? else {
             change.swap().await?;
-            self.adopt(change.manifest()).await?;
+            self.adopt(change.landed()).await?;
             let bucket_end = change.manifest().end_offset;
             self.flush(move |log| log.durable_until() >= bucket_end).await?;
             return self.lead(change).await;

@@ -11,6 +11,7 @@ use crate::partition::{Duty, TierStatus};
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
+use ottla_remote::RemoteError;
 use ottla_storage::DiskError;
 
 const TICK_MIN: Duration = Duration::from_millis(10);
@@ -246,7 +247,12 @@ impl RemoteStorage {
             (Duty::Reconcile, _) => {
                 tracing::error!(%partition, %error, "a replica that may lack records does not lead before it has seen the bucket")
             }
-            (_, TierError::NotOwner(_) | TierError::Disagreement { .. }) => {
+            (
+                _,
+                TierError::NotOwner
+                | TierError::Remote(RemoteError::NoOwner)
+                | TierError::Disagreement { .. },
+            ) => {
                 tracing::error!(%partition, %error, "nothing is uploaded or evicted")
             }
             _ if is_disabled_with_deletion(&log.partition.config()) => {

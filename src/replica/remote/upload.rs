@@ -42,7 +42,7 @@ impl Job<'_> {
         {
             lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
         }
-        if change.manifest() == change.landed() {
+        if *change.manifest() == **change.landed() {
             self.sweep_if_due(change).await;
         }
         result

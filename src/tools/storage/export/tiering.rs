@@ -1,10 +1,8 @@
 //! Checks that no record is only in the remote store, which Kafka cannot read.
 
-use std::io::ErrorKind;
-
 use super::inspection::NodeDir;
 use crate::{ToolError, ToolResult};
-use ottla_base::env::Files;
+use ottla_base::env::{Files, if_found};
 use ottla_metadata::Image;
 use ottla_storage::has_evicted_records;
 
@@ -20,11 +18,9 @@ pub fn check_records_are_local(files: &Files, dirs: &[NodeDir], image: &Image) -
     for (topic, index, partition) in image.topics().partitions() {
         let name = format!("{}-{index}", topic.name);
         for dir in dirs {
-            let content = match files.read(&dir.path.join(&name).join("partition.metadata")) {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                content => content.map_err(|error| dir.error(format!("{name}: {error}")))?,
-            };
-            if has_evicted_records(&String::from_utf8_lossy(&content)) {
+            let content = if_found(files.read(&dir.path.join(&name).join("partition.metadata")));
+            let content = content.map_err(|error| dir.error(format!("{name}: {error}")))?;
+            if content.is_some_and(|it| has_evicted_records(&String::from_utf8_lossy(&it))) {
                 return Err(dir.error(format!("{name} has evicted records. {REMEDY}")));
             }
         }
