@@ -41,6 +41,10 @@ def event_tests(all_series: list[list[str]], load_type: type[Load]) -> dict:
     return {f"the promise holds after {', '.join(series)}": partial(play, series, EVENT_SEED) for series in all_series}
 
 
+def fault_test(seed: int) -> dict:
+    return {f"no anomaly under the faults of seed {seed}": partial(torment, seed)}
+
+
 def ci_tests() -> dict:
     """Only the random faults have the share group, because it would prolong the events on the disks."""
     tests = {"the checker names each planted anomaly": planted.check_plants} | operators.TESTS
@@ -51,14 +55,14 @@ def ci_tests() -> dict:
     tests["the ledger notices each planted loss"] = events.check_plants
     tests["the checker notices a planted loss and a planted redelivery in a queue"] = queue_faults.check_plants
     tests |= event_tests(CI_EVENTS, Load)
-    return tests | {f"no anomaly under the faults of seed {seed}": partial(torment, seed) for seed in SEEDS}
+    return tests | fault_test(SEEDS[0])
 
 
 def more_tests() -> dict:
     tests = {POWER_TEST: partial(power.lose_power, QueueLoad)}
     for fault, is_paused in {"cut off": False, "paused": True}.items():
         tests[f"a queue's deposed leader that was {fault} hands out no finished record"] = partial(queue_faults.depose_leader, is_paused)
-    return tests | event_tests([[name] for name in events.EVENTS], QueueLoad)
+    return tests | fault_test(SEEDS[1]) | event_tests([[name] for name in events.EVENTS], QueueLoad)
 
 
 def long_tests() -> dict:
