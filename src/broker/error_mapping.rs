@@ -254,7 +254,9 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
         ControllerError::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
         ControllerError::Config(_) => ErrorCode::InvalidConfig,
         ControllerError::Request(_) => ErrorCode::InvalidRequest,
-        ControllerError::TooLarge(_) | ControllerError::Mirror(_) => ErrorCode::PolicyViolation,
+        ControllerError::TooLarge(_) | ControllerError::Mirror(_) | ControllerError::ReadOnly => {
+            ErrorCode::PolicyViolation
+        }
         ControllerError::Quota(_) => ErrorCode::ThrottlingQuotaExceeded,
         ControllerError::Feature(_) => ErrorCode::InvalidUpdateVersion,
         ControllerError::Registration(_) => ErrorCode::InvalidRegistration,
@@ -435,6 +437,7 @@ fn replica_client_code(error: &ReplicaClientError) -> ErrorCode {
         }
         ReplicaClientError::NotDeletable
         | ReplicaClientError::MirrorNotDeletable
+        | ReplicaClientError::ReadOnly
         | ReplicaClientError::NotClosed => ErrorCode::PolicyViolation,
         ReplicaClientError::UnsupportedOffsetSpec(_) => ErrorCode::UnsupportedVersion,
         ReplicaClientError::NegativeFetchSize(_) => ErrorCode::UnknownServerError,
@@ -522,8 +525,11 @@ pub fn produce_error(
 ) -> PartitionProduceError {
     let code = replica_code(error);
     let ReplicaError::Client(ReplicaClientError::Batch(error)) = error else {
-        let is_closed =
-            matches!(error, ReplicaError::Retriable(RetriableReplicaError::ClosedMirror));
+        let is_closed = matches!(
+            error,
+            ReplicaError::Retriable(RetriableReplicaError::ClosedMirror)
+                | ReplicaError::Client(ReplicaClientError::ReadOnly)
+        );
         let message = is_closed.then(|| error.to_string());
         return PartitionProduceError { code, message, record_errors: Vec::new() };
     };

@@ -49,6 +49,9 @@ pub(super) struct Arguments {
     /// Run a local cluster of N nodes in this process, on consecutive ports (OTTLA_BROKERS)
     #[arg(long, value_name = "N", help_heading = "Broker")]
     brokers: Option<String>,
+    /// Serve the topics in a cluster's bucket read-only; implies --ephemeral without --data-dir
+    #[arg(long, value_name = "URL", conflicts_with = "brokers", help_heading = "Broker")]
+    open: Option<String>,
 
     /// Read settings from a file in the syntax of Kafka's server.properties
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Settings")]
@@ -206,7 +209,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Invocation, Failure> {
 
 impl Arguments {
     pub fn is_ephemeral(&self) -> bool {
-        self.ephemeral || self.fork.is_some()
+        self.ephemeral || self.fork.is_some() || (self.open.is_some() && self.data_dir.is_none())
     }
 
     /// The arguments that are settings, each as its original text without any secret, its key and
@@ -223,6 +226,8 @@ impl Arguments {
         let shorthands = [
             ("--data-dir", "log.dirs", self.data_dir.clone()),
             ("--brokers", "ottla.brokers", self.brokers.clone()),
+            ("--open", "ottla.remote.url", self.open.clone()),
+            ("--open", "ottla.remote.read.only", self.open.as_ref().map(|_| "true".to_owned())),
             ("--test", "ottla.test", self.test.then(|| "true".to_owned())),
             ("--seed", "ottla.test.seed", self.seed.clone()),
             ("--from", "ottla.test.from", self.from.clone()),

@@ -339,6 +339,9 @@ impl ConfigDraft {
             image,
             is_for_other_node,
         };
+        if resource.kind == ConfigResourceType::Topic && image.is_read_only() {
+            return Err(ControllerError::ReadOnly);
+        }
         rules.validate(resource, &proposed)?;
         if matches!(recipient, Recipient::Controller(_)) {
             self.check_open_listeners(image, resource, before)?;

@@ -78,6 +78,9 @@ fn add_partitions(
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let topic = image.topic(&request.name).ok_or(ControllerError::UnknownTopic)?;
+    if image.is_read_only() {
+        return Err(ControllerError::ReadOnly);
+    }
     if topic.is_closed() {
         return Err(MirrorError::Closed.into());
     }

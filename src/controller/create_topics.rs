@@ -17,7 +17,10 @@ use super::topic_name::{self, Collisions};
 use super::{PartitionCountError, placement};
 use ottla_base::common::{BrokerId, TopicId, TopicName};
 use ottla_base::env::Random;
-use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
+use ottla_metadata::{
+    ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC, SCHEMAS_TOPIC,
+    is_internal_topic,
+};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// The most partitions that one request may add.
@@ -108,6 +111,9 @@ fn create_topic(
         return Err(InvalidRequestError::MetadataTopic(name.clone()).into());
     }
     topic_name::check_topic_name(name)?;
+    if image.is_read_only() && !is_internal_topic(name) && **name != *SCHEMAS_TOPIC {
+        return Err(ControllerError::ReadOnly);
+    }
     if image.topic(name).is_some() {
         return Err(ControllerError::TopicExists(name.clone()));
     }

@@ -26,6 +26,8 @@ impl ControllerRequest for DeleteTopicsParams {
             let key = (topic.name.clone(), topic.id);
             let mut deletion = if !cx.inputs.is_deletion_enabled {
                 topic_result(topic, Err(ControllerError::DeletionDisabled))
+            } else if image.is_read_only() {
+                topic_result(topic, Err(ControllerError::ReadOnly))
             } else if topic.is_well_formed() && !reported.insert(key) {
                 continue; // A duplicate gets only one result.
             } else if let Some(result) = resolve_topic(image, topic, &counts) {

@@ -290,11 +290,11 @@ impl<'a> LeaderElection<'a> {
         let survey = self.survey(change);
         let safe = survey.safe_leader().filter(|_| isr.is_empty() && elr.is_empty());
         let unclean = || survey.unclean_leader().filter(|_| self.allows_unclean_election(topic));
-        // A recovering leader of a tiered topic waits for the store, which a restart must not need.
+        // A recovering leader of an uploaded topic waits for the store, which a restart must not need.
         let skips_recovery = safe.is_some()
             && !change.target.is_recovering
             && survey.has_only_whole_replicas()
-            && self.image.is_tiered(&topic.name);
+            && self.image.may_be_uploaded(&topic.name);
         match safe.or_else(unclean) {
             Some(leader) => {
                 change.set_unclean_leader(leader);

@@ -65,6 +65,9 @@ pub enum ControllerError {
     /// POLICY_VIOLATION.
     #[error(transparent)]
     Mirror(#[from] MirrorError),
+    /// POLICY_VIOLATION.
+    #[error("This broker serves a bucket read-only.")]
+    ReadOnly,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -66,6 +66,7 @@ mod recovery;
 mod registration;
 mod remote;
 mod request;
+mod restore_metadata;
 mod restore_topics;
 mod schema_ids;
 pub mod security;
@@ -90,10 +91,12 @@ pub use error::{
     PartitionRequestError, PlacementError,
 };
 pub use handle::{ControllerHandle, new_runtime};
+pub use log_reports::EPOCH_MARGIN;
 pub use machine::{Controller, ControllerRequest};
 pub use mirror::{MirrorChange, MirrorTopicsParams, needs_higher_epoch};
-pub use recovery::recovery_records;
+pub use recovery::{recovery_records, skip_producer_ids};
 pub use registration::supports_controller_registration;
 pub use request::*;
+pub use restore_metadata::RestoreMetadataParams;
 pub use restore_topics::{DeletedTopics, RestoreTopicsParams, RestoredTopic};
 pub use topic_name::{check_topic_name, topic_collision_key};

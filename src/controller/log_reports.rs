@@ -15,7 +15,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 
 /// How far a raised epoch is above the log that showed the need. A replica that is down may have
 /// seen more elections than that log.
-pub(super) const EPOCH_MARGIN: i32 = 1_000;
+pub const EPOCH_MARGIN: i32 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct LogReports {

@@ -155,6 +155,9 @@ impl Planner<'_> {
     }
 
     fn declare(&self, source: &SourceTopic) -> Records {
+        if self.image.is_read_only() {
+            return Err(ControllerError::ReadOnly);
+        }
         check_source(source)?;
         let Some(topic) = self.image.topic(&source.name) else { return self.create(source) };
         self.check_existing(source, topic)?;

@@ -118,7 +118,7 @@ fn cancel(
         return Err(ReplicaAssignmentError::UncleanRevert(topic.name.clone(), index).into());
     }
     // The election cannot tell any more that the replicas with the uploaded records have left.
-    change.target.is_recovering |= !has_all_records && election.image.is_tiered(&topic.name);
+    change.target.is_recovering |= !has_all_records && election.image.may_be_uploaded(&topic.name);
     change.end_reassignment(original);
     Ok(())
 }

@@ -9,19 +9,24 @@ use ottla_protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};
 /// More than any cluster hands out. The ids still stay below 2⁵³, which JavaScript can hold.
 const PRODUCER_IDS_PER_MS: i64 = 1_000;
 
-/// Skips the producer ids and the leader epochs that may have been used, and has each replicated
-/// partition wait for its most complete log. Its ISR may be outdated, or newer than the copies on the
-/// brokers' disks, and a leader from it would have the others cut committed records.
-pub fn recovery_records(image: &Image, survivor: BrokerId, now_ms: i64) -> Vec<MetadataRecord> {
+/// Skips the ids that changes after `image` may have handed out.
+pub fn skip_producer_ids(image: &Image, survivor: BrokerId, now_ms: i64) -> MetadataRecord {
     // The same metadata may be recovered twice, and only the time tells those histories apart.
     let used_ids = image.next_producer_id().max(now_ms.saturating_mul(PRODUCER_IDS_PER_MS));
     let producer_ids = ProducerIdsRecord {
         broker_id: survivor.0,
         broker_epoch: -1,
         next_producer_id: used_ids.saturating_add(Image::RECOVERY_PRODUCER_ID_GAP),
-        ..Default::default()
+        skipped: image.skipped_producer_ids(),
     };
-    let mut records = vec![producer_ids.into()];
+    producer_ids.into()
+}
+
+/// Skips the producer ids and the leader epochs that may have been used, and has each replicated
+/// partition wait for its most complete log. Its ISR may be outdated, or newer than the copies on the
+/// brokers' disks, and a leader from it would have the others cut committed records.
+pub fn recovery_records(image: &Image, survivor: BrokerId, now_ms: i64) -> Vec<MetadataRecord> {
+    let mut records = vec![skip_producer_ids(image, survivor, now_ms)];
     for (topic, index, partition) in image.topics().partitions() {
         if partition.replicas.len() > 1 {
             let mut replicas = partition.replicas.clone();

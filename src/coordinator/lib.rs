@@ -5,6 +5,7 @@
 //! - `txn/`: transactions, stored in `__transaction_state`.
 //! - `share/`: the state of share partitions, stored in `__share_group_state`.
 //! - `shards.rs`: starts and stops shards as replicas come and go.
+//! - `rewind.rs`: lowers the positions of groups in a restore.
 //! - `hash.rs`: maps an id to a partition exactly as Kafka does.
 //! - `pattern/`: the regular expressions that clients send to a coordinator.
 //!
@@ -14,6 +15,7 @@
 pub mod group;
 mod hash;
 mod pattern;
+mod rewind;
 mod shards;
 pub mod share;
 pub mod txn;
@@ -26,6 +28,7 @@ use ottla_protocol::wire::EncodeError;
 pub use pattern::check_subscription_pattern;
 #[cfg(any(test, feature = "testing"))]
 pub use pattern::fuzz as fuzz_patterns;
+pub use rewind::PositionRewind;
 pub use shards::JournalProvider;
 
 /// Unwraps an encoded record. Encoding cannot fail, because values that would not fit in a record

@@ -257,6 +257,7 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         elr: to_broker_ids(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
         last_known_elr: to_broker_ids(record.last_known_elr.as_deref().unwrap_or_default()),
         mirror: record.mirror.first().cloned().map(Arc::new),
+        restore_point: record.restore_point.first().copied().map(Arc::new),
     };
     // Version 0 records have no directories.
     partition.directories.resize(partition.replicas.len(), Uuid::nil());

@@ -9,7 +9,9 @@ use uuid::Uuid;
 use super::remote::RemoteImage;
 use super::security::SecurityImage;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
-use ottla_protocol::records::metadata::{PartitionMirror, ProducerIdRange, ProducerIdsRecord};
+use ottla_protocol::records::metadata::{
+    PartitionMirror, ProducerIdRange, ProducerIdsRecord, RestorePoint,
+};
 
 /// A resource's config overrides by key. Defaults are never stored here.
 pub type Configs = ottla_config::ConfigMap;
@@ -118,6 +120,7 @@ pub struct PartitionRegistration {
     pub elr: Vec<BrokerId>,
     pub last_known_elr: Vec<BrokerId>,
     pub mirror: Option<Arc<PartitionMirror>>,
+    pub restore_point: Option<Arc<RestorePoint>>,
 }
 
 impl PartitionRegistration {

@@ -42,6 +42,6 @@ pub use image::{
 };
 pub use log_report::LogReport;
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
-pub use remote::REMOTE_STORAGE_KEY;
+pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY};
 pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -106,6 +106,7 @@ impl PartitionRegistration {
             eligible_leader_replicas: non_empty(&self.elr),
             last_known_elr: non_empty(&self.last_known_elr),
             mirror: Vec::from_iter(self.mirror.as_deref().cloned()),
+            restore_point: Vec::from_iter(self.restore_point.as_deref().copied()),
         }
     }
 }

@@ -9,6 +9,8 @@ use ottla_protocol::records::metadata::{MetadataRecord, RemoteStateRecord};
 
 /// The topic config that turns tiering on. It has no default among the broker's keys.
 pub const REMOTE_STORAGE_KEY: &str = "remote.storage.enable";
+/// Marks the metadata of a node that only reads a store, as with `--open`.
+pub const READ_ONLY_GENERATION: i64 = -1;
 const TOPICS_PER_RECORD_MAX: usize = 1_000;
 
 /// The store belongs to this cluster while it has one of the two tokens.
@@ -49,7 +51,7 @@ impl RemoteImage {
             })
         };
         let ids: Vec<Uuid> = self.deleted_topics.iter().map(|id| id.0).collect();
-        if self.generation > 0 && ids.is_empty() {
+        if self.generation != 0 && ids.is_empty() {
             return vec![record(&[])];
         }
         ids.chunks(TOPICS_PER_RECORD_MAX).map(record).collect()
@@ -61,10 +63,20 @@ impl Image {
         &self.remote
     }
 
-    /// Whether the topic has `remote.storage.enable`.
+    /// Whether the topics are those of another cluster's store, and cannot be changed.
+    pub fn is_read_only(&self) -> bool {
+        self.remote.generation == READ_ONLY_GENERATION
+    }
+
+    /// Whether the topic's records may be only in the store.
     pub fn is_tiered(&self, topic: &str) -> bool {
         let value = self.topic_configs(topic).and_then(|configs| configs.get(REMOTE_STORAGE_KEY));
-        value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+        self.is_read_only() || value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// Whether the store may have records of the topic. Only the brokers know which ones they back up.
+    pub fn may_be_uploaded(&self, topic: &str) -> bool {
+        self.remote.generation > 0 || self.is_tiered(topic)
     }
 }
 

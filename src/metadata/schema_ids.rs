@@ -28,6 +28,11 @@ impl Image {
         configs.get(HIGHEST_SCHEMA_ID_KEY)?.parse().ok()
     }
 
+    /// The highest id of each context that has had a schema.
+    pub fn highest_schema_ids(&self) -> impl Iterator<Item = (Arc<str>, i32)> {
+        self.configs_of(KIND).map(|(it, _)| (it.name.clone(), self.highest_schema_id(&it.name)))
+    }
+
     /// The topic of the registry, if one has ever had a schema in this cluster.
     pub fn schemas_topic(&self) -> Option<&'static str> {
         self.configs_of(KIND).next().map(|_| SCHEMAS_TOPIC)

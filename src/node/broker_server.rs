@@ -11,7 +11,7 @@ use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
 use super::metadata_publisher::BrokerMetadataPublisher;
 use super::{
-    NodeContext, NodeError, bucket_owner, client_quotas, descriptors, dir_reports, gauges, settings,
+    NodeContext, NodeError, client_quotas, descriptors, dir_reports, gauges, remote, settings,
 };
 use crate::directories::dirs::{self, LogDirs};
 use crate::directories::{membership, metadata_dir};
@@ -87,13 +87,13 @@ impl BrokerServer {
         #[cfg(any(test, feature = "testing"))]
         crate::testing::observe(&link.cluster_id, metrics, &link.applied_metadata, None);
         security.mark_caught_up();
+        Box::pin(remote::wait_for_bucket(context, &link)).await?;
         let authorizer = authorizer::for_broker(context, &link.committed_metadata);
         let quotas = client_quotas::for_broker(context, &link.committed_metadata);
         let rates = context.connection_rates.clone();
         link.committed_metadata.subscribe(client_quotas::track_addresses(rates, env.clone()));
         apply_stored_settings(context, &link.applied_metadata.image());
         watch_reachability(context, &link, &registration.endpoints);
-        Box::pin(bucket_owner::check_first_use(context, &link)).await?;
         let (replicas, epoch) =
             load_and_register(context, &link, log_dirs, registration, start_mode).await?;
         attach_bucket(context, &link, &replicas, epoch).await?;
@@ -195,6 +195,11 @@ impl BrokerServer {
         self.socket_server.open(listeners)?;
         keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.start_mode)));
         self.lifecycle.wait_until_unfenced().await;
+        if let Some(remote) = replicas.reader.remote.get()
+            && self.context.config.remote.starts_from_bucket()
+        {
+            remote.wait_for_leaders().await;
+        }
         if keys.registry {
             keep(env.tasks.spawn_data(broker.clone().maintain_registry()));
         }

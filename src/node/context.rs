@@ -1,7 +1,7 @@
 //! The resources that all components of a node share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use uuid::Uuid;
@@ -40,6 +40,8 @@ pub struct NodeContext {
     pub connection_rates: Arc<ConnectionRates>,
     pub security: NodeSecurity,
     pub bucket: Option<Bucket>,
+    /// Why this node's controller cannot restore the cluster, which ends the broker's startup.
+    pub restore_failure: Arc<OnceLock<String>>,
     /// Set when shutdown begins.
     pub draining: Arc<AtomicBool>,
 }
@@ -57,6 +59,7 @@ impl NodeContext {
         let security = NodeSecurity::load(&config, &env)?;
         let store =
             open_store(&config.remote, &env).map_err(|it| NodeError::Remote(it.to_string()))?;
+        let bucket = store.map(|store| bucket.unwrap_or(Bucket(store)));
         let metrics = Arc::new(Metrics::new());
         security.certificates.register_metrics(&metrics);
         let budget = MemoryBudget::from_config(&config, &env.files);
@@ -70,7 +73,8 @@ impl NodeContext {
             incarnation_id: env.random.uuid(),
             live_config: Arc::new(ArcSwap::new(config.clone())),
             is_embedded,
-            bucket: store.map(|store| bucket.unwrap_or(Bucket(store))),
+            bucket: bucket.map(|it| if config.remote.read_only { it.into_read_only() } else { it }),
+            restore_failure: Arc::default(),
             test_control,
             metrics,
             request_counters: Arc::default(),

@@ -7,9 +7,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use arc_swap::ArcSwap;
 
-use super::bucket_owner::BucketOwner;
 use super::error::NodeError;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
+use super::remote::BucketOwner;
 use super::{NodeContext, SHUTDOWN_GRACE, client_quotas, controller_link, gauges};
 use crate::directories::dirs::ControllerDirs;
 use crate::directories::import::ImportedMetadata;
@@ -242,8 +242,9 @@ fn start_background_tasks(
     let (metadata, draining) = (apis.committed_metadata.clone(), context.draining.clone());
     let watching = ottla_cluster::watch_brokers(connector, local, metadata, listener, draining);
     tasks.push(env.tasks.spawn_control(watching));
-    if let Some(bucket) = &context.bucket {
-        tasks.push(env.tasks.spawn_data(BucketOwner::run(apis.clone(), bucket.clone())));
+    if let Some(bucket) = context.bucket.clone().filter(|_| !config.remote.read_only) {
+        let failure = context.restore_failure.clone();
+        tasks.push(env.tasks.spawn_data(BucketOwner::run(apis.clone(), bucket, failure)));
     }
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.

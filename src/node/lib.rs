@@ -20,14 +20,13 @@
 //! applies dynamic settings, `client_quotas.rs` follows the quotas, `gauges/` reads node-wide
 //! metrics, and `http/` serves them. `coordinators.rs` builds the coordinators, `topics.rs` creates
 //! the topics of `--topic`, and `dir_reports.rs` tells the controller about the log directories.
-//! `monitoring.rs` starts the gauges of lag and the console. `bucket_owner.rs` holds the bucket of
-//! tiered storage for this cluster.
+//! `monitoring.rs` starts the gauges of lag and the console. `remote/` holds the bucket of tiered
+//! storage for this cluster, and restores the cluster from it.
 //! `host/` gives a node threads of its own, and runs the local cluster of `--brokers`.
 //! `recovery.rs` brings back a quorum that has lost its majority. `test_control/` has the calls of
 //! `--test`.
 
 mod broker_server;
-mod bucket_owner;
 mod client_quotas;
 mod context;
 mod controller_link;
@@ -47,6 +46,7 @@ mod options;
 mod ports;
 mod reconfigure;
 mod recovery;
+mod remote;
 mod security;
 mod settings;
 mod startup;

@@ -53,9 +53,10 @@ impl NodeOptions {
         self.is_ephemeral.then(|| self.config.log.directories().join(",").into())
     }
 
-    /// With `--test` nothing in that directory is synced, by a single node or by those of a cluster.
+    /// With `--test` or `--open` nothing in that directory is synced, by a single node or by those of a cluster.
     pub(crate) fn adapt_env(&self, env: Env) -> Env {
-        let is_unsynced = self.config.ottla.test && self.is_ephemeral
+        let is_unsynced = (self.config.ottla.test || self.config.remote.read_only)
+            && self.is_ephemeral
             || self.test_control.as_ref().is_some_and(|control| control.skips_syncs());
         match env.files {
             Files::Real if is_unsynced => Env { files: Files::Unsynced, ..env },

@@ -7,9 +7,10 @@ use super::broker_server::{self, BrokerServer};
 use super::controller_link::ControllerLink;
 use super::controller_server::{ControllerServer, PendingController};
 use super::error::NodeError;
-use super::{NodeContext, settings, topics};
+use super::{NodeContext, remote, settings, topics};
 use crate::TopicSpec;
 use crate::directories::dirs::{ControllerDirs, LockedDirs};
+use crate::directories::import::ImportedMetadata;
 use crate::directories::metadata_dir::{check_features, warn_about_unenforced_acls};
 use crate::ports::listeners::{AdvertisedEndpoints, BoundListener};
 use ottla_base::common::format_uuid;
@@ -66,9 +67,19 @@ pub struct Startup {
 
 impl Startup {
     /// Starts the node's roles. `controller_dirs` is given if it has the controller role.
-    pub async fn run(self, controller_dirs: Option<ControllerDirs>) -> Result<Servers, NodeError> {
+    pub async fn run(
+        mut self,
+        controller_dirs: Option<ControllerDirs>,
+    ) -> Result<Servers, NodeError> {
         if let Some(dirs) = &controller_dirs {
             check_remote_url(&self.context, &dirs.metadata.image())?;
+        }
+        check_opening(&self.context, controller_dirs.as_ref())?;
+        if controller_dirs.as_ref().is_some_and(|it| it.metadata.is_fresh())
+            && self.log_dirs.cluster_id().is_none()
+        {
+            self.log_dirs
+                .set_cluster_id(Box::pin(remote::restored_cluster_id(&self.context)).await?);
         }
         match controller_dirs {
             Some(dirs) if dirs.start_mode(&self.context.config) == SoleVoter => {
@@ -192,8 +203,34 @@ impl Startup {
 
 /// Without the store, a node would take the local tail of a tiered log for all of it.
 fn check_remote_url(context: &NodeContext, image: &Image) -> Result<(), NodeError> {
+    if image.is_read_only() && !context.config.remote.read_only {
+        let reason = "the data directory was made by `--open`, and serves for nothing else";
+        return Err(NodeError::Remote(reason.to_owned()));
+    }
     match image.feature_level(REMOTE_FEATURE) > 0 && context.config.remote.url.is_none() {
         true => Err(NodeError::NoRemoteUrl),
         false => Ok(()),
     }
+}
+
+/// `--open` would replace the topics of a real cluster.
+fn check_opening(context: &NodeContext, dirs: Option<&ControllerDirs>) -> Result<(), NodeError> {
+    let config = &context.config;
+    let is_used = |dirs: &ControllerDirs| {
+        let image = dirs.metadata.image();
+        let has_content = !image.topics().is_empty() || image.remote().generation > 0;
+        (has_content && !image.is_read_only())
+            || matches!(dirs.imported, Some(ImportedMetadata::Cluster(_)))
+    };
+    let reason = match dirs
+        .filter(|it| it.start_mode(config) == SoleVoter && config.process_node_count() == 1)
+    {
+        _ if !config.remote.read_only => return Ok(()),
+        None => "`--open` runs a single node, without `--brokers` or the settings of a cluster",
+        Some(dirs) if is_used(dirs) => {
+            "`--open` needs a data directory of its own, and this one has a cluster's data"
+        }
+        Some(_) => return Ok(()),
+    };
+    Err(NodeError::Remote(reason.to_owned()))
 }

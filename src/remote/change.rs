@@ -3,15 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::chunk::Chunk;
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
-use crate::manifest::{Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name};
+use crate::manifest::{
+    Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name,
+};
 use crate::object::{RemoteError, crc_of_key, encode};
 use crate::store::Precondition;
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Env;
 use ottla_base::invariant;
-use ottla_protocol::batch::{BatchBuilder, batches};
+use ottla_protocol::batch::batches;
 
 /// Every replica keeps up to this many entries in memory. A reader takes pages of any length.
 const CHUNKS_PER_PAGE: usize = if cfg!(any(test, feature = "testing")) { 4 } else { 256 };
@@ -144,40 +148,61 @@ impl<'a> ManifestChange<'a> {
 
     /// Gives up all records, so that uploads can begin again at `offset`.
     pub async fn clear(&mut self, offset: Offset) -> Result<(), RemoteError> {
+        self.manifest.cleared_until = self.manifest.cleared_until.max(self.manifest.end_offset);
+        self.begin_anew(offset, Compaction::default()).await
+    }
+
+    /// Drops all chunks, for those of a log that starts at `offset`.
+    pub async fn begin_anew(
+        &mut self,
+        offset: Offset,
+        compaction: Compaction,
+    ) -> Result<(), RemoteError> {
         self.raise_start(self.manifest.end_offset).await?;
-        let Manifest { version, stamp, end_offset, cleared_until, .. } = self.manifest;
+        let Manifest { version, stamp, cleared_until, .. } = self.manifest;
         self.manifest = Manifest {
-            cleared_until: cleared_until.max(end_offset),
+            cleared_until,
             version,
             stamp,
             start_offset: offset,
             end_offset: offset,
+            compaction,
             ..Manifest::default()
         };
         Ok(())
     }
 
+    /// A partition without records costs no put.
+    pub fn note_cleanup(&mut self, cleanup: Cleanup) {
+        if !self.manifest.is_empty() {
+            self.manifest.cleanup = Some(cleanup);
+        }
+    }
+
+    /// Takes back what is not committed. Its objects are orphans then.
+    pub fn abandon(&mut self) {
+        self.manifest.clone_from(&self.landed);
+        self.garbage.clear();
+    }
+
     /// Ends the open transactions for a leader that lacks their rest. The markers land together with
     /// the note that the earlier chunks need, so no later leader can decide otherwise.
     pub async fn abort_open_txns(&mut self) -> Result<(), RemoteError> {
-        let (base_offset, mut markers) = (self.manifest.end_offset, Vec::new());
-        for (txn, marker_offset) in self.manifest.open_txns.iter().zip(base_offset..) {
-            let end = TxnEnd {
-                producer_id: ProducerId(txn.producer_id),
-                producer_epoch: ProducerEpoch(txn.producer_epoch as i16),
-                commit: false,
-                coordinator_epoch: -1,
-                transaction_version: 0,
-            };
-            let marker = BatchBuilder::marker(marker_offset, &end, self.env.clock.wall_ms());
-            markers.extend(marker.leader_epoch(LeaderEpoch(self.stamp.leader_epoch)).build());
+        let epoch = LeaderEpoch(self.stamp.leader_epoch);
+        let markers = self.manifest.abort_markers(epoch, self.env.clock.wall_ms());
+        for (txn, marker_offset) in self.manifest.open_txns.iter().zip(self.manifest.end_offset..) {
             self.manifest.late_aborts.push(Transaction { marker_offset, ..*txn });
         }
-        if markers.is_empty() {
+        self.append(markers).await
+    }
+
+    /// Adds batches that no log has, and that begin at the end.
+    pub async fn append(&mut self, batches: Bytes) -> Result<(), RemoteError> {
+        if batches.is_empty() {
             return Ok(());
         }
-        self.add_chunk(Chunk { base_offset, batches: markers.into(), aborted_txns: Vec::new() })
-            .await
+        let base_offset = self.manifest.end_offset;
+        self.add_chunk(Chunk { base_offset, batches, aborted_txns: Vec::new() }).await
     }
 
     /// Swaps the manifest if anything has changed. Returns how many objects that has deleted.

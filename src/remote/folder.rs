@@ -2,13 +2,15 @@
 
 use std::sync::{Arc, Mutex};
 
-use crate::chunk::ChunkDownload;
+use crate::chunk::{Chunk, ChunkDownload};
 use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run, version_in_name};
 use crate::object::{RemoteError, crc_of_key, get_message};
 use crate::store::{Precondition, Store};
 use ottla_base::common::{Offset, lock};
 
 pub(crate) const MANIFEST_NAME: &str = "manifest";
+/// No more memory is taken on a manifest's word alone.
+const RESERVED_BYTES_MAX: usize = 16 << 20;
 
 pub struct PartitionFolder {
     pub(crate) store: Arc<dyn Store>,
@@ -119,6 +121,17 @@ impl PartitionFolder {
             }
         }
         Ok(expiry.consume(&manifest.chunks).map_or(manifest.end_offset, |it| it.base_offset))
+    }
+
+    /// Downloads a chunk into memory, and checks it.
+    pub async fn read(&self, manifest: &Manifest, chunk: &Entry) -> Result<Chunk, RemoteError> {
+        let mut download = self.download(manifest, chunk).await?;
+        let mut batches = Vec::with_capacity(download.remaining_bytes.min(RESERVED_BYTES_MAX));
+        while download.remaining_bytes > 0 {
+            download.next_parts(1).await?.iter().for_each(|part| batches.extend_from_slice(part));
+        }
+        let aborted_txns = download.finish().await?;
+        Ok(Chunk { base_offset: chunk.base_offset, batches: batches.into(), aborted_txns })
     }
 
     pub async fn download(

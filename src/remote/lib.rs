@@ -3,6 +3,7 @@
 //! - `store/`: S3, a directory, and a simulated store.
 //! - `object.rs`: the trailer of every object.
 //! - `owner.rs`: the object `cluster`, which says who may write, and the folders of topics.
+//! - `snapshot.rs`: the metadata that a restore needs.
 //! - `manifest.rs`, `chunk.rs`: the objects of a partition. `folder.rs` reads them, and `change.rs`
 //!   changes them.
 //!
@@ -24,6 +25,7 @@ mod folder;
 mod manifest;
 mod object;
 mod owner;
+mod snapshot;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -31,9 +33,10 @@ mod tests;
 pub use change::ManifestChange;
 pub use chunk::Chunk;
 pub use folder::{Expiry, PartitionFolder};
-pub use manifest::{Entry, Manifest, Stamp, Transaction};
+pub use manifest::{Cleanup, Compaction, Entry, Manifest, Stamp, Transaction};
 pub use object::RemoteError;
 pub use owner::{Bucket, Owner};
+pub use snapshot::{SnapshotDraft, SnapshotFolder};
 pub use store::{Precondition, Store, StoreError, open_store};
 #[cfg(any(test, feature = "testing"))]
 pub use store::{SimStore, StoreFaults};

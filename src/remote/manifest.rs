@@ -1,9 +1,11 @@
 //! What the bucket has of one partition. No other place lists its chunks.
 
+use bytes::Bytes;
 use prost::Message;
 
-use ottla_base::common::{LeaderEpoch, Offset};
-use ottla_protocol::batch::BatchHeader;
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_config::TopicConfig;
+use ottla_protocol::batch::{BatchBuilder, BatchHeader};
 
 /// Orders the writers of a manifest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
@@ -42,6 +44,49 @@ pub struct Manifest {
     /// The end of the records that the operator has given up, by disabling with deletion.
     #[prost(int64, tag = "10")]
     pub cleared_until: Offset,
+    /// A restore must not delete more, whatever the defaults of the new nodes are.
+    #[prost(message, optional, tag = "11")]
+    pub cleanup: Option<Cleanup>,
+    #[prost(message, required, tag = "12")]
+    pub compaction: Compaction,
+}
+
+/// The policy that was in force for the log. A negative limit is none.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Cleanup {
+    #[prost(sint64, tag = "1")]
+    pub retention_ms: i64,
+    #[prost(sint64, tag = "2")]
+    pub retention_bytes: i64,
+    #[prost(bool, tag = "3")]
+    pub is_compacted: bool,
+}
+
+impl Cleanup {
+    pub fn of(config: &TopicConfig) -> Self {
+        let deletes = config.cleanup_policy.delete && !config.retains_all_records();
+        Self {
+            retention_ms: if deletes { config.retention_ms } else { -1 },
+            retention_bytes: if deletes { config.retention_bytes } else { -1 },
+            is_compacted: config.cleanup_policy.compact,
+        }
+    }
+}
+
+/// How far the cleaner had come when a compacted log was last uploaded as a whole.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Compaction {
+    #[prost(int64, tag = "1")]
+    pub first_dirty_offset: Offset,
+    /// Tombstones and markers below this are gone, so a shorter copy cannot be continued.
+    #[prost(int64, tag = "2")]
+    pub purged_below: Offset,
+}
+
+impl Compaction {
+    pub fn is_ahead_of(self, other: Self) -> bool {
+        self.first_dirty_offset > other.first_dirty_offset || self.purged_below > other.purged_below
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -97,6 +142,8 @@ pub(crate) struct Page {
 pub(crate) enum ObjectKind {
     Chunk,
     Page,
+    /// A part of the metadata.
+    Records,
 }
 
 impl Entry {
@@ -104,6 +151,7 @@ impl Entry {
         let suffix = match kind {
             ObjectKind::Chunk => "chunk",
             ObjectKind::Page => "page",
+            ObjectKind::Records => "records",
         };
         format!("{:010}-{:016x}.{suffix}", self.version, self.random)
     }
@@ -114,7 +162,8 @@ pub(crate) fn version_in_name(name: &str) -> Option<u64> {
     let (version, rest) = name.split_once('-')?;
     let random = u64::from_str_radix(rest.get(..16)?, 16).ok()?;
     let entry = Entry { version: version.parse().ok()?, random, ..Entry::default() };
-    let is_ours = [ObjectKind::Chunk, ObjectKind::Page].iter().any(|it| entry.name(*it) == name);
+    let kinds = [ObjectKind::Chunk, ObjectKind::Page, ObjectKind::Records];
+    let is_ours = kinds.iter().any(|it| entry.name(*it) == name);
     is_ours.then_some(entry.version)
 }
 
@@ -164,6 +213,25 @@ impl Manifest {
 
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| epoch)
+    }
+
+    pub fn last_epoch(&self) -> Option<LeaderEpoch> {
+        self.epoch_for_offset(self.end_offset - 1)
+    }
+
+    /// The batches that abort the open transactions, from the end on.
+    pub fn abort_markers(&self, epoch: LeaderEpoch, now_ms: i64) -> Bytes {
+        let markers = self.open_txns.iter().zip(self.end_offset..).flat_map(|(txn, offset)| {
+            let end = TxnEnd {
+                producer_id: ProducerId(txn.producer_id),
+                producer_epoch: ProducerEpoch(txn.producer_epoch as i16),
+                commit: false,
+                coordinator_epoch: -1,
+                transaction_version: 0,
+            };
+            BatchBuilder::marker(offset, &end, now_ms).leader_epoch(epoch).build()
+        });
+        markers.collect()
     }
 
     /// Moves the end past one more batch.

@@ -9,7 +9,8 @@ use uuid::Uuid;
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::version_in_name;
 use crate::object::{RemoteError, crc_of_key, encode, get_message};
-use crate::store::{Precondition, Store, StoreError};
+use crate::snapshot::Snapshot;
+use crate::store::{Precondition, ReadOnlyStore, Store, StoreError};
 use ottla_base::common::{Offset, TopicId};
 
 const OWNER_KEY: &str = "cluster";
@@ -28,11 +29,24 @@ pub struct Owner {
     /// Where the metadata log ended when the token was drawn.
     #[prost(int64, tag = "4")]
     pub token_offset: Offset,
+    /// Each swap raises this.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    #[prost(message, required, tag = "6")]
+    pub snapshot: Snapshot,
+    /// A restore has raised the generation, and its cluster has not uploaded anything yet.
+    #[prost(bool, tag = "7")]
+    pub is_restoring: bool,
 }
 
 impl Owner {
     pub fn has_token(&self, token: Uuid) -> bool {
         self.token == token.as_bytes()
+    }
+
+    /// Whether a restore from `generation` may begin, or be repeated.
+    pub fn allows_restore(&self, generation: i64) -> bool {
+        self.generation == generation || (self.is_restoring && self.generation - 1 == generation)
     }
 }
 
@@ -51,6 +65,10 @@ fn topic_path(id: TopicId) -> String {
 }
 
 impl Bucket {
+    pub fn into_read_only(self) -> Self {
+        Self(Arc::new(ReadOnlyStore(self.0)))
+    }
+
     pub fn partition(&self, topic_id: TopicId, index: i32) -> PartitionFolder {
         PartitionFolder::new(self.0.clone(), format!("{}{index}/", topic_path(topic_id)))
     }
@@ -97,13 +115,17 @@ impl Bucket {
         Ok(self.0.list(TOPICS_FOLDER).await?.into_iter().map(with_id).collect())
     }
 
+    /// The indexes of a topic's partitions that have a folder.
+    pub async fn partitions(&self, id: TopicId) -> Result<Vec<i32>, StoreError> {
+        let names = self.0.list(&topic_path(id)).await?;
+        Ok(names.iter().filter_map(|it| it.strip_suffix('/')?.parse().ok()).collect())
+    }
+
     /// Deletes the objects that Ottla has written for a topic, and returns how many there were.
     pub async fn purge_topic(&self, id: TopicId) -> Result<usize, StoreError> {
-        let (topic, mut count) = (topic_path(id), 0);
-        let mut partitions = self.0.list(&topic).await?;
-        partitions.retain(|it| it.strip_suffix('/').is_some_and(|it| it.parse::<u32>().is_ok()));
-        for partition in partitions {
-            let path = format!("{topic}{partition}");
+        let mut count = 0;
+        for index in self.partitions(id).await? {
+            let path = self.partition(id, index).path;
             let mut names = self.0.list(&path).await?;
             names.retain(|name| name == MANIFEST_NAME || version_in_name(name).is_some());
             count += names.len();

@@ -59,6 +59,8 @@ pub enum ReplicaClientError {
     MirrorNotDeletable,
     #[error("the topic is open for writing on the target")]
     NotClosed,
+    #[error("this broker serves a bucket read-only")]
+    ReadOnly,
     #[error("timestamp {0} is not a supported offset lookup")]
     UnsupportedOffsetSpec(i64),
     #[error("the topic's name is too long for a move between log directories")]

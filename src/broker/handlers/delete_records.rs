@@ -93,6 +93,9 @@ fn delete_records(
     if metadata::is_internal_topic(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
+    if broker.image().is_read_only() {
+        return Err(ErrorCode::PolicyViolation);
+    }
     if broker.is_schemas_topic(topic) {
         // The response has no room for a message.
         tracing::warn!(

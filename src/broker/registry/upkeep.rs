@@ -68,7 +68,7 @@ impl Broker {
             errors.find(|it| matches!(it.code, Code::Store | Code::NotPermitted)),
         );
         self.save_highest_schema_ids().await?;
-        if needs_repair? && !self.are_schemas_mirrored() {
+        if needs_repair? && !self.are_schemas_mirrored() && !self.image().is_read_only() {
             partitions?;
             self.check_registry_group().await?;
             store.repair().await?;

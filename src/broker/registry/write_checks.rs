@@ -25,6 +25,9 @@ fn foreign_writer() -> ApiError {
 
 impl Broker {
     pub(super) async fn check_registry_may_write(&self) -> Result<(), ApiError> {
+        if self.image().is_read_only() {
+            return Err(Code::NotPermitted.with("This broker serves a bucket read-only."));
+        }
         if self.are_schemas_mirrored() {
             return Err(Code::NotPermitted.with(format!(
                 "{SCHEMAS_TOPIC} is a mirror. Until it is opened, send changes to the source's registry."

@@ -1,5 +1,6 @@
 //! A topic's limits for remote storage, and the rules between them. The messages are Kafka's.
 
+use super::broker::RemoteKeys;
 use super::topic::TopicConfig;
 use crate::error::ConfigError;
 
@@ -9,6 +10,41 @@ pub(crate) const SWITCH_KEY: &str = "remote.log.storage.system.enable";
 
 const SAME_AS_RETENTION: i64 = -2;
 const SAME_AS_LOCAL_RETENTION: i64 = -1;
+
+/// What the bucket does for a topic besides tiering it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BucketUse {
+    TieringOnly,
+    Backup,
+    ReadOnly,
+}
+
+impl RemoteKeys {
+    /// Whether the metadata is to come from the bucket.
+    pub fn starts_from_bucket(&self) -> bool {
+        self.read_only || self.restore_generation.is_some()
+    }
+
+    pub(crate) fn bucket_use(&self) -> Result<BucketUse, ConfigError> {
+        let is_restore = self.restore_generation.is_some();
+        let switches = [
+            ("backup", self.backup),
+            ("restore.generation", is_restore),
+            ("read.only", self.read_only),
+        ];
+        if let Some((name, _)) = switches.iter().find(|(_, is_on)| *is_on && self.url.is_none()) {
+            return Err(ConfigError::rule(format!("`ottla.remote.{name}` needs `{URL_KEY}`")));
+        }
+        match (self.read_only, self.backup) {
+            (true, _) if is_restore => Err(ConfigError::rule(
+                "`--open` and `ottla.remote.restore.generation` exclude each other",
+            )),
+            (true, _) => Ok(BucketUse::ReadOnly),
+            (false, true) => Ok(BucketUse::Backup),
+            (false, false) => Ok(BucketUse::TieringOnly),
+        }
+    }
+}
 
 /// The effective limits in one unit. The checks take the `prefix` of the keys' names.
 pub(crate) struct TieringLimits {
@@ -51,6 +87,17 @@ impl TieringLimits {
 }
 
 impl TopicConfig {
+    /// Whether the bucket gets a copy of records that all stay on the disks.
+    pub fn is_backed_up(&self) -> bool {
+        self.bucket_use == BucketUse::Backup
+            && !self.remote_storage_enable
+            && !self.remote_log_copy_disable
+    }
+
+    pub fn is_in_bucket(&self) -> bool {
+        self.remote_storage_enable || self.is_backed_up()
+    }
+
     /// A negative value means no limit.
     pub fn effective_local_retention_ms(&self) -> i64 {
         self.time_limits().local

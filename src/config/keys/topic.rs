@@ -7,7 +7,7 @@ use super::broker::LogKeys;
 use super::dialect::{KeyDialect, TIMESTAMP_DIFFERENCE};
 use super::key::ConfigKey;
 use super::table::{RawConfig, read_typed, row};
-use super::tiering::URL_KEY;
+use super::tiering::{BucketUse, URL_KEY};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 use crate::ConfigMap;
 use crate::error::ConfigError;
@@ -37,6 +37,7 @@ macro_rules! topic_keys {
             pub dialect: KeyDialect,
             /// Whether the node has `ottla.remote.url`.
             pub has_remote_store: bool,
+            pub bucket_use: BucketUse,
             /// Only Kafka 3 has this key.
             pub message_timestamp_difference_max_ms: i64,
         }
@@ -74,6 +75,7 @@ macro_rules! topic_keys {
                     ignored_settings: Vec::new(),
                     dialect: KeyDialect::of(raw),
                     has_remote_store: raw.raw_value(URL_KEY).is_some(),
+                    bucket_use: BucketUse::TieringOnly,
                     message_timestamp_difference_max_ms: i64::MAX,
                 })
             }

@@ -9,6 +9,7 @@ use crate::keys::broker::BrokerConfig;
 use crate::keys::dialect::KeyDialect;
 use crate::keys::key::KeySupport;
 use crate::keys::known::{self, PROVIDERS_KEY};
+use crate::keys::table::RawConfig;
 use crate::keys::tiering::{SWITCH_KEY, URL_KEY};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles;
@@ -64,6 +65,10 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     }
     if statics.contains(URL_KEY) {
         statics.set_if_absent(SWITCH_KEY, "true", ConfigOrigin::OttlaDefault);
+    }
+    if statics.raw_value("ottla.remote.read.only").is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    {
+        statics.set_if_absent("auto.create.topics.enable", "false", ConfigOrigin::OttlaDefault);
     }
     let config = validate(&statics).or_else(|error| {
         let single_node = legacy::without_bootstrap_servers(&statics, sources);

@@ -21,6 +21,7 @@ mod tests;
 mod types;
 
 pub use coordinator::ShareCoordinator;
+pub(crate) use machine::{ShareMachine, ShareRecord};
 pub use types::{
     ShareStateError, ShareStateParams, ShareStateResult, StateOperation, StoredShareState,
 };

@@ -128,6 +128,11 @@ impl LockedDirs {
         self.identity.cluster_id.clone()
     }
 
+    /// Gives the directories that are formatted from now on this id.
+    pub fn set_cluster_id(&mut self, id: Option<String>) {
+        self.identity.cluster_id = id;
+    }
+
     fn has_logs(&self) -> bool {
         self.dirs.iter().any(|dir| dir.summary().has_logs)
     }

@@ -188,7 +188,8 @@ messages! {
         topic_id: uuid, "0+";
     }
 
-    /// A partition was created, or is restated. `mirror` is Ottla's own field, with one entry at most.
+    /// A partition was created, or is restated. `mirror` and `restore_point` are Ottla's own fields,
+    /// with one entry at most.
     struct PartitionRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -204,6 +205,18 @@ messages! {
         eligible_leader_replicas: [int32], "2+", null "2+", tag 1 = None;
         last_known_elr: [int32], "2+", null "2+", tag 2 = None;
         mirror: [PartitionMirror], "0+", tag 20000;
+        restore_point: [RestorePoint], "0+", tag 20001;
+    }
+
+    /// What the bucket had of a partition when this cluster was restored from it. No replica leads
+    /// without those records.
+    /// - `last_epoch` is the leader epoch of the last one, or -1.
+    /// - `next_epoch` is the first leader epoch after the restore.
+    #[derive(Eq, Copy)]
+    struct RestorePoint {
+        end_offset: int64, "0+";
+        last_epoch: int32, "0+";
+        next_epoch: int32, "0+";
     }
 
     /// What a partition is, or was, a copy of (D47).

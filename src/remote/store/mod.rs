@@ -69,3 +69,28 @@ pub trait Store: Send + Sync {
     /// A missing key is no error.
     fn delete(&self, keys: Vec<String>) -> StoreCall<'_, ()>;
 }
+
+/// A store that cannot be changed, whatever its key would allow.
+pub(crate) struct ReadOnlyStore(pub std::sync::Arc<dyn Store>);
+
+fn refuse_change<'a, T>() -> StoreCall<'a, T> {
+    Box::pin(async { Err(StoreError::Refused("the bucket is opened read-only".to_owned())) })
+}
+
+impl Store for ReadOnlyStore {
+    fn get<'a>(&'a self, key: &'a str) -> StoreCall<'a, Option<Object>> {
+        self.0.get(key)
+    }
+
+    fn put<'a>(&'a self, _: &'a str, _: Vec<Bytes>, _: Precondition) -> StoreCall<'a, Tag> {
+        refuse_change()
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> StoreCall<'a, Vec<String>> {
+        self.0.list(folder)
+    }
+
+    fn delete(&self, _: Vec<String>) -> StoreCall<'_, ()> {
+        refuse_change()
+    }
+}

@@ -258,6 +258,9 @@ pub struct LogClaim<'a> {
     pub is_replicated: bool,
     pub has_other_leader: bool,
     pub is_tiered: bool,
+    /// It is tiered or backed up.
+    pub is_in_bucket: bool,
+    pub is_restored: bool,
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
     pub has_restarted: bool,
     pub epoch_floor: LeaderEpoch,
@@ -316,11 +319,13 @@ impl LogClaim<'_> {
     /// A sole replica goes on with what it has, unless the bucket may have more.
     fn find_sole_damage(&self, current: Option<&UnclaimedLog>) -> Option<Offset> {
         let Some(current) = current else {
-            return (self.is_tiered && self.is_startup).then_some(0);
+            // The first log after a restore has lost nothing, and its restore point has it wait.
+            let is_first = !self.is_startup || (self.is_restored && self.assigned_id.is_nil());
+            return (self.is_in_bucket && !is_first).then_some(0);
         };
         let from = current.damaged_from?;
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
-        self.is_tiered.then_some(from)
+        self.is_in_bucket.then_some(from)
     }
 
     /// The sole replica of a closed mirror gets lost records back from the source, but only at its end.

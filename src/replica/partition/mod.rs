@@ -230,7 +230,7 @@ impl Partition {
     pub(crate) fn apply_role(self: &Arc<Self>, role: ReplicaRole, now: Instant) {
         *lock(&self.registration) = Some(role.partition.clone());
         self.change_state(move |partition, state, wakeups| {
-            state.tier.is_enabled = partition.config().remote_storage_enable;
+            state.tier.is_enabled = partition.config().is_in_bucket();
             state.apply_role(role, partition.broker_id, now, wakeups);
             partition.notify_leadership(state);
             partition.advance_high_watermark(state, wakeups);
@@ -262,7 +262,7 @@ impl Partition {
                     "a partition whose only replica is lost begins anew, empty"
                 );
                 partition.dir_index.store(dir_index, Ordering::Release);
-                state.tier.is_enabled = partition.config().remote_storage_enable;
+                state.tier.is_enabled = partition.config().is_in_bucket();
                 state.give_up_lost_log(wakeups);
             }
         });

@@ -3,6 +3,7 @@
 use super::Partition;
 use ottla_base::common::Offset;
 use ottla_config::TopicConfig;
+use ottla_remote::Cleanup;
 use ottla_storage::{DeletedSegments, DiskError, Log, SegmentInfo, StorageError};
 
 /// How much of a log's end to keep. A negative number sets no limit.
@@ -16,10 +17,8 @@ impl Retention {
     pub const UNLIMITED: Self = Self { bytes: -1, ms: -1 };
 
     pub fn total(config: &TopicConfig) -> Self {
-        if !config.cleanup_policy.delete || config.retains_all_records() {
-            return Self::UNLIMITED;
-        }
-        Self { bytes: config.retention_bytes, ms: config.retention_ms }
+        let Cleanup { retention_bytes, retention_ms, .. } = Cleanup::of(config);
+        Self { bytes: retention_bytes, ms: retention_ms }
     }
 
     /// Where the oldest local segments below `limit` end that exceed first the size and then the time.

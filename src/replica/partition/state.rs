@@ -149,7 +149,7 @@ impl PartitionState {
         let is_ahead =
             last_epoch.is_some_and(|it| LogReport::is_epoch_ahead(it, role.leader_epoch));
         role.is_leader &= !is_ahead;
-        self.tier.note_role(&self.role, &role, self.damaged_from.is_some());
+        self.tier.note_role(&self.role, &role, self.log.as_deref(), self.damaged_from.is_some());
         role.is_leader &= self.damaged_from.is_none() && !self.tier.awaits_bucket;
         if role.isr().contains(&local_id) {
             self.committed_before_start = 0;
@@ -355,7 +355,7 @@ impl PartitionState {
 
     /// The log, unless it is being moved. A move relies on the segments not being rewritten.
     pub fn cleanable_log(&mut self) -> Option<&mut Log> {
-        self.log.as_deref_mut().filter(|_| self.future.is_none())
+        self.log.as_deref_mut().filter(|_| self.future.is_none() && !self.tier.is_cleaner_paused())
     }
 
     pub fn future(&self) -> Option<&FutureLog> {

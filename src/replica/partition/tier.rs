@@ -3,6 +3,8 @@
 //! The lock is released while the store is asked. Each step therefore takes the [`Term`] in which
 //! that began, and does nothing if it is over.
 
+use std::sync::{Arc, Weak};
+
 use super::Partition;
 use super::follow::{FetchPosition, fetch_position, log_at};
 use super::read::{FetchReader, PartitionReadParams};
@@ -13,11 +15,12 @@ use crate::error::ReplicaError;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
+use ottla_remote::Compaction;
 use ottla_storage::{DiskError, LocalBase, Log};
 
 #[derive(Default)]
 pub(super) struct TierState {
-    /// `remote.storage.enable`, as of the last change of the role.
+    /// Whether the topic is tiered or backed up, as of the last change of the role.
     pub is_enabled: bool,
     /// The replica is elected, but may lack records that the bucket has. It does not lead yet.
     pub awaits_bucket: bool,
@@ -25,6 +28,22 @@ pub(super) struct TierState {
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
+    cleaner_pause: Weak<CleanerPause>,
+}
+
+/// While this lives, the cleaner leaves the log alone.
+pub struct CleanerPause;
+
+/// Whether `log` lacks records that the bucket had when the cluster was restored.
+fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
+    let point = role.partition.restore_point.as_ref().filter(|it| it.end_offset > 0);
+    point.filter(|_| !role.partition.is_closed()).is_some_and(|point| {
+        let last_epoch = (point.last_epoch >= 0).then_some(LeaderEpoch(point.last_epoch));
+        !log.is_some_and(|log| {
+            log.last_epoch() >= Some(LeaderEpoch(point.next_epoch))
+                || log.continues(point.end_offset, last_epoch)
+        })
+    })
 }
 
 /// What a leader needs to know of the bucket to serve its followers.
@@ -36,15 +55,28 @@ pub(super) struct Uploads {
 }
 
 impl TierState {
-    pub fn note_role(&mut self, old: &ReplicaRole, new: &ReplicaRole, is_damaged: bool) {
+    pub fn is_cleaner_paused(&self) -> bool {
+        self.cleaner_pause.strong_count() > 0
+    }
+
+    pub fn note_role(
+        &mut self,
+        old: &ReplicaRole,
+        new: &ReplicaRole,
+        log: Option<&Log>,
+        is_damaged: bool,
+    ) {
+        let is_new_leader = !(old.is_leader && old.leader_epoch == new.leader_epoch)
+            && self.reconciled_epoch != Some(new.leader_epoch);
         // Nobody clears the flag of a sole replica, so its own damage decides instead.
         let is_unclean = new.partition.is_recovering
             && (new.is_replicated() || old.is_replicated())
-            && !(old.is_leader && old.leader_epoch == new.leader_epoch)
-            && self.reconciled_epoch != Some(new.leader_epoch);
-        let may_lack_records =
-            if is_damaged { !new.is_replicated() } else { is_unclean || self.awaits_bucket };
-        self.awaits_bucket = self.is_enabled && new.is_leader && may_lack_records;
+            && is_new_leader;
+        let may_lack_records = self.is_enabled && (is_damaged || is_unclean || self.awaits_bucket);
+        // A damaged replica among others gets its records from them.
+        self.awaits_bucket = new.is_leader
+            && !(is_damaged && new.is_replicated())
+            && (may_lack_records || (is_new_leader && is_behind_restore(log, new)));
         if old.leader_epoch != new.leader_epoch {
             self.uploads = Uploads::default();
         }
@@ -93,6 +125,9 @@ pub struct TierStatus {
     pub active_base: Offset,
     pub is_adopted: bool,
     pub has_retention_check: bool,
+    /// Only a backed-up log that is or was compacted has this.
+    pub compaction: Option<Compaction>,
+    pub is_corrupt: bool,
 }
 
 /// Also evicts corrupt segments, whose records the bucket has intact.
@@ -128,13 +163,27 @@ fn uploadable_end(
 }
 
 impl Partition {
-    /// Returns `None` unless the replica is tiered, or still has traces of that.
+    /// Returns `None` unless the replica is tiered, still has traces of that, or leads and is backed up.
     pub(crate) fn tier_term(&self) -> Option<Term> {
-        let is_enabled = self.config().remote_storage_enable;
+        let config = self.config();
         self.with_state(|state, _| {
-            let has_traces = state.log()?.history().is_some() || state.tier.awaits_bucket;
-            term_of(state).filter(|_| is_enabled || has_traces)
+            let is_tiered = config.remote_storage_enable || state.log()?.history().is_some();
+            term_of(state).filter(|term| match term.duty {
+                Duty::Follow => is_tiered,
+                Duty::Lead => is_tiered || config.is_backed_up(),
+                Duty::Reconcile => true,
+            })
         })
+    }
+
+    pub(crate) fn is_behind_restore(&self) -> bool {
+        self.with_state(|state, _| is_behind_restore(state.log(), state.role()))
+    }
+
+    pub(crate) fn pause_cleaner(&self) -> Arc<CleanerPause> {
+        let pause = Arc::new(CleanerPause);
+        self.with_state(|state, _| state.tier.cleaner_pause = Arc::downgrade(&pause));
+        pause
     }
 
     /// Calls `step` with the log and its last stable offset.
@@ -162,18 +211,27 @@ impl Partition {
         let config = self.config();
         let has_retention_check = self.with_state(|state, _| state.tier.expiry_ms.is_some());
         let status = self.in_term(term, |log, stable_offset| {
-            let (uploadable_end, evictable_end) =
-                if !config.remote_storage_enable || config.remote_log_copy_disable {
-                    (0, 0)
-                } else if is_crowded {
-                    (stable_offset, stable_offset)
-                } else {
-                    (
-                        uploadable_end(log, &config, stable_offset, now_ms)?,
-                        evictable_end(log, &config, stable_offset, now_ms)?,
-                    )
-                };
+            let (uploadable_end, evictable_end) = if config.is_backed_up() {
+                (stable_offset, 0)
+            } else if !config.remote_storage_enable || config.remote_log_copy_disable {
+                (0, 0)
+            } else if is_crowded {
+                (stable_offset, stable_offset)
+            } else {
+                (
+                    uploadable_end(log, &config, stable_offset, now_ms)?,
+                    evictable_end(log, &config, stable_offset, now_ms)?,
+                )
+            };
+            let compaction = Compaction {
+                first_dirty_offset: log.first_dirty_offset(),
+                purged_below: log.purged_below(),
+            };
+            let is_compacted = config.is_backed_up()
+                && (config.cleanup_policy.compact || compaction != Compaction::default());
             Ok(TierStatus {
+                compaction: is_compacted.then_some(compaction),
+                is_corrupt: is_compacted && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
                 uploadable_end: uploadable_end.max(evictable_end),
@@ -277,7 +335,7 @@ impl Partition {
     }
 
     /// Has the waiting fetches look again, because a download has ended.
-    pub(crate) fn wake_readers(self: &std::sync::Arc<Self>) {
+    pub(crate) fn wake_readers(self: &Arc<Self>) {
         self.change_state(|_, state, wakeups| {
             state.waiters_mut().wake_all(wakeups);
             if let Some(tickets) = &mut state.tickets {

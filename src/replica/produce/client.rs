@@ -17,7 +17,7 @@ use crate::partition::{AppendParams, AppendSource, Partition, RequiredAcks};
 use crate::topics::Topic;
 use ottla_base::common::{LocalArc, NO_OFFSET, VerificationGuard, lock};
 use ottla_base::env::Workers;
-use ottla_config::{CompressionType, TimestampType, TopicConfig};
+use ottla_config::{BucketUse, CompressionType, TimestampType, TopicConfig};
 use ottla_protocol::batch::{
     self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
 };
@@ -161,6 +161,9 @@ impl ProduceContext<'_> {
     ) -> PartitionAppendResult {
         let AdmittedBatch { index, append, topic, ref partition, acks, .. } = *admitted;
         let result = match checked {
+            _ if config.bucket_use == BucketUse::ReadOnly => {
+                PartitionAppendResult::rejected(ReplicaClientError::ReadOnly)
+            }
             Ok(batch) => {
                 let now_ms = self.now_ms;
                 let source = AppendSource::Client {

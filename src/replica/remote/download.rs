@@ -13,7 +13,7 @@ use ottla_storage::{AbortedTxn, ChunkFile};
 
 const WRITE_BYTES_MIN: usize = 256 << 10;
 /// An operator may raise the quota meanwhile.
-const THROTTLE_STEP: Duration = Duration::from_secs(1);
+pub(super) const THROTTLE_STEP: Duration = Duration::from_secs(1);
 
 /// A chunk, and the manifest that names it.
 #[derive(Clone)]

@@ -83,7 +83,9 @@ impl RemoteStorage {
         let logs = Vec::from_iter(lock(&self.logs).values().cloned());
         let with_duty = |duty| logs.iter().filter(move |it| it.term.duty == duty);
         let (mut lag, mut sizes, mut backlogs) = (Duration::ZERO, BTreeMap::new(), BTreeMap::new());
-        for log in with_duty(Duty::Lead).filter(|it| it.partition.config().remote_storage_enable) {
+        for log in with_duty(Duty::Lead)
+            .filter(|it| it.partition.config().is_in_bucket() && !self.is_read_only())
+        {
             let (topic, progress) = (&*log.partition.topic, *lock(&log.progress));
             lag = lag.max(self.env.clock.now() - progress.caught_up_at);
             *sizes.entry(topic).or_insert(0) += log.manifest().map_or(0, |it| it.size_bytes());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::schedule::is_disabled_with_deletion;
+use super::schedule::is_leaving_bucket;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{Duty, FlushScope, TierStatus};
@@ -33,23 +33,17 @@ pub(super) fn history_of(manifest: &Manifest) -> History {
     History { start_offset, end_offset, newest_ms: manifest.newest_ms() }
 }
 
-/// Whether `log` has, or had, the records of `manifest`. As between replicas, the epoch of the last one tells.
 pub(super) fn continues(log: &Log, manifest: &Manifest) -> bool {
-    let last = manifest.end_offset - 1;
-    let has_epoch = match (log.epoch_for_offset(last), manifest.epoch_for_offset(last)) {
-        (_, None) => true,
-        (Some(own), Some(epoch)) => own == epoch,
-        (None, Some(epoch)) => {
-            log.epoch_for_offset(log.start_offset()).is_none_or(|own| own >= epoch)
-        }
-    };
-    last < log.end_offset() && has_epoch
+    log.continues(manifest.end_offset, manifest.last_epoch())
 }
 
 impl Job<'_> {
-    /// Returns whether more is to be uploaded at once.
+    /// Returns whether more is to be done at once.
     pub async fn run(self) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
+        if storage.is_read_only() {
+            return self.catch_up(&Arc::new(log.folder.manifest().await?)).await;
+        }
         let generation = storage.ownership.check().await?;
         if log.term.duty == Duty::Follow {
             let manifest = Arc::new(log.folder.manifest().await?);
@@ -59,7 +53,7 @@ impl Job<'_> {
         let stamp = Stamp { generation, leader_epoch: log.term.leader_epoch.0 };
         let mut change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
         if log.term.duty == Duty::Reconcile {
-            return self.reconcile(change).await.map(|()| false);
+            return self.reconcile(change).await;
         }
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
@@ -82,7 +76,7 @@ impl Job<'_> {
 
     async fn check_agreement(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
         let (manifest, bucket_end) = (manifest.clone(), manifest.end_offset);
-        if is_disabled_with_deletion(&self.log.partition.config()) {
+        if is_leaving_bucket(&self.log.partition.config()) {
             return Ok(());
         }
         let problem = self.storage.with_log(self.log, move |log, _| {
@@ -151,11 +145,13 @@ impl Job<'_> {
         log.replace_manifest(manifest.clone());
         let status = self.status().await?;
         let has_evicted = status.start_offset < status.local_start;
+        let config = Arc::clone(&log.partition.config());
         // Any replica may be the leader that has to finish the deletion.
-        if !log.partition.config().remote_storage_enable
-            && manifest.is_empty()
+        if !config.remote_storage_enable
+            && status.is_adopted
             && !has_evicted
-            && !log.folder.has_orphans(&manifest).await?
+            && (config.is_backed_up()
+                || (manifest.is_empty() && !log.folder.has_orphans(&manifest).await?))
         {
             self.flush(Log::has_flushed_start).await?;
             return storage.with_log(log, |log, _| log.forget_history()).await;
@@ -182,7 +178,7 @@ impl Job<'_> {
         });
         let segments = eviction.await?;
         if !segments.is_empty() {
-            let delay_ms = if is_crowded { 0 } else { log.partition.config().file_delete_delay_ms };
+            let delay_ms = if is_crowded { 0 } else { config.file_delete_delay_ms };
             storage.log_dirs.schedule_removal(
                 log.partition.dir_index(),
                 delay_ms,

@@ -2,8 +2,8 @@
 //!
 //! - `schedule.rs` looks at each directory's replicas every second, and starts a `job.rs` for those
 //!   with work. A job reads the manifest, and evicts what that covers.
-//! - A leader's job also applies retention and uploads (`upload.rs`). After an unclean election it
-//!   first makes the log continue the bucket (`reconcile.rs`).
+//! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
+//!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`).
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
 //! - `gauges.rs` has the metrics, and the sizes for the console.
@@ -13,6 +13,7 @@
 //! - A replica evicts only what a manifest that it has just read or written has, with the same epochs.
 
 mod cache;
+mod compacted;
 mod download;
 mod gauges;
 mod job;
@@ -185,7 +186,11 @@ impl RemoteStorage {
         replicas.reader.remote.get_or_init(|| Arc::new(storage));
     }
 
-    /// Returns `None` unless the replica is tiered.
+    fn is_read_only(&self) -> bool {
+        self.config.load().remote.read_only
+    }
+
+    /// Returns `None` if the replica has nothing to do with the bucket.
     fn log_of(&self, partition: &Arc<Partition>) -> Option<Arc<RemoteLog>> {
         let (key, term) = ((partition.topic_id, partition.index), partition.tier_term()?);
         let mut logs = lock(&self.logs);

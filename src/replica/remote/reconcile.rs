@@ -1,13 +1,19 @@
 //! In an unclean election the bucket wins. The new leader stamps the manifest, so that no earlier one
-//! can add to it, and makes its own log continue it. A damaged sole replica does the same.
+//! can add to it, and makes its own log continue it. A damaged sole replica does the same, and so does
+//! the first leader after a restore. A tiered log skips what it lacks, and any other downloads it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::TierError;
 use super::job::{Job, continues, history_of};
-use crate::partition::{FetchPosition, Truncation};
+use super::upload::CHUNKS_PER_SWAP_MAX;
+use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
 use ottla_base::common::Offset;
-use ottla_remote::{Manifest, ManifestChange};
-use ottla_storage::{LocalBase, Log};
+use ottla_remote::{Manifest, ManifestChange, RemoteError};
+use ottla_storage::{History, LocalBase, Log};
 
 /// Up to where `log` is known to have the same records as the bucket.
 fn common_end(log: &Log, manifest: &Manifest) -> Offset {
@@ -22,44 +28,135 @@ fn common_end(log: &Log, manifest: &Manifest) -> Offset {
     0
 }
 
+/// What `log` can keep. If either side has compacted beyond that, keys would vanish or return.
+fn usable_end(log: &Log, manifest: &Manifest) -> Offset {
+    let end = common_end(log, manifest);
+    let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
+    if misses_tombstones || log.first_dirty_offset() > end { 0 } else { end }
+}
+
 impl Job<'_> {
-    pub(super) async fn reconcile(&self, mut change: ManifestChange<'_>) -> Result<(), TierError> {
-        let Self { storage, log, .. } = self;
+    /// Returns whether more is to be downloaded.
+    pub(super) async fn reconcile(
+        &self,
+        mut change: ManifestChange<'_>,
+    ) -> Result<bool, TierError> {
         let manifest = change.landed().clone();
-        let comparison = storage.with_log(log, move |log, _| {
-            Ok((!continues(log, &manifest)).then(|| {
-                (log.history().map_or(0, |it| it.start_offset), common_end(log, &manifest))
+        if !self.storage.with_log(self.log, move |log, _| Ok(continues(log, &manifest))).await? {
+            change.abort_open_txns().await?;
+        }
+        change.swap().await?;
+        self.catch_up(change.landed()).await
+    }
+
+    /// Like [`Self::reconcile`], but it changes only the log.
+    pub(super) async fn catch_up(&self, manifest: &Arc<Manifest>) -> Result<bool, TierError> {
+        let compared = manifest.clone();
+        let comparison = self.storage.with_log(self.log, move |log, _| {
+            Ok((!continues(log, &compared)).then(|| {
+                (log.history().map_or(0, |it| it.start_offset), usable_end(log, &compared))
             }))
         });
-        let Some((start_offset, common_end)) = comparison.await? else {
-            change.swap().await?;
-            self.adopt(change.landed()).await?;
-            let bucket_end = change.manifest().end_offset;
-            self.flush(move |log| log.durable_until() >= bucket_end).await?;
-            return self.lead(change).await;
+        let Some((own_start, usable_end)) = comparison.await? else {
+            self.adopt(manifest).await?;
+            return self.lead_when_flushed(manifest.end_offset).await.map(|()| false);
         };
-        change.abort_open_txns().await?;
-        change.swap().await?;
+        let mut history = history_of(manifest);
+        history.start_offset = history.start_offset.max(own_start.min(usable_end));
+        let is_tiered = self.log.partition.config().remote_storage_enable;
         let position = self.position().await?;
-        if common_end < position.end_offset {
-            let (partition, truncation) = (log.partition.clone(), Truncation::To(common_end));
-            storage
-                .follower
-                .truncate(vec![PendingTruncation { partition, position, truncation }])
-                .await;
+        let is_blank = position.end_offset == history.start_offset && position.last_epoch.is_none();
+        if usable_end < position.end_offset && !is_blank {
+            self.cut(position, usable_end).await?;
         }
+        if is_tiered {
+            self.skip_to(history, manifest).await?;
+            return self.lead(manifest.end_offset).await.map(|()| false);
+        }
+        if self.position().await?.end_offset < history.start_offset {
+            self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
+        }
+        self.download(manifest).await
+    }
+
+    async fn cut(&self, position: FetchPosition, offset: Offset) -> Result<(), TierError> {
+        let (partition, truncation) = (self.log.partition.clone(), Truncation::To(offset));
+        self.storage
+            .follower
+            .truncate(vec![PendingTruncation { partition, position, truncation }])
+            .await;
+        if offset < self.position().await?.end_offset { Err(TierError::Postponed) } else { Ok(()) }
+    }
+
+    async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
+        let base = LocalBase::without_producers(history, manifest.epochs());
+        let (partition, now_ms) = (self.log.partition.clone(), self.storage.env.clock.wall_ms());
         let position = self.position().await?;
-        if common_end < position.end_offset {
-            return Err(TierError::Postponed);
-        }
-        let mut history = history_of(change.manifest());
-        history.start_offset = history.start_offset.max(start_offset.min(common_end));
-        let base = LocalBase::without_producers(history, change.manifest().epochs());
-        let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
-        storage
+        self.storage
             .on_disk(partition.dir_index(), move || partition.skip_to(position, &base, now_ms))
-            .await?;
-        self.lead(change).await
+            .await
+    }
+
+    /// Returns whether more is to be downloaded, after other partitions have had their turn.
+    async fn download(&self, manifest: &Manifest) -> Result<bool, TierError> {
+        let Self { storage, log, .. } = self;
+        let purged_below = manifest.compaction.purged_below;
+        // After a cut this fails, because the term is over. The next job goes on.
+        let preparation = storage.with_log(log, move |log, _| {
+            log.set_purged_below(log.purged_below().max(purged_below));
+            Ok(())
+        });
+        preparation.await?;
+        for _ in 0..CHUNKS_PER_SWAP_MAX {
+            let offset = self.position().await?.end_offset;
+            if let Some(entry) = log.folder.find_chunk(manifest, offset, i64::MIN).await? {
+                let size_bytes = storage.chunk_bytes.min(entry.size_bytes as usize);
+                let _memory = storage.upload_memory.acquire_many(size_bytes as u32).await;
+                self.append(log.folder.read(manifest, &entry).await?.batches, manifest).await?;
+                storage.count(&log.partition, |counts| {
+                    counts.fetch_requests += 1;
+                    counts.fetch_bytes += entry.size_bytes;
+                });
+            }
+            match self.position().await?.end_offset {
+                end if end >= manifest.end_offset => {
+                    return self.finish_download(manifest).await.map(|()| false);
+                }
+                // A log takes no batch of an epoch after its leader's.
+                end if end == offset => return Err(RemoteError::Fenced.into()),
+                _ => {}
+            }
+        }
+        Ok(true)
+    }
+
+    async fn finish_download(&self, manifest: &Manifest) -> Result<(), TierError> {
+        // Only a node that cannot write to the bucket still finds open transactions there.
+        let now_ms = self.storage.env.clock.wall_ms();
+        self.append(manifest.abort_markers(self.log.term.leader_epoch, now_ms), manifest).await?;
+        self.lead_when_flushed(manifest.end_offset).await
+    }
+
+    async fn append(&self, batches: Bytes, manifest: &Manifest) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        let Manifest { start_offset, end_offset: high_watermark, .. } = *manifest;
+        let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
+        let position = self.position().await?;
+        let appending = storage.on_disk(partition.dir_index(), move || {
+            // The mark of damage must outlast a crash, or half a log would pass for a whole one.
+            partition.store_state()?;
+            let records = LeaderRecords { batches: &batches, high_watermark, start_offset };
+            partition.append_replicated(position, &records, now_ms)
+        });
+        if let Some(scope) = appending.await?.due_flush {
+            storage.log_dirs.schedule_flush(&log.partition, scope);
+        }
+        Ok(())
+    }
+
+    async fn lead_when_flushed(&self, bucket_end: Offset) -> Result<(), TierError> {
+        self.flush(move |log| log.durable_until() >= bucket_end).await?;
+        self.lead(bucket_end).await
     }
 
     async fn position(&self) -> Result<FetchPosition, TierError> {
@@ -70,9 +167,9 @@ impl Job<'_> {
         position.await?.ok_or(TierError::Postponed)
     }
 
-    async fn lead(&self, change: ManifestChange<'_>) -> Result<(), TierError> {
+    async fn lead(&self, bucket_end: Offset) -> Result<(), TierError> {
         let (partition, epoch) = (self.log.partition.clone(), self.log.term.leader_epoch);
-        let (bucket_end, now) = (change.manifest().end_offset, self.storage.env.clock.now());
+        let now = self.storage.env.clock.now();
         if self.position().await?.end_offset < bucket_end {
             return Err(TierError::Postponed);
         }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::compacted::needs_replacing;
 use super::job::{Job, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{Duty, TierStatus};
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
-use ottla_remote::RemoteError;
+use ottla_remote::{Cleanup, RemoteError};
 use ottla_storage::DiskError;
 
 const TICK_MIN: Duration = Duration::from_millis(10);
@@ -50,12 +51,28 @@ impl Progress {
     }
 }
 
-/// Only this pair of settings gives up the bucket's records (KIP-950).
-pub(super) fn is_disabled_with_deletion(config: &TopicConfig) -> bool {
+/// Only this pair of settings gives up the evicted records (KIP-950).
+fn is_disabled_with_deletion(config: &TopicConfig) -> bool {
     !config.remote_storage_enable && config.remote_log_delete_on_disable
 }
 
+pub(super) fn is_leaving_bucket(config: &TopicConfig) -> bool {
+    is_disabled_with_deletion(config) && !config.is_backed_up()
+}
+
 impl RemoteStorage {
+    /// Waits a while for the replicas that are to lead but lack records of the bucket.
+    pub async fn wait_for_leaders(&self) {
+        let deadline = self.env.clock.deadline_in(10 * TICK_MAX);
+        for partition in Vec::from_iter(self.topics.responsive_partitions()) {
+            while self.env.clock.now() < deadline
+                && partition.tier_term().is_some_and(|it| it.duty == Duty::Reconcile)
+            {
+                self.env.clock.sleep(TICK_MIN).await;
+            }
+        }
+    }
+
     /// Starts the jobs when they are due. Dropping the future ends all work.
     pub async fn run(self: Arc<Self>) {
         let _stop = self.stopping.clone().drop_guard();
@@ -71,6 +88,7 @@ impl RemoteStorage {
             for log in &logs {
                 let _turn = log.turn.lock().await;
                 while log.term.duty == duty
+                    && !self.is_read_only()
                     && !self.run_job(log, Urgency::Ahead(ahead_ms)).await
                     && self.env.clock.now() < deadline
                 {
@@ -130,7 +148,8 @@ impl RemoteStorage {
     fn has_work(&self, log: &RemoteLog, urgency: Urgency) -> Result<bool, DiskError> {
         let (partition, term, now) = (&log.partition, log.term, self.env.clock.now());
         let (config, is_crowded) = (partition.config(), urgency == Urgency::CrowdedDisk);
-        if term.duty == Duty::Reconcile && !config.remote_storage_enable {
+        if term.duty == Duty::Reconcile && !config.is_in_bucket() && !partition.is_behind_restore()
+        {
             partition.lead_after_reconciling(term.leader_epoch, 0, now);
         }
         if is_disabled_with_deletion(&config) {
@@ -142,15 +161,16 @@ impl RemoteStorage {
         };
         let is_due = match term.duty {
             Duty::Reconcile => return Ok(true),
+            _ if self.is_read_only() => return Ok(false),
             Duty::Lead => self.has_leader_work(log, &status),
             Duty::Follow => false,
         };
         let progress = *lock(&log.progress);
         let interval =
             if is_crowded { Duration::ZERO } else { self.config.load().remote.task_interval };
-        let has_chore = !status.is_adopted
+        let has_chore = (config.remote_storage_enable && !status.is_adopted)
             || status.evictable_end > status.local_start
-            || is_disabled_with_deletion(&config);
+            || (is_disabled_with_deletion(&config) && status.is_adopted);
         let is_due = is_due || (has_chore && progress.has_rested_for(interval, now));
         Ok(is_due && progress.has_rested_for(progress.backoff, now))
     }
@@ -181,7 +201,11 @@ impl RemoteStorage {
             return true;
         }
         log.partition.note_uploads(log.term, bucket_end, keys.follower_fetch_last_tiered_offset);
+        let cleanup = Some(Cleanup::of(&log.partition.config()));
         self.is_upload_due(&progress, status, bucket_end)
+            || manifest.is_some_and(|it| {
+                !it.is_empty() && (it.cleanup != cleanup || needs_replacing(&it, status))
+            })
             || progress.has_deletions
             || status.has_retention_check
             || progress.next_sweep <= now
@@ -255,7 +279,7 @@ impl RemoteStorage {
             ) => {
                 tracing::error!(%partition, %error, "nothing is uploaded or evicted")
             }
-            _ if is_disabled_with_deletion(&log.partition.config()) => {
+            _ if is_leaving_bucket(&log.partition.config()) => {
                 tracing::warn!(%partition, %error, "a topic that is no longer tiered stays in the bucket for now")
             }
             _ => tracing::warn!(%partition, %error, "uploads and evictions wait"),

@@ -3,17 +3,25 @@
 use std::ops::Range;
 
 use super::TierError;
+use super::compacted::needs_replacing;
 use super::job::{Job, Urgency};
-use super::schedule::{SWEEP_INTERVAL, is_disabled_with_deletion};
+use super::schedule::{SWEEP_INTERVAL, is_leaving_bucket};
 use crate::partition::Retention;
 use ottla_base::common::{Offset, lock};
-use ottla_remote::{Chunk, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
+use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
 
 /// A smaller last chunk is replaced by a longer one, so that nothing ever needs merging.
 const CHUNK_BYTES_MIN: u64 = 1 << 20;
 /// After these, other partitions get their turn.
-const CHUNKS_PER_SWAP_MAX: usize = 8;
+pub(super) const CHUNKS_PER_SWAP_MAX: usize = 8;
+
+#[derive(PartialEq, Eq)]
+pub(super) enum ChunkUpload {
+    Done,
+    NothingLeft,
+    Throttled,
+}
 
 fn to_transaction(txn: &AbortedTxn) -> Transaction {
     let AbortedTxn { producer_id, first_offset, last_offset, .. } = *txn;
@@ -38,7 +46,7 @@ impl Job<'_> {
         // This leader or the one before it may have left orphans.
         if is_first_upload
             || matches!(result, Err(TierError::Remote(_)))
-            || is_disabled_with_deletion(&self.log.partition.config())
+            || is_leaving_bucket(&self.log.partition.config())
         {
             lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
         }
@@ -53,7 +61,7 @@ impl Job<'_> {
         let retention = self.apply_retention(change.manifest()).await;
         let (time, status) = (storage.env.clock.now(), self.status().await?);
         let manifest = change.manifest();
-        if is_disabled_with_deletion(&log.partition.config()) {
+        if is_leaving_bucket(&log.partition.config()) {
             change.clear(status.local_start).await?;
             self.count_deletions(change.commit().await?);
             return Ok(false);
@@ -62,6 +70,7 @@ impl Job<'_> {
         let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
         let is_due = self.urgency != Urgency::Routine
             || is_outdated
+            || needs_replacing(manifest, &status)
             || status.evictable_end > bucket_end
             || storage.is_upload_due(&lock(&log.progress), &status, bucket_end);
         let until = if is_due { status.uploadable_end } else { 0 };
@@ -73,11 +82,15 @@ impl Job<'_> {
         change.raise_start(status.start_offset).await?;
         // This comes first, because it is what frees a full bucket.
         self.count_deletions(change.commit().await?);
-        let has_more = self.upload_chunks(change, until).await;
+        let has_more = match status.compaction {
+            Some(_) if is_due => self.upload_compacted(change).await.map(|()| false),
+            _ => self.upload_chunks(change, until).await,
+        };
         // If only the log has failed, the chunks so far are good.
         if let Err(TierError::Remote(_)) = has_more {
             return has_more;
         }
+        change.note_cleanup(Cleanup::of(&log.partition.config()));
         self.count_deletions(change.commit().await?);
         if change.manifest().end_offset >= status.uploadable_end {
             lock(&log.progress).caught_up_at = time;
@@ -91,7 +104,7 @@ impl Job<'_> {
         until: Offset,
     ) -> Result<bool, TierError> {
         for _ in 0..CHUNKS_PER_SWAP_MAX {
-            if !self.upload_chunk(change, until).await? {
+            if self.upload_chunk(change, until).await? != ChunkUpload::Done {
                 return Ok(false);
             }
         }
@@ -130,16 +143,15 @@ impl Job<'_> {
         raising.await
     }
 
-    /// Returns `false` if nothing below `until` is left, or if the quota is used up.
-    async fn upload_chunk(
+    pub(super) async fn upload_chunk(
         &self,
         change: &mut ManifestChange<'_>,
         until: Offset,
-    ) -> Result<bool, TierError> {
+    ) -> Result<ChunkUpload, TierError> {
         let Self { storage, log, .. } = self;
         let bucket_end = change.manifest().end_offset;
         if bucket_end >= until {
-            return Ok(false);
+            return Ok(ChunkUpload::NothingLeft);
         }
         let small = change.manifest().last_chunk().filter(|it| it.size_bytes < CHUNK_BYTES_MIN);
         let small_base = small.map(|it| it.base_offset);
@@ -152,7 +164,7 @@ impl Job<'_> {
         let bytes_max = storage.chunk_bytes.min(pending_bytes as usize);
         let _memory = storage.upload_memory.acquire_many(bytes_max as u32).await;
         if !storage.copy_throttle.delay().is_zero() {
-            return Ok(false);
+            return Ok(ChunkUpload::Throttled);
         }
         let mut read = self.read_batches(base_offset..until, bytes_max).await;
         // The batches of the small chunk may be corrupt by now, or leave no room for the next.
@@ -162,7 +174,7 @@ impl Job<'_> {
         }
         let read = read?;
         if read.batches.is_empty() {
-            return Ok(false);
+            return Ok(ChunkUpload::NothingLeft);
         }
         let size_bytes = read.batches.len();
         storage.copy_throttle.record(size_bytes);
@@ -173,7 +185,7 @@ impl Job<'_> {
             counts.copy_requests += 1;
             counts.copy_bytes += size_bytes as u64;
         });
-        Ok(true)
+        Ok(ChunkUpload::Done)
     }
 
     async fn read_batches(

@@ -17,8 +17,11 @@ use crate::partition::{
 use ottla_base::common::{BrokerId, TopicId, TopicPartition, lock};
 use ottla_base::env::{Clock, Env};
 use ottla_base::telemetry::Metrics;
-use ottla_config::{IgnoredSetting, TopicConfig};
-use ottla_metadata::{ConfigResourceType, Image, MetadataDelta, PartitionChange, TopicImage};
+use ottla_config::{BucketUse, IgnoredSetting, TopicConfig};
+use ottla_metadata::{
+    ConfigResourceType, Image, MetadataDelta, PartitionChange, SCHEMAS_TOPIC, TXN_TOPIC,
+    TopicImage, is_internal_topic,
+};
 use ottla_storage::DiskError;
 
 /// The warning about logs of unknown partitions names this many.
@@ -40,6 +43,23 @@ pub struct ReplicaLifecycle {
     flushed_topics: Mutex<FlushedTopics>,
     /// The broker's defaults have changed since the last delta.
     has_new_defaults: AtomicBool,
+}
+
+/// The state of groups and schemas is always backed up, and that of transactions never. A node that only
+/// reads a bucket downloads that state, and treats all other topics as tiered ones without a cleanup.
+fn settle_bucket_use(config: &mut TopicConfig, topic: &str) {
+    let is_state = is_internal_topic(topic) || topic == SCHEMAS_TOPIC;
+    match config.bucket_use {
+        BucketUse::ReadOnly if !is_state => {
+            config.remote_storage_enable = true;
+            config.cleanup_policy.delete = false;
+            config.cleanup_policy.compact = false;
+        }
+        BucketUse::ReadOnly => {}
+        _ if topic == TXN_TOPIC => config.bucket_use = BucketUse::TieringOnly,
+        _ if is_state && config.has_remote_store => config.bucket_use = BucketUse::Backup,
+        _ => {}
+    }
 }
 
 impl ReplicaLifecycle {
@@ -323,6 +343,7 @@ impl ReplicaLifecycle {
         if self.schemas_topic.or_else(|| image.schemas_topic()) == Some(topic) {
             config.keep_schemas();
         }
+        settle_bucket_use(&mut config, topic);
         for ignored in &config.ignored_settings {
             if !reported.contains(ignored) && !defaults.ignored_settings.contains(ignored) {
                 let IgnoredSetting { name: key, value, reason, fallback } = ignored;
@@ -415,6 +436,8 @@ impl ReplicaLifecycle {
             epoch_floor: change.after.epoch_floor(),
             mirror: change.after.mirror.clone(),
             is_tiered: topic.config().remote_storage_enable,
+            is_in_bucket: topic.config().is_in_bucket(),
+            is_restored: change.after.restore_point.is_some(),
             is_replicated: change.after.replicas.len() > 1,
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         }

@@ -136,6 +136,23 @@ impl Log {
         Ok(DeletedSegments::default())
     }
 
+    /// Whether the log has, or had, the records of a copy that ends at `end_offset`. As between replicas,
+    /// the epoch of the last one tells.
+    pub fn continues(&self, end_offset: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
+        let has_epoch = match (self.epoch_for_offset(end_offset - 1), last_epoch) {
+            (_, None) => true,
+            // Compaction may have taken an epoch's first batches before this replica fetched the rest.
+            (Some(own), Some(epoch)) if own < epoch && !self.is_never_compacted() => {
+                self.last_epoch() >= last_epoch
+            }
+            (Some(own), Some(epoch)) => own == epoch,
+            (None, Some(epoch)) => {
+                self.epoch_for_offset(self.start_offset).is_none_or(|own| own >= epoch)
+            }
+        };
+        end_offset <= self.end_offset && has_epoch
+    }
+
     /// The size of the local batches from `offset` on.
     pub fn bytes_from(&self, offset: Offset) -> Result<u64, DiskError> {
         if offset >= self.end_offset {

@@ -240,7 +240,7 @@ impl BrokerConfig {
             is_set("") || is_set("min.")
         }));
         let is_map_explicit = layers.is_explicit("listener.security.protocol.map");
-        let config = Self {
+        let mut config = Self {
             listeners: Listeners::from_keys(&node, is_map_explicit)?,
             node,
             network: NetworkKeys::read(&layers)?,
@@ -260,6 +260,7 @@ impl BrokerConfig {
             log,
             layers,
         };
+        config.topic_defaults.bucket_use = config.remote.bucket_use()?;
         rules::check(&config)?;
         security_rules::check(&config)?;
         access::check(&config)?;

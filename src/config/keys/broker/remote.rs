@@ -31,7 +31,17 @@ config_keys! {
     /// `static` uses only the access key. `platform` may ask for a role or a metadata address.
     s3_credentials: String = "static", OneOf(&["static", "platform"]);
         key "ottla.remote.s3.credentials", dynamic ReadOnly;
-    /// The longest that a stable record of a tiered topic waits for its upload.
+    /// Whether the topics that are not tiered are uploaded too. They stay whole on the disks.
+    backup: bool = "false", Any;
+        key "ottla.remote.backup", dynamic ReadOnly;
+    /// Takes over the store if it has this generation, and restores the cluster from it. That raises
+    /// the generation, so the setting acts only once.
+    restore_generation: Option<i64> = null, AtLeast(1);
+        key "ottla.remote.restore.generation", dynamic ReadOnly;
+    /// Serves the topics in the store without changing anything there, as `--open` does.
+    read_only: bool = "false", Any;
+        key "ottla.remote.read.only", dynamic ReadOnly;
+    /// The longest that a stable record or a change of the metadata waits for its upload.
     upload_interval: Duration = "60000", AtLeast(10);
         key "ottla.remote.upload.interval.ms", dynamic ReadOnly;
     /// Disk space for downloaded records, in the first log directory.

@@ -59,6 +59,7 @@ fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRec
         }
         MetadataRecord::Partition(partition) => {
             partition.mirror.clear();
+            partition.restore_point.clear();
             if level < DIRECTORIES_LEVEL_MIN {
                 partition.directories.clear();
             }

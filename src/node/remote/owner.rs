@@ -4,79 +4,24 @@
 //! `cluster`. Of two clusters with the same disks only one can do that, and the other stops writing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use super::controller_link::{ControllerLink, catch_up};
-use super::{NodeContext, NodeError};
+use super::restore::Restore;
+use super::snapshot::snapshot_records;
+use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
-use ottla_base::machine::{Journal, SubmitError};
+use ottla_base::machine::Journal;
 use ottla_base::telemetry::RateLimit;
 use ottla_broker::ControllerApis;
-use ottla_controller::{ControllerError, RenewRemoteTokenParams};
+use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
 use ottla_metadata::Image;
-use ottla_remote::{Bucket, Owner, Precondition, RemoteError, StoreError};
+use ottla_remote::{Bucket, Owner, Precondition, RemoteError, SnapshotDraft, StoreError};
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A deleted topic's folder must stay empty for this long, since an upload may be under way.
 const PURGE_PATIENCE: Duration = Duration::from_secs(600);
-
-#[derive(Debug, thiserror::Error)]
-enum OwnerError {
-    #[error(transparent)]
-    Remote(#[from] RemoteError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(
-        "the bucket belongs to the cluster {} in generation {}, or to another copy of its disks; \
-         each cluster needs a prefix of its own in ottla.remote.url", .0.cluster_id, .0.generation
-    )]
-    Taken(Owner),
-    #[error(transparent)]
-    Controller(#[from] ControllerError),
-    #[error(transparent)]
-    Inactive(#[from] SubmitError),
-}
-
-/// Until a cluster has taken its bucket, a broker waits for the store and refuses one that is unfit.
-pub async fn check_first_use(
-    context: &NodeContext,
-    link: &ControllerLink,
-) -> Result<(), NodeError> {
-    let Some(bucket) = &context.bucket else { return Ok(()) };
-    let (env, warnings) = (&context.env, RateLimit::once_per(WARNING_INTERVAL));
-    let is_first_use = || link.committed_metadata.image().remote().generation == 0;
-    while is_first_use() {
-        let error = match bucket.owner().await {
-            Ok((Some(owner), _)) => {
-                // This cluster's own token is committed before the bucket has it.
-                catch_up(&link.client).await;
-                OwnerError::Taken(owner)
-            }
-            Ok((None, _)) => match bucket.probe(context.incarnation_id).await {
-                Ok(()) => break,
-                Err(error) => RemoteError::Store(error).into(),
-            },
-            Err(error) => error.into(),
-        };
-        match error {
-            OwnerError::Remote(RemoteError::Store(
-                StoreError::Unavailable(_) | StoreError::Conflict,
-            )) => {}
-            _ if is_first_use() => {
-                return Err(NodeError::Remote(format!("cannot use ottla.remote.url: {error}")));
-            }
-            _ => break,
-        }
-        if warnings.try_acquire(env.clock.now().0).is_some() {
-            tracing::warn!(%error, "the first start with ottla.remote.url waits for the store");
-        }
-        env.clock.sleep(RETRY_PAUSE).await;
-    }
-    Ok(())
-}
 
 /// A controller's work on the bucket.
 pub struct BucketOwner {
@@ -88,10 +33,18 @@ pub struct BucketOwner {
     purged: Mutex<BTreeSet<TopicId>>,
     warnings: RateLimit,
     started: Instant,
+    /// Whether this controller has replaced the snapshot and deleted all earlier ones. It does so once in
+    /// any case, which brings back a lost part.
+    is_snapshot_settled: AtomicBool,
+    restore_failure: Arc<OnceLock<String>>,
 }
 
 impl BucketOwner {
-    pub async fn run(apis: Arc<ControllerApis>, bucket: Bucket) {
+    pub async fn run(
+        apis: Arc<ControllerApis>,
+        bucket: Bucket,
+        restore_failure: Arc<OnceLock<String>>,
+    ) {
         let (owning_image, purged) = Default::default();
         let owner = Self {
             started: apis.env.clock.now(),
@@ -99,6 +52,8 @@ impl BucketOwner {
             bucket,
             owning_image,
             purged,
+            is_snapshot_settled: AtomicBool::new(false),
+            restore_failure,
             warnings: RateLimit::once_per(WARNING_INTERVAL),
         };
         let mut leadership = owner.apis.quorum.leadership();
@@ -134,14 +89,16 @@ impl BucketOwner {
                 remote.confirmed_token.is_nil()
                     || image.brokers().any(|it| it.epoch >= remote.pending_offset)
             };
-            let has_deletion = |image: Arc<Image>| {
+            let has_other_topics = |image: Arc<Image>| {
                 image.remote().deleted_topics.len() > remote.deleted_topics.len()
+                    || image.topics().len() != owned.topics().len()
             };
             let deadline = clock.deadline_in(self.apis.config.load().remote.upload_interval);
             clock
                 .timeout_at(
                     deadline,
-                    applied.wait_for(|_| is_awaited(self.image()) || has_deletion(self.image())),
+                    applied
+                        .wait_for(|_| is_awaited(self.image()) || has_other_topics(self.image())),
                 )
                 .await;
             if !is_awaited(self.image()) {
@@ -150,9 +107,9 @@ impl BucketOwner {
         }
     }
 
-    async fn pause_after(&self, error: OwnerError) {
+    async fn pause_after(&self, error: BucketError) {
         let clock = &self.apis.env.clock;
-        if matches!(error, OwnerError::Inactive(_)) {
+        if matches!(error, BucketError::Inactive(_)) {
             return clock.sleep(RETRY_PAUSE / 10).await;
         }
         // At first the own broker has yet to register, or is about to end the process with this error.
@@ -165,46 +122,98 @@ impl BucketOwner {
     }
 
     /// Returns the image whose pending token the bucket now has.
-    async fn renew(&self) -> Result<Arc<Image>, OwnerError> {
-        let (owner, precondition) = self.bucket.owner().await?;
+    async fn renew(&self) -> Result<Arc<Image>, BucketError> {
+        let (mut owner, mut precondition) = self.bucket.owner().await?;
+        if let Some(generation) = self.apis.config.load_full().remote.restore_generation {
+            let found = owner.clone().ok_or(RemoteError::NoOwner)?;
+            if found.allows_restore(generation) {
+                Box::pin(self.restore(generation, found, precondition)).await?;
+                (owner, precondition) = self.bucket.owner().await?;
+            }
+        }
         let image = self.image();
         let remote = image.remote();
-        match owner {
+        match &owner {
             None if remote.generation == 0 => {
                 self.bucket.probe(self.apis.env.random.uuid()).await?
             }
-            Some(owner) if owner.has_token(remote.pending_token) => {}
+            Some(it) if it.has_token(remote.pending_token) => {}
             // The last swap may still land, so no other token may take its place.
-            None if remote.confirmed_token.is_nil() => return self.swap(image, precondition).await,
-            Some(owner) if owner.has_token(remote.confirmed_token) => {
-                return self.swap(image, precondition).await;
+            None if remote.confirmed_token.is_nil() => {
+                return self.swap(image, owner, precondition).await;
+            }
+            Some(it) if it.has_token(remote.confirmed_token) => {
+                return self.swap(image, owner, precondition).await;
             }
             None => return Err(RemoteError::NoOwner.into()),
-            Some(owner) => return Err(OwnerError::Taken(owner)),
+            Some(it) => return Err(BucketError::taken(it.clone())),
         }
         let (landed_token, new_token) = (remote.pending_token, self.apis.env.random.uuid());
         let purged_topics = Vec::from_iter(std::mem::take(&mut *lock(&self.purged)));
         let params = RenewRemoteTokenParams { landed_token, new_token, purged_topics };
         self.apis.handle.submit(params).await??;
         let image = Some(self.image()).filter(|it| it.remote().pending_token == new_token);
-        let image = self.swap(image.ok_or(StoreError::Conflict)?, precondition).await?;
+        let image = self.swap(image.ok_or(StoreError::Conflict)?, owner, precondition).await?;
         self.owning_image.send_replace(Some(image.clone()));
         Ok(image)
+    }
+
+    async fn restore(
+        &self,
+        generation: i64,
+        owner: Owner,
+        precondition: Precondition,
+    ) -> Result<(), BucketError> {
+        let image = self.apis.handle.submit(ReadImageParams).await?;
+        // A deposed controller may have begun the restore again after this one had finished it.
+        let is_overtaken = owner.is_restoring && !owner.has_token(image.remote().confirmed_token);
+        if image.remote().generation > generation && !is_overtaken {
+            return Ok(());
+        }
+        let result =
+            Restore { apis: &self.apis, bucket: &self.bucket }.run(owner, precondition).await;
+        if let Some(error) = result.as_ref().err().filter(|it| !it.is_transient()) {
+            self.restore_failure.get_or_init(|| error.to_string());
+            // The node's broker ends the process with this error.
+            if !self.apis.config.load().node.has_broker_role() {
+                tracing::error!(%error, "cannot restore from ottla.remote.url");
+            }
+            self.apis.env.clock.sleep(WARNING_INTERVAL).await;
+        }
+        result
     }
 
     async fn swap(
         &self,
         image: Arc<Image>,
+        previous: Option<Owner>,
         precondition: Precondition,
-    ) -> Result<Arc<Image>, OwnerError> {
-        let remote = image.remote();
+    ) -> Result<Arc<Image>, BucketError> {
+        let (env, remote, source) = (&self.apis.env, image.remote(), image.clone());
+        let Owner { version, mut snapshot, .. } = previous.unwrap_or_default();
+        let draft = env.tasks.spawn_blocking(move || SnapshotDraft::new(snapshot_records(&source)));
+        let draft = draft.await.map_err(|error| BucketError::Encoding(error.to_string()))?;
+        let draft = draft.map_err(|error| BucketError::Encoding(error.to_string()))?;
+        let is_current =
+            draft.equals(&snapshot) && self.is_snapshot_settled.load(Ordering::Relaxed);
+        if !is_current {
+            self.is_snapshot_settled.store(false, Ordering::Relaxed);
+            snapshot = self.bucket.put_snapshot(draft, version, &env.random).await?;
+        }
         let owner = Owner {
             cluster_id: self.apis.cluster_id.to_string(),
             generation: remote.generation,
             token: remote.pending_token.into(),
             token_offset: remote.pending_offset,
+            version: version + 1,
+            snapshot,
+            is_restoring: false,
         };
         self.bucket.swap_owner(&owner, precondition).await?;
+        if !is_current {
+            let sweep = self.bucket.sweep_snapshots(&owner).await;
+            self.is_snapshot_settled.store(sweep.is_ok(), Ordering::Relaxed);
+        }
         Ok(image)
     }
 

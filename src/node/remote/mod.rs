@@ -1,0 +1,75 @@
+//! What a node does with the bucket as a whole (D48, D49). The partitions' objects belong to `replica`.
+//!
+//! - `owner.rs`: the active controller keeps the bucket, and uploads the metadata of `snapshot.rs`.
+//! - `restore.rs`: it takes over another cluster's bucket, and writes what `plan.rs` makes of it.
+//!   `--open` does the same without changing the bucket.
+//! - `startup.rs`: a broker waits for all that before it opens its logs.
+
+mod owner;
+mod plan;
+mod restore;
+mod snapshot;
+mod startup;
+
+use std::time::Duration;
+
+use ottla_base::machine::SubmitError;
+use ottla_controller::ControllerError;
+use ottla_remote::{RemoteError, StoreError};
+
+pub use owner::BucketOwner;
+pub use startup::{restored_cluster_id, wait_for_bucket};
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Debug, thiserror::Error)]
+enum BucketError {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error(
+        "the bucket belongs to the cluster {cluster_id} in generation {generation}, or to another copy \
+         of its disks; each cluster needs a prefix of its own in ottla.remote.url. If that cluster is \
+         gone for good, ottla.remote.restore.generation={generation} restores it here"
+    )]
+    Taken { cluster_id: String, generation: i64 },
+    #[error(transparent)]
+    Controller(#[from] ControllerError),
+    #[error(transparent)]
+    Inactive(#[from] SubmitError),
+    #[error(
+        "the active controller has yet to restore the metadata; it needs the same settings, and its log has any error"
+    )]
+    RestorePending,
+    #[error("the metadata cannot be encoded: {0}")]
+    Encoding(String),
+    #[error("the bucket has no metadata, because an earlier release wrote it")]
+    NoSnapshot,
+    #[error("the directories have the topic `{0}` of another cluster; give empty ones")]
+    ForeignTopic(String),
+    #[error(
+        "the cluster has ACLs, which nothing would enforce; set authorizer.class.name as it had it"
+    )]
+    NoAuthorizer,
+}
+
+impl From<StoreError> for BucketError {
+    fn from(error: StoreError) -> Self {
+        Self::Remote(error.into())
+    }
+}
+
+impl BucketError {
+    fn taken(owner: ottla_remote::Owner) -> Self {
+        Self::Taken { cluster_id: owner.cluster_id, generation: owner.generation }
+    }
+
+    fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Remote(RemoteError::Store(StoreError::Unavailable(_) | StoreError::Conflict))
+                | Self::Inactive(_)
+                | Self::RestorePending
+        )
+    }
+}

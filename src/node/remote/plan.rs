@@ -1,0 +1,248 @@
+//! The metadata that a restore writes, given the bucket's snapshot and what the cluster has already.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::BucketError;
+use crate::settings;
+use ottla_base::common::{BrokerId, TopicId, TopicName};
+use ottla_config::BrokerConfig;
+use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
+use ottla_metadata::{
+    ConfigResourceType, Image, READ_ONLY_GENERATION, TopicImage, is_internal_topic,
+};
+use ottla_protocol::records::metadata::{
+    ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
+    RestorePoint,
+};
+use ottla_remote::{Cleanup, Owner};
+
+/// Records may name schemas that the bucket lacks, so their ids are not given out again.
+const SCHEMA_ID_GAP: i32 = 1_000;
+/// These fit in one record. The folders of further ones are reported as unknown.
+const DELETED_TOPICS_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RestoreKind {
+    /// The cluster is new, and gets everything.
+    Rebuild,
+    /// The cluster's own metadata has gone back in time. It gets the topics that it lacks.
+    Regain,
+    /// `--open`
+    Open,
+}
+
+pub(super) struct RestorePlan<'a> {
+    pub kind: RestoreKind,
+    pub config: &'a BrokerConfig,
+    /// The cluster's metadata so far.
+    pub current: &'a Image,
+    /// What is to be written.
+    pub target: Image,
+    /// The brokers for all replicas, unless these keep theirs.
+    pub brokers: Option<Range<i32>>,
+}
+
+pub(super) fn check_authorizer(image: &Image, config: &BrokerConfig) -> Result<(), BucketError> {
+    let is_enforced = image.acls().iter().next().is_none() || config.security.has_authorizer();
+    if is_enforced { Ok(()) } else { Err(BucketError::NoAuthorizer) }
+}
+
+impl RestorePlan<'_> {
+    /// Takes what applies of a snapshot.
+    pub fn add_snapshot(&mut self, records: Vec<MetadataRecord>) {
+        if self.kind == RestoreKind::Regain {
+            let own = super::snapshot::snapshot_records(self.current);
+            own.filter(|it| !is_about_access(it)).for_each(|it| self.target.apply_record(&it));
+        }
+        let mut names = std::collections::BTreeSet::new();
+        for record in records {
+            let is_wanted = match &record {
+                MetadataRecord::Topic(it) => {
+                    let is_taken = self.takes_topic(&it.name, TopicId(it.topic_id));
+                    names.extend(is_taken.then(|| it.name.clone()));
+                    is_taken && self.target.topic(&it.name).is_none()
+                }
+                MetadataRecord::Partition(it) => {
+                    self.target.topics().by_id(TopicId(it.topic_id)).is_some()
+                }
+                MetadataRecord::Config(it)
+                    if it.resource_type == ConfigResourceType::Topic as i8 =>
+                {
+                    let own = self.target.topic_configs(&it.resource_name);
+                    names.contains(&it.resource_name)
+                        && !own.is_some_and(|own| own.contains_key(&*it.name))
+                }
+                MetadataRecord::Config(it) => self.takes_setting(it),
+                record => self.kind == RestoreKind::Rebuild || !is_about_access(record),
+            };
+            if is_wanted {
+                self.target.apply_record(&record);
+            }
+        }
+    }
+
+    fn takes_topic(&self, name: &str, id: TopicId) -> bool {
+        match (self.kind, self.current.topics().id(name)) {
+            // The groups of an opened bucket have gone their own ways since the first start.
+            (RestoreKind::Open, Some(_)) => !is_internal_topic(name),
+            (_, Some(own_id)) if own_id != id => {
+                tracing::warn!(topic = name, %id, "the bucket's topic is not restored, because another has its name");
+                false
+            }
+            _ => !self.current.remote().deleted_topics.contains(&id),
+        }
+    }
+
+    fn takes_setting(&self, setting: &ConfigRecord) -> bool {
+        match (ConfigResourceType::from_number(setting.resource_type), self.kind) {
+            // These are the highest schema ids.
+            (Some(ConfigResourceType::BrokerLogger), _) => true,
+            (_, RestoreKind::Regain) | (Some(ConfigResourceType::Broker), RestoreKind::Open) => {
+                false
+            }
+            (Some(ConfigResourceType::Broker), _) if !setting.resource_name.is_empty() => {
+                let (broker, key) = (&*setting.resource_name, &*setting.name);
+                tracing::warn!(broker, key, "a setting of a single broker is not restored");
+                false
+            }
+            _ => true,
+        }
+    }
+
+    /// The topics of the cluster that the bucket knows nothing of.
+    pub fn surplus_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        let topics = self.current.topics().iter().filter(|it| !it.is_internal());
+        topics.filter(|it| self.target.topics().by_id(it.id).is_none())
+    }
+
+    /// Partitions must come in order. One that is newer than the snapshot is placed like an older one.
+    pub fn add_partition(&mut self, topic: &TopicImage, index: i32, point: RestorePoint) {
+        let Some(model) = topic.partition(index % topic.partition_count()) else { return };
+        let mut record = model.to_record(topic.id.0, index);
+        if let Some(brokers) = self.brokers.clone() {
+            let first = (usize::from(topic.id.0.as_bytes()[0]) + index as usize) % brokers.len();
+            let count = brokers.len().min(record.replicas.len());
+            record.replicas = brokers.cycle().skip(first).take(count).collect();
+            record.directories.truncate(count);
+        }
+        record.leader_epoch = point.next_epoch;
+        record.restore_point = vec![point];
+        self.target.apply_record(&record.into());
+    }
+
+    /// Gives each topic the settings without which it would lose more records than it used to.
+    pub fn keep_cleanups(&mut self, cleanups: Vec<(TopicName, Cleanup)>) {
+        let defaults = settings::with_dynamic(self.config, &self.target).topic_defaults;
+        for (topic, old) in cleanups {
+            let overrides = self.target.topic_configs(&topic).cloned().unwrap_or_default();
+            let new = Cleanup::of(
+                &defaults.with_stored(overrides.iter().map(|(key, value)| (&**key, &**value))),
+            );
+            let policy = match (old.is_compacted, old.retention_ms.max(old.retention_bytes)) {
+                (false, _) => "delete",
+                (true, ..0) => "compact",
+                (true, 0..) => "compact,delete",
+            };
+            // Without a sign, no limit is the highest one.
+            let limit = |key, old: i64, new: i64| (key, old.to_string(), old as u64 > new as u64);
+            for (key, value, is_needed) in [
+                limit("retention.ms", old.retention_ms, new.retention_ms),
+                limit("retention.bytes", old.retention_bytes, new.retention_bytes),
+                ("cleanup.policy", policy.to_owned(), new.is_compacted && !old.is_compacted),
+            ] {
+                // A node that is only a controller does not know the brokers' defaults.
+                if is_needed
+                    || (!self.config.node.has_broker_role() && !overrides.contains_key(key))
+                {
+                    tracing::info!(%topic, key, value, "a restored topic keeps what was in force for it");
+                    self.target.apply_record(&MetadataRecord::from(ConfigRecord {
+                        resource_type: ConfigResourceType::Topic as i8,
+                        resource_name: topic.clone(),
+                        name: key.into(),
+                        value: Some(value.into()),
+                    }));
+                }
+            }
+        }
+    }
+
+    /// The last record lets the brokers start. An opened bucket is marked as that by the first.
+    pub fn into_records(self, owner: &Owner, now_ms: i64) -> Vec<MetadataRecord> {
+        let mut records = Vec::new();
+        if self.kind == RestoreKind::Open {
+            records.push(
+                RemoteStateRecord { generation: READ_ONLY_GENERATION, ..Default::default() }.into(),
+            );
+            records.extend(
+                self.surplus_topics().map(|it| RemoveTopicRecord { topic_id: it.id.0 }.into()),
+            );
+        }
+        records.extend(self.feature_records());
+        records.extend(self.target.to_records().filter(|it| {
+            !matches!(it, MetadataRecord::FeatureLevel(_) | MetadataRecord::RemoteState(_))
+        }));
+        records.push(skip_producer_ids(&self.target, BrokerId(self.config.node.node_id), now_ms));
+        if self.kind != RestoreKind::Open {
+            records.extend(
+                self.target
+                    .schema_id_records(&self.skipped_schema_ids())
+                    .into_iter()
+                    .map(Into::into),
+            );
+            records.push(self.claim(owner).into());
+        }
+        records
+    }
+
+    /// The quorum's own levels stay, and so does any that the cluster may be relying on.
+    fn feature_records(&self) -> impl Iterator<Item = MetadataRecord> {
+        let features =
+            FEATURES.iter().filter(|it| ![METADATA_FEATURE, KRAFT_FEATURE].contains(&it.name));
+        features.filter_map(|feature| {
+            let feature_level = self.target.feature_level(feature.name).min(feature.max);
+            let is_wanted = match feature.default_level {
+                0 => feature_level > 0,
+                _ => self.kind == RestoreKind::Rebuild,
+            };
+            is_wanted
+                .then(|| FeatureLevelRecord { name: feature.name.into(), feature_level }.into())
+        })
+    }
+
+    fn skipped_schema_ids(&self) -> BTreeMap<Arc<str>, i32> {
+        let default_context = self.config.ottla.registry.then(|| (Arc::from(""), 0));
+        let ids = default_context.into_iter().chain(self.target.highest_schema_ids());
+        let skip = |(context, id): (Arc<str>, i32)| {
+            let id = id.saturating_add(SCHEMA_ID_GAP).max(self.current.highest_schema_id(&context));
+            (context, id)
+        };
+        ids.map(skip).collect()
+    }
+
+    fn claim(&self, owner: &Owner) -> RemoteStateRecord {
+        let token = Uuid::from_slice(&owner.token).unwrap_or_default();
+        let deleted = self.target.remote().deleted_topics.iter();
+        let deleted = deleted.filter(|id| self.current.topics().by_id(**id).is_none());
+        RemoteStateRecord {
+            generation: owner.generation,
+            confirmed_token: token,
+            pending_token: token,
+            deleted_topics: deleted.take(DELETED_TOPICS_MAX).map(|id| id.0).collect(),
+            ..Default::default()
+        }
+    }
+}
+
+fn is_about_access(record: &MetadataRecord) -> bool {
+    matches!(
+        record,
+        MetadataRecord::AccessControlEntry(_)
+            | MetadataRecord::UserScramCredential(_)
+            | MetadataRecord::DelegationToken(_)
+            | MetadataRecord::ClientQuota(_)
+    )
+}

@@ -1,0 +1,294 @@
+//! Restoring a cluster from its bucket (D49). Each step can be repeated.
+//!
+//! 1. Read the snapshot, and refuse what cannot be restored.
+//! 2. Raise the generation in `cluster`, and stamp every manifest. The old cluster can add nothing then.
+//! 3. Abort the transactions that are open at the ends, and lower the groups' positions to those ends.
+//! 4. Write the metadata. Each partition's record has its end, which no leader may lack.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+
+use super::plan::{RestoreKind, RestorePlan, check_authorizer};
+use super::{BucketError, RETRY_PAUSE};
+use ottla_base::common::{LeaderEpoch, TopicName};
+use ottla_base::machine::JournalRecord;
+use ottla_broker::ControllerApis;
+use ottla_controller::{EPOCH_MARGIN, PARTITIONS_MAX, ReadImageParams, RestoreMetadataParams};
+use ottla_coordinator::PositionRewind;
+use ottla_metadata::{Image, SCHEMAS_TOPIC, TopicImage};
+use ottla_protocol::batch::{BatchBuilder, batches, records};
+use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
+use ottla_remote::{
+    Chunk, Cleanup, Manifest, ManifestChange, Owner, PartitionFolder, Precondition, RemoteError,
+    SnapshotFolder, Stamp,
+};
+
+const REQUESTS_MAX: usize = 32;
+/// Each of these holds a chunk in memory.
+const REWINDS_MAX: usize = 2;
+/// One of many thousand requests is bound to fail, which must not begin the restore anew.
+const ATTEMPTS_MAX: usize = 8;
+
+#[derive(Clone, Copy)]
+pub(super) struct Restore<'a> {
+    pub apis: &'a ControllerApis,
+    pub bucket: &'a ottla_remote::Bucket,
+}
+
+/// One partition's part in a restore.
+struct PartitionRestore<'a> {
+    plan: &'a RestorePlan<'a>,
+    topic: &'a TopicImage,
+    index: i32,
+    generation: i64,
+    rewinds: &'a tokio::sync::Semaphore,
+}
+
+impl Restore<'_> {
+    pub async fn open(self) -> Result<(), BucketError> {
+        let (owner, precondition) = self.bucket.owner().await?;
+        let owner = owner.ok_or(RemoteError::NoOwner)?;
+        let result = self.run(owner.clone(), precondition).await;
+        // The cluster that owns the bucket may have replaced its snapshot just now.
+        if matches!(result, Err(BucketError::Remote(RemoteError::Missing(_))))
+            && self.bucket.owner().await?.0.is_some_and(|it| it.snapshot != owner.snapshot)
+        {
+            return Err(ottla_remote::StoreError::Conflict.into());
+        }
+        result
+    }
+
+    pub async fn run(
+        self,
+        mut owner: Owner,
+        precondition: Precondition,
+    ) -> Result<(), BucketError> {
+        let ControllerApis { env, handle, cluster_id, .. } = self.apis;
+        let (config, current) =
+            (&*self.apis.config.load_full(), &handle.submit(ReadImageParams).await?);
+        let is_same_cluster = owner.cluster_id == **cluster_id;
+        let kind = match current.remote().generation {
+            _ if config.remote.read_only => RestoreKind::Open,
+            1.. if is_same_cluster => RestoreKind::Regain,
+            _ => RestoreKind::Rebuild,
+        };
+        // Only a single node has registered its broker by now.
+        let is_alone = current.broker(self.apis.id).is_some() && !current.has_several_brokers();
+        let brokers =
+            (is_alone || config.ottla.brokers.is_some()).then(|| config.process_node_ids());
+        let mut plan = RestorePlan { kind, config, current, target: Image::default(), brokers };
+        plan.add_snapshot(self.read_snapshot(&owner, kind).await?);
+        if let Some(topic) = plan.surplus_topics().next().filter(|_| !is_same_cluster) {
+            return Err(BucketError::ForeignTopic(topic.name.to_string()));
+        }
+        check_authorizer(&plan.target, config)?;
+        if let Some(generation) = config.remote.restore_generation {
+            self.bucket.probe(env.random.uuid()).await?;
+            tracing::info!(
+                generation,
+                topics = plan.target.topics().len(),
+                "restoring from the bucket"
+            );
+            if !is_same_cluster {
+                tracing::warn!(old = owner.cluster_id, new = %cluster_id, "the restored cluster keeps the id that its directories or settings have");
+            }
+            let (token, version) = (env.random.uuid().into(), owner.version + 1);
+            owner = Owner {
+                generation: generation + 1,
+                token,
+                token_offset: 0,
+                version,
+                is_restoring: true,
+                ..owner
+            };
+            self.bucket.swap_owner(&owner, precondition).await?;
+        }
+        // The positions of groups need the ends of all other topics.
+        let (internal, others): (Vec<_>, _) =
+            plan.target.topics().iter().cloned().partition(|it| it.is_internal());
+        let cleanups = self.add_partitions(&mut plan, &others, owner.generation).await?;
+        self.add_partitions(&mut plan, &internal, owner.generation).await?;
+        if kind != RestoreKind::Open {
+            if !config.remote.backup
+                && cleanups
+                    .iter()
+                    .any(|(it, _)| !plan.target.is_tiered(it) && **it != *SCHEMAS_TOPIC)
+            {
+                tracing::warn!(
+                    "topics were backed up, which goes on only if the brokers have ottla.remote.backup=true"
+                );
+            }
+            plan.keep_cleanups(cleanups);
+        }
+        let all_records = plan.into_records(&owner, env.clock.wall_ms());
+        let mut records = &all_records[..];
+        while !records.is_empty() {
+            records = &records[handle.submit(RestoreMetadataParams { records }).await?..];
+        }
+        Ok(())
+    }
+
+    async fn read_snapshot(
+        self,
+        owner: &Owner,
+        kind: RestoreKind,
+    ) -> Result<Vec<MetadataRecord>, BucketError> {
+        let mut records =
+            self.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await?;
+        if records.is_empty() && kind != RestoreKind::Regain {
+            return Err(BucketError::NoSnapshot);
+        }
+        if kind == RestoreKind::Rebuild {
+            records
+                .extend(self.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Secrets).await?);
+        }
+        Ok(records)
+    }
+
+    /// Does `step` for each item, several at a time, and returns the results in order.
+    async fn for_each<'a, I: Sync, T: Send>(
+        self,
+        items: &'a [I],
+        step: impl Fn(&'a I) -> BoxFuture<'a, Result<T, BucketError>> + Sync,
+    ) -> Result<Vec<T>, BucketError> {
+        let step = &step;
+        let attempts = |index: usize| async move {
+            for _ in 1..ATTEMPTS_MAX {
+                match step(&items[index]).await {
+                    Err(error) if error.is_transient() => {
+                        self.apis.env.clock.sleep(RETRY_PAUSE).await
+                    }
+                    result => return result,
+                }
+            }
+            step(&items[index]).await
+        };
+        stream::iter(0..items.len()).map(attempts).buffered(REQUESTS_MAX).try_collect().await
+    }
+
+    /// Returns what was in force for the partitions with records.
+    async fn add_partitions(
+        self,
+        plan: &mut RestorePlan<'_>,
+        topics: &[Arc<TopicImage>],
+        generation: i64,
+    ) -> Result<Vec<(TopicName, Cleanup)>, BucketError> {
+        let counts = self.for_each(topics, |topic| self.count_partitions(topic).boxed()).await?;
+        let mut partitions = Vec::new();
+        for (topic, count) in topics.iter().zip(counts) {
+            partitions.extend((0..count).map(|index| (&**topic, index)));
+        }
+        let (shared, rewinds) = (&*plan, &tokio::sync::Semaphore::new(REWINDS_MAX));
+        let ends = self.for_each(&partitions, |&(topic, index)| {
+            self.take_partition(PartitionRestore {
+                plan: shared,
+                topic,
+                index,
+                generation,
+                rewinds,
+            })
+            .boxed()
+        });
+        let (ends, mut cleanups) = (ends.await?, Vec::new());
+        for ((topic, index), (point, cleanup)) in partitions.into_iter().zip(ends) {
+            plan.add_partition(topic, index, point);
+            cleanups.extend(cleanup.map(|it| (topic.name.clone(), it)));
+        }
+        cleanups.dedup();
+        Ok(cleanups)
+    }
+
+    /// Partitions may have been added and uploaded since the snapshot.
+    async fn count_partitions(self, topic: &TopicImage) -> Result<i32, BucketError> {
+        let known = topic.partition_count();
+        let indexes = self.bucket.partitions(topic.id).await?.into_iter();
+        let plausible = indexes.filter(|it| i64::from(*it) < i64::from(known) + PARTITIONS_MAX);
+        Ok(plausible.map(|it| it + 1).fold(known, i32::max))
+    }
+
+    async fn take_partition(
+        self,
+        partition: PartitionRestore<'_>,
+    ) -> Result<(RestorePoint, Option<Cleanup>), BucketError> {
+        let PartitionRestore { plan, topic, index, generation, rewinds } = partition;
+        let folder = self.bucket.partition(topic.id, index);
+        let manifest = folder.manifest().await?;
+        let current = plan.current.topics().by_id(topic.id).and_then(|it| it.partition(index));
+        let known_epochs =
+            current.into_iter().chain(topic.partition(index)).map(|it| it.leader_epoch.0);
+        let leader_epoch = known_epochs.fold(manifest.stamp.leader_epoch, i32::max) + EPOCH_MARGIN;
+        let describe = |manifest: &Manifest| {
+            let last_epoch = manifest.last_epoch().unwrap_or(LeaderEpoch::NONE).0;
+            (
+                RestorePoint {
+                    end_offset: manifest.end_offset,
+                    last_epoch,
+                    next_epoch: leader_epoch + 1,
+                },
+                manifest.cleanup,
+            )
+        };
+        if plan.kind == RestoreKind::Open {
+            return Ok(describe(&manifest));
+        }
+        let mut change =
+            ManifestChange::begin(&folder, &self.apis.env, Stamp { generation, leader_epoch })
+                .await?;
+        // Otherwise a disk may have more than the bucket, and only the leader can tell.
+        let is_lost = current.is_none();
+        if is_lost {
+            change.abort_open_txns().await?;
+        }
+        change.swap().await?;
+        if let Some(rewind) = PositionRewind::new(&topic.name, &plan.target).filter(|_| is_lost) {
+            let _permit = rewinds.acquire().await;
+            let batches = self.lower_positions(&folder, change.manifest(), rewind).await?;
+            change.append(batches).await?;
+            change.commit().await?;
+        }
+        Ok(describe(change.manifest()))
+    }
+
+    /// Returns the batches that continue `manifest`.
+    async fn lower_positions(
+        self,
+        folder: &PartitionFolder,
+        manifest: &Manifest,
+        mut rewind: PositionRewind<'_>,
+    ) -> Result<Bytes, RemoteError> {
+        let mut offset = manifest.start_offset;
+        while let Some(entry) = folder.find_chunk(manifest, offset, i64::MIN).await? {
+            replay_chunk(folder.read(manifest, &entry).await?, &mut rewind);
+            offset = entry.end_offset;
+        }
+        let now_ms = self.apis.env.clock.wall_ms();
+        let lowered = rewind.into_records(now_ms).into_iter().zip(manifest.end_offset..);
+        let batches = lowered.flat_map(|(JournalRecord { key, value }, offset)| {
+            let mut batch =
+                BatchBuilder::new(offset).leader_epoch(LeaderEpoch(manifest.stamp.leader_epoch));
+            batch.push(now_ms, key.as_deref(), value.as_deref(), &[]);
+            batch.build()
+        });
+        Ok(batches.collect())
+    }
+}
+
+fn replay_chunk(chunk: Chunk, rewind: &mut PositionRewind<'_>) {
+    let mut aborts = chunk.aborted_txns;
+    aborts.sort_by_key(|it| (it.producer_id, it.marker_offset));
+    for (header, batch) in batches(&chunk.batches).flatten() {
+        let (id, offset) = (header.producer_id.0, header.base_offset);
+        let next_abort = aborts
+            .get(aborts.partition_point(|it| (it.producer_id, it.marker_offset) < (id, offset)));
+        let is_aborted =
+            next_abort.is_some_and(|it| it.producer_id == id && it.first_offset <= offset);
+        if !header.is_control() && !is_aborted {
+            for record in records(&batch).map_while(Result::ok) {
+                rewind.replay(&JournalRecord { key: record.key, value: record.value });
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Backing up a compacted log. The bucket must never have a mix of older and newer chunks in which a
+//! key vanishes, or in which a deleted one returns. So one swap takes all chunks, or none.
+
+use super::TierError;
+use super::download::THROTTLE_STEP;
+use super::job::Job;
+use super::upload::ChunkUpload;
+use crate::partition::TierStatus;
+use ottla_base::common::{Offset, lock};
+use ottla_remote::{Manifest, ManifestChange};
+
+/// Whether the cleaner has made a pass since the log was last uploaded as a whole, and that can be
+/// done now. A new leader's stable offset may still be below the bucket's end.
+pub(super) fn needs_replacing(manifest: &Manifest, status: &TierStatus) -> bool {
+    status.compaction.is_some_and(|it| it.is_ahead_of(manifest.compaction))
+        && status.uploadable_end >= manifest.end_offset
+        && !status.is_corrupt
+}
+
+impl Job<'_> {
+    /// After an error, `change` is as it was.
+    pub(super) async fn upload_compacted(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
+        let result = match needs_replacing(change.manifest(), &self.status().await?) {
+            true => self.replace_chunks(change).await,
+            false => self.extend_chunks(change).await,
+        };
+        if result.is_err() {
+            change.abandon();
+            lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
+        }
+        result
+    }
+
+    async fn replace_chunks(&self, change: &mut ManifestChange<'_>) -> Result<(), TierError> {
+        let partition = self.log.partition.clone();
+        let pausing =
+            self.storage.on_disk(partition.dir_index(), move || Ok(partition.pause_cleaner()));
+        let _pause = pausing.await?;
+        let status = self.status().await?;
+        let mut compaction = status.compaction.ok_or(TierError::Postponed)?;
+        // This leader may have purged less than the one before it, whose chunks a replica may have.
+        compaction.purged_below =
+            compaction.purged_below.max(change.manifest().compaction.purged_below);
+        change.begin_anew(change.manifest().start_offset, compaction).await?;
+        self.upload_all(change, status.uploadable_end).await?;
+        let bucket_end = change.landed().end_offset;
+        if change.manifest().end_offset < bucket_end {
+            return Err(TierError::Disagreement { bucket_end, problem: "has fewer records" });
+        }
+        Ok(())
+    }
+
+    /// The cleaner goes on meanwhile, because a busy log would otherwise never be compacted.
+    async fn extend_chunks(&self, change: &mut ManifestChange<'_>) -> Result<(), TierError> {
+        let mut status = self.status().await?;
+        let Manifest { end_offset, compaction, .. } = *change.manifest();
+        // A small last chunk is read again.
+        let first_offset = change.manifest().last_chunk().map_or(end_offset, |it| it.base_offset);
+        let purged_below_max = compaction.purged_below.max(first_offset);
+        let mut until = end_offset;
+        let mut needed_end = status.uploadable_end;
+        loop {
+            if status.compaction.is_none_or(|it| it.purged_below > purged_below_max) {
+                return Err(TierError::Postponed);
+            }
+            if until >= needed_end {
+                return Ok(());
+            }
+            until = status.uploadable_end;
+            self.upload_all(change, until).await?;
+            status = self.status().await?;
+            // Records may have given way to any in a sealed segment.
+            needed_end = status.active_base.min(status.uploadable_end);
+        }
+    }
+
+    async fn upload_all(
+        &self,
+        change: &mut ManifestChange<'_>,
+        until: Offset,
+    ) -> Result<(), TierError> {
+        self.flush(move |log| log.durable_until() >= until).await?;
+        loop {
+            match self.upload_chunk(change, until).await? {
+                ChunkUpload::Done => {}
+                ChunkUpload::NothingLeft => return Ok(()),
+                ChunkUpload::Throttled => {
+                    let delay = self.storage.copy_throttle.delay();
+                    self.storage.env.clock.sleep(delay.min(THROTTLE_STEP)).await;
+                }
+            }
+        }
+    }
+}
