@@ -8,7 +8,6 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 use super::*;
 use crate::sim::client::topic_name;
 use ottla_base::common::LeaderEpoch;
-use ottla_protocol::messages::ottla_mirror::MirrorAppend;
 
 /// Asks before and after the cut-over of a copy whose epochs 0 and 1 end at the offsets 2 and 4.
 fn answers<T>(retention_ms: &'static str, ask: impl AsyncFn(&mut ClusterClient) -> T) -> [T; 2] {

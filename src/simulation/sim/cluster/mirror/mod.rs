@@ -21,6 +21,7 @@ use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId, lock};
 use ottla_base::env::{Env, LinkState, Random, seeds};
 use ottla_metadata::{Image, PartitionRegistration};
 use ottla_protocol::batch::{BatchProducer, HEADER_BYTES, batches, records};
+use ottla_protocol::messages::ottla_mirror::MirrorAppend;
 use ottla_protocol::messages::ottla_mirror::MirrorOperation::{self, *};
 use ottla_storage::Log;
 use source::{Batch, FOREIGN_ID, SHARED_IDS, Source, random_batch};
@@ -270,6 +271,28 @@ fn offsets_that_were_skipped_are_not_used_after_the_cut_over() {
     cut_over_unheard(0, Sequel::LeaderDies, |source, env| {
         source.write(env);
         source.start = source.end();
+    });
+}
+
+#[test]
+fn a_leader_that_skipped_offsets_alone_gets_what_its_successor_wrote_there() {
+    let mut topology = Topology::new(&[1], &[2, 3]);
+    topology.settings.push(("default.replication.factor", "2"));
+    SimCluster::run(0, topology, async |cluster| {
+        cluster.observer().partitions.expects_cuts = true;
+        cluster.start_complete().await;
+        let client = cluster.client();
+        tool::change_topic(&client, Declare, 0).await;
+        cluster.start_complete().await;
+        let [leader, follower] = [0, 1].map(|it| registration(&client).replicas[it].0);
+        cluster.network.set_link(ip(leader), ip(follower), LinkState::Cut);
+        let skip = MirrorAppend { end_offset: 0, restart_offset: 2, ..MirrorAppend::default() };
+        assert_eq!(tool::append(&client, leader, skip).await.expect("skipped").start_offset, 2);
+        cluster.kill(&[leader]).await;
+        tool::change_topic(&client, FailOver, 0).await;
+        let written = write_own(client, 2, 4).await;
+        faults::settle_with_second_copies(cluster).await;
+        verify(cluster, &mut Source::default(), FailOver, &written);
     });
 }
 
