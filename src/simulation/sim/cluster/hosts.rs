@@ -265,6 +265,17 @@ impl SimCluster {
         self.observer().forget_disk(node);
     }
 
+    /// Kills all nodes, and gives those of the present topology empty disks. The checks begin anew.
+    pub async fn replace_all_hosts(&mut self) {
+        self.kill(&Vec::from_iter(self.hosts.keys().copied())).await;
+        for node in self.topology.nodes() {
+            let wall_offset_ms = self.hosts.get(&node).map_or(0, |it| it.wall_offset_ms);
+            let disk = self.topology.empty_disk();
+            self.hosts.insert(node, SimHost { disk, wall_offset_ms, boot: None });
+        }
+        self.observer().forget_all_but_cluster_id();
+    }
+
     /// A stranger is a stopped node whose disk is of another cluster. Neither the checks nor the
     /// clients see it.
     pub fn set_stranger(&self, node: NodeId, is_stranger: bool) {

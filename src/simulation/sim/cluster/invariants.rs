@@ -207,6 +207,10 @@ impl ClusterObserver {
         self.history.term_by_node.remove(&node);
     }
 
+    pub fn forget_all_but_cluster_id(&mut self) {
+        self.history.cluster_id = std::mem::take(self).history.cluster_id;
+    }
+
     pub fn set_stranger(&mut self, node: NodeId, is_stranger: bool) {
         match is_stranger {
             true => self.strangers.insert(node),

@@ -20,7 +20,7 @@
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
 //! - `shares.rs`, `registry.rs`: a share group and the schema registry among those faults.
 //! - `mirror/`: the copy of another cluster's topic among those faults.
-//! - `tiering/`: a tiered topic among those faults and the store's.
+//! - `tiering/`: tiered and backed-up topics among those faults and the store's, and their restore.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
 //!
 //! A seed replays as long as the code is the same. Keep a bug that it finds as a scenario.

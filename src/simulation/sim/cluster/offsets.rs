@@ -19,7 +19,7 @@ use super::{LEDGER_TOPIC, topics};
 use ottla_base::common::Offset;
 use ottla_metadata::GROUP_TOPIC;
 
-const GROUP: &str = "readers";
+pub const GROUP: &str = "readers";
 const NO_OFFSET: Offset = -1;
 
 pub fn group_id(group: &'static str) -> GroupId {
@@ -29,8 +29,16 @@ pub fn group_id(group: &'static str) -> GroupId {
 /// The offset that `group` has committed for the ledger's first partition, once no transaction
 /// has one pending.
 pub async fn fetch_offset(client: &mut ClusterClient, group: &'static str) -> Option<Offset> {
+    fetch_offset_in(client, group, LEDGER_TOPIC).await
+}
+
+pub async fn fetch_offset_in(
+    client: &mut ClusterClient,
+    group: &'static str,
+    topic: &'static str,
+) -> Option<Offset> {
     let topic = OffsetFetchRequestTopics::default()
-        .with_name(topic_name(LEDGER_TOPIC))
+        .with_name(topic_name(topic))
         .with_partition_indexes(vec![0]);
     let groups = vec![
         OffsetFetchRequestGroup::default()
@@ -46,6 +54,26 @@ pub async fn fetch_offset(client: &mut ClusterClient, group: &'static str) -> Op
         client.request(Destination::GroupCoordinator(group), &request, 8, error_code).await?;
     assert_eq!(error_code(&response), 0, "OffsetFetch of {group}");
     Some(response.groups[0].topics[0].partitions[0].committed_offset)
+}
+
+pub async fn commit_offset(
+    client: &mut ClusterClient,
+    topic: &'static str,
+    offset: Offset,
+) -> Option<()> {
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default()
+        .with_group_id(group_id(GROUP))
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(vec![topic]);
+    let response = client.request(Destination::GroupCoordinator(GROUP), &request, 8, |response| {
+        response.topics[0].partitions[0].error_code
+    });
+    assert_eq!(response.await?.topics[0].partitions[0].error_code, 0, "OffsetCommit");
+    Some(())
 }
 
 /// A client that commits rising offsets without joining its group.
@@ -83,25 +111,12 @@ impl OffsetCommitter {
     pub async fn commit(&mut self) {
         self.last_offset += 1;
         let offset = self.last_offset;
-        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(topic_name(LEDGER_TOPIC))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(group_id(GROUP))
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(vec![topic]);
         let lost_responses = self.client.lost_responses;
-        let coordinator = Destination::GroupCoordinator(GROUP);
-        let response = self.client.request(coordinator, &request, 8, |response| {
-            response.topics[0].partitions[0].error_code
-        });
-        let response = response.await;
+        let response = commit_offset(&mut self.client, LEDGER_TOPIC, offset).await;
         if response.is_none() || self.client.lost_responses > lost_responses {
             self.in_doubt.insert(offset);
         }
-        if let Some(response) = response {
-            assert_eq!(response.topics[0].partitions[0].error_code, 0, "OffsetCommit");
+        if response.is_some() {
             self.acknowledged = offset;
         }
     }

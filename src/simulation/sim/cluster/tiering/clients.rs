@@ -1,17 +1,18 @@
-//! The producers and the `read_committed` consumers of the tiered partition.
+//! The producers of both topics, and the `read_committed` consumer and the group of the first.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::{EndTxnRequest, InitProducerIdRequest, TransactionalId};
+use tokio::task::JoinHandle;
 
 use super::super::super::client::topic_name;
 use super::super::super::model::RecordValue;
 use super::super::super::txns::{READ_COMMITTED, TXN_ENDED_ERRORS, visit_committed_records};
 use super::super::client::{ClusterClient, Destination};
-use super::super::replication_scenarios::watched_partition;
-use super::super::topics;
-use super::{TOPIC, leader};
+use super::super::hosts::SimCluster;
+use super::super::{RECOVERY_TIME, offsets, topics};
+use super::{KEYS_TOPIC, TOPIC};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 
@@ -22,6 +23,7 @@ const RETRIABLE_FETCH_ERRORS: [i16; 7] = [6, 56, 78, 3, 74, 75, 100];
 /// Without a name it is only idempotent. After a `None`, it must be initialised anew.
 pub struct Producer {
     client: ClusterClient,
+    topic: &'static str,
     name: Option<&'static str>,
     /// After a loss of markers, a commit would also cover the transaction that was left hanging.
     has_aborted: bool,
@@ -29,8 +31,8 @@ pub struct Producer {
 
 impl Producer {
     /// Ends after the workload, with no transaction open.
-    pub async fn run(client: ClusterClient, name: Option<&'static str>) {
-        let mut producer = Self { client, name, has_aborted: false };
+    pub async fn run(client: ClusterClient, topic: &'static str, name: Option<&'static str>) {
+        let mut producer = Self { client, topic, name, has_aborted: false };
         while producer.run_until_error().await.is_none() {
             producer.client.think().await;
         }
@@ -81,7 +83,12 @@ impl Producer {
                 self.has_aborted = true;
             }
             let mut model = self.client.model();
-            records.into_iter().for_each(|it| model.tiering.observe_record(it.0, it.1));
+            for (offset, value) in records {
+                match self.topic {
+                    KEYS_TOPIC => model.tiering.keys.confirm_write(offset, value),
+                    _ => model.tiering.observe_record(offset, value),
+                }
+            }
             if model.is_workload_over {
                 return Some(());
             }
@@ -98,13 +105,22 @@ impl Producer {
         client.model().tiering.hidden.extend(values.iter().filter(|_| producer.transactional));
         let mut batch = BatchBuilder::new(0).producer(*producer);
         for value in &values {
-            batch.push(client.env.clock.wall_ms(), None, Some(&value.to_be_bytes()), &[]);
+            let (key, value) = if self.topic == KEYS_TOPIC {
+                let write = client.model().tiering.keys.plan_write(*value, &client.env.random);
+                (Some(write.key), write.value)
+            } else {
+                (None, Some(*value))
+            };
+            let [key, value] = [key, value].map(|it| it.map(|it| it.to_be_bytes().to_vec()));
+            batch.push(client.env.clock.wall_ms(), key.as_deref(), value.as_deref(), &[]);
             producer.base_sequence += 1;
         }
-        let topic = TopicProduceData::default().with_name(topic_name(TOPIC));
+        let topic = TopicProduceData::default().with_name(topic_name(self.topic));
         let request = topics::produce_request(topic, 0, batch.build()).with_transactional_id(id);
+        let topic_id = client.observer.lock().newest_image().topics().id(self.topic);
+        let leader = Destination::Leader { topic_id: topic_id.expect("a topic").0, index: 0 };
         let result = loop {
-            let response = client.request(leader(client), &request, 12, |response| {
+            let response = client.request(leader, &request, 12, |response| {
                 response.responses[0].partition_responses[0].error_code
             });
             if let Some(mut response) = response.await {
@@ -118,7 +134,7 @@ impl Producer {
 
 /// Checks one fetch against the model, and returns the consumer's next position if it has moved.
 pub async fn fetch(client: &mut ClusterClient, from: Offset) -> Option<Offset> {
-    let partition = watched_partition(&client.observer.lock().newest_image());
+    let partition = client.observer.lock().newest_image().topic(TOPIC)?.partition(0)?.clone();
     let topic_id = client.model().tiering.topic_id.0;
     let mut request = topics::fetch_request(topic_id, 0, from, READ_COMMITTED).with_min_bytes(1);
     request.topics[0].partitions[0].current_leader_epoch = partition.leader_epoch.0;
@@ -138,6 +154,41 @@ pub async fn fetch(client: &mut ClusterClient, from: Offset) -> Option<Offset> {
     let missing = model.visible.range(from..next).find(|it| !records.contains_key(it.0));
     assert_eq!(missing, None, "a fetch at {from} hides a committed record");
     (next > from).then_some(next)
+}
+
+/// Commits the offset after the last record, which the bucket may not have yet.
+pub async fn commit_position(client: &mut ClusterClient) {
+    let offset = client.model().tiering.visible.keys().next_back().map_or(0, |last| last + 1);
+    offsets::commit_offset(client, TOPIC, offset).await;
+}
+
+pub async fn group_offset(cluster: &SimCluster) -> Offset {
+    let mut client = cluster.insisting_client();
+    offsets::fetch_offset_in(&mut client, offsets::GROUP, TOPIC).await.expect("served")
+}
+
+/// The consumer comes last.
+pub fn start_clients(cluster: &SimCluster) -> Vec<JoinHandle<()>> {
+    cluster.model().is_workload_over = false;
+    let (tasks, mut committer) = (&cluster.client_env.tasks, cluster.client());
+    let start = |topic, name| tasks.spawn_data(Producer::run(cluster.client(), topic, name));
+    let mut clients = Vec::from([None, Some("a"), Some("b")].map(|name| start(TOPIC, name)));
+    if cluster.model().tiering.keys.topic_id.is_some() {
+        clients.extend([None, Some("c"), Some("d")].map(|name| start(KEYS_TOPIC, name)));
+    }
+    clients.push(tasks.spawn_data(async move {
+        while committer.think().await {
+            commit_position(&mut committer).await;
+        }
+    }));
+    clients.push(tasks.spawn_data(consume(cluster.client())));
+    clients
+}
+
+pub async fn end_clients(cluster: &SimCluster, clients: Vec<JoinHandle<()>>) {
+    cluster.model().is_workload_over = true;
+    let have_ended = |_: &SimCluster| clients.iter().all(JoinHandle::is_finished);
+    cluster.wait_until(RECOVERY_TIME, "the clients end", have_ended).await;
 }
 
 /// Reads short runs from anywhere in the history.

@@ -8,18 +8,19 @@ use bytes::Bytes;
 
 use super::super::super::model::RecordValue;
 use super::super::client::ClusterClient;
+use super::keys::KeysModel;
 use super::replicas;
 use ottla_base::common::{Offset, TopicId};
 use ottla_base::env::{Env, Random};
 use ottla_protocol::batch::{BatchHeader, batches};
-use ottla_remote::{Bucket, Manifest, RemoteError, SimStore};
+use ottla_remote::{Bucket, Manifest, RemoteError, SimStore, SnapshotFolder};
 use ottla_storage::Log;
 
 const AUDIT_INTERVAL: Duration = Duration::from_millis(20);
 /// The size of a marker. No batch of the producers takes more for each of its offsets.
 const OFFSET_BYTES_MAX: i64 = 78;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct TieringModel {
     pub topic_id: TopicId,
     /// No start may be higher. Only retention, DeleteRecords and disabling raise this.
@@ -31,6 +32,7 @@ pub struct TieringModel {
     pub hidden: BTreeSet<RecordValue>,
     pub manifest: Manifest,
     pub orphan_count: usize,
+    pub keys: KeysModel,
     /// The highest end of any manifest.
     uploaded_end: Offset,
     batches: BTreeMap<Offset, BatchHeader>,
@@ -67,6 +69,7 @@ impl TieringModel {
 
     /// Gives up what the bucket lacks, and the transactions that are open at its end.
     pub fn excuse_loss(&mut self) {
+        self.keys.excuse_loss();
         self.batches.split_off(&self.manifest.end_offset);
         let mut open = BTreeMap::new();
         for header in self.batches.values().filter(|it| it.is_transactional()) {
@@ -96,27 +99,69 @@ impl TieringModel {
     }
 }
 
-struct FolderContent {
-    manifest: Manifest,
+pub struct FolderContent {
+    pub manifest: Manifest,
     /// The base offset and the batches of each named chunk.
-    chunks: Vec<(Offset, Bytes)>,
+    pub chunks: Vec<(Offset, Bytes)>,
     orphan_count: usize,
 }
 
-/// Reads a copy of the objects, which neither fails nor changes meanwhile.
-async fn read_folder(
-    env: &Env,
-    topic_id: TopicId,
-    objects: &BTreeMap<String, Bytes>,
-) -> Result<FolderContent, RemoteError> {
+type Objects = BTreeMap<String, Bytes>;
+
+/// A store that neither fails nor changes while it is read.
+fn copy_of(env: &Env, objects: &Objects) -> SimStore {
     let copy = SimStore::new(env.clock.clone(), Random::seeded(0));
     copy.with_objects(|it| it.clone_from(objects));
-    let folder = Bucket(Arc::new(copy.clone())).partition(topic_id, 0);
+    copy
+}
+
+struct FolderWatch {
+    topic_id: TopicId,
+    index: i32,
+    objects: Objects,
+}
+
+impl FolderWatch {
+    fn new(topic_id: TopicId, index: i32) -> Self {
+        Self { topic_id, index, objects: Objects::new() }
+    }
+
+    async fn read_if_changed(&mut self, env: &Env, store: &SimStore) -> Option<FolderContent> {
+        let path = format!("topics/{}/{}/", self.topic_id.0.simple(), self.index);
+        self.objects = store.with_objects(|all| {
+            let own = all.range(path.clone()..path + "~");
+            own.clone()
+                .ne(&self.objects)
+                .then(|| own.map(|it| (it.0.clone(), it.1.clone())).collect())
+        })?;
+        Some(read_folder(env, self).await.expect("the named objects are intact"))
+    }
+}
+
+/// Counts the objects of the whole bucket that nothing names.
+pub async fn count_orphans(client: &ClusterClient, objects: &Objects) -> usize {
+    let (copy, image) = (copy_of(&client.env, objects), client.observer.lock().newest_image());
+    let bucket = Bucket(Arc::new(copy.clone()));
+    let owner = bucket.owner().await.expect("intact").0.expect("an owner");
+    for folder in [SnapshotFolder::Metadata, SnapshotFolder::Secrets] {
+        bucket.read_snapshot(&owner.snapshot, folder).await.expect("intact");
+    }
+    let mut count = objects.len() - copy.counts().gets as usize;
+    for (topic, index, _) in image.topics().partitions() {
+        let mut watch = FolderWatch::new(topic.id, index);
+        let content = watch.read_if_changed(&client.env, &copy).await;
+        count -= content.map_or(0, |it| watch.objects.len() - it.orphan_count);
+    }
+    count
+}
+
+async fn read_folder(env: &Env, watch: &FolderWatch) -> Result<FolderContent, RemoteError> {
+    let FolderWatch { topic_id, index, objects } = watch;
+    let copy = copy_of(env, objects);
+    let folder = Bucket(Arc::new(copy.clone())).partition(*topic_id, *index);
     let (manifest, mut chunks, mut offset) = (folder.manifest().await?, Vec::new(), 0);
     while let Some(chunk) = folder.find_chunk(&manifest, offset, i64::MIN).await? {
-        let mut download = folder.download(&manifest, &chunk).await?;
-        chunks.push((chunk.base_offset, download.next_parts(usize::MAX).await?.concat().into()));
-        download.finish().await?;
+        chunks.push((chunk.base_offset, folder.read(&manifest, &chunk).await?.batches));
         offset = chunk.end_offset;
     }
     // Each named object has been read once.
@@ -127,8 +172,10 @@ async fn read_folder(
 /// Asserts that the bucket keeps what it had, and has all that any replica lacks at its front.
 /// `partitions.rs` watches the other end of the logs.
 pub async fn audit(client: ClusterClient, store: SimStore) {
-    let (topic_id, mut audited) = (client.model().tiering.topic_id, BTreeMap::new());
-    while client.observer.lock().newest_image().topics().by_id(topic_id).is_some() {
+    let topic_id = client.model().tiering.topic_id;
+    let mut watch = FolderWatch::new(topic_id, 0);
+    let mut keys_watch = client.model().tiering.keys.topic_id.map(|id| FolderWatch::new(id, 0));
+    while !client.observer.lock().newest_image().remote().deleted_topics.contains(&topic_id) {
         let mut starts = Vec::new();
         for (node, replica) in replicas(&client) {
             let offsets = |it: &Log| (it.start_offset(), it.local_start_offset(), it.end_offset());
@@ -139,10 +186,8 @@ pub async fn audit(client: ClusterClient, store: SimStore) {
                 model.start_max = model.start_max.max(end - bytes / OFFSET_BYTES_MAX);
             }
         }
-        if store.with_objects(|it| !it.range("topics/".to_owned()..).eq(&audited)) {
-            audited = store.objects().split_off("topics/");
-            let content = read_folder(&client.env, topic_id, &audited).await;
-            client.model().tiering.check_bucket(content.expect("the named objects are intact"));
+        if let Some(content) = watch.read_if_changed(&client.env, &store).await {
+            client.model().tiering.check_bucket(content);
         }
         for (node, start, local_start) in starts {
             let model = &client.model().tiering;
@@ -152,6 +197,11 @@ pub async fn audit(client: ClusterClient, store: SimStore) {
                 local_start <= end.max(start_max),
                 "broker {node} has evicted records that the bucket lacks: {end}..{local_start}"
             );
+        }
+        if let Some(watch) = &mut keys_watch
+            && let Some(content) = watch.read_if_changed(&client.env, &store).await
+        {
+            client.model().tiering.check_keys_in_bucket(&content);
         }
         client.env.clock.sleep(AUDIT_INTERVAL).await;
     }

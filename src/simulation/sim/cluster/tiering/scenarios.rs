@@ -4,20 +4,20 @@ use super::super::hosts::NodeStatus;
 use super::super::replication_scenarios::three_brokers;
 use super::*;
 
-fn single() -> Topology {
+pub fn single() -> Topology {
     Topology::new(&[1], &[1])
 }
 
 /// Runs `scenario` after the first records have been evicted.
-fn run_with_history(topology: Topology, scenario: impl AsyncFnOnce(&mut SimCluster)) {
-    run(0, topology, &[("local.retention.bytes", "1")], async |cluster| {
+pub fn run_with_history(topology: Topology, scenario: impl AsyncFnOnce(&mut SimCluster)) {
+    run(0, topology, &[(SWITCH, "true"), ("local.retention.bytes", "1")], async |cluster| {
         write(cluster, 20).await;
         verify(cluster).await;
         scenario(cluster).await;
     });
 }
 
-fn set_outage(cluster: &SimCluster, is_down: bool) {
+pub fn set_outage(cluster: &SimCluster, is_down: bool) {
     store(cluster).set_faults(StoreFaults { is_down, ..StoreFaults::default() });
 }
 
@@ -28,7 +28,7 @@ async fn disable(cluster: &SimCluster) {
     cluster.wait_until(RECOVERY_TIME, "the manifest is emptied", is_emptied).await;
 }
 
-async fn assert_refusal(cluster: &mut SimCluster, node: NodeId, cause: &str) {
+pub async fn assert_refusal(cluster: &mut SimCluster, node: NodeId, cause: &str) {
     cluster.excuse_exit(node);
     cluster.start(node).await;
     cluster.wait_until(RECOVERY_TIME, "the exit", |it| it.status(node) == NodeStatus::Down).await;
@@ -160,7 +160,7 @@ fn disabling_leaves_no_chunk_although_the_leader_dies_before_it_deletes() {
 fn uploads_go_on_under_a_leader_that_has_missed_a_disabling() {
     let mut topology = three_brokers(2, 1);
     topology.settings.push(("follower.fetch.last.tiered.offset.enable", "true"));
-    run(0, topology, &[("local.retention.bytes", "1500")], async |cluster| {
+    run(0, topology, &[(SWITCH, "true"), ("local.retention.bytes", "1500")], async |cluster| {
         write(cluster, 30).await;
         let (old, heir) = (cluster.leader(), cluster.follower());
         cluster.clock.sleep(4 * SECOND).await;

@@ -1,4 +1,4 @@
-//! Random runs: two rounds of faults, and in some runs a loss of records between them.
+//! Random runs: rounds of faults, with a loss of records or of all disks between them.
 
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::super::faults::{self, pick};
 use super::super::topology::ReplicationSettings;
-use super::clients::{Producer, consume};
+use super::clients::{Producer, commit_position, end_clients, start_clients};
 use super::*;
 use ottla_base::env::seeds;
 use ottla_metadata::ConfigResourceType;
@@ -28,7 +28,14 @@ enum Deletion {
     Disabling,
 }
 
-async fn disturb_store(client: ClusterClient, store: SimStore) {
+/// What is lost between two rounds.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Loss {
+    Records,
+    Cluster,
+}
+
+pub async fn disturb_store(client: ClusterClient, store: SimStore) {
     let (random, calm) = (&client.env.random, StoreFaults::default());
     loop {
         let percent = || pick(random, &[0, 10, 30]);
@@ -103,18 +110,6 @@ async fn operate(mut client: ClusterClient, deletion: Deletion) {
     }
 }
 
-fn start_clients(cluster: &SimCluster) -> Vec<JoinHandle<()>> {
-    cluster.model().is_workload_over = false;
-    let tasks = &cluster.client_env.tasks;
-    let start = |name| tasks.spawn_data(Producer::run(cluster.client(), name));
-    vec![
-        start(None),
-        start(Some("a")),
-        start(Some("b")),
-        tasks.spawn_data(consume(cluster.client())),
-    ]
-}
-
 async fn run_round(cluster: &mut SimCluster, deletion: Deletion) {
     let (tasks, random) = (cluster.client_env.tasks.clone(), cluster.random.clone());
     let mut clients = start_clients(cluster);
@@ -137,8 +132,7 @@ async fn run_round(cluster: &mut SimCluster, deletion: Deletion) {
     cluster.model().is_workload_over = true;
     cluster.clock.sleep(LATENESS_MAX).await;
     cluster.start_complete().await;
-    let have_ended = |_: &SimCluster| clients.iter().all(JoinHandle::is_finished);
-    cluster.wait_until(RECOVERY_TIME, "the clients end", have_ended).await;
+    end_clients(cluster, clients).await;
     verify(cluster).await;
 }
 
@@ -178,7 +172,7 @@ async fn lose_records(cluster: &mut SimCluster) {
     }
     let mut client = cluster.client();
     client.brokers = vec![heir];
-    let producer = tasks.spawn_data(Producer::run(client, None));
+    let producer = tasks.spawn_data(Producer::run(client, TOPIC, None));
     cluster.clock.sleep(Duration::from_millis(random.below(3_000))).await;
     cluster.heal().await;
     cluster.start_complete().await;
@@ -188,11 +182,20 @@ async fn lose_records(cluster: &mut SimCluster) {
 
 fn run_seed(seed: u64) -> (u64, u64) {
     use Deletion::*;
-    let (random, has_loss) = (Random::seeded(seed), seed % 2 == 1);
+    let random = Random::seeded(seed);
+    let losses: &[Loss] = match seed % 4 {
+        0 => &[Loss::Cluster],
+        1 => &[Loss::Records],
+        2 => &[Loss::Cluster, Loss::Cluster],
+        _ => &[Loss::Cluster, Loss::Records],
+    };
     let deletion = pick(&random, &[Nothing, Nothing, Retention, DeleteRecords, Disabling]);
-    let mut topology =
-        if has_loss { Topology::new(&[4], &[1, 2, 3]) } else { Topology::combined() };
     let factor = pick(&random, &[1, 3, 3]);
+    let mut topology = match factor {
+        _ if losses.contains(&Loss::Records) => Topology::new(&[4], &[1, 2, 3]),
+        1 if random.below(2) == 0 => scenarios::single(),
+        _ => Topology::combined(),
+    };
     let replication = ReplicationSettings::pick(&random, factor as usize);
     let flushes_every_append = random.below(2) == 0;
     topology.replication = ReplicationSettings { factor, flushes_every_append, ..replication };
@@ -200,7 +203,11 @@ fn run_seed(seed: u64) -> (u64, u64) {
         ("log.dirs", pick(&random, &["/data", "/data,/more"])),
         ("follower.fetch.last.tiered.offset.enable", pick(&random, &["false", "true"])),
     ];
+    let (backup, switch) =
+        [(Some(BACKUP), "false"), (None, "true"), (Some(BACKUP), "true")][seed as usize % 3];
+    topology.settings.extend(backup);
     let configs = [
+        (SWITCH, switch),
         ("local.retention.bytes", pick(&random, &["1", "600", "1500"])),
         ("local.retention.ms", pick(&random, &["-2", "1500"])),
         ("retention.bytes", if deletion == Retention { "3000" } else { "-1" }),
@@ -208,16 +215,27 @@ fn run_seed(seed: u64) -> (u64, u64) {
     run(random.next_u64(), topology, &configs, async |cluster| {
         tracing::info!(?deletion, ?configs);
         run_round(cluster, deletion).await;
-        set_tiering(&mut cluster.insisting_client(), "true").await;
+        set_tiering(
+            &mut cluster.insisting_client(),
+            if deletion == Disabling { "true" } else { switch },
+        )
+        .await;
         cluster.model().tiering.may_be_disabled = false;
-        if has_loss {
-            lose_records(cluster).await;
+        for loss in losses {
+            match loss {
+                Loss::Records => lose_records(cluster).await,
+                Loss::Cluster => restore::lose_cluster(cluster).await,
+            }
+            run_round(cluster, if deletion == Disabling { Nothing } else { deletion }).await;
         }
-        run_round(cluster, if deletion == Disabling { Nothing } else { deletion }).await;
         // What has landed after the last sweep waits a day, or for a leader's first upload.
-        cluster.stop(&[1, 2, 3]).await;
+        cluster.stop(&cluster.topology.nodes()).await;
         cluster.start_complete().await;
+        commit_position(&mut cluster.insisting_client()).await;
         write(cluster, 1).await;
+        if backup.is_some() {
+            Producer::run(cluster.insisting_client(), KEYS_TOPIC, None).await;
+        }
         verify(cluster).await;
         wait_for_sweep(cluster).await;
         cluster.trace()
@@ -231,7 +249,7 @@ fn a_tiered_log_keeps_its_records_through_faults() {
 
 #[test]
 fn a_seed_replays_byte_for_byte() {
-    assert_eq!(run_seed(5), run_seed(5));
+    assert_eq!(run_seed(8), run_seed(8));
 }
 
 #[test]

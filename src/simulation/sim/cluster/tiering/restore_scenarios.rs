@@ -1,0 +1,178 @@
+//! Particular restores, a node that only reads the bucket, and that their checks can fail.
+
+use super::clients::{commit_position, end_clients, group_offset, start_clients};
+use super::restore::{lose_all_disks, restored_end, set_generation, verify_upload_interval};
+use super::scenarios::{assert_refusal, run_with_history, set_outage, single};
+use super::*;
+use ottla_metadata::GROUP_TOPIC;
+
+async fn work(cluster: &SimCluster) {
+    let clients = start_clients(cluster);
+    cluster.clock.sleep(4 * SECOND).await;
+    end_clients(cluster, clients).await;
+    cluster.clock.sleep(2 * SECOND).await;
+    verify(cluster).await;
+}
+
+fn run_with_backup(mut topology: Topology, scenario: impl AsyncFnOnce(&mut SimCluster)) {
+    topology.settings.push(BACKUP);
+    run_with_history(topology, async |cluster| {
+        work(cluster).await;
+        scenario(cluster).await;
+    });
+}
+
+#[test]
+#[should_panic(expected = "more than an upload interval would be lost")]
+fn the_checks_catch_a_late_upload() {
+    run_with_history(single(), async |cluster| {
+        set_outage(cluster, true);
+        write(cluster, 1).await;
+        verify_upload_interval(cluster).await;
+    });
+}
+
+#[test]
+#[should_panic(expected = "a key has vanished or returned")]
+fn the_checks_catch_a_restore_that_loses_keys() {
+    run_with_backup(single(), async |cluster| {
+        lose_all_disks(cluster).await;
+        cluster.start_complete().await;
+        let replica = leader_of(cluster, KEYS_TOPIC).expect("a leader");
+        replica.with_log_mut(|log| log.advance_start_offset(log.end_offset())).expect("raised");
+        cluster.clock.sleep(RECOVERY_TIME).await;
+    });
+}
+
+#[test]
+fn a_cluster_that_runs_on_during_its_restore_cannot_write_afterwards() {
+    run_with_history(single(), async |old| {
+        let mut new = old.neighbour();
+        new.model().tiering = old.model().tiering.clone();
+        new.model().last_value = 1_000;
+        set_generation(&mut new, 1);
+        store(old).set_faults(StoreFaults { latency_max: SECOND / 20, ..Default::default() });
+        let clients = start_clients(old);
+        old.clock.sleep(2 * SECOND).await;
+        clients.last().expect("the consumer").abort();
+        audited(&mut new, async |new| {
+            new.start_complete().await;
+            write(new, 10).await;
+            verify(new).await;
+            new.stop(&[1]).await;
+        })
+        .await;
+        end_clients(old, clients).await;
+        let objects = store(old).objects();
+        // The old log is now the longer one, so it has something to add.
+        write(old, 40).await;
+        old.clock.sleep(RECOVERY_TIME).await;
+        old.stop(&[1]).await;
+        old.start_complete().await;
+        old.clock.sleep(RECOVERY_TIME).await;
+        assert!(store(old).objects() == objects, "the old cluster has changed the bucket");
+        let local_start = leading_replica(old).with_log(Log::local_start_offset).unwrap();
+        assert!(Some(local_start) <= restored_end(&new, TOPIC));
+    });
+}
+
+#[test]
+fn a_cluster_from_older_disks_regains_its_bucket() {
+    for topology in [single(), Topology::combined().replicated(3, 2)] {
+        run_with_backup(topology, async |cluster| {
+            let nodes = cluster.topology.nodes();
+            let backups = Vec::from_iter(nodes.iter().map(|node| cluster.back_up(*node)));
+            topics::create_ledger(&mut cluster.insisting_client()).await;
+            work(cluster).await;
+            let (offset, topic_count) =
+                (group_offset(cluster).await, cluster.image().topics().len());
+            lose_all_disks(cluster).await;
+            cluster.excuse_lost_metadata();
+            for (node, backup) in nodes.iter().zip(&backups) {
+                cluster.restore(*node, backup).await;
+            }
+            cluster.start_complete().await;
+            verify(cluster).await;
+            assert_eq!(cluster.image().topics().len(), topic_count);
+            assert_eq!(group_offset(cluster).await, offset);
+            work(cluster).await;
+        });
+    }
+}
+
+#[test]
+fn a_forgotten_setting_does_not_restore_twice() {
+    run_with_history(single(), async |cluster| {
+        // The topic reaches the bucket's metadata within an interval.
+        cluster.clock.sleep(SECOND).await;
+        lose_all_disks(cluster).await;
+        cluster.start_complete().await;
+        let end = restored_end(cluster, TOPIC);
+        write(cluster, 5).await;
+        verify(cluster).await;
+        set_outage(cluster, true);
+        write(cluster, 5).await;
+        cluster.kill(&[1]).await;
+        cluster.start_complete().await;
+        set_outage(cluster, false);
+        assert_refusal(&mut cluster.neighbour(), 1, "in generation 2").await;
+        verify(cluster).await;
+        assert_eq!((cluster.image().remote().generation, restored_end(cluster, TOPIC)), (2, end));
+    });
+}
+
+#[test]
+fn the_offsets_of_a_single_node_reach_three_brokers_although_their_download_waits() {
+    run_with_backup(single(), async |cluster| {
+        let offset = group_offset(cluster).await;
+        (cluster.topology.controllers, cluster.topology.brokers) = (vec![4], vec![1, 2, 3]);
+        lose_all_disks(cluster).await;
+        cluster.start(4).await;
+        let is_restored = |it: &SimCluster| it.image().remote().generation == 2;
+        cluster.wait_until(RECOVERY_TIME, "the metadata is restored", is_restored).await;
+        set_outage(cluster, true);
+        cluster.start_all().await;
+        let has_grown = |it: &SimCluster| {
+            let topic = it.image().topic(GROUP_TOPIC).cloned().expect("restored");
+            topic.partitions.values().all(|it| it.replicas.len() == 3)
+        };
+        cluster.wait_until(3 * RECOVERY_TIME, "the groups' topic grows", has_grown).await;
+        cluster.clock.sleep(2 * SECOND).await;
+        set_outage(cluster, false);
+        cluster.start_complete().await;
+        verify(cluster).await;
+        cluster.stop(&[1]).await;
+        assert_eq!(group_offset(cluster).await, offset);
+    });
+}
+
+#[test]
+fn a_read_only_node_follows_replaced_chunks_and_never_writes() {
+    run_with_backup(single(), async |live| {
+        let mut reader = live.neighbour();
+        reader.topology.settings.push(("ottla.remote.read.only", "true"));
+        reader.model().tiering = live.model().tiering.clone();
+        // It drops its log to go on at the end of one that was compacted.
+        reader.observer().partitions.expects_cuts = true;
+        reader.start_complete().await;
+        assert_eq!(group_offset(&reader).await, group_offset(live).await);
+        let old_objects = store(live).objects();
+        work(live).await;
+        live.stop(&[1]).await;
+        let (objects, before) = (store(live).objects(), store(live).counts());
+        assert!(old_objects.keys().any(|it| it.ends_with(".chunk") && !objects.contains_key(it)));
+        verify_records(&reader).await;
+        keys::read_keys(&reader).await;
+
+        reader.stop(&[1]).await;
+        reader.model().tiering = live.model().tiering.clone();
+        reader.start_complete().await;
+        commit_position(&mut reader.insisting_client()).await;
+        verify_records(&reader).await;
+        keys::verify_keys(&reader).await;
+        reader.clock.sleep(RECOVERY_TIME).await;
+        reader.stop(&[1]).await;
+        let after = store(live).counts();
+        assert_eq!((after.puts, after.deletes), (before.puts, before.deletes));
+    });
+}
