@@ -92,3 +92,56 @@ impl<'a> PositionRewind<'a> {
         records
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::common::TopicId;
+    use ottla_protocol::records::group::OffsetCommitKey;
+    use ottla_protocol::records::metadata::{PartitionRecord, RestorePoint, TopicRecord};
+    use ottla_protocol::records::share_state::{SharePartitionKey, ShareSnapshotValue, StateBatch};
+
+    /// Only `t-0` is restored, and it ends at 10.
+    fn rewind(topic: &str, journal: &[JournalRecord]) -> Vec<JournalRecord> {
+        let restore_point = vec![RestorePoint { end_offset: 10, ..Default::default() }];
+        let partition = PartitionRecord { partition_id: 0, restore_point, ..Default::default() };
+        let mut image = Image::default();
+        image.apply_record(&TopicRecord { name: "t".into(), ..Default::default() }.into());
+        image.apply_record(&partition.into());
+        let mut rewind = PositionRewind::new(topic, &image).unwrap();
+        journal.iter().for_each(|record| rewind.replay(record));
+        rewind.into_records(0)
+    }
+
+    #[test]
+    fn only_a_last_commit_beyond_the_end_is_lowered() {
+        let commit = |partition, offset: Option<Offset>| {
+            let key = OffsetCommitKey { group: "g".into(), topic: "t".into(), partition };
+            let value = offset.map(|offset| OffsetCommitValue { offset, ..Default::default() });
+            expect_encoded(GroupRecord::OffsetCommit(key, value).encode())
+        };
+        let lowered = rewind(GROUP_TOPIC, &[commit(0, Some(11)), commit(1, Some(1))]);
+        assert_eq!(lowered, [commit(0, Some(10)), commit(1, Some(0))]);
+        for last in [Some(10), None] {
+            assert_eq!(rewind(GROUP_TOPIC, &[commit(0, Some(11)), commit(0, last)]), []);
+        }
+    }
+
+    #[test]
+    fn a_share_group_forgets_the_records_beyond_the_end() {
+        let state = |snapshot_epoch, start_offset, batches: &[[Offset; 2]]| {
+            let key =
+                SharePartitionKey { group_id: "g".into(), topic_id: TopicId::NONE, partition: 0 };
+            let mut value =
+                ShareSnapshotValue { snapshot_epoch, start_offset, ..Default::default() };
+            value.delivery_complete_count = 0;
+            value.state_batches.extend(batches.iter().map(|&[first_offset, last_offset]| {
+                StateBatch { first_offset, last_offset, delivery_state: 2, delivery_count: 1 }
+            }));
+            [ShareRecord::Snapshot(key, Some(value)).encode()]
+        };
+        assert_eq!(rewind(SHARE_TOPIC, &state(0, 5, &[[7, 9]])), []);
+        assert_eq!(rewind(SHARE_TOPIC, &state(0, 5, &[[7, 10]])), state(1, 5, &[[7, 9]]));
+        assert_eq!(rewind(SHARE_TOPIC, &state(0, 11, &[[12, 13]])), state(1, 10, &[]));
+    }
+}

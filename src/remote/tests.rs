@@ -10,6 +10,7 @@ use crate::*;
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId};
 use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer};
+use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord, UserScramCredentialRecord};
 
 const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(1));
 const CONFLICT: RemoteError = RemoteError::Store(StoreError::Conflict);
@@ -180,4 +181,24 @@ async fn a_late_abort_reaches_all_its_chunks_and_replaces_a_marker_that_was_cut(
         assert_eq!(it.read(offset).await.unwrap().1, [txn(6)]);
     }
     assert_eq!(it.read(7).await.unwrap().1, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_keeps_its_secrets_apart_and_a_sweep_takes_only_earlier_ones() {
+    let TestBucket { bucket, env, .. } = &TestBucket::with_chunks(0).await;
+    let topics = vec![MetadataRecord::from(TopicRecord::default()); 500];
+    let users = vec![MetadataRecord::from(UserScramCredentialRecord::default())];
+    let put = async |version| {
+        let draft = SnapshotDraft::new(users.iter().chain(&topics).cloned()).unwrap();
+        bucket.put_snapshot(draft, version, &env.random).await.unwrap()
+    };
+    let (earlier, snapshot, next) = (put(0).await, put(1).await, put(2).await);
+    let owner = Owner { version: 2, snapshot, ..Owner::default() };
+    bucket.sweep_snapshots(&owner).await.unwrap();
+    for (folder, records) in [(SnapshotFolder::Metadata, topics), (SnapshotFolder::Secrets, users)]
+    {
+        assert!(bucket.read_snapshot(&earlier, folder).await.is_err());
+        assert_eq!(bucket.read_snapshot(&owner.snapshot, folder).await.unwrap(), records);
+        assert_eq!(bucket.read_snapshot(&next, folder).await.unwrap(), records);
+    }
 }

@@ -3,8 +3,10 @@
 use super::*;
 use ottla_base::common::TopicId;
 use ottla_config::{BrokerConfig, StartupSources, load};
-use ottla_metadata::REMOTE_FEATURE;
-use ottla_protocol::records::metadata::RemoveTopicRecord;
+use ottla_metadata::{GROUP_TOPIC, READ_ONLY_GENERATION, REMOTE_FEATURE};
+use ottla_protocol::records::metadata::{
+    PartitionRecord, RemoteStateRecord, RemoveTopicRecord, RestorePoint, TopicRecord,
+};
 
 fn renewal(landed: u128, new: u128, purged: &[TopicId]) -> RenewRemoteTokenParams {
     let [landed_token, new_token] = [landed, new].map(Uuid::from_u128);
@@ -73,4 +75,53 @@ fn tiering_is_for_ordinary_topics_and_ends_only_with_consent_to_delete() {
         });
         assert_eq!(code_and_message(&results[0].result).0, code, "{topic} {key} {value:?}");
     }
+}
+
+#[test]
+fn a_restore_takes_several_batches_and_can_be_repeated() {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.batch_bytes_max = 1_000;
+    for end_offset in [5, 6] {
+        let point = RestorePoint { end_offset, last_epoch: 0, next_epoch: 9 };
+        let all = Vec::from_iter((0..50).flat_map(|index| -> [MetadataRecord; 2] {
+            let topic_id = Uuid::from_u128(100 + index);
+            let partition = PartitionRecord {
+                topic_id,
+                partition_id: 0,
+                replicas: vec![1],
+                leader_epoch: 9,
+                restore_point: vec![point],
+                ..Default::default()
+            };
+            [TopicRecord { name: format!("t{index}").into(), topic_id }.into(), partition.into()]
+        }));
+        let mut records = &all[..];
+        while !records.is_empty() {
+            let count = fixture.submit(RestoreMetadataParams { records });
+            assert!((1..all.len()).contains(&count));
+            assert!(fixture.image().topics().iter().all(|it| it.partition_count() == 1));
+            records = &records[count..];
+        }
+        let points = fixture.image().topics().partitions().map(|it| it.2.restore_point.as_deref());
+        assert_eq!(Vec::from_iter(points), [Some(&point); 50]);
+    }
+    assert_eq!(fixture.partition_summary("t49", 0), "isr 1 elr  leader 1 epoch 10");
+}
+
+#[test]
+fn an_opened_bucket_gets_internal_topics_and_no_other_change() {
+    let mut it = ControllerFixture::new(1);
+    it.create_topic("t", 1, 1);
+    let generation = READ_ONLY_GENERATION;
+    it.replay(&[RemoteStateRecord { generation, ..Default::default() }.into()]);
+    it.create_topic(GROUP_TOPIC, 1, 1);
+    let topics = vec![NewTopic::with_defaults("u")];
+    let results = it.submit(CreateTopicsParams { topics, ..Default::default() });
+    assert_eq!(code_and_message(&results[0].result).0, 44);
+    let topics = vec![NewPartitions { name: "t".into(), count: 2, assignments: None }];
+    let results = it.submit(CreatePartitionsParams { topics, ..Default::default() });
+    assert_eq!(code_and_message(&results[0].result).0, 44);
+    let topics = vec![TopicReference { name: Some("t".into()), ..Default::default() }];
+    let results = it.submit(DeleteTopicsParams { topics, ..Default::default() });
+    assert_eq!(code_and_message(&results[0].result).0, 44);
 }
