@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from typing import Any
 import brokers
 import loads
 import production
+import wire
 from rows import OTTLA_ONLY, WITH_KAFKA, Figure, Row
 from slow_store import SlowStore
 
@@ -21,6 +23,7 @@ PACE = {"log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 500, 
 CONSUMER = {"fetch.queue.backoff.ms": 1}
 # A reader that takes both cores would slow producers with any broker.
 PACED_BYTES_PER_S = 50_000_000
+RESTORED_PARTITIONS = 100
 
 
 def kafka_store(folder: Path) -> dict[str, object]:
@@ -127,8 +130,48 @@ def measure_small_broker(kind: Any, work: str, scale: float) -> Iterator[Figure]
         yield Figure("S3, small broker: peak memory", "MiB", int(peak_kib) / 1024)
 
 
+def read_each_partition(broker: Any, topic: str, count: int) -> None:
+    unread = set(range(count))
+
+    def fetch() -> bool:
+        topics = [{"topic": topic, "partitions": [{"partition": index, "partition_max_bytes": 1 << 20} for index in unread]}]
+        response = wire.call(("127.0.0.1", broker.port), "Fetch", 11, replica_id=-1, min_bytes=1, topics=topics)
+        unread.difference_update(it.partition_index for it in response.responses[0].partitions if it.records)
+        return not unread
+
+    brokers.poll(fetch)
+
+
+def wait_for_change(path: Path) -> None:
+    content = path.read_bytes()
+    brokers.poll(lambda: path.read_bytes() != content, 0.05)
+
+
+def measure_restore(kind: Any, work: str, scale: float) -> Iterator[Figure]:
+    broker = kind(work)
+    folder = broker.work_dir.resolve() / "bucket"
+    folder.mkdir()
+    settings = broker.settings | {"ottla.remote.url": folder.as_uri()}
+    broker.settings = settings | PACE | {"ottla.remote.upload.interval.ms": 500}
+    broker.start()
+    History(broker, "history", RESTORED_PARTITIONS, scale / 10).evict()
+    # The first swap may have begun before the topic was tiered.
+    for _ in range(2):
+        wait_for_change(folder / "cluster")
+    for name, key, value in ("--open", "read.only", "true"), ("restore", "restore.generation", "1"):
+        broker.kill()
+        shutil.rmtree(broker.work_dir / "data")
+        os.sync()
+        broker.settings = settings | {f"ottla.remote.{key}": value}
+        start_time = time.perf_counter()
+        broker.start()
+        read_each_partition(broker, "history", RESTORED_PARTITIONS)
+        yield Figure(f"{name}: from exec to a record of each of {RESTORED_PARTITIONS} partitions", "s", time.perf_counter() - start_time)
+
+
 ROWS = {
     "tiered-directory": Row("tiered storage on a directory", measure_directory, WITH_KAFKA, runs_max=3),
     "tiered-s3": Row("tiered storage over TLS, with 50 ms per request", measure_slow_store, OTTLA_ONLY, runs_max=3),
     "tiered-small": Row("24 tiered partitions in 64 MiB, with a cache of 32 MiB", measure_small_broker, OTTLA_ONLY, runs_max=3),
+    "tiered-restore": Row("a restore and --open of 100 tiered partitions on a directory", measure_restore, OTTLA_ONLY, runs_max=3),
 }

@@ -1,7 +1,8 @@
 //! Creates fixtures with the current Ottla. Run `compat-tests/run keep-format NAME` before changing
 //! an on-disk format.
 
-use super::snapshot::{self, PRODUCER_KEY};
+use super::backup::{self, Access, RESTORED_SUFFIX};
+use super::snapshot::PRODUCER_KEY;
 use super::tiering::{self, BUCKET_DIR};
 use super::{ARCHIVE_SUFFIX, FIRST_NODE_DIR, FOLDER, SNAPSHOT_FILE, security, settings_for};
 use crate::broker::{Broker, BrokerKind, StopSignal, data_dir};
@@ -45,25 +46,33 @@ const STEP_MS: i64 = 10_000;
 const FAR_FUTURE_MS: i64 = 4_102_444_800_000;
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates the archives `NAME-clean` and `NAME-killed`, of a single node or of three.
+/// Creates the archives `NAME-clean`, `NAME-killed` and `NAME-restored`, of a single node or of three.
 pub fn create_fixtures(context: &RunContext, name: &str, is_cluster: bool) -> Result<(), String> {
-    for (signal, suffix) in [(StopSignal::Term, "clean"), (StopSignal::Kill, "killed")] {
+    for suffix in ["clean", "killed", RESTORED_SUFFIX] {
+        let signal = if suffix == "clean" { StopSignal::Term } else { StopSignal::Kill };
         let broker_name = format!("keep-{suffix}");
         let bucket = context.scratch_dir(&format!("{broker_name}-ottla/{BUCKET_DIR}"))?;
         let settings = settings_for(context, &bucket.with_file_name("data"), true)?;
         let mut broker = Broker::start(BrokerKind::Ottla, context, &broker_name, &settings)?;
         let mut client = Client::open(context, &broker.bootstrap())?;
-        let producer = populate(&mut client, &broker)?;
-        super::groups::populate(&mut client)?;
-        super::mirrors::populate(context, &broker, &broker_name)?;
-        tiering::populate(&mut client)?;
+        // An opened bucket does not show these, but has them once it has the topics.
         security::populate(&mut client)?;
+        populate(&mut client, &broker)?;
+        super::groups::populate(&mut client)?;
+        tiering::populate(&mut client)?;
+        // A restore would forget the mirrors' producers.
+        if suffix == RESTORED_SUFFIX {
+            let before = backup::stop_after_uploads(context, &mut broker, signal)?;
+            let access = Access::Restore { generation: 1 };
+            broker = backup::check(context, &broker_name, &broker.data_dir(), &before, access)?;
+        } else {
+            super::mirrors::populate(context, &broker, &broker_name)?;
+        }
+        let producer = produce_idempotently(&mut Client::open(context, &broker.bootstrap())?)?;
         if is_cluster {
             broker = grow_into_cluster(context, broker, &broker_name)?;
-            client = Client::open(context, &broker.bootstrap())?;
         }
-        let mut snapshot = snapshot::capture(&mut client)?;
-        broker.stop(signal)?;
+        let mut snapshot = backup::stop_after_uploads(context, &mut broker, signal)?;
         snapshot.insert(PRODUCER_KEY.into(), json!(producer));
         let text = serde_json::to_string_pretty(&snapshot).map_err(|e| e.to_string())?;
         std::fs::write(broker.work_dir.join(SNAPSHOT_FILE), text)
@@ -95,8 +104,8 @@ fn grow_into_cluster(
     Broker::start(BrokerKind::Ottla, context, name, &settings_for(context, &data, true)?)
 }
 
-/// Creates topics, configs, records and commits. Returns the id of the idempotent producer.
-fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
+/// Creates topics, configs, records and commits.
+fn populate(client: &mut Client, broker: &Broker) -> Result<(), String> {
     let fast_roll = ("segment.ms", "1000");
     for codec in CODECS {
         create_topic(
@@ -140,7 +149,11 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
         Some(TRIMMED_START_OFFSET)
     })?;
     commit(client, 0, 4, "note")?;
-    commit(client, 0, 5, "a later note")?;
+    commit(client, 0, 5, "a later note")
+}
+
+/// Returns the producer's id.
+fn produce_idempotently(client: &mut Client) -> Result<i64, String> {
     let id = init_producer_id(client)?;
     for sequence in 0..NEXT_SEQUENCE {
         produce(

@@ -43,13 +43,13 @@ pub fn capture(client: &mut Client, snapshot: &mut Snapshot) -> Result<(), Strin
     }
     for topic in [CLOSED_TOPIC, OPENED_TOPIC] {
         capture_topic_metadata(client, topic, snapshot)?;
+        snapshot.insert(format!("{topic}, batches"), fetch_batches(client, topic, 0, 0)?);
         // The closed topic refuses this, and the opened one takes it for a repeat.
         let retry = produce_request(topic, &idempotent_batch_spec(PRODUCER_IDS[1], 0))?;
         snapshot.insert(
             format!("{topic}, a retry"),
             client.call("Produce", 7, retry)?["responses"].clone(),
         );
-        snapshot.insert(format!("{topic}, batches"), fetch_batches(client, topic, 0, 0)?);
         let request = json!({ "topics": [{ "name": topic, "partitionIndexes": [0] }] });
         snapshot.insert(
             format!("{topic}, producers"),

@@ -5,6 +5,7 @@
 //! `create` builds a fixture and `snapshot` captures what a client sees of it. A fixture is the
 //! directory of a single node, or of a local cluster whose first node has all partitions.
 
+mod backup;
 mod create;
 mod groups;
 mod mirrors;
@@ -23,6 +24,7 @@ use crate::support::commands::capture_stdout;
 use crate::support::kafka_tools;
 use crate::support::mutations::mutations;
 use crate::verdict::TestResult;
+use backup::Access;
 pub use create::create_fixtures;
 use serde_json::json;
 use snapshot::Snapshot;
@@ -41,6 +43,7 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let mut tests = Vec::new();
     for fixture in list_fixtures(context)? {
         tests.extend(check_fixture(context, &fixture)?);
+        tests.extend(check_bucket(context, &fixture)?);
     }
     Ok(tests)
 }
@@ -65,7 +68,7 @@ fn settings_for(context: &RunContext, data: &Path, has_acls: bool) -> Result<Set
     if bucket.exists() {
         let url = format!("file://{}", bucket.display());
         settings.properties.insert("ottla.remote.url".into(), url);
-        settings.properties.insert("remote.log.manager.task.interval.ms".into(), "100".into());
+        settings.add_file(&context.root_dir.join(FOLDER).join("bucket.properties"))?;
     }
     if data.join(FIRST_NODE_DIR).exists() {
         let listener = format!("PLAINTEXT://127.0.0.1:{}", ports::find_consecutive(CLUSTER_NODES)?);
@@ -120,6 +123,20 @@ fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>,
         tests.push(TestResult { name: format!("{fixture}: {}", result.name), ..result });
     }
     Ok(tests)
+}
+
+fn check_bucket(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>, String> {
+    let name = format!("formats-bucket-{fixture}");
+    let UnpackedFixture { data, snapshot, .. } = unpack(context, fixture, &name)?;
+    if !backup::exists(&data) {
+        return Ok(Vec::new());
+    }
+    let test = |label: &str, access| {
+        let outcome = backup::check(context, &name, &data, &snapshot, access).map(drop);
+        TestResult::new(format!("{fixture}: its bucket is {label}"), outcome)
+    };
+    let generation = if fixture.ends_with(backup::RESTORED_SUFFIX) { 2 } else { 1 };
+    Ok(vec![test("opened", Access::Open), test("restored", Access::Restore { generation })])
 }
 
 /// Checks that a retry of the last batch is deduplicated, the next sequence is accepted, and a
@@ -180,6 +197,10 @@ pub fn self_check(context: &RunContext) -> Result<(), String> {
                     return Err(format!("{fixture}: a change to `{label}` was not detected"));
                 }
             }
+        }
+        // A backup would bring the lost records back.
+        if backup::exists(&data) {
+            continue;
         }
         let first_node = data.join(FIRST_NODE_DIR);
         empty_last_segment(if first_node.exists() { &first_node } else { &data })?;

@@ -4,13 +4,14 @@ import contextlib
 import logging.handlers
 import os
 import random
+import subprocess
 import tempfile
 import time
 from functools import cache
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
-from local_broker import Broker
+from local_broker import Broker, binary
 from programs import KafkaTools
 from verdicts import PATIENCE_SECONDS, Shared, check, eventually, expect, wait_until
 
@@ -32,6 +33,14 @@ def new_directory() -> Path:
 
 def options(settings: dict) -> list[str]:
     return [f"--set={key}={value}" for key, value in settings.items()]
+
+
+def expect_refusal(settings: dict, advice: str) -> str:
+    """Returns the log of the node that has not started."""
+    command = [binary(), "--ephemeral", "--port=0", *options(settings)]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    assert result.returncode == 1 and advice in result.stderr.splitlines()[-1], f"exit code {result.returncode}: {result.stderr}"
+    return result.stderr
 
 
 def expect_records(actual: list, expected: list) -> None:

@@ -1,24 +1,28 @@
-"""Tiered topics on file://."""
+"""Tiered topics and backups on file://."""
 
 import contextlib
 
 import wire
-from history import MIB, OUTAGES, READS, TOPIC, History, check_from_cold, librdkafka_reads_what_was_committed, new_directory
+from backup import AUTHORIZER, BACKUPS, GENERATION, Backup, open_bucket
+from history import MIB, OUTAGES, READS, TOPIC, History, check_from_cold, expect_refusal, librdkafka_reads_what_was_committed, new_directory
 from verdicts import Shared, check_each, detects, expect, finish, main, pattern, wait_until
 
 
 class Directory:
     def __init__(self) -> None:
         self.path = new_directory()
-        self.settings = {"ottla.remote.url": f"file://{self.path}"}
+        self.settings = self.reader_settings = {"ottla.remote.url": f"file://{self.path}"}
 
     @contextlib.contextmanager
-    def outage(self):
-        aside = self.path.rename(self.path.with_suffix(".away"))
+    def outage(self, folder: str = ""):
+        aside = (self.path / folder).rename(self.path.with_suffix(".away"))
         try:
             yield
         finally:
-            aside.rename(self.path)
+            aside.rename(self.path / folder)
+
+    def objects(self) -> dict:
+        return {path: path.read_bytes() for path in self.path.rglob("*") if path.is_file()}
 
 
 def a_new_replica_copies_only_the_tail_and_serves_everything() -> None:
@@ -33,6 +37,28 @@ def a_new_replica_copies_only_the_tail_and_serves_everything() -> None:
         librdkafka_reads_what_was_committed(history)
 
 
+def expect_no_restore(backup: Backup, settings: dict, advice: str) -> None:
+    objects = backup.store.objects()
+    expect_refusal(backup.store.settings | {GENERATION: backup.generation} | settings, advice)
+    assert backup.store.objects() == objects, "the bucket has changed"
+
+
+def acls_need_an_authorizer(backup: Backup) -> None:
+    expect_no_restore(backup, {}, "set authorizer.class.name")
+
+
+def only_a_restore_needs_the_secrets(backup: Backup) -> None:
+    with backup.store.outage("secrets"):
+        expect_no_restore(backup, AUTHORIZER, "secrets/")
+        open_bucket(backup.store).close()
+
+
+def a_restore_needs_the_present_generation(backup: Backup) -> None:
+    backup.restore().close()
+    for generation in backup.generation - 1, backup.generation + 1:
+        expect_no_restore(backup, AUTHORIZER | {GENERATION: generation}, f"{GENERATION}={backup.generation}")
+
+
 def lose_the_first_record() -> None:
     with History(Directory()) as history:
         topics = [{"name": TOPIC, "partitions": [{"offset": history.committed[1][0]}]}]
@@ -45,4 +71,6 @@ if pattern() == "--self-check":
 with Shared(History, Directory()) as shared:
     check_from_cold(READS + OUTAGES, shared)
 check_each([a_new_replica_copies_only_the_tail_and_serves_everything])
+refusals = [acls_need_an_authorizer, only_a_restore_needs_the_secrets, a_restore_needs_the_present_generation]
+check_each(BACKUPS + refusals, Shared(Backup, Directory()), prefix="backup/")
 finish()

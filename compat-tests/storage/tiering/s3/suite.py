@@ -1,91 +1,64 @@
-"""Tiered topics on SeaweedFS, with static keys."""
+"""Tiered topics and backups on SeaweedFS."""
 
-import contextlib
-import hashlib
-import json
-import random
-import re
-import subprocess
-from pathlib import Path
+from functools import partial
 
-from history import OUTAGES, READS, TOPIC, History, check_from_cold, new_directory, options
-from local_broker import Broker, binary
+import wire
+from backup import BACKUPS, Backup, client_settings, register
+from confluent_kafka.admin import AdminClient
+from history import OUTAGES, READS, TOPIC, History, check_from_cold, expect_refusal, new_directory, options
+from local_broker import Broker
+from nodes import LAYOUTS, Nodes
+from store import ENDPOINTS, HOME, PLAIN, PORTS, SECRET, SECURE, Prefix, call, seaweedfs
 from verdicts import PATIENCE_SECONDS, Shared, check, check_each, eventually, expect, finish, wait_until
-
-HOME = new_directory()
-KEY, SECRET = "test", "test-secret"
-# All ports are free here, but SeaweedFS names sockets in /tmp after them, which another run must not share.
-FIRST_PORT = random.randrange(2000, 9000, 5)
-PORTS = {name: port for port, name in enumerate(["master.port", "volume.port", "filer.port", "s3.port", "s3.port.https"], FIRST_PORT)}
-PLAIN, SECURE = (f"127.0.0.1:{PORTS[name]}" for name in ("s3.port", "s3.port.https"))
-ENDPOINTS = {"http": f"http://{PLAIN}", "https": f"https://{SECURE}"}
-
-
-def call(method: str, path: str, body: str = "") -> str:
-    login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}"]
-    content = ["--data", body, "--header", f"x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}"]
-    command = ["curl", "-fsS", "--noproxy", "*", "--max-time", "30", "-X", method, *login, *content, f"http://{PLAIN}/ottla{path}"]
-    result = subprocess.run(command, capture_output=True, text=True)
-    expect(result.returncode, 0, result.stderr)
-    return result.stdout
-
-
-@contextlib.contextmanager
-def seaweedfs():
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    for name in ("server", "stranger"):
-        request = f"openssl req -x509 -nodes -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -keyout {name}.key -out {name}.pem"
-        subprocess.run(request.split(), cwd=HOME, check=True, capture_output=True)
-    identity = {"name": "test", "actions": ["Admin"], "credentials": [{"accessKey": KEY, "secretKey": SECRET}]}
-    (HOME / "s3.json").write_text(json.dumps({"identities": [identity]}))
-    command = "weed server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -volume.max=30 -volume.minFreeSpace=0 -s3"
-    command += " -s3.config=s3.json -s3.port.iceberg=0 -s3.key.file=server.key -s3.cert.file=server.pem"
-    with (HOME / "seaweedfs.txt").open("w") as log:
-        server = subprocess.Popen(command.split() + [f"-{name}={port}" for name, port in PORTS.items()], cwd=HOME, stdout=log, stderr=log)
-    try:
-        eventually(lambda: call("PUT", ""), pause_seconds=0.5)
-        # A new server fails or delays its first puts.
-        eventually(lambda: call("PUT", "/first", "x"), pause_seconds=0.5)
-        yield
-    finally:
-        for socket in set(re.findall(r"/tmp/seaweedfs-\S+", Path("/proc/net/unix").read_text())):
-            Path(socket).unlink(missing_ok=True)
-        server.kill()
-
-
-class Prefix:
-    def __init__(self, name: str, scheme: str = "https") -> None:
-        self.name = name
-        s3 = {"endpoint": ENDPOINTS[scheme], "ca.location": HOME / "server.pem", "access.key.id": KEY, "secret.access.key": SECRET}
-        self.settings = {"ottla.remote.url": f"s3://ottla/{name}"} | {f"ottla.remote.s3.{key}": value for key, value in s3.items()}
-
-    @contextlib.contextmanager
-    def outage(self):
-        port = self.settings["ottla.remote.s3.endpoint"].rsplit(":", 1)[1]
-        rule = f"INPUT --wait --protocol tcp --dport {port} --jump REJECT --reject-with tcp-reset".split()
-        subprocess.run(["iptables", "--append", *rule], check=True)
-        try:
-            yield
-        finally:
-            subprocess.run(["iptables", "--delete", *rule], check=True)
-
-    def topic_objects(self) -> list[str]:
-        return re.findall(rf"<Key>({self.name}/topics/[^<]*[^/<])</Key>", call("GET", ""))
 
 
 def a_topic_deleted_in_an_outage_leaves_only_foreign_objects(history: History) -> None:
-    foreign = history.store.topic_objects()[0].rsplit("/", 1)[0] + "/notes.txt"
+    topic_id = wire.call(history.broker.addresses[0], "Metadata", 12, topics=[{"name": TOPIC}]).topics[0].topic_id.hex()
+
+    def topic_objects() -> list[str]:
+        return [key for key in history.store.objects() if topic_id in key]
+
+    foreign = topic_objects()[0].rsplit("/", 1)[0] + "/notes.txt"
     call("PUT", f"/{foreign}", "x")
     with history.store.outage():
         history.broker.tool("topics", "--delete", "--topic", TOPIC)
-    eventually(lambda: expect(history.store.topic_objects(), [foreign]))
+    eventually(lambda: expect(topic_objects(), [foreign]))
 
 
-def expect_refusal(settings: dict, advice: str) -> None:
-    command = [binary(), "--ephemeral", "--port=0", *options(Prefix("unused").settings | settings)]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
-    assert result.returncode == 1 and advice in result.stderr.splitlines()[-1], f"exit code {result.returncode}: {result.stderr}"
-    assert SECRET not in result.stderr, "the secret is in the log"
+def expect_three_replicas_in_sync(broker) -> None:
+    topics = AdminClient(client_settings(broker)).list_topics(timeout=PATIENCE_SECONDS).topics.values()
+    expect({len(it.isrs) for topic in topics for it in topic.partitions.values()}, {3}, "the sizes of the ISRs")
+
+
+def restored_followers_take_over(backup: Backup) -> None:
+    with backup.restore() as nodes:
+        eventually(lambda: expect_three_replicas_in_sync(nodes))
+        nodes.brokers.pop(0).close()
+        eventually(lambda: backup.expect_all_on(nodes))
+
+
+def a_restore_acts_only_once(backup: Backup) -> None:
+    with backup.restore() as nodes:
+        nodes.tool("console-producer", "--topic=exempt", input="only on the disks")
+    with backup.restart() as nodes:
+        expect(nodes.tool("console-consumer", "--topic=exempt", "--from-beginning", "--max-messages=1"), "only on the disks\n")
+
+
+def a_restored_cluster_is_backed_up_in_turn(backup: Backup) -> None:
+    with backup.restore() as broker:
+        assert register(broker, "long") > 1000, "the id of a lost schema may be given out again"
+        backup.write_and_crash(broker)
+    with backup.restore() as broker:
+        backup.expect_all_on(broker)
+
+
+def fewer_nodes_restore_everything(backup: Backup) -> None:
+    with backup.restore("--brokers=2", start=Broker) as broker:
+        backup.expect_all_on(broker)
+
+
+def a_mistake_is_named(settings: dict, advice: str) -> None:
+    assert SECRET not in expect_refusal(Prefix("unused").settings | settings, advice), "the secret is in the log"
 
 
 def a_second_cluster_is_refused() -> None:
@@ -110,6 +83,11 @@ with seaweedfs():
         with Shared(History, Prefix(scheme, scheme)) as shared:
             check_from_cold([*READS, *OUTAGES, a_topic_deleted_in_an_outage_leaves_only_foreign_objects], shared, f"{scheme}/")
     for name, (key, value, advice) in MISTAKES.items():
-        check(f"a_mistake_is_named/{name}", expect_refusal, {f"ottla.remote.{key}": value}, advice)
+        check(f"a_mistake_is_named/{name}", a_mistake_is_named, {f"ottla.remote.{key}": value}, advice)
     check_each([a_second_cluster_is_refused])
+    for name, layout in LAYOUTS.items():
+        tests = [restored_followers_take_over, a_restore_acts_only_once, a_restored_cluster_is_backed_up_in_turn]
+        # These come last, because they leave the bucket with fewer replicas.
+        tests += [*BACKUPS, fewer_nodes_restore_everything]
+        check_each(tests, Shared(Backup, Prefix(name), partial(Nodes, layout)), prefix=f"{name}/")
 finish()
