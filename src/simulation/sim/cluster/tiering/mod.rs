@@ -145,9 +145,13 @@ fn find_backlog(client: &ClusterClient) -> Option<String> {
         let (config, snapshot) = (replica.config(), replica.snapshot()?);
         let segments = replica.with_log(Log::segments).ok()?;
         let slack = |limit: i64| (limit as u64).saturating_add(config.segment_size_bytes() as u64);
+        // Each replica of a log that is whole on disk applies the retention to its own segments.
+        let has_own_start = config.is_backed_up() && !snapshot.is_leader;
         let is_done = if config.is_in_bucket() {
             manifest.end_offset.max(snapshot.start_offset) == snapshot.end_offset
-                && (manifest.is_empty() || manifest.start_offset >= snapshot.start_offset)
+                && (manifest.is_empty()
+                    || has_own_start
+                    || manifest.start_offset >= snapshot.start_offset)
                 && manifest.size_bytes() <= slack(config.retention_bytes)
                 && (config.is_backed_up()
                     || replica.with_log(Log::size_bytes).ok()?

@@ -138,7 +138,7 @@ impl FolderWatch {
     }
 }
 
-/// Counts the objects of the whole bucket that nothing names.
+/// Counts the objects of the whole bucket that nothing names. Nobody removes a probe that has failed.
 pub async fn count_orphans(client: &ClusterClient, objects: &Objects) -> usize {
     let (copy, image) = (copy_of(&client.env, objects), client.observer.lock().newest_image());
     let bucket = Bucket(Arc::new(copy.clone()));
@@ -146,7 +146,8 @@ pub async fn count_orphans(client: &ClusterClient, objects: &Objects) -> usize {
     for folder in [SnapshotFolder::Metadata, SnapshotFolder::Secrets] {
         bucket.read_snapshot(&owner.snapshot, folder).await.expect("intact");
     }
-    let mut count = objects.len() - copy.counts().gets as usize;
+    let mut count =
+        objects.keys().filter(|it| !it.starts_with("probe-")).count() - copy.counts().gets as usize;
     for (topic, index, _) in image.topics().partitions() {
         let mut watch = FolderWatch::new(topic.id, index);
         let content = watch.read_if_changed(&client.env, &copy).await;

@@ -1,5 +1,7 @@
 //! The loss of all disks, and the restore from the bucket.
 
+use std::ops::Range;
+
 use tokio::task::JoinHandle;
 
 use super::super::faults::pick;
@@ -30,20 +32,26 @@ pub async fn lose_all_disks(cluster: &mut SimCluster) -> i64 {
     generation
 }
 
-/// Asserts that the bucket gets all stable records within an interval.
+/// The offsets from the last stable one to the high watermark.
+fn unstable_offsets(cluster: &SimCluster, topic: &str) -> Range<Offset> {
+    let Some(leader) = leader_of(cluster, topic) else { return 0..0 };
+    let end = leader.snapshot().expect("a log").high_watermark;
+    leader.with_log_mut(|log| log.first_unstable_offset(end)).unwrap_or(end).min(end)..end
+}
+
+/// Asserts that the bucket gets all stable records within an interval. The replacement of a cleaned
+/// log may also wait for the transactions that are open meanwhile.
 pub async fn verify_upload_interval(cluster: &SimCluster) {
-    let stable_offsets = [TOPIC, KEYS_TOPIC].map(|topic| {
-        let Some(leader) = leader_of(cluster, topic) else { return 0 };
-        let end = leader.snapshot().expect("a log").high_watermark;
-        leader.with_log_mut(|log| log.first_unstable_offset(end)).unwrap_or(end).min(end)
-    });
+    let [stable, stable_keys] = [TOPIC, KEYS_TOPIC].map(|it| unstable_offsets(cluster, it).start);
     cluster.clock.sleep(SECOND + UPLOAD_TIME).await;
-    let model = &cluster.model().tiering;
-    let ends = [model.manifest.end_offset, model.keys.bucket.end_offset];
-    assert!(
-        ends.iter().zip(stable_offsets).all(|(end, stable)| *end >= stable),
-        "more than an upload interval would be lost: {ends:?} of {stable_offsets:?}"
-    );
+    let end = cluster.model().tiering.manifest.end_offset;
+    assert!(end >= stable, "more than an upload interval would be lost: {end}..{stable}");
+    let keys_end = unstable_offsets(cluster, KEYS_TOPIC).end;
+    let has_keys = |it: &SimCluster| it.model().tiering.keys.bucket.end_offset >= stable_keys;
+    let is_due =
+        |it: &SimCluster| has_keys(it) || unstable_offsets(it, KEYS_TOPIC).start >= keys_end;
+    cluster.wait_until(RECOVERY_TIME, "the transactions end", is_due).await;
+    cluster.wait_until(SECOND + UPLOAD_TIME, "the stable keys are uploaded", has_keys).await;
 }
 
 fn is_downloading(cluster: &SimCluster, topic: &str) -> bool {

@@ -249,7 +249,7 @@ fn a_tiered_log_keeps_its_records_through_faults() {
 
 #[test]
 fn a_seed_replays_byte_for_byte() {
-    assert_eq!(run_seed(8), run_seed(8));
+    assert_eq!(run_seed(20), run_seed(20));
 }
 
 #[test]
