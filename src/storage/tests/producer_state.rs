@@ -262,6 +262,16 @@ fn verification(guard: u64, epoch: i16, sequence: i32) -> VerificationEntry {
 }
 
 #[test]
+fn a_new_epoch_gets_past_its_first_batch_although_an_older_transaction_hangs() {
+    let mut producers = ProducerTable::default();
+    producers.apply(&header(0, 1, 5, 0, 1, true), None);
+    producers.start_verification(ProducerId(1), verification(11, 6, 0));
+    producers.apply(&header(1, 1, 6, 0, 1, true), None);
+    let (second, guard) = (header(2, 1, 6, 1, 1, true), VerificationGuard::Required(None));
+    assert_eq!(label(producers.check(&second, AppendOrigin::Client, guard)), "ok");
+}
+
+#[test]
 fn another_epoch_does_not_disturb_a_pending_verification() {
     let mut producers = ProducerTable::default();
     let id = ProducerId(1);

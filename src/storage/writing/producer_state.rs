@@ -360,6 +360,10 @@ impl ProducerTable {
         if header.is_control() {
             return None;
         }
+        // An unclean election may have left a transaction of an earlier epoch open.
+        if header.is_transactional() && producer.epoch != header.producer_epoch {
+            self.verifications.remove(&producer_id);
+        }
         producer.update_epoch(header.producer_epoch);
         producer.update_inherited(header);
         producer.add_batch(BatchMetadata::from_header(header));
