@@ -19,6 +19,7 @@ use object_store::client::{
     HttpResponseBody, HttpService,
 };
 use rustls::ClientConfig;
+use tokio::io::BufReader;
 use tokio::sync::Notify;
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
@@ -107,6 +108,8 @@ impl Transport {
         let stream = self.env.net.connect_with(&self.env.tasks, &url.address()).await?;
         let stream = if url.is_https {
             let name = server_name(host.trim_matches(['[', ']'])).map_err(io::Error::other)?;
+            // rustls would ask the socket for a few kilobytes at a time.
+            let stream = BufReader::with_capacity(FRAME_BYTES, stream);
             Either::Left(TlsConnector::from(self.tls.clone()).connect(name, stream).await?)
         } else {
             Either::Right(stream)

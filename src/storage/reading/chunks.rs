@@ -124,11 +124,11 @@ impl ChunkFile {
     pub fn append(&mut self, parts: &[Bytes]) -> Result<(), DiskError> {
         let path = self.segment.file.path(FileKind::Log);
         let file = self.segment.file.open_log()?;
-        for part in parts {
-            self.dir.reserve.charge_replicated(part.len(), || path.clone())?;
-            file.write_all_at(&[part], self.written_bytes).context("write", &path)?;
-            self.written_bytes += part.len() as u64;
-        }
+        // A copy costs less than a write for each record of TLS.
+        let bytes = parts.concat();
+        self.dir.reserve.charge_replicated(bytes.len(), || path.clone())?;
+        file.write_all_at(&[&bytes], self.written_bytes).context("write", &path)?;
+        self.written_bytes += bytes.len() as u64;
         Ok(())
     }
 
