@@ -63,7 +63,7 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>, clock
         let Some(replicas) = replicas.upgrade() else { return };
         let Replicas { topics, log_dirs, writer, reader, fetch_sessions, .. } = &*replicas;
         report_partitions(topics, page);
-        report_mirrors(topics, clock.now(), page);
+        report_mirrors(&replicas, clock.now(), page);
         page.put(ScrapedMetric::FetchSessions, fetch_sessions.count());
         page.put(ScrapedMetric::FetchSessionPartitions, fetch_sessions.partition_count());
         reader.delayed_requests.report(page);
@@ -76,8 +76,11 @@ pub(super) fn register_gauges(metrics: &Metrics, replicas: &Arc<Replicas>, clock
     });
 }
 
-fn report_mirrors(topics: &TopicTable, now: Instant, page: &mut MetricsPage) {
-    for partition in topics.local_partitions().into_iter().filter(|it| it.has_mirror()) {
+fn report_mirrors(replicas: &Replicas, now: Instant, page: &mut MetricsPage) {
+    for topic in replicas.refused_mirrors.reasons(now).keys() {
+        page.put_labelled(ScrapedMetric::MirrorFailed, &["", topic], 1);
+    }
+    for partition in replicas.topics.local_partitions().into_iter().filter(|it| it.has_mirror()) {
         let Some(status) = partition.mirror_status(now).filter(|it| it.is_closed) else { continue };
         let labels = &[&*partition.index.to_string(), &partition.topic];
         page.put_labelled(ScrapedMetric::MirrorFailed, labels, u8::from(status.failure.is_some()));

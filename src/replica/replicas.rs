@@ -13,7 +13,7 @@ use super::produce::ReplicaWriter;
 use super::repair::LogRepairer;
 use super::replication::{BrokerClocks, IsrManager, ReplicaFollower};
 use super::share::ShareManager;
-use super::topics::{ReplicaLifecycle, TopicTable};
+use super::topics::{RefusedMirrors, ReplicaLifecycle, TopicTable};
 use ottla_base::common::BrokerId;
 use ottla_base::env::Env;
 use ottla_base::telemetry::Metrics;
@@ -57,6 +57,7 @@ pub struct Replicas {
     pub clocks: Arc<BrokerClocks>,
     pub fetch_sessions: FetchSessionCache,
     pub shares: ShareManager,
+    pub refused_mirrors: RefusedMirrors,
 }
 
 impl Replicas {
@@ -114,6 +115,7 @@ impl Replicas {
                 config.memory.replicated_bytes,
             )),
             shares: ShareManager::new(&env, &metrics, &topics),
+            refused_mirrors: RefusedMirrors::default(),
             isr_manager,
             clocks,
             topics,

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import signal
 import subprocess
 from contextlib import closing
 from dataclasses import dataclass
@@ -46,6 +47,10 @@ class Run:
         output = self.log.read_text()
         expect(self.process.returncode, code, f"the exit code of {self.process.args[3:]} after `{output[-1500:]}`")
         return output
+
+    def interrupt(self) -> str:
+        self.process.send_signal(signal.SIGINT)
+        return self.finish(128 + signal.SIGINT)
 
     def check_running(self) -> None:
         """Waiting would not help, so this raises an error that `eventually` does not wait out."""

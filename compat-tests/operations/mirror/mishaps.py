@@ -13,7 +13,6 @@ from runner import eventually, expect
 from wire import call, encode_request, receive_frame, send
 
 UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND = 25, 69
-LARGE_TESTS = {}
 
 
 def copy_table(source: Side, target: Side, tombstone_retention_ms: int) -> None:
@@ -126,13 +125,6 @@ def a_member_whose_address_was_turned_is_told_to_join_again(source, target, _):
     eventually(lambda: expect(heartbeat(), GROUP_ID_NOT_FOUND))
     catch_up(source, target)
     expect(heartbeat(), UNKNOWN_MEMBER_ID)
-
-
-@between(target_settings={"ottla.memory.max.bytes": 64 << 20}, into=LARGE_TESTS)
-def a_topic_above_the_memory_ceiling_holds_up_no_other(source, target, link):
-    source.run("topics --create --topic wide --partitions 3000")
-    with link.start("--follow") as run:
-        run.wait_for("wide: The target refuses it", "2 partitions: lag 0", "1 topic REFUSED")
 
 
 def a_node_that_missed_the_deletion_of_a_rehearsal_keeps_none_of_it():

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import behaviours
+import details
 import mishaps
 import network
 import verdicts
@@ -15,7 +16,7 @@ TESTS = {
     "a_kafka_node_is_moved_under_load_and_kills_and_back": partial(move, 1, tool_kills=4, ottla_kills=1, kafka_kills=0),
     "more/three_kafka_nodes_are_moved_under_100_kills_and_back": partial(move, 3, tool_kills=75, ottla_kills=21, kafka_kills=4),
     **{f"more/{test.__name__}": test for test in mishaps.ON_THREE_NODES},
-    **{f"more/{name}": test for name, test in mishaps.LARGE_TESTS.items()},
+    **{f"more/{name}": test for name, test in details.TESTS.items()},
     **behaviours.TESTS,
 }
 SELF_CHECKS = {}

@@ -56,11 +56,14 @@ impl ForwardedHandler for OttlaMirrorRequest {
                 .with_principal(call.session.identity(call.peer).principal.to_string().into()),
             Some(MirrorOperation::Append) => append(broker, &call.request.appends).await,
             Some(MirrorOperation::Adopt) => adopt(broker, &call.request.transactions).await,
-            _ => {
-                let change = change_topics(broker, call).await;
-                change.unwrap_or_else(|it| {
+            operation => {
+                let response = change_topics(broker, call).await.unwrap_or_else(|it| {
                     refuse(Outcome::new(PartitionMemoryError::CODE, &it.to_string()))
-                })
+                });
+                if operation == Some(MirrorOperation::Declare) {
+                    record_refusals(broker, &call.request.topics, &response);
+                }
+                response
             }
         }
     }
@@ -90,6 +93,25 @@ async fn change_topics(
     let grown = sizes().map(|(name, count)| NewPartitions { name, count, assignments: None });
     let _for_partitions = broker.reserve_partitions(&Vec::from_iter(grown))?;
     Ok(forward(broker, call).await)
+}
+
+fn record_refusals(broker: &Broker, topics: &[SourceTopic], response: &OttlaMirrorResponse) {
+    let shorten = |text: &str| truncate_chars(text, FAILURE_CHARS_MAX).into();
+    let record = |topic: &SourceTopic, code: i16, message: Option<&str>| {
+        let reason = ErrorCode::check(code).err().map(|it| shorten(message.unwrap_or(it.name())));
+        broker.replicas.refused_mirrors.record(
+            shorten(&topic.name),
+            reason,
+            broker.env.clock.now(),
+        );
+    };
+    for (topic, result) in topics.iter().zip(&response.results) {
+        record(topic, result.error_code, result.error_message.as_deref());
+    }
+    // The tool splits a request that is too large, until one topic is to blame.
+    if topics.len() == 1 && response.error_code == ErrorCode::PolicyViolation as i16 {
+        record(&topics[0], response.error_code, response.error_message.as_deref());
+    }
 }
 
 fn describe(broker: &Broker) -> OttlaMirrorResponse {

@@ -1,4 +1,4 @@
-//! The lag and the failures of the closed mirrors that a broker leads.
+//! The lag and the failures of the closed mirrors that a broker leads, and the topics that it refuses.
 
 use crate::parts::{Finding, FindingKind, Severity};
 use crate::text::NumberText;
@@ -12,7 +12,7 @@ pub fn findings(visit: &Visit) -> Vec<Finding> {
     let mut copies = closed_partitions(visit);
     let failed = Vec::from_iter(copies.extract_if(.., |it| it.1.failure.is_some()));
     let silent = Vec::from_iter(copies.extract_if(.., |it| it.1.lag.is_none()));
-    let mut findings = Vec::new();
+    let mut findings = Vec::from_iter(refusal_finding(visit));
     if let Some((name, MirrorStatus { failure: Some(reason), .. })) = failed.first() {
         findings.push(Severity::Fault.finding(
             FindingKind::Mirror,
@@ -43,6 +43,18 @@ pub fn findings(visit: &Visit) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+fn refusal_finding(visit: &Visit) -> Option<Finding> {
+    let broker = visit.broker();
+    let mut reasons = broker.replicas.refused_mirrors.reasons(broker.env.clock.now());
+    reasons.retain(|name, _| visit.allows(AclOperation::Describe, Resource::Topic(name)));
+    let (name, reason) = reasons.first_key_value()?;
+    Some(Severity::Fault.finding(
+        FindingKind::Mirror,
+        format!("Node {} refuses to mirror {}.", broker.id, reasons.len().count_of("topic")),
+        format!("{name}: {reason} The warnings of “ottla tools mirror” name them all."),
+    ))
 }
 
 fn closed_partitions(visit: &Visit) -> Vec<(TopicPartition, MirrorStatus)> {

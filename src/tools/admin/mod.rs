@@ -208,6 +208,11 @@ impl Admin {
         Self::from_config_file(bootstrap, options.value("command-config")?)
     }
 
+    /// Fails now for bad security settings, instead of at the first call.
+    pub fn with_valid_security(self) -> ToolResult<Self> {
+        Ok(self.connector.clone().map(|_| self)?)
+    }
+
     /// Makes a call fail with `NetworkException` as soon as its node cannot be reached.
     pub fn without_reconnecting(self) -> Self {
         Self { reconnects: false, ..self }

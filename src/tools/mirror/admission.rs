@@ -6,7 +6,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::link::Link;
 use super::progress::print_warning;
-use super::reader::{Isolation, LogReader};
+use super::reader::{Isolation, LogReader, Side};
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::{acls, ensure_none, some_of};
 use crate::admin::Topics;
@@ -105,8 +105,12 @@ fn has_readable_schemas(link: &mut Link) -> ToolResult<bool> {
     if topics.values().any(|topic| topic.error_code != 0) {
         return Ok(false);
     }
-    let mut reader =
-        LogReader::new(&mut link.source, TopicPartition::new(SCHEMAS_TOPIC, 0), &topics);
+    let mut reader = LogReader::new(
+        Side::Source,
+        &mut link.source,
+        TopicPartition::new(SCHEMAS_TOPIC, 0),
+        &topics,
+    );
     let result = reader.fetch(0, Isolation::Uncommitted);
     Ok(!result.is_err_and(|it| it.is(ErrorCode::TopicAuthorizationFailed)))
 }

@@ -16,7 +16,7 @@ use super::copier::{COMPARISON_INTERVAL, next_round};
 use super::groups::{self, Bounds};
 use super::link::{Link, Offsets, about, is_transient, list_log_ends, list_offsets};
 use super::progress::{ProgressLine, Status, print_warning};
-use super::reader::{LogReader, bytes_of, content_digest};
+use super::reader::{LogReader, Side, bytes_of, differing_records};
 use super::settings::{self, Retention, SettingsResult};
 use super::target::{self, is_closed, partitions_of};
 use super::writer::{LogWriter, surprise};
@@ -190,21 +190,10 @@ impl WayBack {
         name: &TopicPartition,
         offsets: std::ops::Range<Offset>,
     ) -> Result<(), Exception> {
-        let mut digests = BTreeMap::<Offset, [Option<u32>; 2]>::new();
-        let sides =
-            [(&mut self.link.source, &self.topics), (&mut self.link.target, &self.kafka_topics)];
-        for (side, (admin, topics)) in sides.into_iter().enumerate() {
-            let stable_end =
-                LogReader::new(admin, name.clone(), topics).scan(offsets.clone(), |record| {
-                    digests.entry(record.offset).or_default()[side] = Some(content_digest(&record));
-                })?;
-            if stable_end < offsets.end {
-                let message =
-                    format!("Waiting for a transaction that is open at offset {stable_end}.");
-                return Err(Exception::from_code(ErrorCode::OffsetNotAvailable, Some(&message)));
-            }
-        }
-        digests.retain(|_, [ours, theirs]| ours != theirs);
+        let Link { source, target, .. } = &mut self.link;
+        let mut ottla = LogReader::new(Side::Source, source, name.clone(), &self.topics);
+        let mut kafka = LogReader::new(Side::Target, target, name.clone(), &self.kafka_topics);
+        let mut digests = differing_records([&mut ottla, &mut kafka], offsets)?;
         if !digests.is_empty()
             && settings::read(&mut self.link.source, &[&name.topic])?
                 .iter()
@@ -306,7 +295,8 @@ impl WayBack {
                 start - 1
             ));
         }
-        let mut reader = LogReader::new(&mut self.link.source, name.clone(), &self.topics);
+        let mut reader =
+            LogReader::new(Side::Source, &mut self.link.source, name.clone(), &self.topics);
         let (delivery, data) = reader.fetch_committed(end.max(start))?;
         let headers = Vec::from_iter(batches(&bytes_of(&data)).flatten().map(|it| it.0));
         let thinned = self.find_thinning(name, end.max(start), &headers);

@@ -233,3 +233,22 @@ impl Cursor {
         Ok(self.report().with_restart_offset(source.start))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recreated_topic_without_an_id_does_not_continue_the_copy_once_it_has_grown() {
+        let copy =
+            Arc::new(PartitionCopy::new(TopicPartition::new("t", 0), Uuid::nil(), ALL_OFFSETS));
+        let cursor_at = |end_offset| {
+            let mut cursor = Cursor::new(copy.clone(), 0);
+            cursor.move_to(MirrorResult::default().with_end_offset(end_offset), 0);
+            cursor
+        };
+        let reason = cursor_at(5).leave_range(0..2, Divergence::Fail).unwrap_err();
+        assert_eq!(cursor_at(5).take_records(0..9, &Bytes::new(), 0), Err(reason));
+        assert!(cursor_at(0).take_records(0..9, &Bytes::new(), 0).is_ok(), "a cut copy goes on");
+    }
+}

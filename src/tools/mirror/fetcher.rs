@@ -103,6 +103,8 @@ pub struct Fetcher {
     paused: BTreeMap<PartitionKey, Instant>,
     appends: BTreeMap<PartitionKey, MirrorAppend>,
     next_report: Instant,
+    /// The throttle holds only the fetches, so that the reports go on.
+    next_fetch: Instant,
     fetch_ms: i64,
 }
 
@@ -132,6 +134,7 @@ impl Fetcher {
             paused: BTreeMap::new(),
             appends: BTreeMap::new(),
             next_report: Instant::now(),
+            next_fetch: Instant::now(),
             fetch_ms: 0,
         };
         crate::console::spawn(move || fetcher.run())
@@ -240,7 +243,8 @@ impl Fetcher {
         }
         let appends = Vec::from_iter(take(&mut self.appends).into_values());
         appends.chunks(APPENDS_PER_REQUEST).try_for_each(|chunk| self.send_appends(chunk))?;
-        sleep(self.traffic.record(appends.iter().map(|it| it.batches.len()).sum()));
+        let delay = self.traffic.record(appends.iter().map(|it| it.batches.len()).sum());
+        self.next_fetch = self.next_fetch.max(Instant::now() + delay);
         Ok(())
     }
 
@@ -293,11 +297,7 @@ impl Fetcher {
         }
         let is_cut = append.cut_offset >= 0 || append.restart_offset >= 0;
         if is_cut && end_offset == append.end_offset {
-            self.notices.warn_once(format!(
-                "{}: The target has put off a cut. Is its disk full?",
-                copy.name
-            ));
-            self.pause(key, REPORT_INTERVAL);
+            self.take_step(key, Err("The target has put off a cut. Is its disk full?".to_owned()));
         } else if cursor.is_empty() && end_offset < copy.wanted.start {
             self.appends.insert(key, cursor.report().with_restart_offset(copy.wanted.start));
         } else if cursor.is_complete() {
@@ -351,6 +351,10 @@ impl Fetcher {
             sleep(RETRY_PAUSE);
             return Ok(());
         };
+        if Instant::now() < self.next_fetch {
+            self.await_throttle();
+            return Ok(());
+        }
         let (request, start_ms) = (self.next_request(), now_ms());
         let response = self.ask_source(leader, &request)?;
         Exception::check(response.error_code, None).map_err(AttemptError::by_code)?;
@@ -387,6 +391,38 @@ impl Fetcher {
         if astray.is_empty() { Ok(()) } else { self.find_positions(&astray) }
     }
 
+    /// Returns early for a report, which needs the source's present ends.
+    fn await_throttle(&mut self) {
+        sleep(self.next_fetch.min(self.next_report).saturating_duration_since(Instant::now()));
+        if self.next_fetch <= self.next_report || self.is_replaced() {
+            return;
+        }
+        let keys = Vec::from_iter(self.cursors.keys().copied());
+        let ends = self.source_offsets(keys.iter(), LATEST);
+        for key in keys {
+            let Some(Cursor { copy, source: Some(source), .. }) = self.cursors.get_mut(&key) else {
+                continue;
+            };
+            match ends.get(&copy.name) {
+                Some(Ok(end)) if *end >= source.end => source.end = *end,
+                _ => self.pause(key, Duration::ZERO),
+            }
+        }
+    }
+
+    /// Asks only once, so the caller has to pause a partition without an answer.
+    fn source_offsets<'a>(
+        &mut self,
+        keys: impl Iterator<Item = &'a PartitionKey>,
+        timestamp: i64,
+    ) -> OffsetResults {
+        let partitions = BTreeSet::from_iter(keys.map(|key| &self.cursors[key].copy.name));
+        let mut offsets = OffsetResults::new();
+        let query = OffsetQuery { timestamp, isolation_level: 0 };
+        let _ = self.source.query_leaders(&partitions, query, &mut offsets);
+        offsets
+    }
+
     fn take_records(&mut self, key: PartitionKey, data: &PartitionData) {
         let Some(cursor) = self.cursors.get_mut(&key) else { return };
         if let Err(cause) = Exception::check(data.error_code, None) {
@@ -406,16 +442,7 @@ impl Fetcher {
         astray: &BTreeMap<PartitionKey, EpochEndOffset>,
     ) -> Result<(), AttemptError> {
         let names = Vec::from_iter(astray.keys().map(|key| self.cursors[key].copy.name.clone()));
-        let partitions = BTreeSet::from_iter(&names);
-        let [mut starts, mut ends] = [OffsetResults::new(), OffsetResults::new()];
-        for (timestamp, offsets) in [(EARLIEST, &mut starts), (LATEST, &mut ends)] {
-            // A partition without an answer is paused below.
-            let _ = self.source.query_leaders(
-                &partitions,
-                OffsetQuery { timestamp, isolation_level: 0 },
-                offsets,
-            );
-        }
+        let [starts, ends] = [EARLIEST, LATEST].map(|it| self.source_offsets(astray.keys(), it));
         let unchanged = self.unchanged_topics(&names.iter().map(|it| &*it.topic).collect())?;
         for (key, diverging) in astray {
             self.pause(*key, Duration::ZERO);

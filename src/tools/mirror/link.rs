@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ListGroupsRequest;
 
-use super::count_of;
 use super::progress::print_warning;
-use crate::admin::{Admin, Bootstrap, OffsetResults, Topics, check_topic_name};
+use super::{arguments, count_of};
+use crate::admin::{Admin, OffsetResults, Topics, check_topic_name};
 use crate::options::Options;
 use crate::topic_filter::TopicFilter;
 use crate::{Exception, Output, ToolResult, ensure};
@@ -96,8 +96,7 @@ pub struct Link {
 
 impl Link {
     pub fn connect(options: &Options, mut target: Admin, selection: Selection) -> ToolResult<Self> {
-        let bootstrap = Bootstrap::Brokers(options.required("source")?);
-        let mut source = Admin::from_config_file(bootstrap, options.value("source-config")?)?;
+        let mut source = arguments::client(options, "source", "source-config")?;
         let source_id = source.bind_to_cluster().map_err(about("Cannot reach the source"))?;
         let target_id = target.bind_to_cluster().map_err(about("Cannot reach the target"))?;
         let message = format!(

@@ -4,6 +4,7 @@
 //! that it expects, so any number of tools may run or be killed.
 //!
 //! - Actions: `follow.rs`, `opening.rs`, `describe.rs`, `verify.rs`, `back.rs`.
+//! - `arguments.rs` explains mistakes in the options, and `interruption.rs` what a signal has left.
 //! - `link.rs` has the clients of both sides, and `target.rs` the calls of OttlaMirror.
 //! - Records: `admission.rs` checks the start, and `copier.rs` declares topics and gives each pair of
 //!   leaders a `fetcher.rs`. `cursor.rs` decides what a response means for one partition.
@@ -12,6 +13,7 @@
 
 mod acls;
 mod admission;
+mod arguments;
 mod back;
 mod copier;
 mod cursor;
@@ -19,6 +21,7 @@ mod describe;
 mod fetcher;
 mod follow;
 mod groups;
+mod interruption;
 mod link;
 mod opening;
 mod progress;
@@ -30,12 +33,13 @@ mod verify;
 mod writer;
 
 use std::fmt::Display;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use self::admission::Mode;
 use self::copier::Copier;
+use self::interruption::InterruptionNotice;
 use self::link::{Link, Selection};
-use crate::admin::Admin;
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::{Output, ToolResult, ensure, java};
 use ottla_base::common::parse_duration_ms;
@@ -78,30 +82,35 @@ const NAMES_SHOWN_MAX: usize = 20;
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
     check_usage(&options)?;
-    let timeout =
-        Duration::from_millis(options.number::<u32>("timeout-ms")?.unwrap_or(60_000).into());
+    let timeout_ms = arguments::number::<u32>(&options, "timeout-ms", "milliseconds below 2³²")?;
+    let timeout = Duration::from_millis(timeout_ms.unwrap_or(60_000).into());
     let last_ms = options.value("last")?.map(parse_duration_ms).transpose();
     let last_ms = last_ms.map_err(|hint| options.usage_error(format!("For --last, {hint}.")))?;
-    let selection = Selection::new(options.value("topics")?)?;
-    let mut target = Admin::from_options(&options)?;
+    let selection =
+        Selection::new(options.value("topics")?).map_err(|it| arguments::explain("topics", it))?;
+    let mut target = arguments::client(&options, "bootstrap-server", "command-config")?;
     if options.has("describe") {
         return describe::run(&mut target, &selection, &options, out);
     }
     if options.has("fail-over") {
         return opening::fail_over(&mut target, &selection, timeout, out);
     }
-    let link = Link::connect(&options, target, selection)?;
+    let connect = || Link::connect(&options, target, selection);
     if options.has("verify") {
-        verify::run(link, out)
+        verify::run(connect()?, out)
     } else if options.has("back") {
-        back::run(link, out)
+        back::run(connect()?, out)
     } else if options.has("follow") {
-        follow::run(Copier::start(link, Mode::Follow, &options, out)?, out)
+        follow::run(Copier::start(connect()?, Mode::Follow, &options, out)?, out)
     } else if options.has("cut-over") {
-        opening::cut_over(Copier::start(link, Mode::CutOver, &options, out)?, timeout, out)
+        let notice = InterruptionNotice::watch()?;
+        let copier = Copier::start(connect()?, Mode::CutOver, &options, out)?;
+        opening::cut_over(copier, timeout, &notice, out)
     } else {
+        let notice = InterruptionNotice::watch()?;
         let since_ms = last_ms.map(|ms| now_ms().saturating_sub_unsigned(ms).max(0));
-        opening::copy(Copier::start(link, Mode::Sample { since_ms }, &options, out)?, timeout, out)
+        let copier = Copier::start(connect()?, Mode::Sample { since_ms }, &options, out)?;
+        opening::copy(copier, timeout, &notice, out)
     }
 }
 
@@ -113,7 +122,10 @@ fn check_usage(options: &Options) -> ToolResult {
         options.ensure(options.count(actions) == 1, message)?;
     }
     options.exclude("acls", &["no-acls", "back"])?;
-    options.ensure(options.number::<u64>("throttle")? != Some(0), "--throttle must be above 0.")
+    for name in options.occurrences().iter().map(|it| it.name) {
+        ensure(options.values(name).len() <= 1, format!("Give --{name} only once."))?;
+    }
+    arguments::number::<NonZeroU64>(options, "throttle", "bytes above 0").map(drop)
 }
 
 fn now_ms() -> i64 {

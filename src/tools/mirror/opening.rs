@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::copier::Copier;
 use super::groups::Bounds;
+use super::interruption::InterruptionNotice;
 use super::link::{Offsets, Selection, about, is_transient, list_log_ends, list_offsets};
 use super::progress::{erase_status, print_warning};
 use super::target::{self, Copies, is_closed, partitions_of};
@@ -54,7 +55,12 @@ struct CutOver {
     ends: BTreeMap<TopicPartition, (Offset, Instant)>,
 }
 
-pub fn cut_over(copier: Copier, timeout: Duration, out: &mut Output) -> ToolResult {
+pub fn cut_over(
+    copier: Copier,
+    timeout: Duration,
+    notice: &InterruptionNotice,
+    out: &mut Output,
+) -> ToolResult {
     let start = Instant::now();
     let mut cut_over = CutOver { copier, ends: BTreeMap::new() };
     let mut next_explanation = EXPLANATION_DELAY;
@@ -86,7 +92,7 @@ pub fn cut_over(copier: Copier, timeout: Duration, out: &mut Output) -> ToolResu
         writeln!(out, "Already open, and not compared again: {}.", some_of(&*opened))?;
     }
     writeln!(out, "Adopted {}.", count_of(adopted_count, "transactional id"))?;
-    open(&mut link.target, MirrorOperation::CutOver, copies, out)?;
+    open(&mut link.target, MirrorOperation::CutOver, copies, notice, out)?;
     await_leaders(&mut link.target, &link.selection, timeout)?;
     let advice = match copies.len() {
         0 => "Run --verify to see whether records are missing.",
@@ -200,10 +206,11 @@ pub fn fail_over(
     timeout: Duration,
     out: &mut Output,
 ) -> ToolResult {
+    let notice = InterruptionNotice::watch()?;
     let mut copies = target::describe(admin, selection)?;
     ensure(!copies.is_empty(), "The target has no mirror that matches.")?;
     copies.retain(|_, topic| is_closed(topic));
-    open(admin, MirrorOperation::FailOver, &copies, out)?;
+    open(admin, MirrorOperation::FailOver, &copies, &notice, out)?;
     let mut unknown = Vec::new();
     for (name, row) in partitions_of(&copies).filter(|it| it.1.is_closed) {
         if let Some(failure) = &row.failure {
@@ -232,7 +239,12 @@ pub fn fail_over(
     Ok(())
 }
 
-pub fn copy(mut copier: Copier, timeout: Duration, out: &mut Output) -> ToolResult {
+pub fn copy(
+    mut copier: Copier,
+    timeout: Duration,
+    notice: &InterruptionNotice,
+    out: &mut Output,
+) -> ToolResult {
     let (mut last_lags, mut last_change) = (Vec::new(), Instant::now());
     let (mut complete, mut failures) = (BTreeSet::new(), Vec::new());
     loop {
@@ -273,7 +285,7 @@ pub fn copy(mut copier: Copier, timeout: Duration, out: &mut Output) -> ToolResu
     let link = &mut copier.link;
     let mut copies = target::describe(&mut link.target, &link.selection)?;
     copies.retain(|name, _| copier.copies.contains_key(name));
-    open(&mut link.target, MirrorOperation::FailOver, &copies, out)?;
+    open(&mut link.target, MirrorOperation::FailOver, &copies, notice, out)?;
     print_aborted(&copies, out)?;
     await_leaders(&mut link.target, &link.selection, timeout)?;
     ensure_none(&failures, "These topics are not copied.")
@@ -296,18 +308,22 @@ fn open(
     admin: &mut Admin,
     operation: MirrorOperation,
     copies: &Copies,
+    notice: &InterruptionNotice,
     out: &mut Output,
 ) -> ToolResult {
+    if copies.is_empty() {
+        return writeln!(out, "No topic was left to open.").and_then(|()| out.flush());
+    }
+    let names = some_of(copies.keys());
+    notice.set(format!("These topics may be open: {names}. Run this again to open the rest."));
     let topics = copies
         .values()
         .map(|it| SourceTopic::default().with_name(it.name.clone()).with_topic_id(it.topic_id));
     let refusals = target::change(admin, operation.request(), topics.collect());
     let refusals = refusals.map_err(about("Some topics may be open. Run this again"))?;
     ensure_none(&refusals, "The other topics are open.")?;
-    match copies.len() {
-        0 => writeln!(out, "No topic was left to open.")?,
-        count => writeln!(out, "Opened {}: {}.", count_of(count, "topic"), some_of(copies.keys()))?,
-    }
+    notice.set(format!("These topics are open, but may take no writes yet: {names}."));
+    writeln!(out, "Opened {}: {names}.", count_of(copies.len(), "topic"))?;
     out.flush()
 }
 

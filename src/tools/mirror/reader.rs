@@ -1,9 +1,12 @@
 //! Reads one partition from its leader, for `--verify` and `--back`.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::link::about;
 use crate::Exception;
 use crate::admin::{
     Admin, AttemptError, RequestTarget, Topics, partition_of, single_result, str_bytes,
@@ -27,6 +30,21 @@ pub enum Isolation {
     Committed = 1,
 }
 
+#[derive(Clone, Copy)]
+pub enum Side {
+    Source,
+    Target,
+}
+
+impl Side {
+    fn blame(self) -> impl Fn(Exception) -> Exception {
+        about(match self {
+            Self::Source => "At the source",
+            Self::Target => "On the target",
+        })
+    }
+}
+
 pub fn bytes_of(data: &PartitionData) -> Bytes {
     match &data.records {
         Some(ResponseRecords::InMemory(bytes)) => bytes.clone(),
@@ -40,6 +58,7 @@ enum Answer {
 }
 
 pub struct LogReader<'a> {
+    side: Side,
     admin: &'a mut Admin,
     partition: TopicPartition,
     /// Looking it up costs as much as the topic has partitions, so that is left to retries.
@@ -48,9 +67,14 @@ pub struct LogReader<'a> {
 }
 
 impl<'a> LogReader<'a> {
-    pub fn new(admin: &'a mut Admin, partition: TopicPartition, topics: &Topics) -> Self {
+    pub fn new(
+        side: Side,
+        admin: &'a mut Admin,
+        partition: TopicPartition,
+        topics: &Topics,
+    ) -> Self {
         let leader = partition_of(topics, &partition).ok().map(|it| it.leader_id.0);
-        Self { admin, partition, leader, fetch_bytes: FETCH_BYTES }
+        Self { side, admin, partition, leader, fetch_bytes: FETCH_BYTES }
     }
 
     pub fn fetch(
@@ -60,7 +84,7 @@ impl<'a> LogReader<'a> {
     ) -> Result<PartitionData, Exception> {
         let deadline = Instant::now() + THROTTLE_PATIENCE;
         while Instant::now() < deadline {
-            match self.fetch_once(offset, isolation)? {
+            match self.fetch_once(offset, isolation).map_err(self.side.blame())? {
                 Answer::Data(data) => return Ok(*data),
                 Answer::Throttle(time) => std::thread::sleep(time.min(THROTTLE_PATIENCE)),
             }
@@ -68,6 +92,7 @@ impl<'a> LogReader<'a> {
         }
         let message = "This user's consumer_byte_rate lets no batch through.";
         Err(Exception::from_code(ErrorCode::ThrottlingQuotaExceeded, Some(message)))
+            .map_err(self.side.blame())
     }
 
     fn fetch_once(&mut self, offset: Offset, isolation: Isolation) -> Result<Answer, Exception> {
@@ -106,21 +131,21 @@ impl<'a> LogReader<'a> {
         let mut data = self.fetch(offset, Isolation::Committed)?;
         let mut delivery = Delivery::new(self.partition.clone(), 0, offset.into());
         let aborted = data.aborted_transactions.take().unwrap_or_default();
-        delivery.add_batches(&bytes_of(&data), aborted, true)?;
+        delivery.add_batches(&bytes_of(&data), aborted, true).map_err(self.side.blame())?;
         Ok((delivery, data))
     }
 
     /// Visits the committed records in `offsets`. Returns how far the log is stable within them.
     pub fn scan(
         &mut self,
-        offsets: std::ops::Range<Offset>,
+        offsets: Range<Offset>,
         mut visit: impl FnMut(Record),
     ) -> Result<Offset, Exception> {
         let mut offset = offsets.start;
         loop {
             let (delivery, data) = self.fetch_committed(offset)?;
             for record in delivery.records() {
-                let record = record?.record;
+                let record = record.map_err(self.side.blame())?.record;
                 if record.offset < offsets.end {
                     visit(record);
                 }
@@ -133,6 +158,25 @@ impl<'a> LogReader<'a> {
             offset = delivery.end.offset;
         }
     }
+}
+
+/// The `offsets` at which the committed records of two logs differ, with each log's digest if it has one.
+pub fn differing_records(
+    readers: [&mut LogReader<'_>; 2],
+    offsets: Range<Offset>,
+) -> Result<BTreeMap<Offset, [Option<u32>; 2]>, Exception> {
+    let mut digests = BTreeMap::<Offset, [Option<u32>; 2]>::new();
+    for (index, reader) in readers.into_iter().enumerate() {
+        let stable_end = reader.scan(offsets.clone(), |record| {
+            digests.entry(record.offset).or_default()[index] = Some(content_digest(&record));
+        })?;
+        if stable_end < offsets.end {
+            let message = format!("Waiting for a transaction that is open at offset {stable_end}.");
+            return Err(Exception::from_code(ErrorCode::OffsetNotAvailable, Some(&message)));
+        }
+    }
+    digests.retain(|_, [one, other]| one != other);
+    Ok(digests)
 }
 
 /// A checksum of a record without its offset and timestamp.

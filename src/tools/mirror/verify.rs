@@ -6,16 +6,18 @@ use std::ops::Range;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 use super::copier::source_of;
 use super::link::{Link, Offsets, about, list_log_ends, list_offsets};
 use super::progress::print_warning;
-use super::reader::{Isolation, LogReader, bytes_of, content_digest};
+use super::reader::{Isolation, LogReader, Side, bytes_of, content_digest, differing_records};
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::{count_of, ensure_none, settings};
 use crate::admin::{EARLIEST, Topics, single_result};
 use crate::{Exception, Output, ToolResult};
 use ottla_base::common::{Offset, TopicPartition};
-use ottla_protocol::batch::{Record, batches};
+use ottla_protocol::batch::{Record, batches, compute_crc};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::{MirroredPartition, MirroredTopic};
 
@@ -23,10 +25,16 @@ use ottla_protocol::messages::ottla_mirror::{MirroredPartition, MirroredTopic};
 const ATTEMPTS_MAX: usize = 5;
 const LEADER_WAIT: Duration = Duration::from_secs(15);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
+/// This bounds the digests in memory.
+const OFFSETS_PER_STEP: Offset = 200_000;
 
 type Difference = Result<Option<String>, Exception>;
-/// Takes the source first.
-type Comparison = fn(&mut LogReader<'_>, &mut LogReader<'_>, Range<Offset>) -> Difference;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Comparison {
+    Batches,
+    Keys,
+}
 
 struct Verifier {
     link: Link,
@@ -46,24 +54,21 @@ struct LogBounds {
 pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
     let mut copies = describe_settled(&mut link)?;
     let theirs = link.announce(out)?;
+    let ours = link.target.list_topics()?;
+    add_later_partitions(&mut link, &mut copies, &theirs, &ours)?;
     copies.retain(|name, it| {
         it.source_cluster_id == link.source_id && (is_closed(it) || theirs.contains_key(&**name))
     });
     let mut differences = link.selection.find_missing(&theirs);
     let missing = theirs.keys().filter(|name| !copies.contains_key(name.as_str()));
     differences.extend(missing.map(|name| format!("{name}: The target has no copy of it.")));
-    let mut verifier =
-        Verifier { ours: link.target.list_topics()?, link, theirs, differences, lag: 0 };
+    let mut verifier = Verifier { ours, link, theirs, differences, lag: 0 };
     for (name, copy) in &copies {
         if let Err(cause) = verifier.compare_topic(copy) {
             verifier.differences.push(format!("{name}: Cannot compare it. {}", cause.message));
         }
     }
-    let outcome = match copies.values().all(is_closed) {
-        true => "The two sides differ.",
-        false => "The two sides differ. Topics that --back copies always do; leave those out.",
-    };
-    ensure_none(&verifier.differences, outcome)?;
+    ensure_none(&verifier.differences, "The two sides differ.")?;
     writeln!(
         out,
         "Verified {}: equal up to the end of the copy, with a lag of {}.",
@@ -82,6 +87,37 @@ fn describe_settled(link: &mut Link) -> Result<Copies, Exception> {
         }
         sleep(POLL_PAUSE);
     }
+}
+
+/// After a move, `--back` takes the target's new topics and partitions to the source. They count as
+/// copies that were opened while they were empty.
+fn add_later_partitions(
+    link: &mut Link,
+    copies: &mut Copies,
+    theirs: &Topics,
+    ours: &Topics,
+) -> Result<(), Exception> {
+    let is_moved = |it: &MirroredTopic| {
+        it.source_cluster_id == link.source_id && !it.is_sample && !is_closed(it)
+    };
+    if !target::overview(&mut link.target)?.topics.iter().any(is_moved) {
+        return Ok(());
+    }
+    for (name, topic) in theirs.iter().filter(|it| ours.contains_key(it.0)) {
+        let copy = copies.entry(name.as_str().into()).or_insert_with_key(|name| MirroredTopic {
+            name: name.clone(),
+            topic_id: topic.topic_id,
+            source_cluster_id: link.source_id.clone(),
+            ..MirroredTopic::default()
+        });
+        if is_moved(copy) {
+            let later =
+                copy.partitions.len()..topic.partitions.len().min(ours[name].partitions.len());
+            let row = MirroredPartition::default().with_copied_end(0);
+            copy.partitions.extend(later.map(|index| row.clone().with_index(index as i32)));
+        }
+    }
+    Ok(())
 }
 
 impl Verifier {
@@ -115,7 +151,10 @@ impl Verifier {
             let difference =
                 result.unwrap_or_else(|it| Some(format!("Cannot compare it. {}", it.message)));
             self.differences.extend(difference.map(|it| format!("{name}: {it}")));
-            self.lag = self.lag.saturating_add((bounds.their_ends[name] - row.copied_end).max(0));
+            if row.is_closed || copy.is_sample {
+                self.lag =
+                    self.lag.saturating_add((bounds.their_ends[name] - row.copied_end).max(0));
+            }
         }
         Ok(())
     }
@@ -140,9 +179,9 @@ impl Verifier {
             }
         }
         Ok(if theirs.is_compacted() || ours.is_compacted() {
-            compare_keys
+            Comparison::Keys
         } else {
-            compare_batches
+            Comparison::Batches
         })
     }
 
@@ -166,14 +205,24 @@ impl Verifier {
             bounds.our_starts[name]..row.copied_end,
             bounds.their_starts[name]..bounds.their_ends[name],
         );
-        let mut source = LogReader::new(&mut self.link.source, name.clone(), &self.theirs);
-        let mut target = LogReader::new(&mut self.link.target, name.clone(), &self.ours);
+        let Link { source, target, .. } = &mut self.link;
+        let source = &mut LogReader::new(Side::Source, source, name.clone(), &self.theirs);
+        let target = &mut LogReader::new(Side::Target, target, name.clone(), &self.ours);
         let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
-        if common.is_empty() {
+        let difference = match comparison {
             // A topic that this user may not read must not pass as equal.
-            source.fetch(theirs.start, Isolation::Uncommitted)?;
-        } else if let Some(difference) = comparison(&mut source, &mut target, common)? {
-            return Ok(Some(difference));
+            _ if common.is_empty() => {
+                source.fetch(theirs.start, Isolation::Uncommitted).map(|_| None)?
+            }
+            Comparison::Batches => compare_batches(source, target, common)?,
+            Comparison::Keys => {
+                find_differing_key(source, target, common, timed_digest)?.map(|offset| {
+                    format!("The key of the record at offset {offset} has different last values.")
+                })
+            }
+        };
+        if difference.is_some() {
+            return Ok(difference);
         }
         Ok(if let Some(failure) = &row.failure {
             Some(format!("FAILED: {failure}"))
@@ -185,14 +234,54 @@ impl Verifier {
             None
         } else if row.is_closed {
             (ours.start > theirs.start).then(|| describe_late_start(ours.start, theirs.start))
-        } else if ours.is_empty() && !theirs.is_empty() && ours.end >= theirs.end {
+        } else if !theirs.is_empty() && ours.start >= theirs.end {
             print_warning(format!(
                 "{name} cannot be compared any more, because the target has deleted the copied records."
             ));
             None
+        } else if ours.end < theirs.end {
+            find_stray_record(source, target, &theirs, &ours, comparison)?.map(|offset| {
+                format!(
+                    "The offsets {offset} to {} have reached the source, but were neither copied \
+                     before the opening nor written by --back.",
+                    theirs.end - 1
+                )
+            })
         } else {
-            (ours.end < theirs.end).then(|| format!("The offsets {} to {} have reached the source, but were not copied before the opening.", ours.end, theirs.end - 1))
+            None
         })
+    }
+}
+
+/// The first of the source's offsets after the `copied` ones whose record the target lacks. `--back`
+/// forms other batches, and Kafka may stamp them anew, so only the records' contents count.
+fn find_stray_record<'a>(
+    source: &mut LogReader<'a>,
+    target: &mut LogReader<'a>,
+    theirs: &Range<Offset>,
+    copied: &Range<Offset>,
+    comparison: Comparison,
+) -> Result<Option<Offset>, Exception> {
+    let their_log = source.fetch(theirs.start, Isolation::Committed)?;
+    let our_log = target.fetch(copied.start, Isolation::Committed)?;
+    let start = theirs.start.max(copied.start);
+    let end = theirs.end.min(their_log.last_stable_offset).min(our_log.last_stable_offset);
+    for first in (start.max(copied.end)..end).step_by(OFFSETS_PER_STEP as usize) {
+        let mut digests =
+            differing_records([source, target], first..end.min(first + OFFSETS_PER_STEP))?;
+        // Only the keys can tell whether a record that one side lacks was compacted away.
+        digests.retain(|_, sides| comparison == Comparison::Batches || !sides.contains(&None));
+        if let Some(offset) = digests.into_keys().next() {
+            return Ok(Some(offset));
+        }
+    }
+    // The source may not have replicated the last write of `--back` yet.
+    if end < theirs.end && (end < their_log.high_watermark || end <= copied.end) {
+        return Ok(Some(end.max(copied.end)));
+    }
+    match comparison {
+        Comparison::Batches => Ok(None),
+        Comparison::Keys => find_differing_key(source, target, start..end, content_digest),
     }
 }
 
@@ -217,10 +306,28 @@ fn compare_batches(
             Some(((header, _), _)) if header.next_offset() > offset => {
                 offset = header.next_offset()
             }
-            _ => return Ok(Some(format!("The batches at offset {offset} differ."))),
+            _ => return Ok(Some(describe_mismatch(offset, &theirs, &ours))),
         }
     }
     Ok(None)
+}
+
+fn describe_mismatch(offset: Offset, theirs: &Bytes, ours: &Bytes) -> String {
+    let mut text = format!("The batches at offset {offset} differ.");
+    for (side, bytes) in [("source", theirs), ("target", ours)] {
+        match batches(bytes).next() {
+            Some(Ok((header, batch))) if compute_crc(&batch) != header.crc => {
+                text += &format!(" The {side}'s has a bad CRC.");
+            }
+            Some(Err(error)) => text += &format!(" The {side}'s is invalid: {error}."),
+            _ => {}
+        }
+    }
+    text
+}
+
+fn timed_digest(record: &Record) -> u32 {
+    crc32c::crc32c_append(content_digest(record), &record.timestamp.to_be_bytes())
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -232,18 +339,17 @@ struct LastRecord {
 
 /// Compares each key's last committed record, because the sides compact at different times. Both are
 /// read to their ends, since a later record may have displaced one within `offsets`.
-fn compare_keys(
+fn find_differing_key(
     source: &mut LogReader<'_>,
     target: &mut LogReader<'_>,
     offsets: Range<Offset>,
-) -> Difference {
+    digest_of: fn(&Record) -> u32,
+) -> Result<Option<Offset>, Exception> {
     let (hasher, mut keys) = (RandomState::new(), HashMap::<u64, [Option<LastRecord>; 2]>::new());
     let mut note = |side: usize, record: Record| {
         let Some(key) = &record.key else { return };
-        let digest =
-            crc32c::crc32c_append(content_digest(&record), &record.timestamp.to_be_bytes());
-        let last =
-            LastRecord { offset: record.offset, digest: record.value.is_some().then_some(digest) };
+        let digest = record.value.is_some().then(|| digest_of(&record));
+        let last = LastRecord { offset: record.offset, digest };
         keys.entry(hasher.hash_one(key)).or_default()[side] = Some(last);
     };
     let our_end = target.scan(offsets.start..Offset::MAX, |record| note(0, record))?;
@@ -253,8 +359,5 @@ fn compare_keys(
     let differing = keys.values().filter(|[ours, theirs]| value(*ours) != value(*theirs));
     let last_offsets =
         differing.filter_map(|sides| sides.iter().flatten().map(|it| it.offset).max());
-    let first = last_offsets.filter(|offset| *offset < end).min();
-    Ok(first.map(|offset| {
-        format!("The key of the record at offset {offset} has different last values.")
-    }))
+    Ok(last_offsets.filter(|offset| *offset < end).min())
 }
