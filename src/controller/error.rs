@@ -78,6 +78,8 @@ pub enum MirrorError {
     Open,
     #[error("The topic is a mirror of the cluster {0}.")]
     OtherSource(std::sync::Arc<str>),
+    #[error("A tiered topic cannot be cut back to a source. Delete it, to mirror it anew.")]
+    Tiered,
     #[error("An internal topic cannot be mirrored.")]
     Internal,
     #[error("The source's cluster id, topic id or leader epoch is out of range.")]

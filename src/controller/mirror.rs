@@ -190,6 +190,7 @@ impl Planner<'_> {
             }
             Some(_) => Ok(()),
             None if self.request.change != MirrorChange::Close => Err(MirrorError::Open.into()),
+            None if self.image.is_tiered(&topic.name) => Err(MirrorError::Tiered.into()),
             None if topic.partitions.len() > source.partitions.len() => {
                 Err(MirrorError::MorePartitions(topic.partition_count()).into())
             }

@@ -71,7 +71,8 @@ impl Image {
     /// Whether the topic's records may be only in the store.
     pub fn is_tiered(&self, topic: &str) -> bool {
         let value = self.topic_configs(topic).and_then(|configs| configs.get(REMOTE_STORAGE_KEY));
-        self.is_read_only() || value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+        (self.is_read_only() && self.topic(topic).is_some())
+            || value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Whether the store may have records of the topic. Only the brokers know which ones they back up.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -11,7 +12,7 @@ use crate::manifest::{
     Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name,
 };
 use crate::object::{RemoteError, crc_of_key, encode};
-use crate::store::Precondition;
+use crate::store::{Precondition, StoreError};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Env;
 use ottla_base::invariant;
@@ -19,6 +20,7 @@ use ottla_protocol::batch::batches;
 
 /// Every replica keeps up to this many entries in memory. A reader takes pages of any length.
 const CHUNKS_PER_PAGE: usize = if cfg!(any(test, feature = "testing")) { 4 } else { 256 };
+const PUT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
 /// The next version of a manifest. After an error, begin anew.
 pub struct ManifestChange<'a> {
@@ -91,7 +93,7 @@ impl<'a> ManifestChange<'a> {
         entry.newest_ms =
             if entry.max_timestamp < 0 { self.env.clock.wall_ms() } else { entry.max_timestamp };
         let key = self.folder.key(&entry.name(ObjectKind::Chunk));
-        self.folder.store.put(&key, chunk.into_parts(&key).await, Precondition::None).await?;
+        self.put(&key, chunk.into_parts(&key).await).await?;
         if self.manifest.chunks.len() >= CHUNKS_PER_PAGE {
             let chunks = std::mem::take(&mut self.manifest.chunks);
             let page = self.put_page(chunks).await?;
@@ -110,11 +112,20 @@ impl<'a> ManifestChange<'a> {
             page.newest_ms = page.newest_ms.max(chunk.newest_ms);
         }
         let key = self.folder.key(&page.name(ObjectKind::Page));
-        self.folder
-            .store
-            .put(&key, vec![encode(&Page { chunks }, crc_of_key(&key))], Precondition::None)
-            .await?;
+        self.put(&key, vec![encode(&Page { chunks }, crc_of_key(&key))]).await?;
         Ok(page)
+    }
+
+    /// A change may need thousands of puts in a row, of which a sound store fails a few.
+    async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        let attempt = || self.folder.store.put(key, parts.clone(), Precondition::None);
+        for pause in PUT_PAUSES {
+            match attempt().await {
+                Err(StoreError::Unavailable(_)) => self.env.clock.sleep(pause).await,
+                result => return result.map(drop),
+            }
+        }
+        attempt().await.map(drop)
     }
 
     /// Gives up the records below `offset`, which may lie beyond the end.

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::manifest::{Entry, ObjectKind, version_in_name};
 use crate::object::{RemoteError, crc_of_key, encode, get_message};
 use crate::owner::{Bucket, Owner};
-use crate::store::{Precondition, StoreError};
+use crate::store::{Precondition, SECRETS_FOLDER, StoreError};
 use ottla_base::env::Random;
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_protocol::wire::EncodeError;
@@ -34,7 +34,7 @@ impl SnapshotFolder {
     fn path(self) -> &'static str {
         match self {
             Self::Metadata => "metadata/",
-            Self::Secrets => "secrets/",
+            Self::Secrets => SECRETS_FOLDER,
         }
     }
 }

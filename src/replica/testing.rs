@@ -102,7 +102,7 @@ impl TestNode {
             memory: ReplicaMemoryLimits::default(),
             schemas_topic: None,
             broker_id: BrokerId(1),
-            topic_defaults: TopicConfig { has_remote_store: true, ..TopicConfig::default() },
+            topic_defaults: TopicConfig::default(),
             recovery_threads: 1,
             fetch_bytes_max: 57_671_680,
             session_slots: 10,
@@ -182,11 +182,7 @@ impl TestNode {
         partitions: i32,
         configs: &[(&str, &str)],
     ) {
-        let topic_id = Uuid::from_u128(id);
-        let mut records = vec![MetadataRecord::Topic(TopicRecord { name: name.into(), topic_id })];
-        records.extend(configs.iter().map(|(key, value)| config_record(name, key, Some(value))));
-        records.extend((0..partitions).map(|index| partition_record(id, index, 1, &[1])));
-        self.apply(records);
+        self.apply(topic_records(name, id, partitions, configs));
     }
 
     pub fn delete_topic(&mut self, id: u128) {
@@ -286,6 +282,8 @@ pub struct TieredSetup {
     pub options: LogDirOptions,
     /// The topic has at least one.
     pub partition_count: i32,
+    /// They follow the topic's creation at each startup.
+    pub records: Vec<MetadataRecord>,
     sim: SimFiles,
 }
 
@@ -301,7 +299,7 @@ impl TieredSetup {
         node
     }
 
-    fn start_on(self, store: SimStore) -> TieredNode {
+    pub fn start_on(self, store: SimStore) -> TieredNode {
         let (files, tasks) = (Files::Sim(self.sim.clone()), Tasks::simulated(Random::seeded(3)));
         let mut node = TestNode::with_tasks(files, &["/data"], &[], &self.options, tasks);
         let configs = [
@@ -309,7 +307,10 @@ impl TieredSetup {
             ("internal.segment.bytes", "3500"),
             ("local.retention.bytes", "2000"),
         ];
-        node.create_topic("t", 1, self.partition_count.max(1), &configs);
+        let defaults = TopicConfig { has_remote_store: true, ..self.config.topic_defaults.clone() };
+        node.replicas.lifecycle.set_topic_defaults(defaults);
+        let records = topic_records("t", 1, self.partition_count.max(1), &configs);
+        node.apply(records.into_iter().chain(self.records.clone()));
         node.apply([RemoteStateRecord { confirmed_token: TOKEN, ..Default::default() }.into()]);
         let params = RemoteStorageParams {
             env: node.env.clone(),
@@ -359,6 +360,18 @@ impl TieredNode {
             .with_log(|it| [it.start_offset(), it.local_start_offset(), it.end_offset()])
             .unwrap()
     }
+}
+
+fn topic_records(
+    name: &str,
+    id: u128,
+    count: i32,
+    configs: &[(&str, &str)],
+) -> Vec<MetadataRecord> {
+    let mut records = vec![TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id) }.into()];
+    records.extend(configs.iter().map(|(key, value)| config_record(name, key, Some(value))));
+    records.extend((0..count).map(|index| partition_record(id, index, 1, &[1])));
+    records
 }
 
 /// A record that creates a partition whose replicas are all in sync.
@@ -479,6 +492,7 @@ pub fn error_label(error: &ReplicaError) -> &'static str {
             ReplicaClientError::UnknownDirectory(_) => "unknown dir",
             ReplicaClientError::MirrorNotDeletable => "mirror",
             ReplicaClientError::NotClosed => "open",
+            ReplicaClientError::ReadOnly => "read-only",
         },
     }
 }

@@ -10,6 +10,8 @@ mod plan;
 mod restore;
 mod snapshot;
 mod startup;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -43,7 +45,7 @@ enum BucketError {
     RestorePending,
     #[error("the metadata cannot be encoded: {0}")]
     Encoding(String),
-    #[error("the bucket has no metadata, because an earlier release wrote it")]
+    #[error("the bucket has no metadata, because its cluster never uploaded any")]
     NoSnapshot,
     #[error("the directories have the topic `{0}` of another cluster; give empty ones")]
     ForeignTopic(String),

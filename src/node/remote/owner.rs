@@ -20,6 +20,7 @@ use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
 use ottla_metadata::Image;
 use ottla_remote::{Bucket, Owner, Precondition, RemoteError, SnapshotDraft, StoreError};
 
+const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// A deleted topic's folder must stay empty for this long, since an upload may be under way.
 const PURGE_PATIENCE: Duration = Duration::from_secs(600);
 
@@ -93,7 +94,11 @@ impl BucketOwner {
                 image.remote().deleted_topics.len() > remote.deleted_topics.len()
                     || image.topics().len() != owned.topics().len()
             };
-            let deadline = clock.deadline_in(self.apis.config.load().remote.upload_interval);
+            let mut interval = self.apis.config.load().remote.upload_interval;
+            if !self.is_snapshot_settled.load(Ordering::Relaxed) {
+                interval = interval.min(SNAPSHOT_RETRY_PAUSE);
+            }
+            let deadline = clock.deadline_in(interval);
             clock
                 .timeout_at(
                     deadline,
@@ -194,11 +199,16 @@ impl BucketOwner {
         let draft = env.tasks.spawn_blocking(move || SnapshotDraft::new(snapshot_records(&source)));
         let draft = draft.await.map_err(|error| BucketError::Encoding(error.to_string()))?;
         let draft = draft.map_err(|error| BucketError::Encoding(error.to_string()))?;
+        let mut failure = None;
         let is_current =
             draft.equals(&snapshot) && self.is_snapshot_settled.load(Ordering::Relaxed);
         if !is_current {
             self.is_snapshot_settled.store(false, Ordering::Relaxed);
-            snapshot = self.bucket.put_snapshot(draft, version, &env.random).await?;
+            // Without a new token, brokers would neither upload nor free a full bucket.
+            match self.bucket.put_snapshot(draft, version, &env.random).await {
+                Ok(new) => snapshot = new,
+                Err(error) => failure = Some(error),
+            }
         }
         let owner = Owner {
             cluster_id: self.apis.cluster_id.to_string(),
@@ -212,7 +222,12 @@ impl BucketOwner {
         self.bucket.swap_owner(&owner, precondition).await?;
         if !is_current {
             let sweep = self.bucket.sweep_snapshots(&owner).await;
-            self.is_snapshot_settled.store(sweep.is_ok(), Ordering::Relaxed);
+            self.is_snapshot_settled.store(sweep.is_ok() && failure.is_none(), Ordering::Relaxed);
+        }
+        if let Some(error) =
+            failure.filter(|_| self.warnings.try_acquire(env.clock.now().0).is_some())
+        {
+            tracing::error!(%error, "cannot back up the metadata, so a restore would get an older state");
         }
         Ok(image)
     }

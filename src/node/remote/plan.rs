@@ -1,6 +1,6 @@
 //! The metadata that a restore writes, given the bucket's snapshot and what the cluster has already.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use ottla_base::common::{BrokerId, TopicId, TopicName};
 use ottla_config::BrokerConfig;
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
-    ConfigResourceType, Image, READ_ONLY_GENERATION, TopicImage, is_internal_topic,
+    ConfigResourceType, Image, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, TopicImage,
+    is_internal_topic,
 };
 use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
@@ -58,7 +59,7 @@ impl RestorePlan<'_> {
             let own = super::snapshot::snapshot_records(self.current);
             own.filter(|it| !is_about_access(it)).for_each(|it| self.target.apply_record(&it));
         }
-        let mut names = std::collections::BTreeSet::new();
+        let mut names = BTreeSet::new();
         for record in records {
             let is_wanted = match &record {
                 MetadataRecord::Topic(it) => {
@@ -73,10 +74,18 @@ impl RestorePlan<'_> {
                     if it.resource_type == ConfigResourceType::Topic as i8 =>
                 {
                     let own = self.target.topic_configs(&it.resource_name);
-                    names.contains(&it.resource_name)
-                        && !own.is_some_and(|own| own.contains_key(&*it.name))
+                    // An older `false` would give up the evicted records.
+                    let is_outranked = match &*it.name {
+                        REMOTE_STORAGE_KEY => self.target.is_tiered(&it.resource_name),
+                        key => own.is_some_and(|own| own.contains_key(key)),
+                    };
+                    names.contains(&it.resource_name) && !is_outranked
                 }
                 MetadataRecord::Config(it) => self.takes_setting(it),
+                // Newer topics must not come back without their protection.
+                MetadataRecord::AccessControlEntry(_) if self.kind == RestoreKind::Regain => {
+                    self.target.topics().len() > self.current.topics().len()
+                }
                 record => self.kind == RestoreKind::Rebuild || !is_about_access(record),
             };
             if is_wanted {
@@ -119,6 +128,19 @@ impl RestorePlan<'_> {
         topics.filter(|it| self.target.topics().by_id(it.id).is_none())
     }
 
+    pub fn warn_about_fewer_replicas(&self) {
+        let Some(brokers) = self.brokers.as_ref().map(Range::len) else { return };
+        let topics =
+            self.target.topics().iter().filter(|it| it.replication_factor() > brokers).count();
+        if topics > 0 {
+            tracing::warn!(
+                topics,
+                brokers,
+                "topics come back with fewer replicas; reassign them if more brokers join"
+            );
+        }
+    }
+
     /// Partitions must come in order. One that is newer than the snapshot is placed like an older one.
     pub fn add_partition(&mut self, topic: &TopicImage, index: i32, point: RestorePoint) {
         let Some(model) = topic.partition(index % topic.partition_count()) else { return };
@@ -147,12 +169,15 @@ impl RestorePlan<'_> {
                 (true, ..0) => "compact",
                 (true, 0..) => "compact,delete",
             };
+            let has_other_policy = new.is_compacted && !old.is_compacted;
             // Without a sign, no limit is the highest one.
-            let limit = |key, old: i64, new: i64| (key, old.to_string(), old as u64 > new as u64);
+            let limit = |key, old: i64, new: i64| {
+                (key, old.to_string(), has_other_policy || old as u64 > new as u64)
+            };
             for (key, value, is_needed) in [
                 limit("retention.ms", old.retention_ms, new.retention_ms),
                 limit("retention.bytes", old.retention_bytes, new.retention_bytes),
-                ("cleanup.policy", policy.to_owned(), new.is_compacted && !old.is_compacted),
+                ("cleanup.policy", policy.to_owned(), has_other_policy),
             ] {
                 // A node that is only a controller does not know the brokers' defaults.
                 if is_needed
@@ -182,8 +207,10 @@ impl RestorePlan<'_> {
             );
         }
         records.extend(self.feature_records());
+        records.extend(self.target.security_records());
         records.extend(self.target.to_records().filter(|it| {
-            !matches!(it, MetadataRecord::FeatureLevel(_) | MetadataRecord::RemoteState(_))
+            !is_about_access(it)
+                && !matches!(it, MetadataRecord::FeatureLevel(_) | MetadataRecord::RemoteState(_))
         }));
         records.push(skip_producer_ids(&self.target, BrokerId(self.config.node.node_id), now_ms));
         if self.kind != RestoreKind::Open {

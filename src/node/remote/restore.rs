@@ -22,8 +22,8 @@ use ottla_metadata::{Image, SCHEMAS_TOPIC, TopicImage};
 use ottla_protocol::batch::{BatchBuilder, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
 use ottla_remote::{
-    Chunk, Cleanup, Manifest, ManifestChange, Owner, PartitionFolder, Precondition, RemoteError,
-    SnapshotFolder, Stamp,
+    Bucket, Chunk, Cleanup, Manifest, ManifestChange, Owner, PartitionFolder, Precondition,
+    RemoteError, SnapshotFolder, Stamp, StoreError,
 };
 
 const REQUESTS_MAX: usize = 32;
@@ -35,7 +35,7 @@ const ATTEMPTS_MAX: usize = 8;
 #[derive(Clone, Copy)]
 pub(super) struct Restore<'a> {
     pub apis: &'a ControllerApis,
-    pub bucket: &'a ottla_remote::Bucket,
+    pub bucket: &'a Bucket,
 }
 
 /// One partition's part in a restore.
@@ -43,7 +43,7 @@ struct PartitionRestore<'a> {
     plan: &'a RestorePlan<'a>,
     topic: &'a TopicImage,
     index: i32,
-    generation: i64,
+    owner: &'a Owner,
     rewinds: &'a tokio::sync::Semaphore,
 }
 
@@ -56,7 +56,7 @@ impl Restore<'_> {
         if matches!(result, Err(BucketError::Remote(RemoteError::Missing(_))))
             && self.bucket.owner().await?.0.is_some_and(|it| it.snapshot != owner.snapshot)
         {
-            return Err(ottla_remote::StoreError::Conflict.into());
+            return Err(StoreError::Conflict.into());
         }
         result
     }
@@ -86,31 +86,14 @@ impl Restore<'_> {
         }
         check_authorizer(&plan.target, config)?;
         if let Some(generation) = config.remote.restore_generation {
-            self.bucket.probe(env.random.uuid()).await?;
-            tracing::info!(
-                generation,
-                topics = plan.target.topics().len(),
-                "restoring from the bucket"
-            );
-            if !is_same_cluster {
-                tracing::warn!(old = owner.cluster_id, new = %cluster_id, "the restored cluster keeps the id that its directories or settings have");
-            }
-            let (token, version) = (env.random.uuid().into(), owner.version + 1);
-            owner = Owner {
-                generation: generation + 1,
-                token,
-                token_offset: 0,
-                version,
-                is_restoring: true,
-                ..owner
-            };
-            self.bucket.swap_owner(&owner, precondition).await?;
+            plan.warn_about_fewer_replicas();
+            owner = self.take_over(Owner { generation, ..owner }, precondition).await?;
         }
         // The positions of groups need the ends of all other topics.
         let (internal, others): (Vec<_>, _) =
             plan.target.topics().iter().cloned().partition(|it| it.is_internal());
-        let cleanups = self.add_partitions(&mut plan, &others, owner.generation).await?;
-        self.add_partitions(&mut plan, &internal, owner.generation).await?;
+        let cleanups = self.add_partitions(&mut plan, &others, &owner).await?;
+        self.add_partitions(&mut plan, &internal, &owner).await?;
         if kind != RestoreKind::Open {
             if !config.remote.backup
                 && cleanups
@@ -129,6 +112,25 @@ impl Restore<'_> {
             records = &records[handle.submit(RestoreMetadataParams { records }).await?..];
         }
         Ok(())
+    }
+
+    async fn take_over(self, old: Owner, precondition: Precondition) -> Result<Owner, BucketError> {
+        let ControllerApis { env, cluster_id, .. } = self.apis;
+        self.bucket.probe(env.random.uuid()).await?;
+        tracing::info!(generation = old.generation, "restoring from the bucket");
+        if old.cluster_id != **cluster_id {
+            tracing::warn!(old = old.cluster_id, new = %cluster_id, "the restored cluster keeps the id that its directories or settings have");
+        }
+        let owner = Owner {
+            generation: old.generation + 1,
+            token: env.random.uuid().into(),
+            token_offset: 0,
+            version: old.version + 1,
+            is_restoring: true,
+            ..old
+        };
+        self.bucket.swap_owner(&owner, precondition).await?;
+        Ok(owner)
     }
 
     async fn read_snapshot(
@@ -174,7 +176,7 @@ impl Restore<'_> {
         self,
         plan: &mut RestorePlan<'_>,
         topics: &[Arc<TopicImage>],
-        generation: i64,
+        owner: &Owner,
     ) -> Result<Vec<(TopicName, Cleanup)>, BucketError> {
         let counts = self.for_each(topics, |topic| self.count_partitions(topic).boxed()).await?;
         let mut partitions = Vec::new();
@@ -183,14 +185,8 @@ impl Restore<'_> {
         }
         let (shared, rewinds) = (&*plan, &tokio::sync::Semaphore::new(REWINDS_MAX));
         let ends = self.for_each(&partitions, |&(topic, index)| {
-            self.take_partition(PartitionRestore {
-                plan: shared,
-                topic,
-                index,
-                generation,
-                rewinds,
-            })
-            .boxed()
+            self.take_partition(PartitionRestore { plan: shared, topic, index, owner, rewinds })
+                .boxed()
         });
         let (ends, mut cleanups) = (ends.await?, Vec::new());
         for ((topic, index), (point, cleanup)) in partitions.into_iter().zip(ends) {
@@ -213,7 +209,7 @@ impl Restore<'_> {
         self,
         partition: PartitionRestore<'_>,
     ) -> Result<(RestorePoint, Option<Cleanup>), BucketError> {
-        let PartitionRestore { plan, topic, index, generation, rewinds } = partition;
+        let PartitionRestore { plan, topic, index, owner, rewinds } = partition;
         let folder = self.bucket.partition(topic.id, index);
         let manifest = folder.manifest().await?;
         let current = plan.current.topics().by_id(topic.id).and_then(|it| it.partition(index));
@@ -234,11 +230,16 @@ impl Restore<'_> {
         if plan.kind == RestoreKind::Open {
             return Ok(describe(&manifest));
         }
-        let mut change =
-            ManifestChange::begin(&folder, &self.apis.env, Stamp { generation, leader_epoch })
-                .await?;
+        let stamp = Stamp { generation: owner.generation, leader_epoch };
+        let mut change = ManifestChange::begin(&folder, &self.apis.env, stamp).await?;
+        // Another attempt at this restore may have won, whose leaders a higher stamp would lock out.
+        if change.manifest().stamp.generation == owner.generation
+            && self.bucket.owner().await?.0.as_ref() != Some(owner)
+        {
+            return Err(StoreError::Conflict.into());
+        }
         // Otherwise a disk may have more than the bucket, and only the leader can tell.
-        let is_lost = current.is_none();
+        let is_lost = plan.kind == RestoreKind::Rebuild && current.is_none();
         if is_lost {
             change.abort_open_txns().await?;
         }

@@ -1,11 +1,17 @@
 //! What a starting node needs of the bucket. A cluster that has taken its bucket needs nothing.
 
+use std::time::Duration;
+
 use super::restore::Restore;
 use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use crate::controller_link::{ControllerLink, catch_up};
 use crate::{NodeContext, NodeError};
 use ottla_base::telemetry::RateLimit;
 use ottla_remote::{Bucket, RemoteError};
+
+/// A restore that takes longer gets a warning.
+const RESTORE_PATIENCE: Duration = Duration::from_secs(10);
+const RESTORE_POLL: Duration = Duration::from_millis(20);
 
 /// Repeats `attempt` until it succeeds, or until only the operator can help.
 async fn insist<T, F>(context: &NodeContext, attempt: impl Fn() -> F) -> Result<T, NodeError>
@@ -72,13 +78,13 @@ async fn check_ownership(
     if !is_owner() {
         let result = match (bucket.owner().await?.0, restored) {
             (Some(owner), Some(generation)) if owner.allows_restore(generation) => {
-                let mut applied = metadata.applied_offset();
-                clock
-                    .timeout_at(
-                        clock.deadline_in(2 * RETRY_PAUSE),
-                        applied.wait_for(|_| is_owner()),
-                    )
-                    .await;
+                let deadline = clock.deadline_in(RESTORE_PATIENCE);
+                while !is_owner()
+                    && context.restore_failure.get().is_none()
+                    && clock.now() < deadline
+                {
+                    clock.sleep(RESTORE_POLL).await;
+                }
                 Err(BucketError::RestorePending)
             }
             (Some(owner), _) => {

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::Semaphore;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::{Object, Precondition, Store, StoreCall, StoreError, Tag};
+use super::{Object, Precondition, SECRETS_FOLDER, Store, StoreCall, StoreError, Tag};
 use ottla_base::env::{Env, File, FileLock, OpenMode, if_found};
 
 const DRAFTS: &str = ".drafts";
@@ -100,10 +100,13 @@ impl DirectoryStore {
     }
 
     /// It also removes the drafts that crashes have left, by the clock of the file system.
-    fn write_draft(&self, draft: &Path, parts: &[Bytes]) -> io::Result<Tag> {
+    fn write_draft(&self, draft: &Path, key: &str, parts: &[Bytes]) -> io::Result<Tag> {
         let (files, dir) = (&self.env.files, self.path(DRAFTS));
         files.create_dir(&dir)?;
         let file = files.open(draft, OpenMode::CreateNew)?;
+        if key.starts_with(SECRETS_FOLDER) {
+            files.restrict_to_owner(draft)?;
+        }
         let limit_ms = files.modified_ms(draft)?.unwrap_or(0) - DRAFT_AGE_MS_MAX;
         for path in files.list(&dir)?.iter().map(|entry| dir.join(&entry.name)) {
             if matches!(files.modified_ms(&path), Ok(Some(time_ms)) if time_ms < limit_ms) {
@@ -194,7 +197,8 @@ impl Store for DirectoryStore {
         let (key, id) = (key.to_owned(), self.env.random.uuid());
         let draft = move |store: &Self| store.path(&format!("{DRAFTS}/{id}"));
         let attempt = async move {
-            let tag = self.run(move |it| it.write_draft(&draft(it), &parts)).await?;
+            let name = key.clone();
+            let tag = self.run(move |it| it.write_draft(&draft(it), &name, &parts)).await?;
             let holds = self.run(move |it| it.publish(&draft(it), &key, &only)).await?;
             if holds { Ok(tag) } else { Err(StoreError::Conflict) }
         };

@@ -22,6 +22,9 @@ pub use settings::open_store;
 #[cfg(any(test, feature = "testing"))]
 pub use sim::{SimStore, StoreFaults};
 
+/// A store keeps this from other users of the machine, if it can.
+pub(crate) const SECRETS_FOLDER: &str = "secrets/";
+
 /// Names one content of an object, like an ETag. Equal bytes may have equal tags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tag(pub String);

@@ -34,6 +34,7 @@ impl LogCleaner {
                 let attempt = self.env.tasks.spawn_blocking(move || cleaner.claim(&log, ahead_ms));
                 match attempt.await.unwrap_or(Attempt::Failed) {
                     Attempt::Busy => pending.push(partition),
+                    Attempt::Failed if partition.is_rewriting() => pending.push(partition),
                     Attempt::Failed if partition.is_cleanable() => return Err(partition.name()),
                     Attempt::Done | Attempt::Failed => {}
                 }

@@ -306,7 +306,7 @@ impl LogCleaner {
         let name = partition.name();
         let is_uncleanable =
             state.uncleanable.get(&name).is_some_and(|id| *id == partition.topic_id);
-        !is_uncleanable && !state.in_progress.contains(&name)
+        !is_uncleanable && !state.in_progress.contains(&name) && !partition.is_rewriting()
     }
 
     /// Returns the cleanable range of the log, or `None` if the log cannot be measured.

@@ -167,6 +167,11 @@ impl UnclaimedLogs {
         }
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
+            // The bucket has what a sole replica gives up here, and must not delete that too.
+            let lost_start = log
+                .lost_start()
+                .filter(|_| claim.is_in_bucket && !claim.is_tiered && !claim.is_replicated);
+            *damaged_from = lost_start.or(*damaged_from);
             *damaged_from =
                 log.settle_lost_start(claim.is_replicated, log_dirs.now_ms()).or(*damaged_from);
         }
@@ -181,6 +186,8 @@ impl UnclaimedLogs {
         let damaged_from = match &current {
             _ if !claim.is_replicated => claim.find_sole_damage(current.as_ref()),
             Some(current) => claim.find_damage(current, &self.changes),
+            // The log may have been in a directory that is gone, and no other can bring it back.
+            None if may_be_offline && !log_dirs.has_offline_dirs() => Some(0),
             None => (claim.is_dir_gone() || has_vanished).then_some(0),
         };
         let is_damaged = damaged_from.is_some() && claim.is_replicated;

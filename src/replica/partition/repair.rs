@@ -25,7 +25,8 @@ impl RepairFlags {
 }
 
 /// The right to write new segments for a partition. The cleaner and a repair use the same file
-/// names, and a startup could not tell whose swap a crash had interrupted.
+/// names, and a startup could not tell whose swap a crash had interrupted. The upload of a whole
+/// compacted log holds it too, so that the log stays as it is.
 pub struct RewritePermit(Arc<Partition>);
 
 impl Drop for RewritePermit {
@@ -49,6 +50,10 @@ impl Partition {
     pub(crate) fn try_rewrite(self: &Arc<Self>) -> Option<RewritePermit> {
         let is_taken = self.repair_flags.is_rewriting.swap(true, Ordering::Acquire);
         (!is_taken).then(|| RewritePermit(self.clone()))
+    }
+
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.repair_flags.is_rewriting.load(Ordering::Relaxed)
     }
 
     /// Leaves out the segments that a damaged replica is going to fetch again anyway.

@@ -332,7 +332,7 @@ impl PartitionState {
         requested: Option<LeaderEpoch>,
     ) -> Result<&mut Log, ReplicaError> {
         self.check_epoch(requested)?;
-        if !self.role.is_leader && self.damaged_from.is_some() {
+        if !self.role.is_leader && (self.damaged_from.is_some() || self.tier.awaits_bucket) {
             self.leader_log()
         } else {
             self.online_log()
@@ -355,7 +355,7 @@ impl PartitionState {
 
     /// The log, unless it is being moved. A move relies on the segments not being rewritten.
     pub fn cleanable_log(&mut self) -> Option<&mut Log> {
-        self.log.as_deref_mut().filter(|_| self.future.is_none() && !self.tier.is_cleaner_paused())
+        self.log.as_deref_mut().filter(|_| self.future.is_none())
     }
 
     pub fn future(&self) -> Option<&FutureLog> {

@@ -3,7 +3,7 @@
 //! The lock is released while the store is asked. Each step therefore takes the [`Term`] in which
 //! that began, and does nothing if it is over.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use super::Partition;
 use super::follow::{FetchPosition, fetch_position, log_at};
@@ -28,11 +28,7 @@ pub(super) struct TierState {
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
-    cleaner_pause: Weak<CleanerPause>,
 }
-
-/// While this lives, the cleaner leaves the log alone.
-pub struct CleanerPause;
 
 /// Whether `log` lacks records that the bucket had when the cluster was restored.
 fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
@@ -55,10 +51,6 @@ pub(super) struct Uploads {
 }
 
 impl TierState {
-    pub fn is_cleaner_paused(&self) -> bool {
-        self.cleaner_pause.strong_count() > 0
-    }
-
     pub fn note_role(
         &mut self,
         old: &ReplicaRole,
@@ -128,6 +120,8 @@ pub struct TierStatus {
     /// Only a backed-up log that is or was compacted has this.
     pub compaction: Option<Compaction>,
     pub is_corrupt: bool,
+    /// See [`ReplicaRole::copied_epochs_end`].
+    pub copied_epochs_end: LeaderEpoch,
 }
 
 /// Also evicts corrupt segments, whose records the bucket has intact.
@@ -180,10 +174,13 @@ impl Partition {
         self.with_state(|state, _| is_behind_restore(state.log(), state.role()))
     }
 
-    pub(crate) fn pause_cleaner(&self) -> Arc<CleanerPause> {
-        let pause = Arc::new(CleanerPause);
-        self.with_state(|state, _| state.tier.cleaner_pause = Arc::downgrade(&pause));
-        pause
+    /// Stops leading until the log has caught up with the bucket once more.
+    pub(crate) fn await_bucket(self: &Arc<Self>, now: Instant) {
+        self.change_state(move |partition, state, wakeups| {
+            state.tier.awaits_bucket = true;
+            let role = ReplicaRole::for_broker(&state.role().partition, partition.broker_id);
+            state.apply_role(role, partition.broker_id, now, wakeups);
+        });
     }
 
     /// Calls `step` with the log and its last stable offset.
@@ -209,7 +206,9 @@ impl Partition {
         is_crowded: bool,
     ) -> Result<Option<TierStatus>, DiskError> {
         let config = self.config();
-        let has_retention_check = self.with_state(|state, _| state.tier.expiry_ms.is_some());
+        let (has_retention_check, copied_epochs_end) = self.with_state(|state, _| {
+            (state.tier.expiry_ms.is_some(), state.role().copied_epochs_end())
+        });
         let status = self.in_term(term, |log, stable_offset| {
             let (uploadable_end, evictable_end) = if config.is_backed_up() {
                 (stable_offset, 0)
@@ -236,6 +235,7 @@ impl Partition {
                 local_start: log.local_start_offset(),
                 uploadable_end: uploadable_end.max(evictable_end),
                 evictable_end,
+                copied_epochs_end,
                 active_base: log.active_base_offset(),
                 is_adopted: log.history().is_some(),
                 has_retention_check: has_retention_check && log.has_evicted_records(),

@@ -158,6 +158,12 @@ impl ChunkCache {
         self.has_room.notify_one();
     }
 
+    pub fn remove_all(&self, log_id: u64) {
+        let keys = (log_id, 0)..=(log_id, Offset::MAX);
+        let ends = Vec::from_iter(lock(&self.slots).by_key.range(keys).map(|(key, _)| key.1));
+        ends.into_iter().for_each(|end_offset| self.remove(log_id, end_offset));
+    }
+
     pub async fn wait_for_room(&self) {
         self.env
             .clock

@@ -1,20 +1,33 @@
 //! Backing up a compacted log. The bucket must never have a mix of older and newer chunks in which a
 //! key vanishes, or in which a deleted one returns. So one swap takes all chunks, or none.
 
-use super::TierError;
+use std::time::Duration;
+
 use super::download::THROTTLE_STEP;
 use super::job::Job;
 use super::upload::ChunkUpload;
+use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::TierStatus;
 use ottla_base::common::{Offset, lock};
 use ottla_remote::{Manifest, ManifestChange};
 
-/// Whether the cleaner has made a pass since the log was last uploaded as a whole, and that can be
-/// done now. A new leader's stable offset may still be below the bucket's end.
-pub(super) fn needs_replacing(manifest: &Manifest, status: &TierStatus) -> bool {
-    status.compaction.is_some_and(|it| it.is_ahead_of(manifest.compaction))
-        && status.uploadable_end >= manifest.end_offset
-        && !status.is_corrupt
+const MARKER_POLL: Duration = Duration::from_secs(1);
+
+impl RemoteStorage {
+    /// Whether the cleaner has made a pass since the log was last uploaded as a whole, and that can be
+    /// done now. A new leader's stable offset may still be below the bucket's end.
+    pub(super) fn is_replacement_due(
+        &self,
+        log: &RemoteLog,
+        manifest: &Manifest,
+        status: &TierStatus,
+    ) -> bool {
+        status.compaction.is_some_and(|it| it.is_ahead_of(manifest.compaction))
+            && status.uploadable_end >= manifest.end_offset
+            && !status.is_corrupt
+            && !log.partition.is_rewriting()
+            && self.replacement_permits.available_permits() > 0
+    }
 }
 
 impl Job<'_> {
@@ -23,7 +36,11 @@ impl Job<'_> {
         &self,
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
-        let result = match needs_replacing(change.manifest(), &self.status().await?) {
+        let result = match self.storage.is_replacement_due(
+            self.log,
+            change.manifest(),
+            &self.status().await?,
+        ) {
             true => self.replace_chunks(change).await,
             false => self.extend_chunks(change).await,
         };
@@ -35,10 +52,11 @@ impl Job<'_> {
     }
 
     async fn replace_chunks(&self, change: &mut ManifestChange<'_>) -> Result<(), TierError> {
-        let partition = self.log.partition.clone();
-        let pausing =
-            self.storage.on_disk(partition.dir_index(), move || Ok(partition.pause_cleaner()));
-        let _pause = pausing.await?;
+        let _turn =
+            self.storage.replacement_permits.try_acquire().map_err(|_| TierError::Postponed)?;
+        // This keeps the cleaner away.
+        let _permit = self.log.partition.try_rewrite().ok_or(TierError::Postponed)?;
+        let log_end = self.storage.with_log(self.log, |log, _| Ok(log.end_offset())).await?;
         let status = self.status().await?;
         let mut compaction = status.compaction.ok_or(TierError::Postponed)?;
         // This leader may have purged less than the one before it, whose chunks a replica may have.
@@ -46,6 +64,14 @@ impl Job<'_> {
             compaction.purged_below.max(change.manifest().compaction.purged_below);
         change.begin_anew(change.manifest().start_offset, compaction).await?;
         self.upload_all(change, status.uploadable_end).await?;
+        // A restore aborts a transaction without its marker, whose records may have displaced others.
+        while change.manifest().end_offset < log_end
+            && change.manifest().has_open_txn_below(compaction.first_dirty_offset)
+        {
+            self.storage.env.clock.sleep(MARKER_POLL).await;
+            let status = Some(self.status().await?).filter(|it| it.compaction.is_some());
+            self.upload_all(change, status.ok_or(TierError::Postponed)?.uploadable_end).await?;
+        }
         let bucket_end = change.landed().end_offset;
         if change.manifest().end_offset < bucket_end {
             return Err(TierError::Disagreement { bucket_end, problem: "has fewer records" });
@@ -77,7 +103,7 @@ impl Job<'_> {
         }
     }
 
-    async fn upload_all(
+    pub(super) async fn upload_all(
         &self,
         change: &mut ManifestChange<'_>,
         until: Offset,

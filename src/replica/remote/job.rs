@@ -42,7 +42,7 @@ impl Job<'_> {
     pub async fn run(self) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
         if storage.is_read_only() {
-            return self.catch_up(&Arc::new(log.folder.manifest().await?)).await;
+            return self.catch_up(&Arc::new(log.folder.manifest().await?), None).await;
         }
         let generation = storage.ownership.check().await?;
         if log.term.duty == Duty::Follow {
@@ -55,6 +55,7 @@ impl Job<'_> {
         if log.term.duty == Duty::Reconcile {
             return self.reconcile(change).await;
         }
+        self.drop_backup_of_cut_mirror(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
         let result = self.update_bucket(&mut change).await;
@@ -72,6 +73,27 @@ impl Job<'_> {
             partition.tier_status(term, now_ms, is_crowded)
         });
         status.await?.ok_or(TierError::Postponed)
+    }
+
+    /// A topic that has been a mirror since its last upload may have been cut back to its source.
+    async fn drop_backup_of_cut_mirror(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
+        let (partition, manifest) = (&self.log.partition, change.landed().clone());
+        if !partition.config().is_backed_up()
+            || self.status().await?.copied_epochs_end.0 <= manifest.stamp.leader_epoch
+        {
+            return Ok(());
+        }
+        let start = self.storage.with_log(self.log, move |log, _| {
+            Ok((!continues(log, &manifest)).then(|| log.start_offset()))
+        });
+        if let Some(start_offset) = start.await? {
+            change.begin_anew(start_offset, Default::default()).await?;
+            change.commit().await?;
+        }
+        Ok(())
     }
 
     async fn check_agreement(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {

@@ -54,6 +54,8 @@ use ottla_storage::{DiskError, Log};
 
 const CHUNK_BYTES_MAX: usize = 8 << 20;
 const JOBS_MAX: usize = 16;
+/// The upload of a whole compacted log keeps its job for long, so most jobs are left to others.
+const REPLACEMENTS_MAX: usize = 4;
 const DOWNLOADS_MAX: usize = 16;
 /// The buffers of one download, with those of its connection.
 const DOWNLOAD_BYTES: usize = 1 << 20;
@@ -136,6 +138,7 @@ pub struct RemoteStorage {
     cache: ChunkCache,
     chunk_bytes: usize,
     job_permits: Semaphore,
+    replacement_permits: Semaphore,
     /// A permit for each byte.
     upload_memory: Semaphore,
     download_permits: Arc<Semaphore>,
@@ -169,6 +172,7 @@ impl RemoteStorage {
             next_log_id: AtomicU64::default(),
             chunk_bytes: CHUNK_BYTES_MAX.min(half_bytes),
             job_permits: Semaphore::new(JOBS_MAX),
+            replacement_permits: Semaphore::new(REPLACEMENTS_MAX),
             upload_memory: Semaphore::new(half_bytes),
             download_permits: Arc::new(Semaphore::new(
                 DOWNLOADS_MAX.min(half_bytes / DOWNLOAD_BYTES),

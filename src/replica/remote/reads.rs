@@ -201,7 +201,14 @@ impl RemoteStorage {
     ) -> Result<Arc<Manifest>, TierError> {
         match log.manifest() {
             Some(manifest) if !is_suspect && manifest.end_offset >= end_offset => Ok(manifest),
-            _ => Ok(log.keep_manifest(log.folder.manifest().await?)),
+            known => {
+                let manifest = log.keep_manifest(log.folder.manifest().await?);
+                // The chunks of a replaced log have other bounds.
+                if known.is_some_and(|it| it.compaction != manifest.compaction) {
+                    self.cache.remove_all(log.id);
+                }
+                Ok(manifest)
+            }
         }
     }
 
@@ -215,6 +222,12 @@ impl RemoteStorage {
         let local_start = log.partition.with_log(Log::local_start_offset)?;
         let attempt = |is_suspect| async move {
             let manifest = self.manifest_until(log, local_start, is_suspect).await?;
+            // The owner has compacted records away in favour of some beyond the end that was opened.
+            if self.is_read_only()
+                && manifest.compaction.first_dirty_offset.min(manifest.end_offset) > local_start
+            {
+                log.partition.await_bucket(self.env.clock.now());
+            }
             if offset < manifest.start_offset {
                 // The reader learns from the log's start that retention was faster.
                 let start = manifest.start_offset.min(local_start);

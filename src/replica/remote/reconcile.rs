@@ -28,9 +28,18 @@ fn common_end(log: &Log, manifest: &Manifest) -> Offset {
     0
 }
 
+/// Where a damaged log lacks records before its end, if the bucket has all from there on or can get them.
+fn fillable_hole(log: &Log, manifest: &Manifest) -> Option<Offset> {
+    let from = log.damaged_from().filter(|it| *it < log.end_offset().min(manifest.end_offset))?;
+    // A compacted log cannot tell where its hole is, and says 0.
+    let has_more =
+        from == 0 || from >= log.start_offset() || manifest.start_offset < log.start_offset();
+    (has_more && log.start_offset() <= manifest.end_offset).then_some(from)
+}
+
 /// What `log` can keep. If either side has compacted beyond that, keys would vanish or return.
-fn usable_end(log: &Log, manifest: &Manifest) -> Offset {
-    let end = common_end(log, manifest);
+fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
+    let end = common_end(log, manifest).min(hole.unwrap_or(Offset::MAX));
     let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
     if misses_tombstones || log.first_dirty_offset() > end { 0 } else { end }
 }
@@ -41,20 +50,43 @@ impl Job<'_> {
         &self,
         mut change: ManifestChange<'_>,
     ) -> Result<bool, TierError> {
-        let manifest = change.landed().clone();
-        if !self.storage.with_log(self.log, move |log, _| Ok(continues(log, &manifest))).await? {
+        let Self { storage, log, .. } = self;
+        let (manifest, partition) = (change.landed().clone(), log.partition.clone());
+        let is_backed_up = partition.config().is_backed_up();
+        // The mark of damage must outlast a crash, or half a download would pass for a whole log.
+        storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
+        let comparison = storage.with_log(log, move |log, _| {
+            let hole = fillable_hole(log, &manifest).filter(|_| is_backed_up);
+            Ok((continues(log, &manifest).then(|| log.end_offset()), hole))
+        });
+        let (own_end, mut hole) = comparison.await?;
+        // Filling a hole replaces all after it, so the bucket must have that first.
+        if let Some(end_offset) = own_end.filter(|_| hole.is_some()) {
+            match self.upload_all(&mut change, end_offset).await {
+                Err(TierError::Disk(error)) if error.is_corruption() => {
+                    change.abandon();
+                    hole = None;
+                }
+                result => result?,
+            }
+        }
+        if own_end.is_none() || hole.is_some() {
             change.abort_open_txns().await?;
         }
         change.swap().await?;
-        self.catch_up(change.landed()).await
+        self.catch_up(change.landed(), hole).await
     }
 
     /// Like [`Self::reconcile`], but it changes only the log.
-    pub(super) async fn catch_up(&self, manifest: &Arc<Manifest>) -> Result<bool, TierError> {
+    pub(super) async fn catch_up(
+        &self,
+        manifest: &Arc<Manifest>,
+        hole: Option<Offset>,
+    ) -> Result<bool, TierError> {
         let compared = manifest.clone();
         let comparison = self.storage.with_log(self.log, move |log, _| {
-            Ok((!continues(log, &compared)).then(|| {
-                (log.history().map_or(0, |it| it.start_offset), usable_end(log, &compared))
+            Ok((hole.is_some() || !continues(log, &compared)).then(|| {
+                (log.history().map_or(0, |it| it.start_offset), usable_end(log, &compared, hole))
             }))
         });
         let Some((own_start, usable_end)) = comparison.await? else {
@@ -143,8 +175,6 @@ impl Job<'_> {
         let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
         let position = self.position().await?;
         let appending = storage.on_disk(partition.dir_index(), move || {
-            // The mark of damage must outlast a crash, or half a log would pass for a whole one.
-            partition.store_state()?;
             let records = LeaderRecords { batches: &batches, high_watermark, start_offset };
             partition.append_replicated(position, &records, now_ms)
         });

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::compacted::needs_replacing;
 use super::job::{Job, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{Duty, TierStatus};
@@ -204,7 +203,8 @@ impl RemoteStorage {
         let cleanup = Some(Cleanup::of(&log.partition.config()));
         self.is_upload_due(&progress, status, bucket_end)
             || manifest.is_some_and(|it| {
-                !it.is_empty() && (it.cleanup != cleanup || needs_replacing(&it, status))
+                !it.is_empty()
+                    && (it.cleanup != cleanup || self.is_replacement_due(log, &it, status))
             })
             || progress.has_deletions
             || status.has_retention_check

@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use super::TierError;
-use super::compacted::needs_replacing;
 use super::job::{Job, Urgency};
 use super::schedule::{SWEEP_INTERVAL, is_leaving_bucket};
 use crate::partition::Retention;
 use ottla_base::common::{Offset, lock};
+use ottla_metadata::is_internal_topic;
 use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
 
@@ -70,7 +70,9 @@ impl Job<'_> {
         let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
         let is_due = self.urgency != Urgency::Routine
             || is_outdated
-            || needs_replacing(manifest, &status)
+            || storage.is_replacement_due(log, manifest, &status)
+            // A coordinator deletes only what its later records replace.
+            || (is_internal_topic(&log.partition.topic) && status.start_offset > manifest.start_offset)
             || status.evictable_end > bucket_end
             || storage.is_upload_due(&lock(&log.progress), &status, bucket_end);
         let until = if is_due { status.uploadable_end } else { 0 };

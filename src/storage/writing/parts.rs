@@ -45,7 +45,7 @@ impl Log {
 
     /// Where the log began before its first segments were removed, until that is settled.
     #[inline]
-    pub(crate) fn lost_start(&self) -> Option<Offset> {
+    pub fn lost_start(&self) -> Option<Offset> {
         self.lost_start
     }
 

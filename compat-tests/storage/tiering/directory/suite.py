@@ -5,6 +5,7 @@ import contextlib
 import wire
 from backup import AUTHORIZER, BACKUPS, GENERATION, Backup, open_bucket
 from history import MIB, OUTAGES, READS, TOPIC, History, check_from_cold, expect_refusal, librdkafka_reads_what_was_committed, new_directory
+from local_broker import Broker
 from verdicts import Shared, check_each, detects, expect, finish, main, pattern, wait_until
 
 
@@ -35,6 +36,14 @@ def a_new_replica_copies_only_the_tail_and_serves_everything() -> None:
         wait_until(lambda: history.local_bytes("node-1") == 0, "the old replica is gone")
         assert 0 < history.local_bytes("node-2") <= 2 * MIB, f"it has copied {history.local_bytes('node-2')} bytes"
         librdkafka_reads_what_was_committed(history)
+
+
+def groups_work_on_a_bucket_that_has_none() -> None:
+    store = Directory()
+    with Broker(f"--data-dir={new_directory()}", f"--set=ottla.remote.url=file://{store.path}"):
+        wait_until((store.path / "cluster").exists, "the cluster has taken the bucket")
+    with open_bucket(store) as broker:
+        wait_until(lambda: wire.call(broker.addresses[0], "FindCoordinator", 3, key="new").error_code == 0, "a group has a coordinator")
 
 
 def expect_no_restore(backup: Backup, settings: dict, advice: str) -> None:
@@ -70,7 +79,7 @@ if pattern() == "--self-check":
     main({}, {"a lost record": detects(lose_the_first_record, "the records differ")})
 with Shared(History, Directory()) as shared:
     check_from_cold(READS + OUTAGES, shared)
-check_each([a_new_replica_copies_only_the_tail_and_serves_everything])
+check_each([a_new_replica_copies_only_the_tail_and_serves_everything, groups_work_on_a_bucket_that_has_none])
 refusals = [acls_need_an_authorizer, only_a_restore_needs_the_secrets, a_restore_needs_the_present_generation]
 check_each(BACKUPS + refusals, Shared(Backup, Directory()), prefix="backup/")
 finish()

@@ -1,5 +1,6 @@
 //! Tests of one broker's tiered replicas, on a simulated store and paused time.
 
+mod backup;
 mod damage;
 mod reads;
 mod uploads;
@@ -55,10 +56,13 @@ impl TieredNode {
         self.store.with_objects(|all| all.remove(key));
     }
 
-    async fn in_bucket(&self) -> Range<Offset> {
+    async fn manifest(&self) -> Manifest {
         let bucket = &self.node.replicas.reader.remote_storage().unwrap().bucket;
-        let folder = bucket.partition(self.node.partition(0).topic_id, 0);
-        let Manifest { start_offset, end_offset, .. } = folder.manifest().await.unwrap();
+        bucket.partition(self.node.partition(0).topic_id, 0).manifest().await.unwrap()
+    }
+
+    async fn in_bucket(&self) -> Range<Offset> {
+        let Manifest { start_offset, end_offset, .. } = self.manifest().await;
         start_offset..end_offset
     }
 
@@ -84,7 +88,11 @@ impl TieredNode {
             for (index, records) in
                 reader.prepare_records(&mut result).await.into_iter().enumerate()
             {
-                let read = result.partitions[index].result.as_ref().map_err(error_label)?;
+                let read = match result.partitions[index].result.as_ref().map_err(error_label) {
+                    // The chunk was displaced during the fetch, and a client asks again.
+                    Err("full") => continue,
+                    read => read?,
+                };
                 let bytes = match records {
                     ResponseRecords::InMemory(bytes) => bytes,
                     ResponseRecords::InFile(_) => read.slices.as_ref().unwrap().read().unwrap(),

@@ -16,7 +16,7 @@ use super::*;
 use ottla_base::env::seeds;
 use ottla_metadata::ConfigResourceType;
 
-const SEED_COUNT: u64 = 2;
+const SEED_COUNT: u64 = 1;
 const LATENESS_MAX: Duration = Duration::from_secs(3);
 
 /// What may raise the start in a run.

@@ -1,0 +1,182 @@
+//! Logs that stay whole on the disk, and what a node without them makes of the bucket.
+
+use std::path::Path;
+
+use super::*;
+use ottla_config::BucketUse;
+use ottla_protocol::batch::{BatchBuilder, records};
+use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
+
+fn setup(policy: &str) -> TieredSetup {
+    let mut setup = TieredSetup::default();
+    setup.config.topic_defaults.bucket_use = BucketUse::Backup;
+    setup.records = vec![
+        config_record("t", "remote.storage.enable", None),
+        config_record("t", "cleanup.policy", Some(policy)),
+        config_record("t", "delete.retention.ms", Some("0")),
+    ];
+    setup
+}
+
+impl TieredNode {
+    /// Each letter is a record's key. A capital one deletes that key.
+    async fn write(&self, keys: &str) {
+        for key in keys.bytes() {
+            let (mut batch, value) = (BatchBuilder::new(0), &[0; 1000][..]);
+            let value = key.is_ascii_lowercase().then_some(value);
+            batch.push(NOW_MS, Some(&[key.to_ascii_lowercase()]), value, &[]);
+            self.node.append(batch.build()).await;
+        }
+        self.settle().await;
+    }
+
+    async fn compact(&self) {
+        self.node.manual_cleaner().compact_ahead(30 * DAY_MS).await.unwrap();
+        self.settle().await;
+    }
+
+    /// The keys that a consumer gets from `offset` to the end.
+    async fn read(&self, mut offset: Offset) -> String {
+        let (mut keys, [.., end]) = (String::new(), self.settle().await);
+        for _ in 0..30 {
+            self.sleep(1).await;
+            let mut result = self.node.replicas.reader.fetch(self.params(&[offset])).await;
+            let slices = result.partitions.remove(0).result.ok().and_then(|it| it.slices);
+            let bytes = slices.map(|it| it.read().unwrap()).unwrap_or_default();
+            for (header, batch) in batches(&bytes).flatten() {
+                keys.extend(records(&batch).map(|it| char::from(it.unwrap().key.unwrap()[0])));
+                offset = header.next_offset();
+            }
+        }
+        assert!(offset >= end, "stuck at {offset} after {keys}");
+        keys
+    }
+
+    /// Starts a node with an empty disk on the same bucket.
+    async fn restore(&self, bucket_use: BucketUse) -> Self {
+        let (mut setup, mut record) = (setup("delete"), partition_record(1, 0, 1, &[1]));
+        let end_offset = self.in_bucket().await.end;
+        if let MetadataRecord::Partition(it) = &mut record {
+            it.leader_epoch = 9;
+            it.restore_point = vec![RestorePoint { end_offset, last_epoch: 0, next_epoch: 9 }];
+        }
+        setup.records.push(record);
+        setup.config.topic_defaults.bucket_use = bucket_use;
+        setup.config.remote.read_only = bucket_use == BucketUse::ReadOnly;
+        setup.start_on(self.store.clone())
+    }
+
+    async fn read_bucket(&self) -> String {
+        self.restore(BucketUse::ReadOnly).await.read(self.in_bucket().await.start).await
+    }
+
+    async fn try_produce(&self) -> (&'static str, Offset) {
+        summarize(&self.node.produce(vec![(0, record_at(NOW_MS))]).await[0])
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_evicts_nothing_and_follows_deletions_until_it_is_turned_off() {
+    let mut it = setup("delete").start().await;
+    it.fill(20).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 0, 20], 0..20));
+    it.node.partition(0).delete_records(4).unwrap();
+    it.settle().await;
+    it.configure("remote.log.copy.disable", "true");
+    it.fill(1).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([4, 4, 21], 4..20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cleaned_log_is_replaced_in_one_swap_or_not_at_all() {
+    let it = setup("compact").start().await;
+    it.write("abcdefgh").await;
+    let version = it.manifest().await.version;
+    it.store.set_faults(StoreFaults { is_full: true, ..StoreFaults::default() });
+    it.write("Abi").await;
+    it.compact().await;
+    assert_eq!(it.read_bucket().await, "abcdefgh");
+    it.store.set_faults(StoreFaults::default());
+    it.settle().await;
+    assert_eq!(it.manifest().await.version, version + 1);
+    assert_eq!(it.restore(BucketUse::Backup).await.read(0).await, "cdefghbi");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_download_resumes_after_a_restart_and_nobody_writes_before_its_end() {
+    let old = setup("delete").start().await;
+    old.node.append(batch(&["deleted", "kept"])).await;
+    old.node.partition(0).delete_records(1).unwrap();
+    old.write(&"a".repeat(40)).await;
+    let objects = old.store.objects();
+    let has_offset_32 = |bytes: &Bytes| bytes.starts_with(&32_i64.to_be_bytes());
+    old.store.with_objects(|all| all.retain(|_, bytes| !has_offset_32(bytes)));
+    let it = old.restore(BucketUse::TieringOnly).await;
+    assert_eq!(it.settle().await, [1, 1, 32]);
+    let it = it.restart(|_| {}).await;
+    assert_eq!(it.try_produce().await.0, "not leader");
+    let bytes_before = it.store.counts().get_bytes;
+    it.store.with_objects(|all| all.extend(objects.into_iter().filter(|it| has_offset_32(&it.1))));
+    assert_eq!((it.settle().await, it.try_produce().await), ([1, 1, 42], ("ok", 42)));
+    assert!(it.store.counts().get_bytes - bytes_before < 20_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_opened_bucket_ends_where_it_did_and_takes_no_records() {
+    let owner = setup("delete").start().await;
+    owner.write("abcd").await;
+    let it = owner.restore(BucketUse::ReadOnly).await;
+    it.settle().await;
+    owner.write("e").await;
+    assert_eq!((it.expire(30 * DAY_MS).await, it.try_produce().await.0), ([0, 4, 4], "read-only"));
+    assert_eq!(it.read(0).await, "abcd");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_finds_the_records_of_chunks_that_the_owner_has_merged() {
+    let mut owner = setup("compact").start().await;
+    owner.write("abcdea").await;
+    let it = owner.restore(BucketUse::ReadOnly).await;
+    assert_eq!(it.read(3).await, "dea");
+    owner.configure("internal.segment.bytes", "99999");
+    owner.compact().await;
+    assert_eq!(it.read(0).await, "bcdea");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_reaches_an_end_that_the_owner_has_compacted_away() {
+    let owner = setup("compact").start().await;
+    owner.write("abcd").await;
+    let it = owner.restore(BucketUse::ReadOnly).await;
+    it.settle().await;
+    owner.write("d").await;
+    owner.compact().await;
+    assert_eq!(it.read(0).await, "abcd");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_bucket_keeps_a_segment_that_a_sole_replica_has_lost() {
+    for (policy, offset) in
+        ["delete", "compact,delete"].into_iter().flat_map(|it| [(it, 0), (it, 3)])
+    {
+        let it = setup(policy).start().await;
+        it.write("abcdefgh").await;
+        it.node.partition(0).delete_records(1).unwrap();
+        it.compact().await;
+        let path = format!("/data/t-0/{offset:020}.log");
+        let it = it.restart(|files| files.remove_file(Path::new(&path)).unwrap()).await;
+        it.settle().await;
+        it.write("i").await;
+        it.compact().await;
+        assert_eq!(it.read_bucket().await, "bcdefghi", "{policy} {offset}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_compacted_log_reaches_a_store_that_fails_now_and_then() {
+    let it = setup("compact").start().await;
+    it.store.set_faults(StoreFaults { failure_percent: 10, ..StoreFaults::default() });
+    it.write(&"a".repeat(300)).await;
+    it.store.set_faults(StoreFaults::default());
+    assert_eq!(it.in_bucket().await, 0..300);
+}
