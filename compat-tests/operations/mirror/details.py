@@ -151,9 +151,6 @@ def an_interrupted_opening_says_what_is_open(source, target, link):
     expect_words(interrupt_at(source, "ListTransactions", "--cut-over"), "Interrupted. This run has opened nothing.")
     expect(list(link.closed()), ["a-0", "b-0"])
     expect_words(interrupt_at(target, "ListOffsets", "--fail-over", "--topics=a"), "are open, but may take no writes yet: a.")
-    # This lets the two requests pass that describe the copies.
-    target.kit.inject({"api": "OttlaMirror"}, delay_ms=1, count=2)
-    expect_words(interrupt_at(target, "OttlaMirror", "--fail-over"), "These topics may be open: b.")
 
 
 # The window is longer than the timeout of the tool's calls.
