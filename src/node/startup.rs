@@ -74,7 +74,7 @@ impl Startup {
         if let Some(dirs) = &controller_dirs {
             check_remote_url(&self.context, &dirs.metadata.image())?;
         }
-        check_opening(&self.context, controller_dirs.as_ref())?;
+        check_start_from_bucket(&self.context, controller_dirs.as_ref())?;
         if controller_dirs.as_ref().is_some_and(|it| it.metadata.is_fresh())
             && self.log_dirs.cluster_id().is_none()
         {
@@ -213,8 +213,11 @@ fn check_remote_url(context: &NodeContext, image: &Image) -> Result<(), NodeErro
     }
 }
 
-/// `--open` would replace the topics of a real cluster.
-fn check_opening(context: &NodeContext, dirs: Option<&ControllerDirs>) -> Result<(), NodeError> {
+/// `--open` would replace the topics of a real cluster, and a test those of a real bucket.
+fn check_start_from_bucket(
+    context: &NodeContext,
+    dirs: Option<&ControllerDirs>,
+) -> Result<(), NodeError> {
     let config = &context.config;
     let is_used = |dirs: &ControllerDirs| {
         let image = dirs.metadata.image();
@@ -225,6 +228,9 @@ fn check_opening(context: &NodeContext, dirs: Option<&ControllerDirs>) -> Result
     let reason = match dirs
         .filter(|it| it.start_mode(config) == SoleVoter && config.process_node_count() == 1)
     {
+        _ if config.ottla.test && config.remote.restore_generation.is_some() => {
+            "`--test` does not restore, because a reset would empty the bucket; use `--open`"
+        }
         _ if !config.remote.read_only => return Ok(()),
         None => "`--open` runs a single node, without `--brokers` or the settings of a cluster",
         Some(dirs) if is_used(dirs) => {

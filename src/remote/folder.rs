@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use crate::chunk::{Chunk, ChunkDownload};
-use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run, version_in_name};
+use crate::manifest::{
+    Entry, Manifest, ObjectKind, Page, shows_a_swap, start_of_run, version_in_name,
+};
 use crate::object::{RemoteError, crc_of_key, get_message};
 use crate::store::{Precondition, Store};
 use ottla_base::common::{Offset, lock};
@@ -77,6 +79,19 @@ impl PartitionFolder {
     pub async fn has_orphans(&self, manifest: &Manifest) -> Result<bool, RemoteError> {
         let names = self.store.list(&self.path).await?;
         Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| it <= manifest.version))
+    }
+
+    /// Like [`Self::manifest`], but fails if other objects show that there has been one. An empty one in
+    /// its place would make them orphans.
+    pub async fn manifest_unless_lost(&self) -> Result<Manifest, RemoteError> {
+        let manifest = self.manifest().await?;
+        if manifest.version > 0 || !shows_a_swap(&self.store.list(&self.path).await?) {
+            return Ok(manifest);
+        }
+        // A leader may have written both just now.
+        let problem = "is lost; put it back, or move its folder away to give the partition up";
+        let manifest = Some(self.manifest().await?).filter(|it| it.version > 0);
+        manifest.ok_or_else(|| RemoteError::unreadable(&self.key(MANIFEST_NAME), problem))
     }
 
     /// All chunks in order, without a request. A page that is not at hand stands for its chunks.

@@ -167,6 +167,11 @@ pub(crate) fn version_in_name(name: &str) -> Option<u64> {
     is_ours.then_some(entry.version)
 }
 
+/// Whether any of these objects was written after the first swap of the object that names them.
+pub(crate) fn shows_a_swap(names: &[String]) -> bool {
+    names.iter().any(|name| version_in_name(name) > Some(0))
+}
+
 /// Where `entries` begin, if they lead up to `end_offset` without a hole.
 pub(crate) fn start_of_run(entries: &[Entry], end_offset: Offset) -> Option<Offset> {
     entries.iter().try_rfold(end_offset, |end, it| {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::Message;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::manifest::{Entry, ObjectKind, version_in_name};
+use crate::manifest::{Entry, ObjectKind, shows_a_swap, version_in_name};
 use crate::object::{RemoteError, crc_of_key, encode, get_message};
 use crate::owner::{Bucket, Owner};
 use crate::store::{Precondition, SECRETS_FOLDER, StoreError};
@@ -86,6 +86,17 @@ impl SnapshotDraft {
 }
 
 impl Bucket {
+    /// Fails if the bucket has only lost its object `cluster`. A new owner would delete the metadata.
+    pub async fn check_unused(&self) -> Result<(), RemoteError> {
+        let path = SnapshotFolder::Metadata.path();
+        if shows_a_swap(&self.0.list(path).await?) && self.owner().await?.0.is_none() {
+            let problem =
+                "is of an earlier cluster; put the object `cluster` back, or give another prefix";
+            return Err(RemoteError::unreadable(path, problem));
+        }
+        Ok(())
+    }
+
     /// The result counts once it has been swapped into the object `cluster` of `version`.
     pub async fn put_snapshot(
         &self,

@@ -202,3 +202,17 @@ async fn a_snapshot_keeps_its_secrets_apart_and_a_sweep_takes_only_earlier_ones(
         assert_eq!(bucket.read_snapshot(&next, folder).await.unwrap(), records);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_manifest_or_owner_is_told_from_an_interrupted_first_swap() {
+    let TestBucket { bucket, env, .. } = &TestBucket::with_chunks(0).await;
+    let folder = bucket.partition(TopicId::NONE, 7);
+    for version in [0, 1] {
+        let key = folder.key(&format!("{version:010}-{:016x}.chunk", 0));
+        bucket.0.put(&key, Vec::new(), Precondition::None).await.unwrap();
+        let draft = SnapshotDraft::new([TopicRecord::default().into()].into_iter()).unwrap();
+        bucket.put_snapshot(draft, version, &env.random).await.unwrap();
+        assert_eq!(folder.manifest_unless_lost().await.is_ok(), version == 0);
+        assert_eq!(bucket.check_unused().await.is_ok(), version == 0);
+    }
+}

@@ -140,7 +140,8 @@ impl BucketOwner {
         let remote = image.remote();
         match &owner {
             None if remote.generation == 0 => {
-                self.bucket.probe(self.apis.env.random.uuid()).await?
+                self.bucket.probe(self.apis.env.random.uuid()).await?;
+                self.bucket.check_unused().await?;
             }
             Some(it) if it.has_token(remote.pending_token) => {}
             // The last swap may still land, so no other token may take its place.

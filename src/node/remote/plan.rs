@@ -128,6 +128,22 @@ impl RestorePlan<'_> {
         topics.filter(|it| self.target.topics().by_id(it.id).is_none())
     }
 
+    pub fn log_summary(&self) {
+        let has_records = |topic: &TopicImage| {
+            topic
+                .partitions
+                .values()
+                .filter_map(|it| it.restore_point.as_ref())
+                .any(|it| it.end_offset > 0)
+        };
+        let topics = self.target.topics().iter().filter(|it| !it.is_internal());
+        let (filled, empty): (Vec<_>, Vec<_>) = topics.partition(|it| has_records(it));
+        tracing::info!(topics = filled.len(), "the bucket has records");
+        if let Some(first) = empty.first() {
+            tracing::warn!(topics = empty.len(), first = %first.name, "the bucket has no records of some topics");
+        }
+    }
+
     pub fn warn_about_fewer_replicas(&self) {
         let Some(brokers) = self.brokers.as_ref().map(Range::len) else { return };
         let topics =

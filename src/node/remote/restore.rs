@@ -106,6 +106,7 @@ impl Restore<'_> {
             }
             plan.keep_cleanups(cleanups);
         }
+        plan.log_summary();
         let all_records = plan.into_records(&owner, env.clock.wall_ms());
         let mut records = &all_records[..];
         while !records.is_empty() {
@@ -211,7 +212,7 @@ impl Restore<'_> {
     ) -> Result<(RestorePoint, Option<Cleanup>), BucketError> {
         let PartitionRestore { plan, topic, index, owner, rewinds } = partition;
         let folder = self.bucket.partition(topic.id, index);
-        let manifest = folder.manifest().await?;
+        let manifest = folder.manifest_unless_lost().await?;
         let current = plan.current.topics().by_id(topic.id).and_then(|it| it.partition(index));
         let known_epochs =
             current.into_iter().chain(topic.partition(index)).map(|it| it.leader_epoch.0);

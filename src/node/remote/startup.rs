@@ -93,7 +93,10 @@ async fn check_ownership(
                 Err(BucketError::taken(owner))
             }
             (None, Some(_)) => Err(RemoteError::NoOwner.into()),
-            (None, None) => bucket.probe(context.incarnation_id).await.map_err(Into::into),
+            (None, None) => {
+                bucket.probe(context.incarnation_id).await?;
+                bucket.check_unused().await.map_err(Into::into)
+            }
         };
         if !is_owner() {
             return result;

@@ -84,6 +84,10 @@ impl Job<'_> {
         change.raise_start(status.start_offset).await?;
         // This comes first, because it is what frees a full bucket.
         self.count_deletions(change.commit().await?);
+        // With this, the names of all chunks tell a lost manifest from an interrupted first upload.
+        if change.manifest().version == 0 && until > change.manifest().end_offset {
+            change.swap().await?;
+        }
         let has_more = match status.compaction {
             Some(_) if is_due => self.upload_compacted(change).await.map(|()| false),
             _ => self.upload_chunks(change, until).await,
