@@ -271,12 +271,11 @@ pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Opt
     state.log_mut().filter(|_| is_current)
 }
 
-/// Whether a mirror's cut takes records in favour of which compaction has removed earlier ones. The
-/// source still has those, so the whole log has to be fetched again.
+/// Whether the cut of a mirror or a backed-up log takes records in favour of which compaction has removed
+/// earlier ones. The source or the leader still has those, so the whole log has to be fetched again.
 fn loses_keys(state: &PartitionState, truncation: Truncation) -> bool {
-    let log = state
-        .log()
-        .filter(|_| state.role().partition.mirror.is_some() && state.damaged_from().is_none());
+    let has_other_copy = state.role().partition.mirror.is_some() || state.tier.is_enabled;
+    let log = state.log().filter(|_| has_other_copy && state.damaged_from().is_none());
     log.is_some_and(|log| {
         (log.start_offset() + 1..log.first_dirty_offset()).contains(&cut_offset(log, truncation))
     })

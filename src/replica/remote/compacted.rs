@@ -87,17 +87,26 @@ impl Job<'_> {
         let first_offset = change.manifest().last_chunk().map_or(end_offset, |it| it.base_offset);
         let purged_below_max = compaction.purged_below.max(first_offset);
         let mut until = end_offset;
+        let mut cleaned_end = 0;
         let mut needed_end = status.uploadable_end;
         loop {
             if status.compaction.is_none_or(|it| it.purged_below > purged_below_max) {
                 return Err(TierError::Postponed);
             }
             if until >= needed_end {
-                return Ok(());
+                // The replacement after this pass waits for the markers.
+                let is_torn =
+                    cleaned_end > first_offset && change.manifest().has_open_txn_below(cleaned_end);
+                return if is_torn { Err(TierError::Postponed) } else { Ok(()) };
             }
             until = status.uploadable_end;
             self.upload_all(change, until).await?;
+            let is_in_pass = self.log.partition.is_rewriting();
             status = self.status().await?;
+            cleaned_end = status
+                .compaction
+                .filter(|_| !is_in_pass)
+                .map_or(status.active_base, |it| it.first_dirty_offset);
             // Records may have given way to any in a sealed segment.
             needed_end = status.active_base.min(status.uploadable_end);
         }
