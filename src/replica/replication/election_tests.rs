@@ -49,6 +49,15 @@ async fn a_log_that_a_power_loss_has_shortened_reports_what_was_committed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_records_after_a_cut_of_committed_ones_are_not_committed_by_a_restart() {
+    let node = follower();
+    truncate(&node, position(&node), Truncation::To(2)).await;
+    replicate(&node, position(&node), &[stored(2, 2), stored(3, 2)], 2);
+    let node = node_with(node.stop().await, 2, &[2], &[]);
+    assert_eq!(node.partition(0).snapshot().unwrap().high_watermark, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_does_not_lead_in_an_epoch_that_its_log_is_past() {
     let mut node = node_with(follower().stop().await, 1, &[1], &[]);
     assert!(!node.partition(0).snapshot().unwrap().is_leader);

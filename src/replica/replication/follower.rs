@@ -139,11 +139,20 @@ impl ReplicaFollower {
             if ready.is_empty() {
                 return false;
             }
+            let mut outdated = BTreeSet::new();
             for (dirs, pending) in prepared {
-                let is_ready = dirs.iter().all(|dir| ready.contains(dir));
+                let high_watermark = || pending.partition.snapshot().map(|it| it.high_watermark);
+                let (is_ready, before) =
+                    (dirs.iter().all(|dir| ready.contains(dir)), high_watermark());
                 if !is_ready || !self.cut(&pending) {
                     truncations.push(pending);
+                } else if high_watermark() < before {
+                    outdated.extend(dirs);
                 }
+            }
+            // After a restart, the old high watermark would pass the next records off as committed.
+            for dir in outdated {
+                self.log_dirs.write_checkpoints_in(dir);
             }
             // A damaged replica may have been cut, which changes what is stored about it.
             self.log_dirs.notify_placement_changed();
