@@ -180,12 +180,18 @@ impl Followers {
 
     /// Proposes an ISR without `leader`, unless another proposal is open. Returns whether it did.
     pub fn propose_resignation(&mut self, leader: BrokerId, now: Instant) -> bool {
-        if self.proposal.is_some() {
-            return false;
-        }
-        let isr = self.members(|id| *id != leader);
-        self.proposal = Some(Proposal { isr, send_at: Some(now) });
-        true
+        self.propose(self.members(|id| *id != leader), now)
+    }
+
+    /// Proposes the ISR as it is. Returns `false` if another proposal is under way.
+    pub fn propose_unchanged(&mut self, now: Instant) -> bool {
+        self.propose(self.members(|_| true), now)
+    }
+
+    fn propose(&mut self, isr: Vec<(BrokerId, i64)>, now: Instant) -> bool {
+        let is_free = self.proposal.is_none();
+        self.proposal.get_or_insert(Proposal { isr, send_at: Some(now) });
+        is_free
     }
 
     pub fn forget_offsets(&mut self) {

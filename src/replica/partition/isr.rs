@@ -113,6 +113,14 @@ impl Partition {
         })
     }
 
+    /// Any proposal tells the controller that an unclean leader serves, and may complete a reassignment.
+    pub(crate) fn report_recovery(&self, now: Instant) -> bool {
+        self.with_state(|state, _| {
+            state.role().partition.is_recovering
+                && state.followers_mut().is_some_and(|it| it.propose_unchanged(now))
+        })
+    }
+
     pub(crate) fn reset_lag_timers(&self, now: Instant) {
         self.with_state(|state, _| state.followers_mut().map(|it| it.reset_lag_timers(now)));
     }

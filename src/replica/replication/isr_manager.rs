@@ -125,6 +125,8 @@ impl IsrManager {
                 } else if partition.resign_if_disk_full(now) {
                     tracing::info!(partition = %partition.name(), "the disk is full, handing over the leadership");
                     self.watch(&partition);
+                } else if partition.report_recovery(now) {
+                    self.watch(&partition);
                 }
             }
         }
