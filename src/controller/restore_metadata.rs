@@ -1,5 +1,6 @@
 //! Writes the metadata of a restore from the bucket. That takes many batches, and may be repeated.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use super::brokers::ControllerSoftState;
@@ -27,7 +28,7 @@ impl ControllerRequest for RestoreMetadataParams<'_> {
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<usize> {
-        let acls = BTreeSet::from_iter(image.acls().iter().map(|(id, _)| id));
+        let acls = LazyCell::new(|| BTreeSet::from_iter(image.acls().iter().map(|(id, _)| id)));
         let (mut plan, mut after) =
             (ControllerResult::without_records(self.records.len()), image.clone());
         let mut indexes = Vec::new();

@@ -12,7 +12,7 @@ use crate::manifest::{
     Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name,
 };
 use crate::object::{RemoteError, crc_of_key, encode};
-use crate::store::{Precondition, StoreError};
+use crate::store::{Precondition, StoreError, retry};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Env;
 use ottla_base::invariant;
@@ -20,6 +20,7 @@ use ottla_protocol::batch::batches;
 
 /// Every replica keeps up to this many entries in memory. A reader takes pages of any length.
 const CHUNKS_PER_PAGE: usize = if cfg!(any(test, feature = "testing")) { 4 } else { 256 };
+const LISTED_OBJECT_BYTES: usize = 256;
 const PUT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
 /// The next version of a manifest. After an error, begin anew.
@@ -41,6 +42,17 @@ impl<'a> ManifestChange<'a> {
         stamp: Stamp,
     ) -> Result<Self, RemoteError> {
         let (manifest, precondition) = folder.manifest_to_swap().await?;
+        Self::new(folder, env, stamp, manifest, precondition)
+    }
+
+    /// Begins with a `manifest` that was just read.
+    pub fn new(
+        folder: &'a PartitionFolder,
+        env: &'a Env,
+        stamp: Stamp,
+        manifest: Manifest,
+        precondition: Precondition,
+    ) -> Result<Self, RemoteError> {
         if manifest.stamp > stamp {
             return Err(RemoteError::Fenced);
         }
@@ -119,13 +131,8 @@ impl<'a> ManifestChange<'a> {
     /// A change may need thousands of puts in a row, of which a sound store fails a few.
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         let attempt = || self.folder.store.put(key, parts.clone(), Precondition::None);
-        for pause in PUT_PAUSES {
-            match attempt().await {
-                Err(StoreError::Unavailable(_)) => self.env.clock.sleep(pause).await,
-                result => return result.map(drop),
-            }
-        }
-        attempt().await.map(drop)
+        let is_transient = |error: &StoreError| matches!(error, StoreError::Unavailable(_));
+        retry(&self.env.clock, &PUT_PAUSES, is_transient, attempt).await.map(drop)
     }
 
     /// Gives up the records below `offset`, which may lie beyond the end.
@@ -240,6 +247,11 @@ impl<'a> ManifestChange<'a> {
             self.folder.store.delete(std::mem::take(&mut self.garbage)).await?;
         }
         Ok(count)
+    }
+
+    /// About how much memory [`Self::sweep`] needs.
+    pub fn listing_bytes(&self) -> usize {
+        self.manifest.pages.len() * CHUNKS_PER_PAGE * LISTED_OBJECT_BYTES
     }
 
     /// Deletes what failed and deposed writers have left, and returns how many objects that were.

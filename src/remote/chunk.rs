@@ -47,19 +47,24 @@ pub struct ChunkDownload {
 }
 
 impl ChunkDownload {
-    /// Returns at least `bytes_min` of the batches, or their rest, or nothing at their end.
-    pub async fn next_parts(&mut self, bytes_min: usize) -> Result<Vec<Bytes>, RemoteError> {
-        let (mut parts, rest_bytes) = (Vec::new(), self.remaining_bytes.saturating_sub(bytes_min));
+    /// Appends at least `bytes_min` of the batches, or their rest, or nothing at their end.
+    pub async fn read_into(
+        &mut self,
+        buffer: &mut Vec<u8>,
+        bytes_min: usize,
+    ) -> Result<(), RemoteError> {
+        let start = buffer.len();
+        let rest_bytes = self.remaining_bytes.saturating_sub(bytes_min);
         while self.remaining_bytes > rest_bytes {
             let part = self.body.try_next().await?;
             let mut part =
                 part.ok_or_else(|| RemoteError::unreadable(&self.key, "is cut short"))?;
             self.footer.extend_from_slice(&part.split_off(part.len().min(self.remaining_bytes)));
             self.remaining_bytes -= part.len();
-            self.crc = crc32c::crc32c_append(self.crc, &part);
-            parts.push(part);
+            buffer.extend_from_slice(&part);
         }
-        Ok(parts)
+        self.crc = crc32c::crc32c_append(self.crc, &buffer[start..]);
+        Ok(())
     }
 
     /// Returns the aborted transactions that overlap the chunk.

@@ -54,7 +54,7 @@ impl PartitionFolder {
         Ok(self.manifest_to_swap().await?.0)
     }
 
-    pub(crate) async fn manifest_to_swap(&self) -> Result<(Manifest, Precondition), RemoteError> {
+    pub async fn manifest_to_swap(&self) -> Result<(Manifest, Precondition), RemoteError> {
         let key = self.key(MANIFEST_NAME);
         let (manifest, precondition) = get_message(&*self.store, &key).await?;
         let manifest = Some(manifest.unwrap_or_default()).filter(Manifest::is_consistent);
@@ -81,27 +81,30 @@ impl PartitionFolder {
         Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| it <= manifest.version))
     }
 
-    /// Like [`Self::manifest`], but fails if other objects show that there has been one. An empty one in
-    /// its place would make them orphans.
-    pub async fn manifest_unless_lost(&self) -> Result<Manifest, RemoteError> {
-        let manifest = self.manifest().await?;
+    /// Like [`Self::manifest_to_swap`], but fails if other objects show that there has been one. An empty
+    /// one in its place would make them orphans.
+    pub async fn manifest_unless_lost(&self) -> Result<(Manifest, Precondition), RemoteError> {
+        let (manifest, precondition) = self.manifest_to_swap().await?;
         if manifest.version > 0 || !shows_a_swap(&self.store.list(&self.path).await?) {
-            return Ok(manifest);
+            return Ok((manifest, precondition));
         }
         // A leader may have written both just now.
         let problem = "is lost; put it back, or move its folder away to give the partition up";
-        let manifest = Some(self.manifest().await?).filter(|it| it.version > 0);
-        manifest.ok_or_else(|| RemoteError::unreadable(&self.key(MANIFEST_NAME), problem))
+        let found = Some(self.manifest_to_swap().await?).filter(|(it, _)| it.version > 0);
+        found.ok_or_else(|| RemoteError::unreadable(&self.key(MANIFEST_NAME), problem))
     }
 
-    /// All chunks in order, without a request. A page that is not at hand stands for its chunks.
-    pub fn known_entries(&self, manifest: &Manifest) -> Vec<Entry> {
+    /// The chunk of `offset` and the size of all later ones, without a request. A page that is not at
+    /// hand stands for its chunks.
+    pub fn known_chunk(&self, manifest: &Manifest, offset: Offset) -> Option<(Entry, u64)> {
         let last = lock(&self.last_page);
         let paged = manifest.pages.iter().flat_map(|page| match &*last {
             Some((known, chunks)) if known == page => &chunks[..],
             _ => std::slice::from_ref(page),
         });
-        paged.chain(&manifest.chunks).copied().collect()
+        let mut entries = paged.chain(&manifest.chunks);
+        let chunk = entries.find(|it| (it.base_offset..it.end_offset).contains(&offset))?;
+        Some((*chunk, entries.map(|it| it.size_bytes).fold(0, u64::saturating_add)))
     }
 
     /// The first chunk that ends after `offset` and has a timestamp of at least `timestamp`.
@@ -143,7 +146,7 @@ impl PartitionFolder {
         let mut download = self.download(manifest, chunk).await?;
         let mut batches = Vec::with_capacity(download.remaining_bytes.min(RESERVED_BYTES_MAX));
         while download.remaining_bytes > 0 {
-            download.next_parts(1).await?.iter().for_each(|part| batches.extend_from_slice(part));
+            download.read_into(&mut batches, 1).await?;
         }
         let aborted_txns = download.finish().await?;
         Ok(Chunk { base_offset: chunk.base_offset, batches: batches.into(), aborted_txns })

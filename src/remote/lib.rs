@@ -37,6 +37,6 @@ pub use manifest::{Cleanup, Compaction, Entry, Manifest, Stamp, Transaction};
 pub use object::RemoteError;
 pub use owner::{Bucket, Owner};
 pub use snapshot::{SnapshotDraft, SnapshotFolder};
-pub use store::{Precondition, Store, StoreError, open_store};
+pub use store::{Precondition, Store, StoreError, open_store, retry};
 #[cfg(any(test, feature = "testing"))]
 pub use store::{SimStore, StoreFaults};

@@ -65,8 +65,8 @@ impl TestBucket {
         let folder = self.bucket.partition(TOPIC, 0);
         let manifest = folder.manifest().await?;
         let entry = folder.find_chunk(&manifest, offset, i64::MIN).await?.unwrap();
-        let mut download = folder.download(&manifest, &entry).await?;
-        Ok((download.next_parts(usize::MAX).await?.concat().into(), download.finish().await?))
+        let chunk = folder.read(&manifest, &entry).await?;
+        Ok((chunk.batches, chunk.aborted_txns))
     }
 
     fn keys(&self, suffix: &str) -> Vec<String> {

@@ -80,6 +80,7 @@ pub fn small_files(data: &[u8]) {
     }
     let _ = decode_partition_metadata(&text);
     let _ = LogState::decode(&text);
+    let _ = crate::LocalBase::decode(data);
     let _ = file_names::parse_segment_file(&text);
     let _ = file_names::parse_dir(&text);
 }

@@ -5,6 +5,7 @@ use crate::error::MirrorError;
 use MirrorChange::{Close, CutOver, Declare, FailOver};
 use ottla_metadata::{MIRROR_FEATURE, MetadataDelta};
 use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
+use ottla_protocol::records::metadata::ConfigRecord;
 
 fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
     let partitions = epochs.iter().map(|it| SourcePartition::default().with_leader_epoch(*it));
@@ -143,4 +144,21 @@ fn a_broker_that_skips_images_tells_a_new_copy_from_a_topic_that_was_closed_agai
     fixture.submit(DeleteTopicsParams { topics, ..Default::default() });
     fixture.mirror(Declare, &[0]);
     assert_eq!(deleted_and_created(fixture.image()), (1, 1));
+}
+
+#[test]
+fn a_tiered_topic_is_not_closed() {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.mirror(Declare, &[0]);
+    fixture.mirror(CutOver, &[]);
+    let (resource_name, name) = ("t".into(), "remote.storage.enable".into());
+    fixture.replay(&[ConfigRecord {
+        resource_type: 2,
+        resource_name,
+        name,
+        value: Some("true".into()),
+    }
+    .into()]);
+    let result = fixture.submit(request(Close, source("t", 1, &[0])));
+    assert_eq!(result, Ok(Some(vec![Err(MirrorError::Tiered.into())])));
 }

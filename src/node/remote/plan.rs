@@ -43,6 +43,8 @@ pub(super) struct RestorePlan<'a> {
     pub current: &'a Image,
     /// What is to be written.
     pub target: Image,
+    /// The time of the bucket's newest record, or 0.
+    pub newest_ms: i64,
     /// The brokers for all replicas, unless these keep theirs.
     pub brokers: Option<Range<i32>>,
 }
@@ -128,7 +130,7 @@ impl RestorePlan<'_> {
         topics.filter(|it| self.target.topics().by_id(it.id).is_none())
     }
 
-    pub fn log_summary(&self) {
+    pub fn log_summary(&self, now_ms: i64) {
         let has_records = |topic: &TopicImage| {
             topic
                 .partitions
@@ -138,7 +140,8 @@ impl RestorePlan<'_> {
         };
         let topics = self.target.topics().iter().filter(|it| !it.is_internal());
         let (filled, empty): (Vec<_>, Vec<_>) = topics.partition(|it| has_records(it));
-        tracing::info!(topics = filled.len(), "the bucket has records");
+        let newest_age_s = (self.newest_ms > 0).then(|| (now_ms - self.newest_ms) / 1000);
+        tracing::info!(topics = filled.len(), newest_age_s, "the bucket has records");
         if let Some(first) = empty.first() {
             tracing::warn!(topics = empty.len(), first = %first.name, "the bucket has no records of some topics");
         }

@@ -5,7 +5,9 @@
 //! 3. Abort the transactions that are open at the ends, and lower the groups' positions to those ends.
 //! 4. Write the metadata. Each partition's record has its end, which no leader may lack.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -23,14 +25,14 @@ use ottla_protocol::batch::{BatchBuilder, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
 use ottla_remote::{
     Bucket, Chunk, Cleanup, Manifest, ManifestChange, Owner, PartitionFolder, Precondition,
-    RemoteError, SnapshotFolder, Stamp, StoreError,
+    RemoteError, SnapshotFolder, Stamp, StoreError, retry,
 };
 
 const REQUESTS_MAX: usize = 32;
 /// Each of these holds a chunk in memory.
 const REWINDS_MAX: usize = 2;
 /// One of many thousand requests is bound to fail, which must not begin the restore anew.
-const ATTEMPTS_MAX: usize = 8;
+const PAUSES: [Duration; 7] = [RETRY_PAUSE; 7];
 
 #[derive(Clone, Copy)]
 pub(super) struct Restore<'a> {
@@ -43,8 +45,16 @@ struct PartitionRestore<'a> {
     plan: &'a RestorePlan<'a>,
     topic: &'a TopicImage,
     index: i32,
+    has_folder: bool,
     owner: &'a Owner,
     rewinds: &'a tokio::sync::Semaphore,
+}
+
+struct PartitionEnd {
+    point: RestorePoint,
+    cleanup: Option<Cleanup>,
+    /// The time of the newest record before the restore.
+    newest_ms: i64,
 }
 
 impl Restore<'_> {
@@ -79,7 +89,8 @@ impl Restore<'_> {
         let is_alone = current.broker(self.apis.id).is_some() && !current.has_several_brokers();
         let brokers =
             (is_alone || config.ottla.brokers.is_some()).then(|| config.process_node_ids());
-        let mut plan = RestorePlan { kind, config, current, target: Image::default(), brokers };
+        let mut plan =
+            RestorePlan { kind, config, current, target: Image::default(), brokers, newest_ms: 0 };
         plan.add_snapshot(self.read_snapshot(&owner, kind).await?);
         if let Some(topic) = plan.surplus_topics().next().filter(|_| !is_same_cluster) {
             return Err(BucketError::ForeignTopic(topic.name.to_string()));
@@ -106,7 +117,7 @@ impl Restore<'_> {
             }
             plan.keep_cleanups(cleanups);
         }
-        plan.log_summary();
+        plan.log_summary(env.clock.wall_ms());
         let all_records = plan.into_records(&owner, env.clock.wall_ms());
         let mut records = &all_records[..];
         while !records.is_empty() {
@@ -158,16 +169,9 @@ impl Restore<'_> {
         step: impl Fn(&'a I) -> BoxFuture<'a, Result<T, BucketError>> + Sync,
     ) -> Result<Vec<T>, BucketError> {
         let step = &step;
-        let attempts = |index: usize| async move {
-            for _ in 1..ATTEMPTS_MAX {
-                match step(&items[index]).await {
-                    Err(error) if error.is_transient() => {
-                        self.apis.env.clock.sleep(RETRY_PAUSE).await
-                    }
-                    result => return result,
-                }
-            }
-            step(&items[index]).await
+        let clock = &self.apis.env.clock;
+        let attempts = |index: usize| {
+            retry(clock, &PAUSES, BucketError::is_transient, move || step(&items[index]))
         };
         stream::iter(0..items.len()).map(attempts).buffered(REQUESTS_MAX).try_collect().await
     }
@@ -179,60 +183,72 @@ impl Restore<'_> {
         topics: &[Arc<TopicImage>],
         owner: &Owner,
     ) -> Result<Vec<(TopicName, Cleanup)>, BucketError> {
-        let counts = self.for_each(topics, |topic| self.count_partitions(topic).boxed()).await?;
+        let folders = self.for_each(topics, |topic| self.list_folders(topic).boxed()).await?;
         let mut partitions = Vec::new();
-        for (topic, count) in topics.iter().zip(counts) {
-            partitions.extend((0..count).map(|index| (&**topic, index)));
+        for (topic, folders) in topics.iter().zip(folders) {
+            // Partitions may have been added and uploaded since the snapshot.
+            let count = folders.last().map_or(0, |it| it + 1).max(topic.partition_count());
+            partitions.extend((0..count).map(|index| (&**topic, index, folders.contains(&index))));
         }
         let (shared, rewinds) = (&*plan, &tokio::sync::Semaphore::new(REWINDS_MAX));
-        let ends = self.for_each(&partitions, |&(topic, index)| {
-            self.take_partition(PartitionRestore { plan: shared, topic, index, owner, rewinds })
-                .boxed()
+        let ends = self.for_each(&partitions, |&(topic, index, has_folder)| {
+            self.take_partition(PartitionRestore {
+                plan: shared,
+                topic,
+                index,
+                has_folder,
+                owner,
+                rewinds,
+            })
+            .boxed()
         });
         let (ends, mut cleanups) = (ends.await?, Vec::new());
-        for ((topic, index), (point, cleanup)) in partitions.into_iter().zip(ends) {
-            plan.add_partition(topic, index, point);
-            cleanups.extend(cleanup.map(|it| (topic.name.clone(), it)));
+        for ((topic, index, _), end) in partitions.into_iter().zip(ends) {
+            plan.add_partition(topic, index, end.point);
+            plan.newest_ms = plan.newest_ms.max(end.newest_ms);
+            cleanups.extend(end.cleanup.map(|it| (topic.name.clone(), it)));
         }
         cleanups.dedup();
         Ok(cleanups)
     }
 
-    /// Partitions may have been added and uploaded since the snapshot.
-    async fn count_partitions(self, topic: &TopicImage) -> Result<i32, BucketError> {
-        let known = topic.partition_count();
+    /// The indexes of the topic's partitions that have a folder.
+    async fn list_folders(self, topic: &TopicImage) -> Result<BTreeSet<i32>, BucketError> {
+        let count_max = i64::from(topic.partition_count()) + PARTITIONS_MAX;
         let indexes = self.bucket.partitions(topic.id).await?.into_iter();
-        let plausible = indexes.filter(|it| i64::from(*it) < i64::from(known) + PARTITIONS_MAX);
-        Ok(plausible.map(|it| it + 1).fold(known, i32::max))
+        Ok(indexes.filter(|it| i64::from(*it) < count_max).collect())
     }
 
     async fn take_partition(
         self,
         partition: PartitionRestore<'_>,
-    ) -> Result<(RestorePoint, Option<Cleanup>), BucketError> {
-        let PartitionRestore { plan, topic, index, owner, rewinds } = partition;
+    ) -> Result<PartitionEnd, BucketError> {
+        let PartitionRestore { plan, topic, index, has_folder, owner, rewinds } = partition;
         let folder = self.bucket.partition(topic.id, index);
-        let manifest = folder.manifest_unless_lost().await?;
+        let (manifest, precondition) = match has_folder {
+            true => folder.manifest_unless_lost().await?,
+            false => folder.manifest_to_swap().await?,
+        };
+        let newest_ms = manifest.newest_ms();
         let current = plan.current.topics().by_id(topic.id).and_then(|it| it.partition(index));
         let known_epochs =
             current.into_iter().chain(topic.partition(index)).map(|it| it.leader_epoch.0);
         let leader_epoch = known_epochs.fold(manifest.stamp.leader_epoch, i32::max) + EPOCH_MARGIN;
         let describe = |manifest: &Manifest| {
             let last_epoch = manifest.last_epoch().unwrap_or(LeaderEpoch::NONE).0;
-            (
-                RestorePoint {
-                    end_offset: manifest.end_offset,
-                    last_epoch,
-                    next_epoch: leader_epoch + 1,
-                },
-                manifest.cleanup,
-            )
+            let point = RestorePoint {
+                end_offset: manifest.end_offset,
+                last_epoch,
+                next_epoch: leader_epoch + 1,
+            };
+            PartitionEnd { point, cleanup: manifest.cleanup, newest_ms }
         };
         if plan.kind == RestoreKind::Open {
             return Ok(describe(&manifest));
         }
         let stamp = Stamp { generation: owner.generation, leader_epoch };
-        let mut change = ManifestChange::begin(&folder, &self.apis.env, stamp).await?;
+        let mut change =
+            ManifestChange::new(&folder, &self.apis.env, stamp, manifest, precondition)?;
         // Another attempt at this restore may have won, whose leaders a higher stamp would lock out.
         if change.manifest().stamp.generation == owner.generation
             && self.bucket.owner().await?.0.as_ref() != Some(owner)

@@ -26,7 +26,14 @@ fn image(settings: &str) -> Image {
 
 fn restore(kind: RestoreKind, current: &Image, old: &Image, cleanup: Option<Cleanup>) -> Image {
     let config = &BrokerConfig::default();
-    let mut plan = RestorePlan { kind, config, current, target: Image::default(), brokers: None };
+    let mut plan = RestorePlan {
+        kind,
+        config,
+        current,
+        target: Image::default(),
+        brokers: None,
+        newest_ms: 0,
+    };
     plan.add_snapshot(snapshot_records(old).collect());
     plan.keep_cleanups(Vec::from_iter(cleanup.map(|it| ("t".into(), it))));
     plan.target

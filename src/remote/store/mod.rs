@@ -14,10 +14,13 @@ mod sim;
 mod tests;
 mod transport;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
+use ottla_base::env::Clock;
 pub use settings::open_store;
 #[cfg(any(test, feature = "testing"))]
 pub use sim::{SimStore, StoreFaults};
@@ -71,6 +74,22 @@ pub trait Store: Send + Sync {
 
     /// A missing key is no error.
     fn delete(&self, keys: Vec<String>) -> StoreCall<'_, ()>;
+}
+
+/// Repeats `attempt` after each of the `pauses`, for as long as its error `is_transient`.
+pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+    clock: &Clock,
+    pauses: &[Duration],
+    is_transient: fn(&E) -> bool,
+    attempt: impl Fn() -> F,
+) -> Result<T, E> {
+    for pause in pauses {
+        match attempt().await {
+            Err(error) if is_transient(&error) => clock.sleep(*pause).await,
+            result => return result,
+        }
+    }
+    attempt().await
 }
 
 /// A store that cannot be changed, whatever its key would allow.

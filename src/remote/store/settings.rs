@@ -52,6 +52,10 @@ impl Settings<'_> {
             "s3" => Ok(Arc::new(self.open_s3(rest, env)?)),
             "file" if rest.starts_with('/') => {
                 let root = percent_decode_str(rest).decode_utf8_lossy().into_owned();
+                // Only a cluster has a reason to wait for a mount.
+                if self.keys.read_only && matches!(env.files.try_exists(root.as_ref()), Ok(false)) {
+                    return Err(format!("cannot open the directory {root}: it does not exist"));
+                }
                 Ok(Arc::new(DirectoryStore::new(root.into(), env)))
             }
             "file" => Err(format!("{URL_FORMS}, with three slashes and an absolute path")),

@@ -35,7 +35,10 @@ impl LogCleaner {
         let mut pass = PartitionPass { cleaner: self, partition };
         let awaited = partition.replicas_out_of_sync();
         let now_ms = selected.expiry_ms.unwrap_or(self.env.clock.wall_ms());
+        // A test that skips ahead uploads afterwards.
+        let awaits_backup = ahead_ms == 0 && partition.backup_lacks_tombstones();
         let may_purge = selected.expiry_ms.is_some()
+            && !awaits_backup
             && partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
         let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, may_purge) };
         match clean(&view, &context, &selected.cleanable, &limits, &mut pass) {

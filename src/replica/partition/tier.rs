@@ -14,7 +14,7 @@ use super::state::{PartitionState, last_stable_offset};
 use crate::error::ReplicaError;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Instant;
-use ottla_config::TopicConfig;
+use ottla_config::{BucketUse, TopicConfig};
 use ottla_remote::Compaction;
 use ottla_storage::{DiskError, LocalBase, Log};
 
@@ -42,7 +42,7 @@ fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
     })
 }
 
-/// What a leader needs to know of the bucket to serve its followers.
+/// What a leader needs to know of the bucket for its followers and its cleaner.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Uploads {
     end_offset: Offset,
@@ -89,12 +89,16 @@ pub enum Duty {
     Follow,
     Lead,
     Reconcile,
+    /// The leader serves a bucket that its node has only opened.
+    Read,
 }
 
-fn term_of(state: &PartitionState) -> Option<Term> {
+fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
     let role = state.role();
     let duty = if state.tier.awaits_bucket {
         Duty::Reconcile
+    } else if config.bucket_use == BucketUse::ReadOnly {
+        Duty::Read
     } else if role.is_leader && state.mirror.is_none() {
         Duty::Lead
     } else {
@@ -112,6 +116,7 @@ fn term_of(state: &PartitionState) -> Option<Term> {
 pub struct TierStatus {
     pub start_offset: Offset,
     pub local_start: Offset,
+    pub end_offset: Offset,
     pub uploadable_end: Offset,
     pub evictable_end: Offset,
     pub active_base: Offset,
@@ -162,8 +167,8 @@ impl Partition {
         let config = self.config();
         self.with_state(|state, _| {
             let is_tiered = config.remote_storage_enable || state.log()?.history().is_some();
-            term_of(state).filter(|term| match term.duty {
-                Duty::Follow => is_tiered,
+            term_of(state, &config).filter(|term| match term.duty {
+                Duty::Follow | Duty::Read => is_tiered,
                 Duty::Lead => is_tiered || config.is_backed_up(),
                 Duty::Reconcile => true,
             })
@@ -190,7 +195,7 @@ impl Partition {
         step: impl FnOnce(&mut Log, Offset) -> R,
     ) -> Option<R> {
         self.with_state(|state, _| {
-            term_of(state).filter(|it| *it == term)?;
+            term_of(state, &self.config()).filter(|it| *it == term)?;
             let high_watermark = state.high_watermark();
             let log = state.log_mut()?;
             let stable_offset = last_stable_offset(log, high_watermark);
@@ -233,6 +238,7 @@ impl Partition {
                 is_corrupt: is_compacted && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
+                end_offset: log.end_offset(),
                 uploadable_end: uploadable_end.max(evictable_end),
                 evictable_end,
                 copied_epochs_end,
@@ -244,13 +250,24 @@ impl Partition {
         status.transpose()
     }
 
+    /// A sole replica fills a hole from its backup, whose keys would return without their tombstones.
+    pub(crate) fn backup_lacks_tombstones(&self) -> bool {
+        self.config().is_backed_up()
+            && self.with_state(|state, _| {
+                let cleaned_end = state.log().map_or(0, Log::first_dirty_offset);
+                !state.role().is_replicated()
+                    && state.mirror.is_none()
+                    && state.tier.uploads.end_offset < cleaned_end
+            })
+    }
+
     pub(crate) fn take_retention_check(&self) -> Option<i64> {
         self.with_state(|state, _| state.tier.expiry_ms.take())
     }
 
     pub(crate) fn note_uploads(&self, term: Term, end_offset: Offset, are_skipped: bool) {
         self.with_state(|state, _| {
-            if term_of(state) == Some(term) {
+            if term_of(state, &self.config()) == Some(term) {
                 state.tier.uploads = Uploads { end_offset, are_skipped };
             }
         });

@@ -30,19 +30,25 @@ impl RemoteStorage {
     }
 }
 
+/// A restore aborts a transaction without its marker, whose records may have displaced others below
+/// `cleaned_end`. Such a manifest must not land.
+fn lacks_markers(change: &ManifestChange<'_>, cleaned_end: Offset) -> bool {
+    change.manifest().has_open_txn_below(cleaned_end)
+}
+
 impl Job<'_> {
-    /// After an error, `change` is as it was.
-    pub(super) async fn upload_compacted(
+    /// Uploads all that `status` allows. After an error, `change` is as the bucket has it.
+    pub(super) async fn upload_all_or_nothing(
         &self,
         change: &mut ManifestChange<'_>,
+        status: TierStatus,
     ) -> Result<(), TierError> {
-        let result = match self.storage.is_replacement_due(
-            self.log,
-            change.manifest(),
-            &self.status().await?,
-        ) {
-            true => self.replace_chunks(change).await,
-            false => self.extend_chunks(change).await,
+        let result = if self.storage.is_replacement_due(self.log, change.manifest(), &status) {
+            self.replace_chunks(change).await
+        } else if status.compaction.is_some() {
+            self.extend_chunks(change, status).await
+        } else {
+            self.upload_all(change, status.uploadable_end).await
         };
         if result.is_err() {
             change.abandon();
@@ -56,7 +62,6 @@ impl Job<'_> {
             self.storage.replacement_permits.try_acquire().map_err(|_| TierError::Postponed)?;
         // This keeps the cleaner away.
         let _permit = self.log.partition.try_rewrite().ok_or(TierError::Postponed)?;
-        let log_end = self.storage.with_log(self.log, |log, _| Ok(log.end_offset())).await?;
         let status = self.status().await?;
         let mut compaction = status.compaction.ok_or(TierError::Postponed)?;
         // This leader may have purged less than the one before it, whose chunks a replica may have.
@@ -64,9 +69,8 @@ impl Job<'_> {
             compaction.purged_below.max(change.manifest().compaction.purged_below);
         change.begin_anew(change.manifest().start_offset, compaction).await?;
         self.upload_all(change, status.uploadable_end).await?;
-        // A restore aborts a transaction without its marker, whose records may have displaced others.
-        while change.manifest().end_offset < log_end
-            && change.manifest().has_open_txn_below(compaction.first_dirty_offset)
+        while change.manifest().end_offset < status.end_offset
+            && lacks_markers(change, compaction.first_dirty_offset)
         {
             self.storage.env.clock.sleep(MARKER_POLL).await;
             let status = Some(self.status().await?).filter(|it| it.compaction.is_some());
@@ -80,8 +84,11 @@ impl Job<'_> {
     }
 
     /// The cleaner goes on meanwhile, because a busy log would otherwise never be compacted.
-    async fn extend_chunks(&self, change: &mut ManifestChange<'_>) -> Result<(), TierError> {
-        let mut status = self.status().await?;
+    async fn extend_chunks(
+        &self,
+        change: &mut ManifestChange<'_>,
+        mut status: TierStatus,
+    ) -> Result<(), TierError> {
         let Manifest { end_offset, compaction, .. } = *change.manifest();
         // A small last chunk is read again.
         let first_offset = change.manifest().last_chunk().map_or(end_offset, |it| it.base_offset);
@@ -95,8 +102,7 @@ impl Job<'_> {
             }
             if until >= needed_end {
                 // The replacement after this pass waits for the markers.
-                let is_torn =
-                    cleaned_end > first_offset && change.manifest().has_open_txn_below(cleaned_end);
+                let is_torn = cleaned_end > first_offset && lacks_markers(change, cleaned_end);
                 return if is_torn { Err(TierError::Postponed) } else { Ok(()) };
             }
             until = status.uploadable_end;

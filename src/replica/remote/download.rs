@@ -132,16 +132,20 @@ impl RemoteStorage {
     async fn download(&self, source: &ChunkSource) -> Result<ChunkFile, TierError> {
         let dir_index = self.cache_dir().ok_or(TierError::Postponed)?;
         let mut download = source.log.folder.download(&source.manifest, &source.chunk).await?;
-        let mut parts = download.next_parts(WRITE_BYTES_MIN).await?;
+        // One buffer serves for all writes, and lets the connection use its own again.
+        let mut buffer = Vec::new();
+        download.read_into(&mut buffer, WRITE_BYTES_MIN).await?;
         // A batch begins with its offset.
-        let head = parts.iter().flatten().take(size_of::<Offset>());
-        let base_offset = head.fold(0, |offset, byte| (offset << 8) | Offset::from(*byte)).max(0);
+        let base_offset =
+            buffer.first_chunk().map_or(0, |head| Offset::from_be_bytes(*head).max(0));
         let dirs = self.log_dirs.clone();
         let create = move || dirs.opened()[dir_index].storage().create_chunk_file(base_offset);
         let mut file = self.on_disk(dir_index, create).await?;
-        while !parts.is_empty() {
-            file = self.on_disk(dir_index, move || file.append(&parts).map(|()| file)).await?;
-            parts = download.next_parts(WRITE_BYTES_MIN).await?;
+        while !buffer.is_empty() {
+            let append = move || file.append(&buffer).map(|()| (file, buffer));
+            (file, buffer) = self.on_disk(dir_index, append).await?;
+            buffer.clear();
+            download.read_into(&mut buffer, WRITE_BYTES_MIN).await?;
         }
         let aborted_txns = download.finish().await?.iter().map(to_aborted_txn).collect();
         self.on_disk(dir_index, move || file.index(aborted_txns).map(|()| file)).await

@@ -58,7 +58,7 @@ impl RemoteStorage {
         lock(&self.traffic).by_topic.retain(|name, _| self.topics.by_name(name).is_some());
     }
 
-    fn known_log(&self, partition: &Partition) -> Option<Arc<RemoteLog>> {
+    pub(super) fn known_log(&self, partition: &Partition) -> Option<Arc<RemoteLog>> {
         lock(&self.logs).get(&(partition.topic_id, partition.index)).cloned()
     }
 
@@ -71,28 +71,40 @@ impl RemoteStorage {
     pub fn survey_chunk(&self, partition: &Partition, offset: Offset) -> Option<ChunkSurvey> {
         let log = self.known_log(partition)?;
         let (manifest, pending_bytes) = (log.manifest()?, lock(&log.progress).pending_bytes);
-        let mut entries = log.folder.known_entries(&manifest).into_iter();
-        let chunk = entries.find(|it| (it.base_offset..it.end_offset).contains(&offset))?;
+        let (chunk, later_bytes) = log.folder.known_chunk(&manifest, offset)?;
         Some(ChunkSurvey {
             newest_ms: Some(chunk.max_timestamp).filter(|it| *it >= 0),
-            later_bytes: entries.map(|it| it.size_bytes).fold(pending_bytes, u64::saturating_add),
+            later_bytes: later_bytes.saturating_add(pending_bytes),
         })
     }
 
+    fn uploading_logs(&self) -> Vec<Arc<RemoteLog>> {
+        let mut logs = Vec::from_iter(lock(&self.logs).values().cloned());
+        logs.retain(|it| it.term.duty == Duty::Lead && it.partition.config().is_in_bucket());
+        logs
+    }
+
+    /// The longest present wait for an upload.
+    pub fn lag(&self) -> Duration {
+        let oldest = self.uploading_logs().iter().map(|it| lock(&it.progress).caught_up_at).min();
+        oldest.map_or(Duration::ZERO, |time| self.env.clock.now() - time)
+    }
+
+    /// How many elected replicas do not serve before they have seen the bucket.
+    pub fn waiting_count(&self) -> usize {
+        lock(&self.logs).values().filter(|it| it.term.duty == Duty::Reconcile).count()
+    }
+
     pub(crate) fn report(&self, page: &mut MetricsPage) {
-        let logs = Vec::from_iter(lock(&self.logs).values().cloned());
-        let with_duty = |duty| logs.iter().filter(move |it| it.term.duty == duty);
-        let (mut lag, mut sizes, mut backlogs) = (Duration::ZERO, BTreeMap::new(), BTreeMap::new());
-        for log in with_duty(Duty::Lead)
-            .filter(|it| it.partition.config().is_in_bucket() && !self.is_read_only())
-        {
+        let (mut sizes, mut backlogs) = (BTreeMap::new(), BTreeMap::new());
+        let logs = self.uploading_logs();
+        for log in &logs {
             let (topic, progress) = (&*log.partition.topic, *lock(&log.progress));
-            lag = lag.max(self.env.clock.now() - progress.caught_up_at);
             *sizes.entry(topic).or_insert(0) += log.manifest().map_or(0, |it| it.size_bytes());
             *backlogs.entry(topic).or_insert(0) += progress.pending_bytes;
         }
-        page.put(ScrapedMetric::RemoteLag, lag.as_secs());
-        page.put(ScrapedMetric::RemoteWaitingPartitions, with_duty(Duty::Reconcile).count());
+        page.put(ScrapedMetric::RemoteLag, self.lag().as_secs());
+        page.put(ScrapedMetric::RemoteWaitingPartitions, self.waiting_count());
         report_bytes(ScrapedMetric::RemoteLogSize, &sizes, page);
         report_bytes(ScrapedMetric::RemoteCopyLagBytes, &backlogs, page);
         let traffic = lock(&self.traffic);

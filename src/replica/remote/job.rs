@@ -41,7 +41,7 @@ impl Job<'_> {
     /// Returns whether more is to be done at once.
     pub async fn run(self) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
-        if storage.is_read_only() {
+        if storage.config.load().remote.read_only {
             return self.catch_up(&Arc::new(log.folder.manifest().await?), None).await;
         }
         let generation = storage.ownership.check().await?;
@@ -81,7 +81,8 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
         let (partition, manifest) = (&self.log.partition, change.landed().clone());
-        if !partition.config().is_backed_up()
+        if !partition.has_mirror()
+            || !partition.config().is_backed_up()
             || self.status().await?.copied_epochs_end.0 <= manifest.stamp.leader_epoch
         {
             return Ok(());

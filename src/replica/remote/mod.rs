@@ -4,12 +4,14 @@
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
 //!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`).
-//! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket.
+//! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
+//!   only opened the bucket needs no token, because its jobs change nothing but its own logs.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
 //! - `gauges.rs` has the metrics, and the sizes for the console.
 //!
 //! # Invariants
-//! - Only flushed records below the last stable offset are uploaded.
+//! - Only flushed records below the last stable offset are uploaded. The exception is a sole replica with
+//!   a hole, which uploads its whole tail before it downloads the log again.
 //! - A replica evicts only what a manifest that it has just read or written has, with the same epochs.
 
 mod cache;
@@ -188,10 +190,6 @@ impl RemoteStorage {
             config,
         };
         replicas.reader.remote.get_or_init(|| Arc::new(storage));
-    }
-
-    fn is_read_only(&self) -> bool {
-        self.config.load().remote.read_only
     }
 
     /// Returns `None` if the replica has nothing to do with the bucket.

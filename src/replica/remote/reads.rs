@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::download::ChunkSource;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::error::{ReplicaError, RetriableReplicaError};
-use crate::partition::{ListedOffset, OffsetSpec, Partition};
+use crate::partition::{Duty, ListedOffset, OffsetSpec, Partition};
 use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, lock};
 use ottla_base::env::Instant;
 use ottla_base::telemetry::RateLimit;
@@ -127,7 +127,7 @@ impl RemoteStorage {
         offset: Offset,
         is_read_through: bool,
     ) {
-        let Some(log) = self.log_of(partition) else { return };
+        let Some(log) = self.known_log(partition) else { return };
         let (storage, end_offset) = (self.clone(), chunk.end_offset());
         if self.cache.note_read(log.id, offset..end_offset, is_read_through) {
             let until = partition.with_log(Log::local_start_offset).unwrap_or(0);
@@ -223,7 +223,7 @@ impl RemoteStorage {
         let attempt = |is_suspect| async move {
             let manifest = self.manifest_until(log, local_start, is_suspect).await?;
             // The owner has compacted records away in favour of some beyond the end that was opened.
-            if self.is_read_only()
+            if log.term.duty == Duty::Read
                 && manifest.compaction.first_dirty_offset.min(manifest.end_offset) > local_start
             {
                 log.partition.await_bucket(self.env.clock.now());
@@ -298,7 +298,10 @@ impl RemoteStorage {
 /// The last offset that the bucket has, or the first that it lacks.
 fn upload_offset(log: &Log, manifest: &Manifest, spec: OffsetSpec) -> ListedOffset {
     let offset = match spec {
-        OffsetSpec::LatestTiered if manifest.is_empty() => return ListedOffset::NONE,
+        // As in Kafka, the last upload still counts after it has expired.
+        OffsetSpec::LatestTiered if manifest.is_empty() && manifest.last_epoch().is_none() => {
+            return ListedOffset::NONE;
+        }
         OffsetSpec::LatestTiered => manifest.end_offset - 1,
         _ => manifest.end_offset.max(log.start_offset()),
     };

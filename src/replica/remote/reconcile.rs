@@ -11,7 +11,7 @@ use super::job::{Job, continues, history_of};
 use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
-use ottla_base::common::Offset;
+use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_remote::{Manifest, ManifestChange, RemoteError};
 use ottla_storage::{History, LocalBase, Log};
 
@@ -37,6 +37,11 @@ fn fillable_hole(log: &Log, manifest: &Manifest) -> Option<Offset> {
     (has_more && log.start_offset() <= manifest.end_offset).then_some(from)
 }
 
+/// Whether a later leader than the bucket's has gone on with other records, as while the backup was off.
+fn has_outlived(log: &Log, manifest: &Manifest) -> bool {
+    log.last_epoch() > Some(LeaderEpoch(manifest.stamp.leader_epoch)) && !continues(log, manifest)
+}
+
 /// What `log` can keep. If either side has compacted beyond that, keys would vanish or return.
 fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
     let end = common_end(log, manifest).min(hole.unwrap_or(Offset::MAX));
@@ -53,6 +58,13 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let (manifest, partition) = (change.landed().clone(), log.partition.clone());
         let is_backed_up = partition.config().is_backed_up();
+        let compared = manifest.clone();
+        // Both sides keep what they have, and the leader reports the disagreement.
+        if is_backed_up
+            && storage.with_log(log, move |log, _| Ok(has_outlived(log, &compared))).await?
+        {
+            return self.lead(0).await.map(|()| false);
+        }
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
         storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
         let comparison = storage.with_log(log, move |log, _| {

@@ -87,7 +87,6 @@ impl RemoteStorage {
             for log in &logs {
                 let _turn = log.turn.lock().await;
                 while log.term.duty == duty
-                    && !self.is_read_only()
                     && !self.run_job(log, Urgency::Ahead(ahead_ms)).await
                     && self.env.clock.now() < deadline
                 {
@@ -160,7 +159,7 @@ impl RemoteStorage {
         };
         let is_due = match term.duty {
             Duty::Reconcile => return Ok(true),
-            _ if self.is_read_only() => return Ok(false),
+            Duty::Read => return Ok(false),
             Duty::Lead => self.has_leader_work(log, &status),
             Duty::Follow => false,
         };

@@ -68,11 +68,13 @@ impl Job<'_> {
         }
         let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
         let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
+        // A coordinator deletes only what its later records replace, so both must land in one swap.
+        let is_pruned =
+            is_internal_topic(&log.partition.topic) && status.start_offset > manifest.start_offset;
         let is_due = self.urgency != Urgency::Routine
             || is_outdated
             || storage.is_replacement_due(log, manifest, &status)
-            // A coordinator deletes only what its later records replace.
-            || (is_internal_topic(&log.partition.topic) && status.start_offset > manifest.start_offset)
+            || is_pruned
             || status.evictable_end > bucket_end
             || storage.is_upload_due(&lock(&log.progress), &status, bucket_end);
         let until = if is_due { status.uploadable_end } else { 0 };
@@ -83,14 +85,17 @@ impl Job<'_> {
         }
         change.raise_start(status.start_offset).await?;
         // This comes first, because it is what frees a full bucket.
-        self.count_deletions(change.commit().await?);
+        if !is_pruned {
+            self.count_deletions(change.commit().await?);
+        }
         // With this, the names of all chunks tell a lost manifest from an interrupted first upload.
         if change.manifest().version == 0 && until > change.manifest().end_offset {
             change.swap().await?;
         }
-        let has_more = match status.compaction {
-            Some(_) if is_due => self.upload_compacted(change).await.map(|()| false),
-            _ => self.upload_chunks(change, until).await,
+        let has_more = if is_pruned || (is_due && status.compaction.is_some()) {
+            self.upload_all_or_nothing(change, status).await.map(|()| false)
+        } else {
+            self.upload_chunks(change, until).await
         };
         // If only the log has failed, the chunks so far are good.
         if let Err(TierError::Remote(_)) = has_more {
@@ -216,6 +221,8 @@ impl Job<'_> {
         if lock(&log.progress).next_sweep > storage.env.clock.now() {
             return;
         }
+        let listing_bytes = change.listing_bytes().min(storage.chunk_bytes);
+        let _memory = storage.upload_memory.acquire_many(listing_bytes as u32).await;
         let result = change.sweep().await;
         let pause = match &result {
             Ok(count) => {

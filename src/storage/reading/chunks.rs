@@ -121,13 +121,11 @@ impl LogDir {
 }
 
 impl ChunkFile {
-    pub fn append(&mut self, parts: &[Bytes]) -> Result<(), DiskError> {
+    pub fn append(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
         let path = self.segment.file.path(FileKind::Log);
         let file = self.segment.file.open_log()?;
-        // A copy costs less than a write for each record of TLS.
-        let bytes = parts.concat();
         self.dir.reserve.charge_replicated(bytes.len(), || path.clone())?;
-        file.write_all_at(&[&bytes], self.written_bytes).context("write", &path)?;
+        file.write_all_at(&[bytes], self.written_bytes).context("write", &path)?;
         self.written_bytes += bytes.len() as u64;
         Ok(())
     }

@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use super::*;
+use ottla_base::env::Files;
 use ottla_config::BucketUse;
+use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::batch::{BatchBuilder, records};
-use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
 
 fn setup(policy: &str) -> TieredSetup {
     let mut setup = TieredSetup::default();
@@ -163,8 +165,7 @@ async fn the_bucket_keeps_a_segment_that_a_sole_replica_has_lost() {
         it.write("abcdefgh").await;
         it.node.partition(0).delete_records(1).unwrap();
         it.compact().await;
-        let path = format!("/data/t-0/{offset:020}.log");
-        let it = it.restart(|files| files.remove_file(Path::new(&path)).unwrap()).await;
+        let it = it.restart(lose_segment(offset)).await;
         it.settle().await;
         it.write("i").await;
         it.compact().await;
@@ -179,4 +180,81 @@ async fn a_long_compacted_log_reaches_a_store_that_fails_now_and_then() {
     it.write(&"a".repeat(300)).await;
     it.store.set_faults(StoreFaults::default());
     assert_eq!(it.in_bucket().await, 0..300);
+}
+
+fn lose_segment(offset: Offset) -> impl FnOnce(&Files) {
+    move |files| files.remove_file(Path::new(&format!("/data/t-0/{offset:020}.log"))).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_was_deleted_in_an_outage_does_not_return_with_a_lost_segment() {
+    let it = setup("compact").start().await;
+    it.write("abcdefghi").await;
+    it.set_down(true);
+    for keys in ["Ajklm", "nopqrstuvwxyz"] {
+        it.write(keys).await;
+        it.node.manual_cleaner().compact_ahead(0).await.unwrap();
+    }
+    let it = it.restart(lose_segment(3)).await;
+    it.set_down(false);
+    it.settle().await;
+    it.compact().await;
+    assert_eq!(it.read(0).await, "bcdefghijklmnopqrstuvwxyz");
+}
+
+/// The bucket has "abcde" of epoch 0. The log has "abcvwxyz", whose last five are of epoch 1.
+async fn with_diverged_backup(mirror: Option<PartitionMirror>) -> TieredNode {
+    let mut it = setup("delete").start().await;
+    it.write("abcde").await;
+    let mut record = partition_record(1, 0, 1, &[1]);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.leader_epoch = 1;
+        it.mirror.extend(mirror);
+    }
+    it.setup.records.extend([record, config_record("t", "remote.log.copy.disable", Some("true"))]);
+    let mut it = it.restart(lose_segment(3)).await;
+    it.write("vwxyz").await;
+    it.setup.records.pop();
+    it.configure("remote.log.copy.disable", "false");
+    it.settle().await;
+    it
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_a_log_has_outlived_stays_but_does_not_win() {
+    let it = with_diverged_backup(None).await;
+    it.node.partition(0).await_bucket(it.node.env.clock.now());
+    assert_eq!([it.read(0).await, it.read_bucket().await], ["abcvwxyz", "abcde"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backup_of_a_mirror_that_was_cut_begins_anew() {
+    let it = with_diverged_backup(Some(PartitionMirror { opening_epoch: 1, ..Default::default() }))
+        .await;
+    assert_eq!(it.in_bucket().await, 0..8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_bucket_keeps_a_coordinators_old_records_until_it_has_the_new_ones() {
+    let mut it = setup("delete").start().await;
+    it.node.create_topic(SHARE_TOPIC, 2, 1, &[]);
+    let append = async || {
+        let mut params = it.node.produce_params(1, vec![(0, record_at(NOW_MS))]);
+        params.partitions[0].topic = Ok(it.node.replicas.topics.by_name(SHARE_TOPIC).unwrap());
+        params.internal_topics_allowed = true;
+        it.node.replicas.writer.produce(params).await.wait().await.remove(0).result.unwrap();
+    };
+    append().await;
+    it.settle().await;
+    append().await;
+    let partition = it.node.replicas.topics.partition(SHARE_TOPIC, 0).unwrap();
+    partition.delete_records(1).unwrap();
+    let folder =
+        it.node.replicas.reader.remote_storage().unwrap().bucket.partition(partition.topic_id, 0);
+    for (is_full, expected) in [(true, 0..1), (false, 1..2)] {
+        it.store.set_faults(StoreFaults { is_full, ..StoreFaults::default() });
+        it.settle().await;
+        let manifest = folder.manifest().await.unwrap();
+        assert_eq!(manifest.start_offset..manifest.end_offset, expected);
+    }
 }

@@ -163,3 +163,15 @@ async fn lookups_give_what_a_local_topic_gives() {
         assert_eq!(list(&it.node, timestamp).await.offset, offset, "{timestamp}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_last_uploaded_offset_outlasts_its_record() {
+    let it = TieredNode::with_history().await;
+    assert_eq!(it.expire(30 * DAY_MS).await, [20, 20, 20]);
+    let (remote, partition) =
+        (it.node.replicas.reader.remote_storage().unwrap(), it.node.partition(0));
+    let listed = remote
+        .list_offset(&partition, crate::OffsetSpec::LatestTiered, crate::ListedOffset::NONE)
+        .await;
+    assert_eq!(listed.unwrap().offset, 19);
+}

@@ -77,6 +77,44 @@ fn a_cluster_that_runs_on_during_its_restore_cannot_write_afterwards() {
 }
 
 #[test]
+fn a_restore_that_another_has_overtaken_does_not_lock_that_one_out() {
+    run_with_history(single(), async |cluster| {
+        cluster.clock.sleep(SECOND).await;
+        lose_all_disks(cluster).await;
+        let owner = |it: &SimCluster| store(it).objects().remove("cluster");
+        let (mut rival, old_owner) = (cluster.neighbour(), owner(cluster));
+        store(cluster).set_faults(StoreFaults { latency_max: SECOND, ..Default::default() });
+        rival.excuse_exit(1);
+        rival.start(1).await;
+        cluster.wait_until(3 * RECOVERY_TIME, "the takeover", |it| owner(it) != old_owner).await;
+        rival.set_paused(&[1], true);
+        set_outage(cluster, false);
+        cluster.start_complete().await;
+        rival.set_paused(&[1], false);
+        cluster.clock.sleep(RECOVERY_TIME).await;
+        rival.kill(&[1]).await;
+        write(cluster, 5).await;
+        verify(cluster).await;
+    });
+}
+
+#[test]
+fn a_partition_whose_broker_never_returns_is_moved_and_downloaded() {
+    run_with_history(Topology::new(&[4], &[1, 2]), async |cluster| {
+        let old = watched_partition(&cluster.image()).replicas[0].0;
+        let heir = 3 - old;
+        cluster.stop(&[old]).await;
+        let mut client = cluster.insisting_client();
+        operator::reassign(&mut client, topic_name(TOPIC), 0, Some(vec![heir.into()])).await;
+        elect(cluster, heir).await;
+        let has_moved =
+            |it: &SimCluster| watched_partition(&it.image()).replicas == [BrokerId(heir)];
+        cluster.wait_until(RECOVERY_TIME, "the reassignment ends", has_moved).await;
+        verify(cluster).await;
+    });
+}
+
+#[test]
 fn a_cluster_from_older_disks_regains_its_bucket() {
     for topology in [single(), Topology::combined().replicated(3, 2)] {
         run_with_backup(topology, async |cluster| {
