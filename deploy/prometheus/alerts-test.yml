@@ -524,3 +524,18 @@ tests:
             exp_annotations:
               summary: A partition is not served until its leader can use the bucket.
               runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
+  - interval: 1m
+    input_series:
+      - series: ottla_remote_metadata_errors_total{job="ottla", instance="ill"}
+        values: "0+12x30"
+      - series: ottla_remote_metadata_errors_total{job="ottla", instance="well"}
+        values: "0x25 1x5"
+    alert_rule_test:
+      - alertname: OttlaMetadataBackupFails
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: The bucket takes no metadata, so a restore would get older topics, settings and rights.
+              runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used

@@ -155,6 +155,14 @@ groups:
           summary: Tiered topics have waited over ten minutes for the bucket, so the disks fill up.
           runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
 
+      - alert: OttlaMetadataBackupFails
+        expr: increase(ottla_remote_metadata_errors_total{job="ottla"}[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The bucket takes no metadata, so a restore would get older topics, settings and rights.
+          runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
       - alert: OttlaLeaderWaitsForBucket
         expr: ottla_remote_waiting_partitions{job="ottla"} > 0
         for: 1m

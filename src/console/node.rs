@@ -92,7 +92,7 @@ impl ConsoleNode {
     pub(crate) fn refuse_if_read_only(&self) -> PageResult<()> {
         if self.broker.config.load().is_console_read_only() {
             return Err(PageError::denied(format!(
-                "The console is read-only on node {}, because of ottla.console.",
+                "The console is read-only on node {}, because of ottla.console or --open.",
                 self.broker.id
             )));
         }

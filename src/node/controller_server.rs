@@ -244,7 +244,8 @@ fn start_background_tasks(
     tasks.push(env.tasks.spawn_control(watching));
     if let Some(bucket) = context.bucket.clone().filter(|_| !config.remote.read_only) {
         let failure = context.restore_failure.clone();
-        tasks.push(env.tasks.spawn_data(BucketOwner::run(apis.clone(), bucket, failure)));
+        let owner = BucketOwner::run(apis.clone(), bucket, failure, context.metrics.clone());
+        tasks.push(env.tasks.spawn_data(owner));
     }
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.

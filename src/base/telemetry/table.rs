@@ -165,6 +165,8 @@ counted! {
     gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
     /// Log flushes.
     counter flushes in IntCounter: "kafka_log_logflushstats_logflushrateandtimems_count_total";
+    /// Failed attempts of this controller to back up the metadata in the bucket.
+    counter remote_metadata_errors in IntCounter: "ottla_remote_metadata_errors_total";
     /// Bytes of record batches that this broker's followers have fetched.
     counter replication_bytes_in in ShardedCounter: "kafka_server_brokertopicmetrics_replicationbytesin_total";
     /// Bytes of record batches sent to followers.

@@ -21,7 +21,7 @@ impl ConsoleAccess {
 
 impl BrokerConfig {
     pub fn is_console_read_only(&self) -> bool {
-        self.ottla.console.as_deref() == Some("read-only")
+        self.ottla.console.as_deref() == Some("read-only") || self.remote.read_only
     }
 
     pub fn console_access(&self) -> ConsoleAccess {

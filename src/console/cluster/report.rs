@@ -1,6 +1,7 @@
 //! What only a broker itself knows: its disks, its certificates and its memory.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,8 @@ use ottla_security::{AclOperation, Resource};
 const EXPIRY_WARNING_MS: i64 = 14 * DAY_MS;
 /// Lower than in the alert, because the disk of a laptop is often nine tenths full.
 const FREE_PERCENT_MIN: u64 = 5;
+/// With the default interval, this makes the limit of the alert `OttlaUploadsLag`.
+const UPLOAD_DELAY_MAX: Duration = Duration::from_secs(540);
 
 #[derive(Serialize, Deserialize)]
 pub struct ReportQuery;
@@ -46,6 +49,7 @@ impl Query for ReportQuery {
         }));
         let mut findings = broker_problems(broker);
         findings.extend(registry_problem(visit));
+        findings.extend(bucket_problem(broker));
         findings.extend(super::mirrors::findings(visit));
         findings.extend(disks.iter().filter_map(|it| it.problem(broker.id)));
         findings.extend(certificates.iter().filter_map(|it| it.problem(broker.id)));
@@ -57,6 +61,25 @@ fn registry_problem(visit: &Visit) -> Option<Finding> {
     let failure = visit.broker().registry_failure()?;
     let fact = format!("Node {} cannot serve all schemas.", visit.broker().id);
     Some(Severity::Fault.finding(FindingKind::Registry, fact, failure))
+}
+
+fn bucket_problem(broker: &Broker) -> Option<Finding> {
+    let (id, remote) = (broker.id, broker.replicas.reader.remote.get()?);
+    let lag_max = broker.config.load().remote.upload_interval.saturating_add(UPLOAD_DELAY_MAX);
+    match remote.waiting_count() {
+        0 => (remote.lag() > lag_max).then(|| {
+            Severity::Warning.finding(
+                FindingKind::Disk,
+                format!("The uploads of node {id} to the bucket have fallen behind."),
+                "Its disks fill up, and a restore would lack the newer records. Its log names any error.",
+            )
+        }),
+        count => Some(Severity::Fault.finding(
+            FindingKind::Replication,
+            format!("Node {id} waits for the bucket before it serves {}.", count.count_of("partition")),
+            "After a restore, this ends with the downloads. Otherwise its log names the cause.",
+        )),
+    }
 }
 
 fn broker_problems(broker: &Broker) -> Vec<Finding> {

@@ -14,7 +14,7 @@ use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
 use ottla_base::machine::Journal;
-use ottla_base::telemetry::RateLimit;
+use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_broker::ControllerApis;
 use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
 use ottla_metadata::Image;
@@ -38,6 +38,7 @@ pub struct BucketOwner {
     /// any case, which brings back a lost part.
     is_snapshot_settled: AtomicBool,
     restore_failure: Arc<OnceLock<String>>,
+    metrics: Arc<Metrics>,
 }
 
 impl BucketOwner {
@@ -45,6 +46,7 @@ impl BucketOwner {
         apis: Arc<ControllerApis>,
         bucket: Bucket,
         restore_failure: Arc<OnceLock<String>>,
+        metrics: Arc<Metrics>,
     ) {
         let (owning_image, purged) = Default::default();
         let owner = Self {
@@ -55,6 +57,7 @@ impl BucketOwner {
             purged,
             is_snapshot_settled: AtomicBool::new(false),
             restore_failure,
+            metrics,
             warnings: RateLimit::once_per(WARNING_INTERVAL),
         };
         let mut leadership = owner.apis.quorum.leadership();
@@ -208,7 +211,10 @@ impl BucketOwner {
             // Without a new token, brokers would neither upload nor free a full bucket.
             match self.bucket.put_snapshot(draft, version, &env.random).await {
                 Ok(new) => snapshot = new,
-                Err(error) => failure = Some(error),
+                Err(error) => {
+                    self.metrics.remote_metadata_errors.inc();
+                    failure = Some(error);
+                }
             }
         }
         let owner = Owner {

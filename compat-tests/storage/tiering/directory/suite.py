@@ -1,10 +1,23 @@
 """Tiered topics and backups on file://."""
 
 import contextlib
+import re
 
 import wire
-from backup import AUTHORIZER, BACKUPS, GENERATION, Backup, open_bucket
-from history import MIB, OUTAGES, READS, TOPIC, History, check_from_cold, expect_refusal, librdkafka_reads_what_was_committed, new_directory
+from backup import AUTHORIZER, BACKUPS, GENERATION, SETTINGS, Backup, open_bucket
+from history import (
+    MIB,
+    OUTAGES,
+    PACE,
+    READS,
+    TOPIC,
+    History,
+    check_from_cold,
+    expect_refusal,
+    librdkafka_reads_what_was_committed,
+    new_directory,
+    options,
+)
 from local_broker import Broker
 from verdicts import Shared, check_each, detects, expect, finish, main, pattern, wait_until
 
@@ -62,6 +75,51 @@ def only_a_restore_needs_the_secrets(backup: Backup) -> None:
         open_bucket(backup.store).close()
 
 
+def a_test_does_not_restore(backup: Backup) -> None:
+    expect_no_restore(backup, AUTHORIZER | {"ottla.test": "true"}, "`--test` does not restore")
+
+
+def only_their_owner_reads_the_secrets(backup: Backup) -> None:
+    expect({path.stat().st_mode & 0o077 for path in (backup.store.path / "secrets").iterdir()}, {0})
+
+
+def the_console_of_an_opened_bucket_is_read_only(backup: Backup) -> None:
+    with open_bucket(backup.store) as broker:
+        assert ">read-only<" in broker.request("GET", "console/topics").text
+
+
+def a_mistyped_directory_is_not_waited_for() -> None:
+    expect_refusal({"ottla.remote.url": f"file://{new_directory()}/none", "ottla.remote.read.only": "true"}, "does not exist")
+
+
+def records_are_uploaded_while_the_metadata_cannot_be() -> None:
+    store = Directory()
+    with Broker(*options(PACE | SETTINGS | store.settings)) as broker:
+        wait_until((store.path / "cluster").exists, "the bucket is taken")
+        (store.path / "secrets").touch()
+        broker.tool("configs", "--alter", "--user=alice", "--add-config=SCRAM-SHA-256=[password=secret]")
+        wait_until(lambda: re.search("metadata_errors_total [1-9]", broker.request("GET", "metrics").text), "the failure is counted")
+        broker.tool("console-producer", "--topic=plain", input="a record")
+        wait_until(lambda: list(store.path.glob("topics/*/0/*.chunk")), "the record is uploaded")
+
+
+def the_console_names_a_partition_that_waits_for_a_lost_chunk() -> None:
+    store = Directory()
+    with Broker(*options(PACE | SETTINGS | store.settings), "--topic=plain") as broker:
+        broker.tool("console-producer", "--topic=plain", input="a record")
+        wait_until(lambda: re.search("remotelogsizebytes [1-9]", broker.request("GET", "metrics").text), "the record is uploaded")
+        wait_until(lambda: has_topic(store, "plain"), "the topic is uploaded")
+    for chunk in store.path.glob("topics/*/0/*.chunk"):
+        chunk.unlink()
+    with Broker(*options(PACE | store.settings | {GENERATION: 1})) as broker:
+        wait_until(lambda: "before it serves 1 partition" in broker.request("GET", "console/topics").text, "the console warns")
+
+
+def has_topic(store: Directory, topic: str) -> bool:
+    with open_bucket(store) as broker:
+        return topic in broker.tool("topics", "--list")
+
+
 def a_restore_needs_the_present_generation(backup: Backup) -> None:
     backup.restore().close()
     for generation in backup.generation - 1, backup.generation + 1:
@@ -80,6 +138,9 @@ if pattern() == "--self-check":
 with Shared(History, Directory()) as shared:
     check_from_cold(READS + OUTAGES, shared)
 check_each([a_new_replica_copies_only_the_tail_and_serves_everything, groups_work_on_a_bucket_that_has_none])
+check_each([a_mistyped_directory_is_not_waited_for, records_are_uploaded_while_the_metadata_cannot_be])
+check_each([the_console_names_a_partition_that_waits_for_a_lost_chunk])
+guards = [a_test_does_not_restore, only_their_owner_reads_the_secrets, the_console_of_an_opened_bucket_is_read_only]
 refusals = [acls_need_an_authorizer, only_a_restore_needs_the_secrets, a_restore_needs_the_present_generation]
-check_each(BACKUPS + refusals, Shared(Backup, Directory()), prefix="backup/")
+check_each(BACKUPS + guards + refusals, Shared(Backup, Directory()), prefix="backup/")
 finish()

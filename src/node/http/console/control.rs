@@ -22,7 +22,7 @@ impl Console {
         if self.nodes.is_none() && self.test_control.is_none() {
             Some("This needs a broker that was started with --brokers or --test.")
         } else if config.is_console_read_only() {
-            Some("This console is read-only, because of ottla.console.")
+            Some("This console is read-only, because of ottla.console or --open.")
         } else if !client.host.is_loopback() && !config.ottla.http_remote_control {
             Some(
                 "Nodes, faults and snapshots are controlled only over loopback, unless ottla.http.remote.control is true.",
