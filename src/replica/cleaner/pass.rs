@@ -52,6 +52,16 @@ impl LogCleaner {
                 if stats.purges_withheld > 0 && !awaited.is_empty() {
                     self.warn_about_awaited(partition, &awaited);
                 }
+                if stats.purges_withheld > 0
+                    && awaits_backup
+                    && self.waiting_warnings.try_acquire(self.env.clock.now().0).is_some()
+                {
+                    tracing::warn!(
+                        topic,
+                        index,
+                        "compaction keeps expired tombstones until the bucket has them"
+                    );
+                }
                 Some(stats)
             }
             Err(CleanError::Aborted) => None,

@@ -67,6 +67,8 @@ pub(super) struct FollowerProgress {
     pub eligible_epoch: Option<i64>,
     pub leader_end_offset: Offset,
     pub isr_entry_offset: Offset,
+    /// The high watermark stands still then, while records with acks=1 may pile up above it.
+    pub is_below_min_isr: bool,
     pub now: Instant,
 }
 
@@ -134,7 +136,7 @@ impl Followers {
             return false;
         };
         let is_recent = progress.now <= follower.last_fetch + JOIN_TIMEOUT;
-        let keeps_up = follower.record_fetch(progress) && is_recent;
+        let keeps_up = follower.record_fetch(progress);
         if follower.membership == Membership::Member {
             return false;
         }
@@ -142,7 +144,13 @@ impl Followers {
             follower.membership = Membership::Outside;
             return false;
         };
-        if progress.end_offset >= progress.isr_entry_offset && self.proposal.is_none() {
+        // A new member may lead at once, or end a reassignment that removes this log.
+        let entry_offset = if progress.is_below_min_isr && !keeps_up {
+            progress.leader_end_offset
+        } else {
+            progress.isr_entry_offset
+        };
+        if progress.end_offset >= entry_offset && self.proposal.is_none() {
             follower.membership = Membership::Member;
             follower.last_caught_up = progress.now;
             let mut isr = self.members(|_| true);
@@ -150,7 +158,7 @@ impl Followers {
             self.proposal = Some(Proposal { isr, send_at: Some(progress.now) });
             return true;
         }
-        let begins_to_join = keeps_up && follower.membership == Membership::Outside;
+        let begins_to_join = keeps_up && is_recent && follower.membership == Membership::Outside;
         if begins_to_join {
             follower.membership = Membership::Joining { deadline: progress.now + JOIN_TIMEOUT };
         }

@@ -276,6 +276,7 @@ impl Partition {
             let is_eligible = broker.is_active()
                 && state.role().partition.is_in_online_directory(broker.id, &broker.log_dirs);
             let progress = FollowerProgress {
+                is_below_min_isr: state.role().isr().len() < state.role().min_isr(&self.config()),
                 id: broker.id,
                 end_offset: params.fetch_offset,
                 start_offset,

@@ -2,9 +2,9 @@
 
 use uuid::Uuid;
 
-use super::tests::{node, node_with, position, replicate, stored, truncate};
+use super::tests::{fetch_as, node, node_with, position, proposal, replicate, stored, truncate};
 use crate::partition::{LeaderRecords, Truncation};
-use crate::testing::{TestNode, config_record, partition_change};
+use crate::testing::{TestNode, batch, config_record, partition_change};
 use ottla_base::common::{LeaderEpoch, TopicId};
 use ottla_base::env::Files;
 use ottla_metadata::REPLICATION_FEATURE;
@@ -124,4 +124,15 @@ async fn a_topic_is_stored_as_flushed_only_while_all_its_records_are() {
     assert!(is_listed(&node));
     node.apply([config_record("t", "flush.messages", None)]);
     assert!(!is_listed(&node));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_becomes_electable_at_a_high_watermark_that_stands_still() {
+    let node = node(1, &[1], &[("min.insync.replicas", "2")]);
+    let params = node.produce_params(1, vec![(0, batch(&["acknowledged"]))]);
+    node.replicas.writer.produce(params).await.wait().await;
+    for offset in [0, 1] {
+        fetch_as(&node, 2, offset).await;
+        assert_eq!(proposal(&node).is_some(), offset == 1);
+    }
 }

@@ -54,7 +54,7 @@ fn follower_params(node: &TestNode, id: i32, offset: Offset) -> FetchParams {
     FetchParams { reader: node.follower_reader(id), ..params }
 }
 
-async fn fetch_as(node: &TestNode, id: i32, offset: Offset) -> FetchResult {
+pub(super) async fn fetch_as(node: &TestNode, id: i32, offset: Offset) -> FetchResult {
     node.replicas.reader.fetch(follower_params(node, id, offset)).await
 }
 
@@ -67,7 +67,7 @@ fn high_watermark(node: &TestNode) -> Offset {
     node.partition(0).offsets().unwrap().high_watermark
 }
 
-fn proposal(node: &TestNode) -> Option<IsrProposal> {
+pub(super) fn proposal(node: &TestNode) -> Option<IsrProposal> {
     match node.partition(0).next_isr_step(node.env.clock.now()) {
         IsrStep::Propose(proposal) => Some(proposal),
         IsrStep::Wait | IsrStep::Settled => None,
