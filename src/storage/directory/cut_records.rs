@@ -40,6 +40,24 @@ impl LogDir {
         tree_bytes(&self.context.files, &folder).context("list", &folder)
     }
 
+    /// The folders with records that no log serves: committed cuts and strays. This lists every log.
+    pub fn set_aside_folders(&self) -> Result<Vec<String>, DiskError> {
+        let (files, mut names) = (&self.context.files, Vec::new());
+        for entry in files.list(&self.path).context("list", &self.path)? {
+            let dir = self.path.join(&entry.name);
+            let has_records = match entry.name.as_str() {
+                name if !entry.is_dir || name.starts_with("__cluster_metadata") => false,
+                name if name == CUT_RECORDS_DIR_NAME || name.ends_with("-stray") => {
+                    tree_bytes(files, &dir).context("list", &dir)? > 0
+                }
+                // Any other name without a dash, such as `lost+found`, is no log's.
+                name => name.contains('-') && !self.list_committed_cuts(&dir)?.0.is_empty(),
+            };
+            names.extend(has_records.then_some(entry.name));
+        }
+        Ok(names)
+    }
+
     /// Removes the directory of a log, if it exists, and keeps its committed cuts.
     pub(super) fn remove_partition_dir(&self, dir: &Path) -> Result<(), DiskError> {
         let files = &self.context.files;
@@ -54,13 +72,10 @@ impl LogDir {
         if_found(files.remove_dir_all(dir)).map(drop).context("remove", dir)
     }
 
-    /// Returns the files of committed cuts, and the other entries.
+    /// Returns the files of committed cuts and stray segments, and the other entries.
     fn list_committed_cuts(&self, dir: &Path) -> Result<(Vec<DirEntry>, Vec<DirEntry>), DiskError> {
         let entries = if_found(self.context.files.list(dir)).context("list", dir)?;
-        let is_cut = |entry: &DirEntry| {
-            SetAsideSegment::parse(&entry.name).is_some_and(|it| it.is_committed())
-        };
-        Ok(entries.unwrap_or_default().into_iter().partition(is_cut))
+        Ok(entries.unwrap_or_default().into_iter().partition(outlives_log))
     }
 
     fn move_cuts(&self, dir: &Path, cuts: &[DirEntry]) -> Result<(), DiskError> {
@@ -81,6 +96,11 @@ impl LogDir {
         );
         cuts.iter().try_for_each(|cut| remove_if_exists(files, &dir.join(&cut.name)))
     }
+}
+
+fn outlives_log(entry: &DirEntry) -> bool {
+    let is_committed = SetAsideSegment::parse(&entry.name).is_some_and(|it| it.is_committed());
+    !entry.is_dir && (is_committed || entry.name.ends_with("-stray"))
 }
 
 fn partition_name(dir: &Path) -> String {
@@ -123,6 +143,18 @@ mod tests {
     use super::*;
     use crate::CutReason;
     use crate::testing::{NOW, TestDisk, fill, row, small_config};
+
+    #[test]
+    fn a_stray_segment_outlives_its_replica_and_is_found() {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let log = disk.create(&dir);
+        assert!(dir.set_aside_folders().unwrap().is_empty());
+        disk.files.write(&disk.path.join("orders-0/7.log.1-stray"), b"records").unwrap();
+        assert_eq!(dir.set_aside_folders().unwrap(), ["orders-0"]);
+        dir.remove_log(&log).unwrap();
+        assert_eq!(dir.set_aside_folders().unwrap(), [CUT_RECORDS_DIR_NAME]);
+    }
 
     #[test]
     fn only_committed_cuts_outlive_their_log_however_it_is_removed() {
