@@ -539,3 +539,18 @@ tests:
             exp_annotations:
               summary: The bucket takes no metadata, so a restore would get older topics, settings and rights.
               runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
+  - interval: 1m
+    input_series:
+      - series: ottla_balancer_blocked{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_balancer_blocked{job="ottla", instance="well"}
+        values: "0x28 1x2"
+    alert_rule_test:
+      - alertname: OttlaBalancerBlocked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: The balancer cannot replace missing replicas. This node's log says why.
+              runbook: docs/operate/balancer.md#when-it-does-nothing

@@ -147,6 +147,14 @@ groups:
           summary: The schema registry cannot load its schemas. The body of /health has the reason.
           runbook: docs/operate/troubleshooting.md#the-broker-runs-out-of-resources
 
+      - alert: OttlaBalancerBlocked
+        expr: ottla_balancer_blocked{job="ottla"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The balancer cannot replace missing replicas. This node's log says why.
+          runbook: docs/operate/balancer.md#when-it-does-nothing
+
       - alert: OttlaUploadsLag
         expr: ottla_remote_lag_seconds{job="ottla"} > 600
         for: 5m

@@ -57,7 +57,8 @@ pub(super) fn automatic_min_isr(
 
 fn usable_brokers(image: &Image) -> Vec<BrokerId> {
     let usable = image.brokers().filter(|broker| broker.is_active() && !broker.is_cordoned());
-    usable.map(|broker| broker.id).collect()
+    let marks = image.node_marks();
+    usable.map(|broker| broker.id).filter(|id| !marks.is_retired(*id)).collect()
 }
 
 fn has_grown(topic: &TopicImage) -> bool {

@@ -30,7 +30,10 @@ pub async fn register_controller(
     loop {
         match controller.submit(registration.clone(), clock.deadline_in(ATTEMPT_TIMEOUT)).await {
             Ok(()) => {
-                let is_unregistered = || controller.image().controller(registration.id).is_none();
+                let is_unregistered = || {
+                    let (image, id) = (controller.image(), registration.id);
+                    image.controller(id).is_none() && !image.node_marks().is_retired(id)
+                };
                 while applied.changed().await.is_ok() && !is_unregistered() {}
             }
             Err(ControllerClientError::Unavailable(_)) => clock.sleep(RETRY_PAUSE).await,

@@ -1,12 +1,17 @@
 //! Tells the active controller which of this broker's disks do not work and which leaders it cannot
 //! reach, and learns the other brokers' clocks in return. `controller/health.rs` has the rules.
 
+use std::cmp::Reverse;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+
 use super::{BrokerLifecycle, ReplicaFetchers};
 use ottla_base::common::{BrokerId, lock};
-use ottla_controller::{ReportHealthParams, ReportHealthResult};
+use ottla_base::env::Env;
+use ottla_config::BrokerConfig;
+use ottla_controller::{DiskReport, ReportHealthParams, ReportHealthResult};
 use ottla_metadata::Publisher;
 use ottla_replica::{DirectoryState, Replicas};
 
@@ -15,6 +20,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// A cut is known after four intervals, and that must be before the leader shrinks its ISR.
 const INTERVALS_PER_LAG_LIMIT: u32 = 8;
+const DISK_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct HealthReporter {
@@ -24,6 +30,8 @@ pub struct HealthReporter {
     committed_metadata: Arc<Publisher>,
     unreachable_brokers: Mutex<Vec<BrokerId>>,
     unreachable_from: Mutex<Vec<BrokerId>>,
+    /// A measurement that the next report takes along.
+    disks: Mutex<Option<DiskReport>>,
 }
 
 impl HealthReporter {
@@ -40,6 +48,7 @@ impl HealthReporter {
             committed_metadata: committed_metadata.clone(),
             unreachable_brokers: Mutex::default(),
             unreachable_from: Mutex::default(),
+            disks: Mutex::default(),
         })
     }
 
@@ -65,12 +74,26 @@ impl HealthReporter {
                 .iter()
                 .map(|id| format!("this broker cannot reach broker {id}")),
         );
+        let (image, id) = (self.committed_metadata.image(), self.lifecycle.id);
+        warnings.extend(
+            image
+                .node_marks()
+                .is_in_maintenance(id)
+                .then(|| "this node is in maintenance".to_owned()),
+        );
+        warnings
+            .extend(image.node_marks().is_retired(id).then(|| "this node is retired".to_owned()));
         warnings
     }
 
     /// Reports until the broker shuts down. It has no timer before there is replication, and belongs
     /// on the control runtime. `lag_max` is `replica.lag.time.max.ms`.
-    pub async fn run(self: Arc<Self>, lag_max: Duration) {
+    pub async fn run(
+        self: Arc<Self>,
+        lag_max: Duration,
+        env: Env,
+        config: Arc<ArcSwap<BrokerConfig>>,
+    ) {
         let mut committed = self.committed_metadata.applied_offset();
         while !self.committed_metadata.image().has_replication()
             && committed.changed().await.is_ok()
@@ -80,6 +103,44 @@ impl HealthReporter {
             biased;
             () = self.send_reports(interval) => {}
             () = self.watch_leaders(interval) => {}
+            () = self.watch_disks(&env, &config) => {}
+        }
+    }
+
+    async fn watch_disks(self: &Arc<Self>, env: &Env, config: &ArcSwap<BrokerConfig>) {
+        loop {
+            if config.load().replication.balancer_enable {
+                let (reporter, percent) =
+                    (self.clone(), config.load().replication.balancer_disk_free_percent);
+                let report =
+                    env.tasks.spawn_blocking(move || reporter.measure_disks(percent as u64)).await;
+                *lock(&self.disks) = report.ok();
+            }
+            env.clock.sleep(DISK_INTERVAL).await;
+        }
+    }
+
+    /// A new replica may be created in any directory, so the fullest one counts.
+    fn measure_disks(&self, free_percent: u64) -> DiskReport {
+        let dirs = Vec::from_iter(
+            self.replicas.log_dirs.describe(None).into_iter().filter_map(|it| it.online),
+        );
+        let rooms = dirs.iter().filter(|it| !it.is_cordoned).map(|it| {
+            it.space
+                .usable_bytes
+                .saturating_sub(it.reserve_bytes.max(it.space.total_bytes / 100 * free_percent))
+        });
+        let mut logs =
+            Vec::from_iter(dirs.iter().flat_map(|it| &it.logs).filter(|it| !it.is_future));
+        logs.sort_by_key(|it| Reverse(it.size_bytes));
+        let image = self.committed_metadata.image();
+        let largest = logs.iter().take(DiskReport::LOGS_MAX).filter_map(|it| {
+            Some(((image.topics().id(&it.partition.topic)?, it.partition.partition), it.size_bytes))
+        });
+        DiskReport {
+            room_bytes: rooms.min().unwrap_or(0),
+            log_bytes: largest.collect(),
+            other_log_bytes: logs.get(DiskReport::LOGS_MAX).map_or(0, |it| it.size_bytes),
         }
     }
 
@@ -119,6 +180,7 @@ impl HealthReporter {
             unreadable_dirs: Vec::new(),
             proven_dirs: Vec::new(),
             unreachable_brokers: lock(&self.unreachable_brokers).clone(),
+            disks: lock(&self.disks).take().map(Arc::new),
         };
         for (id, state) in self.replicas.log_dirs.states() {
             match state {

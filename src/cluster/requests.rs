@@ -8,15 +8,15 @@ use ottla_base::common::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 use ottla_controller::{
     AllocateProducerIdsParams, AlterPartitionParams, AlteredPartition, AssignDirectoriesParams,
     BrokerHeartbeatParams, BrokerHeartbeatResult, ControllerError, ControllerRequest,
-    CordonDirectoriesParams, FailDirectoriesParams, ProducerIdBlock, RaiseSchemaIdsParams,
-    RegisterBrokerParams, RegisterBrokerResult, RegisterControllerParams, ReportHealthParams,
-    ReportHealthResult, ReportLogsParams,
+    CordonDirectoriesParams, DiskReport, FailDirectoriesParams, ProducerIdBlock,
+    RaiseSchemaIdsParams, RegisterBrokerParams, RegisterBrokerResult, RegisterControllerParams,
+    ReportHealthParams, ReportHealthResult, ReportLogsParams,
 };
 use ottla_metadata::{Endpoint, FeatureRange, METADATA_TOPIC};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::assign_replicas_to_dirs::{DirectoryData, PartitionData, TopicData};
 use ottla_protocol::messages::registration::{
-    BrokerHealth, EpochEnd, Feature, HighestSchemaId, Listener, ReplicaLog,
+    BrokerDisks, BrokerHealth, EpochEnd, Feature, HighestSchemaId, Listener, LogSize, ReplicaLog,
 };
 use ottla_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
@@ -231,6 +231,19 @@ impl NodeRequest for ReportLogsParams {
     }
 }
 
+fn to_broker_disks(report: &DiskReport) -> BrokerDisks {
+    let logs = report.log_bytes.iter().map(|(&(topic, partition_index), bytes)| LogSize {
+        topic_id: topic.0,
+        partition_index,
+        size_bytes: *bytes as i64,
+    });
+    BrokerDisks {
+        room_bytes: report.room_bytes.try_into().unwrap_or(i64::MAX),
+        logs: logs.collect(),
+        other_log_bytes: report.other_log_bytes as i64,
+    }
+}
+
 impl NodeRequest for ReportHealthParams {
     type Output = ReportHealthResult;
     type Wire = BrokerHeartbeatRequest;
@@ -244,6 +257,7 @@ impl NodeRequest for ReportHealthParams {
             unreadable_dirs: self.unreadable_dirs.clone(),
             proven_dirs: self.proven_dirs.clone(),
             unreachable_brokers: self.unreachable_brokers.iter().map(|id| id.0).collect(),
+            disks: self.disks.as_deref().map(to_broker_disks).into_iter().collect(),
         };
         BrokerHeartbeatRequest {
             health: vec![health],

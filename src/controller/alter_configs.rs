@@ -16,7 +16,9 @@ use super::request::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEd
 use super::topic_name::check_topic_name;
 use ottla_base::common::BrokerId;
 use ottla_config::{BrokerConfig, check_direct_change};
-use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image};
+use ottla_metadata::{
+    ConfigResource, ConfigResourceType, Configs, Image, MAINTENANCE_KEY, RETIRED_KEY,
+};
 use ottla_protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 /// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
@@ -78,7 +80,7 @@ impl ControllerRequest for AlterConfigsParams {
         if self.validate_only {
             plan.records.clear();
         }
-        with_partition_effects(plan, image, soft)
+        with_partition_effects(plan, image, soft, cx)
     }
 }
 
@@ -88,11 +90,15 @@ fn with_partition_effects<R>(
     mut plan: ControllerResult<R>,
     image: &Image,
     soft: &mut ControllerSoftState,
+    cx: &ControllerContext<'_>,
 ) -> ControllerResult<R> {
     let mut cleared = Vec::new();
     for record in &plan.records {
         let MetadataRecord::Config(config) = record else { continue };
         soft.is_unsettled |= *config.name == *"unclean.leader.election.enable";
+        if [MAINTENANCE_KEY, RETIRED_KEY].contains(&&*config.name) {
+            soft.returns.note_new_marks(image, cx);
+        }
         if *config.name == *MIN_ISR
             && image.has_replication()
             && image.feature_level(ELR_FEATURE) > 0

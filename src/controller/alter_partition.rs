@@ -48,6 +48,10 @@ impl ControllerRequest for AlterPartitionParams {
         if !plan.fits_in_batch(cx) {
             return ControllerResult::from_error(SizeLimitError::Batch);
         }
+        if plan.records.iter().any(|it| self.is_resignation(it)) {
+            soft.returns.note_loss(self.broker, cx);
+        }
+        soft.returns.schedule(image, cx);
         soft.schedule_rebalance(cx);
         plan
     }
@@ -108,6 +112,11 @@ impl AlterPartitionParams {
             isr: change.target.isr,
             is_recovering: change.target.is_recovering,
         })
+    }
+
+    /// The end of a reassignment may also change the leader, but says nothing against it.
+    fn is_resignation(&self, record: &MetadataRecord) -> bool {
+        matches!(record, MetadataRecord::PartitionChange(it) if it.replicas.is_none() && it.leader >= 0 && it.leader != self.broker.0)
     }
 
     fn check_epochs(

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::election::LeaderElection;
 use super::error::{BrokerRequestError, ControllerError};
 use super::health::HealthReports;
+use super::leader_returns::LeaderReturns;
 use super::log_reports::LogReports;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
 use super::placement::is_active;
@@ -40,6 +41,7 @@ pub struct ControllerSoftState {
     pub(super) expired_session_count: u64,
     /// When to look for partitions that their preferred replica could lead, if there may be any.
     pub(super) next_rebalance: Option<Instant>,
+    pub(super) returns: LeaderReturns,
     pub(super) logs: LogReports,
     pub(super) health: HealthReports,
     pub(super) next_wait_warning: Option<Instant>,
@@ -73,7 +75,8 @@ impl ControllerSoftState {
     pub(super) fn new(image: &Image, cx: &ControllerContext<'_>) -> Self {
         let sessions = BrokerSessions::new(image, cx);
         let tokens = TokenSoftState::new(image, cx);
-        let mut soft = Self { sessions, tokens, is_unsettled: true, ..Self::default() };
+        let returns = LeaderReturns::new(image, cx);
+        let mut soft = Self { sessions, tokens, returns, is_unsettled: true, ..Self::default() };
         if image.has_replication() {
             soft.schedule_rebalance(cx);
         }
@@ -122,6 +125,7 @@ impl ControllerSoftState {
         for broker in image.brokers().filter(|it| it.is_active() && !is_active(&after, it.id)) {
             self.logs.note_departure(broker.id, cx.position.0);
         }
+        self.returns.note_brokers(image, &after, cx);
         self.schedule_wait_warning(image, cx);
         let election = LeaderElection::new(&after, self, cx);
         let count = PARTITION_CHANGES_MAX + 1 - records.len();

@@ -27,6 +27,8 @@ pub struct ControllerConfig {
     pub is_deletion_enabled: bool,
     /// `leader.imbalance.check.interval.seconds`, unless `auto.leader.rebalance.enable` is off.
     pub rebalance_interval: Option<Duration>,
+    /// Neither of these two settings is given.
+    pub returns_leaders_early: bool,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
     /// How long a broker that asks to shut down waits for others that do so with it.
@@ -54,6 +56,8 @@ impl ControllerConfig {
             default_replication_factor: config.topics.default_replication_factor,
             is_deletion_enabled: config.topics.delete_topic_enable,
             rebalance_interval: replication.auto_leader_rebalance_enable.then_some(interval),
+            returns_leaders_early: !config.is_explicit("auto.leader.rebalance.enable")
+                && !config.is_explicit("leader.imbalance.check.interval.seconds"),
             session_timeout: timeout,
             shutdown_window: SHUTDOWN_WINDOW,
             local_broker,

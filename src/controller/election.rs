@@ -12,7 +12,9 @@ use super::partition_change::PartitionChangeBuilder;
 use super::placement::is_active;
 use ottla_base::common::{BrokerId, TopicId, TopicPartition};
 use ottla_base::env::Instant;
-use ottla_metadata::{Configs, Image, LOST_DIRECTORY_ID, PartitionRegistration, TopicImage};
+use ottla_metadata::{
+    Configs, Image, LOST_DIRECTORY_ID, NodeMarks, PartitionRegistration, TopicImage,
+};
 use ottla_protocol::records::metadata::PartitionChangeRecord;
 
 /// Computes the partition changes that an event causes in `image`.
@@ -22,6 +24,7 @@ pub(super) struct LeaderElection<'a> {
     pub soft: &'a ControllerSoftState,
     pub now: Instant,
     rules: &'a dyn ConfigRules,
+    marks: NodeMarks<'a>,
     /// A broker whose process has ended, though `image` may still show it as active.
     ended: Option<BrokerId>,
 }
@@ -32,7 +35,14 @@ impl<'a> LeaderElection<'a> {
         soft: &'a ControllerSoftState,
         cx: &'a ControllerContext<'_>,
     ) -> Self {
-        Self { image, soft, now: cx.now, rules: &*cx.inputs.rules, ended: None }
+        Self {
+            image,
+            soft,
+            now: cx.now,
+            rules: &*cx.inputs.rules,
+            marks: image.node_marks(),
+            ended: None,
+        }
     }
 
     /// The changes that bring the partitions in line with the registrations: replicas that are
@@ -158,11 +168,43 @@ impl<'a> LeaderElection<'a> {
     /// The changes that hand partitions back to their first replica, where that is in sync.
     pub fn preferred_elections(&self) -> impl Iterator<Item = PartitionChangeRecord> {
         self.image.topics().partitions().filter_map(move |(topic, index, partition)| {
-            let preferred = *partition.replicas.first()?;
-            let is_due =
-                partition.leader != Some(preferred) && !self.is_in_trouble(partition, preferred);
-            is_due.then(|| self.elect_preferred(topic, index, partition))?
+            self.elect_preferred_if_due(topic, index, partition)
         })
+    }
+
+    pub fn elect_preferred_if_due(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> Option<PartitionChangeRecord> {
+        let preferred = *partition.replicas.first()?;
+        let is_due = partition.leader != Some(preferred)
+            && self.soft.returns.is_ready(preferred, self.now)
+            && !self.is_in_trouble(partition, preferred);
+        is_due.then(|| self.elect_preferred(topic, index, partition))?
+    }
+
+    /// Replaces a leader that is in maintenance or retired. It stays in the ISR.
+    pub fn relieve_marked_leader(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> Option<PartitionChangeRecord> {
+        partition.leader.filter(|id| self.marks.is_marked(*id))?;
+        let mut successors =
+            partition.replicas.iter().copied().filter(|id| self.is_willing(partition, *id));
+        let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
+        change.set_leader(successors.find(|id| !self.is_in_trouble(partition, *id))?);
+        change.build()
+    }
+
+    /// Whether `id` may take over from a leader that could also stay.
+    fn is_willing(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        partition.isr.contains(&id)
+            && self.is_acceptable_leader(partition, id)
+            && !self.marks.is_marked(id)
     }
 
     pub fn elect_preferred(
@@ -171,10 +213,7 @@ impl<'a> LeaderElection<'a> {
         index: i32,
         partition: &PartitionRegistration,
     ) -> Option<PartitionChangeRecord> {
-        let is_ready = |id: &&BrokerId| {
-            partition.isr.contains(id) && self.is_acceptable_leader(partition, **id)
-        };
-        let preferred = partition.replicas.first().filter(is_ready)?;
+        let preferred = partition.replicas.first().filter(|id| self.is_willing(partition, **id))?;
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
         change.set_leader(*preferred);
         change.build()
@@ -280,9 +319,9 @@ impl<'a> LeaderElection<'a> {
         let eligible = || {
             acceptable().find(|id| isr.is_empty() && elr.contains(id) && self.is_alive(change, *id))
         };
-        if let Some(leader) =
-            acceptable().find(|id| isr.contains(id)).or_else(sole).or_else(eligible)
-        {
+        let in_sync =
+            acceptable().filter(|id| isr.contains(id)).min_by_key(|id| self.marks.is_marked(*id));
+        if let Some(leader) = in_sync.or_else(sole).or_else(eligible) {
             change.set_leader(leader);
             // The minimum may have been lowered meanwhile, so that this leader commits on its own.
             return self.update_elr(change, topic);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::balance::DiskReports;
 use super::brokers::{ChangeBatch, ControllerSoftState, check_broker_epoch};
 use super::election::LeaderElection;
 use super::error::ControllerError;
@@ -66,11 +67,12 @@ impl HealthReports {
                 .values()
                 .any(|it| it.report.committed_offset > report.committed_offset);
         let turn = previous.as_ref().map_or(0, |it| it.turn + 1);
+        let disks = report.disks.clone().or_else(|| previous.as_ref()?.report.disks.clone());
         let unchanged = previous.filter(|it| it.report.committed_offset == report.committed_offset);
         let behind_since =
             is_behind.then(|| unchanged.and_then(|it| it.behind_since).unwrap_or(now));
         let health = BrokerHealth {
-            report: report.clone(),
+            report: ReportHealthParams { disks, ..report.clone() },
             reported_at: now,
             turn,
             proven_since,
@@ -94,6 +96,13 @@ impl HealthReports {
             unreachable_from: cut_off.map(|it| it.broker).collect(),
             clocks: clocks.collect(),
         }
+    }
+
+    /// A broker with a troubled disk should neither get replicas nor have to send them.
+    pub fn disk_reports(&self) -> DiskReports {
+        let sound =
+            self.by_broker.values().map(|it| &it.report).filter(|it| !it.has_disk_trouble());
+        sound.filter_map(|it| Some((it.broker, it.disks.clone()?))).collect()
     }
 
     pub fn has_trouble(&self) -> bool {
@@ -145,6 +154,7 @@ impl ReportHealthParams {
                 partitions = records.len(),
                 "taking partitions from a broker whose disk is stalled or cannot be read"
             );
+            soft.returns.note_loss(self.broker, cx);
             soft.schedule_rebalance(cx);
         }
         records
@@ -306,6 +316,7 @@ mod tests {
             unreadable_dirs: Vec::new(),
             proven_dirs: Vec::new(),
             unreachable_brokers: Vec::new(),
+            disks: None,
         };
         let reported_at = Instant::default();
         BrokerHealth {

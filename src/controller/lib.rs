@@ -19,7 +19,8 @@
 //! - Partitions without an eligible replica: `log_reports.rs`, `best_log.rs`, `wait_warnings.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
 //! - The claim to the remote store: `remote.rs`.
-//! - Leaders that give way: `health.rs`.
+//! - Leaders that give way, and their return: `health.rs`, `leader_returns.rs`.
+//! - The planner and the balancer: `balance/`.
 //! - ACLs, SCRAM credentials, delegation tokens and client quotas: `security/`.
 //! - Features, and new or recovered clusters: `update_features.rs`, `bootstrap.rs`, `recovery.rs`.
 //!
@@ -40,6 +41,7 @@ mod alter_configs;
 mod alter_partition;
 mod assign_directories;
 mod auto_create;
+mod balance;
 mod best_log;
 mod bootstrap;
 mod brokers;
@@ -55,6 +57,7 @@ mod error;
 mod fail_directories;
 mod handle;
 mod health;
+mod leader_returns;
 mod log_reports;
 mod machine;
 mod mirror;
@@ -78,6 +81,10 @@ mod update_features;
 mod wait_warnings;
 
 pub use alter_configs::{ConfigOperation, parse_node_id};
+pub use balance::{
+    Balancer, BalancerInput, BalancerStatus, DiskReport, PlanBroker, PlanPartition, PlanScope,
+    ReadDiskReportsParams, plan_replicas,
+};
 pub use bootstrap::{
     FEATURES, FeatureLevels, GROUP_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, SHARE_FEATURE,
     bootstrap, default_feature_levels, encode_metadata_batch, supported_features,

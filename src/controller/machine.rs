@@ -109,6 +109,8 @@ pub enum ControllerTimer {
     Settle,
     /// Partitions may be able to return to their preferred leaders.
     Rebalance,
+    /// Brokers may be able to get their leaderships back, or to give them up for maintenance.
+    LeaderReturn,
     /// Partitions may be waiting for a replica, which the log must say.
     WaitWarning,
     /// Delegation tokens may have expired.
@@ -139,10 +141,13 @@ impl Machine for Controller {
         let settle = soft.is_unsettled.then_some(ControllerTimer::Settle);
         let rebalance = soft.next_rebalance.take_if(|due| *due <= cx.now);
         let rebalance = rebalance.map(|_| ControllerTimer::Rebalance);
+        let returns = soft.returns.next_check.take_if(|due| *due <= cx.now);
+        let returns = returns.map(|_| ControllerTimer::LeaderReturn);
         let sweep = soft.tokens.next_sweep.take_if(|due| *due <= cx.now);
         let warning = soft.next_wait_warning.take_if(|due| *due <= cx.now);
         let warning = warning.map(|_| ControllerTimer::WaitWarning);
-        let others = [settle, rebalance, warning, sweep.map(|_| ControllerTimer::TokenSweep)];
+        let others =
+            [settle, rebalance, returns, warning, sweep.map(|_| ControllerTimer::TokenSweep)];
         expired.map(ControllerTimer::SessionExpired).chain(others.into_iter().flatten()).collect()
     }
 
@@ -156,6 +161,7 @@ impl Machine for Controller {
             ControllerTimer::SessionExpired(id) => soft.fence_stale_broker(&self.image, id, cx),
             ControllerTimer::Settle => soft.settle(&self.image, cx),
             ControllerTimer::Rebalance => soft.rebalance_leaders(&self.image, cx),
+            ControllerTimer::LeaderReturn => soft.return_leaders(&self.image, cx),
             ControllerTimer::WaitWarning => {
                 soft.warn_about_waits(&self.image, cx);
                 Vec::new()
@@ -171,6 +177,7 @@ impl Machine for Controller {
             settle,
             soft.sessions.next_deadline(),
             soft.next_rebalance,
+            soft.returns.next_check,
             soft.next_wait_warning,
             soft.tokens.next_sweep,
         ];

@@ -16,7 +16,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 ///
 /// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
 /// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
-/// leader. A broker in controlled shutdown is not used.
+/// leader, and so is one in maintenance. A retired broker, or one in controlled shutdown, is not used.
 pub(super) fn place_replicas(
     image: &Image,
     start: i32,
@@ -25,8 +25,11 @@ pub(super) fn place_replicas(
     random: &Random,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let requested = replication_factor;
+    let marks = image.node_marks();
     let is_usable = |broker: &&Arc<BrokerRegistration>| {
-        !broker.is_cordoned() && (broker.is_fenced || !broker.in_controlled_shutdown)
+        !broker.is_cordoned()
+            && !marks.is_retired(broker.id)
+            && (broker.is_fenced || !broker.in_controlled_shutdown)
     };
     let usable: Vec<_> = image.brokers().filter(is_usable).collect();
     let replica_count = match usize::try_from(requested) {
@@ -42,7 +45,11 @@ pub(super) fn place_replicas(
     if replica_count > 1 && !image.has_replication() {
         return Err(PlacementError::ReplicationDisabled(requested));
     }
-    let racks = RackList::from_brokers(&usable, random);
+    let is_resting = |it: &BrokerRegistration| it.is_fenced || marks.is_in_maintenance(it.id);
+    let racks = match usable.iter().all(|it| is_resting(it)) {
+        true => RackList::from_brokers(&usable, |it| it.is_fenced, random),
+        false => RackList::from_brokers(&usable, is_resting, random),
+    };
     Ok((start..start + count)
         .map(|partition| racks.place_partition(partition as usize, replica_count))
         .collect())
@@ -63,11 +70,15 @@ struct Rack {
 }
 
 impl RackList {
-    fn from_brokers(brokers: &[&Arc<BrokerRegistration>], random: &Random) -> Self {
+    fn from_brokers(
+        brokers: &[&Arc<BrokerRegistration>],
+        counts_as_fenced: impl Fn(&BrokerRegistration) -> bool,
+        random: &Random,
+    ) -> Self {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
-            let list = if broker.is_fenced { &mut rack.fenced } else { &mut rack.unfenced };
+            let list = if counts_as_fenced(broker) { &mut rack.fenced } else { &mut rack.unfenced };
             let index = random.below(list.len() as u64 + 1) as usize;
             list.insert(index, broker.id);
         }
@@ -164,10 +175,12 @@ pub(super) fn new_partition_records(
     let leader_epoch =
         LeaderEpoch(if start > 0 && image.was_recovered() { EPOCH_MARGIN } else { 0 })
             .max(epoch_min);
+    let marks = image.node_marks();
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (start..).zip(partitions) {
         let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
-        let leader = *isr.first().ok_or(PlacementError::NoneActive(replicas.len() as i32))?;
+        let leader = isr.iter().min_by_key(|id| marks.is_marked(**id));
+        let leader = *leader.ok_or(PlacementError::NoneActive(replicas.len() as i32))?;
         let partition = PartitionRegistration {
             directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
             replicas,

@@ -86,18 +86,27 @@ impl ReassignPartitionsParams {
         if !self.may_change_factor && from != to {
             return Err(PlacementError::FactorChanged { from, to }.into());
         }
-        let removing = difference(&current.replicas, replicas);
-        let all: Vec<BrokerId> = replicas.iter().chain(&removing).copied().collect();
-        if all.len() > 1 && !image.has_replication() {
+        set_target(image, change, replicas);
+        if change.target.replicas.len() > 1 && !image.has_replication() {
             return Err(ReplicaAssignmentError::ReplicationDisabled.into());
         }
-        // A replica that an earlier reassignment was adding still has to catch up.
-        let original = difference(&current.replicas, &current.adding_replicas);
-        change.target.adding_replicas = difference(replicas, &original);
-        change.target.removing_replicas = removing;
-        change.set_replicas(all, |id| default_directory(image, id));
         Ok(())
     }
+}
+
+pub(super) fn set_target(
+    image: &Image,
+    change: &mut PartitionChangeBuilder<'_>,
+    replicas: &[BrokerId],
+) {
+    let current = change.current;
+    let removing = difference(&current.replicas, replicas);
+    let all = replicas.iter().chain(&removing).copied().collect();
+    // A replica that an earlier reassignment was adding still has to catch up.
+    let original = difference(&current.replicas, &current.adding_replicas);
+    change.target.adding_replicas = difference(replicas, &original);
+    change.target.removing_replicas = removing;
+    change.set_replicas(all, |id| default_directory(image, id));
 }
 
 /// Returns to the replicas from before the reassignment.

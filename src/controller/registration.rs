@@ -97,14 +97,15 @@ impl ControllerRequest for RegisterBrokerParams {
         soft.sessions.start(self.id, self.is_caught_up, cx).registration_offset = cx.position.0;
         let record = MetadataRecord::from(broker.to_record());
         let mut response = Ok(RegisterBrokerResult { broker_epoch: broker.epoch });
+        let mut after = image.clone();
+        after.apply_record(&record);
         if !changes.is_empty() {
+            soft.returns.note_brokers(image, &after, cx);
             changes.insert(0, record);
             // A replicated partition that has lost its leader here may be able to elect it again.
             soft.is_unsettled |= image.has_replication();
             return ControllerResult { records: changes, response };
         }
-        let mut after = image.clone();
-        after.apply_record(&record);
         let mut records = soft.change_broker(image, record, cx);
         // A broker that is unfenced at once expects all its leaderships with the response.
         if self.is_caught_up && soft.is_unsettled && records.len() > 1 {

@@ -218,6 +218,8 @@ pub struct ReportHealthParams {
     /// The directories that have just answered a probe.
     pub proven_dirs: Vec<Uuid>,
     pub unreachable_brokers: Vec<BrokerId>,
+    /// Only some reports have this.
+    pub disks: Option<std::sync::Arc<crate::DiskReport>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -22,6 +22,7 @@ mod apply;
 mod delta;
 mod image;
 mod log_report;
+mod node_marks;
 mod publisher;
 mod record;
 mod remote;
@@ -41,6 +42,7 @@ pub use image::{
     TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
 pub use log_report::LogReport;
+pub use node_marks::{MAINTENANCE_KEY, NodeMarks, RETIRED_KEY, parse_node_ids};
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
 pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY};
 pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;

@@ -177,7 +177,9 @@ impl BrokerServer {
         for watchdog in replicas.log_dirs.watchdogs(millis(keys.disk_stall_timeout_ms)) {
             keep(env.tasks.spawn_control(watchdog));
         }
-        keep(env.tasks.spawn_control(self.health.clone().run(broker.replica_lag_max())));
+        let reporting =
+            self.health.clone().run(broker.replica_lag_max(), env.clone(), broker.config.clone());
+        keep(env.tasks.spawn_control(reporting));
         let name = self.context.config.registry_listener();
         self.registry =
             listeners.iter().find(|it| Some(&*it.endpoint.name) == name).map(|listener| {

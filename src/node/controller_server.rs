@@ -242,6 +242,15 @@ fn start_background_tasks(
     let (metadata, draining) = (apis.committed_metadata.clone(), context.draining.clone());
     let watching = ottla_cluster::watch_brokers(connector, local, metadata, listener, draining);
     tasks.push(env.tasks.spawn_control(watching));
+    tasks.push(
+        env.tasks.spawn_data(crate::balancer::run_balancer(apis.clone(), context.metrics.clone())),
+    );
+    let quorum = Arc::downgrade(&apis.quorum);
+    apis.committed_metadata.subscribe(move |delta: &MetadataDelta| {
+        if let Some(quorum) = quorum.upgrade() {
+            quorum.set_retired_nodes(delta.after.node_marks().retired().map(|id| id.0).collect());
+        }
+    });
     if let Some(bucket) = context.bucket.clone().filter(|_| !config.remote.read_only) {
         let failure = context.restore_failure.clone();
         let owner = BucketOwner::run(apis.clone(), bucket, failure, context.metrics.clone());

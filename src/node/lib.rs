@@ -26,6 +26,7 @@
 //! `recovery.rs` brings back a quorum that has lost its majority. `test_control/` has the calls of
 //! `--test`.
 
+mod balancer;
 mod broker_server;
 mod client_quotas;
 mod context;

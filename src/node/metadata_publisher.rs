@@ -104,5 +104,8 @@ impl BrokerMetadataPublisher {
 
 fn set_throttles(replicas: &Replicas, settings: &ReplicationKeys) {
     replicas.reader.leader_throttle.set_rate(settings.leader_throttled_rate);
-    replicas.follower.throttle.set_rate(settings.follower_throttled_rate);
+    replicas.follower.throttle.set_rate(match settings.follower_throttled_rate {
+        i64::MAX if settings.balancer_enable => settings.balancer_throttled_rate,
+        rate => rate,
+    });
 }

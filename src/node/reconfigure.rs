@@ -156,6 +156,9 @@ mod tests {
             "listeners" => "PLAINTEXT://localhost:9092,OTHER://localhost:9094",
             "max.connections.per.ip.overrides" => "127.0.0.1:7",
             "cordoned.log.dirs" => "*",
+            "ottla.balancer.excluded.topics"
+            | "ottla.maintenance.nodes"
+            | "ottla.retired.nodes" => "7",
             "errors.deadletterqueue.topic.name.prefix" => "dead.",
             name => panic!("which other value may {name} have?"),
         }

@@ -52,6 +52,7 @@ pub(super) struct Member {
     /// Whether this member asks to become a voter. Once it has been one it asks no more, so that it
     /// can be removed.
     pub wants_vote: AtomicBool,
+    pub retired_nodes: Mutex<Vec<i32>>,
 
     /// Held while the leader changes the membership.
     pub membership_turn: Arc<tokio::sync::Mutex<()>>,
@@ -103,6 +104,7 @@ impl Member {
             leader_hint: Mutex::default(),
             leader_probe: Mutex::default(),
             wants_vote: AtomicBool::new(auto_join),
+            retired_nodes: Mutex::default(),
             membership_turn: Arc::default(),
             applicants: Mutex::default(),
             observers: Mutex::default(),

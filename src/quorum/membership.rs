@@ -112,7 +112,8 @@ impl Quorum {
             let message = format!("Cannot remove {key} from the set of voters: {voters}");
             return Err(VoterChangeError::VoterNotFound(message));
         }
-        let is_configured = member.peers.voters.static_voter(key.node_id).is_some();
+        let is_configured =
+            member.peers.voters.static_voter(key.node_id).is_some() && !member.is_retired(key);
         if is_configured && key != member.key {
             return Err(VoterChangeError::StaticVoter(format!(
                 "Cluster doesn't support removing voter {}, because it is in \
@@ -151,6 +152,11 @@ impl Quorum {
             }
         };
         clock.timeout_at(clock.deadline_in(member.replacement_delay * 2), replaced).await;
+    }
+
+    /// These nodes can be removed although they are configured as voters, and get no vote by themselves.
+    pub fn set_retired_nodes(&self, node_ids: Vec<i32>) {
+        *lock(&self.member.retired_nodes) = node_ids;
     }
 
     /// Records the new address of a voter.
@@ -203,6 +209,10 @@ fn nodes(
 }
 
 impl Member {
+    fn is_retired(&self, key: ReplicaKey) -> bool {
+        lock(&self.retired_nodes).contains(&key.node_id)
+    }
+
     async fn begin_voter_change(
         &self,
         deadline: Instant,
@@ -348,7 +358,7 @@ impl Member {
         let Some(old) = membership.voter_ids().find(|voter| voter.node_id == key.node_id) else {
             let is_wanted = self.peers.voters.static_voter(key.node_id).is_some()
                 || learner.heartbeat.is_some_and(|heartbeat| heartbeat.wants_vote);
-            return is_wanted.then(|| {
+            return (is_wanted && !self.is_retired(key)).then(|| {
                 tracing::info!("{key} becomes a voter");
                 ChangeMembers::AddVoterIds([key].into())
             });

@@ -165,6 +165,10 @@ counted! {
     gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
     /// Log flushes.
     counter flushes in IntCounter: "kafka_log_logflushstats_logflushrateandtimems_count_total";
+    /// Moves that the balancer has planned or under way, on the active controller.
+    gauge balancer_moves in IntGauge: "ottla_balancer_moves";
+    /// 1 while the balancer needs an operator. The active controller's log says why.
+    gauge balancer_blocked in IntGauge: "ottla_balancer_blocked";
     /// Failed attempts of this controller to back up the metadata in the bucket.
     counter remote_metadata_errors in IntCounter: "ottla_remote_metadata_errors_total";
     /// Bytes of record batches that this broker's followers have fetched.

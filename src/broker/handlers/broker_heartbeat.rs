@@ -10,12 +10,12 @@ use crate::convert::arc_str;
 use crate::error_mapping::node_result;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_controller::{
-    BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, FailDirectoriesParams,
-    RaiseSchemaIdsParams, ReportHealthParams, ReportLogsParams,
+    BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, DiskReport,
+    FailDirectoriesParams, RaiseSchemaIdsParams, ReportHealthParams, ReportLogsParams,
 };
 use ottla_metadata::LogReport;
 use ottla_protocol::error::ErrorCode;
-use ottla_protocol::messages::registration::{BrokerClock, BrokerHealth, ReplicaLog};
+use ottla_protocol::messages::registration::{BrokerClock, BrokerDisks, BrokerHealth, ReplicaLog};
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 /// The controller keeps the lists of a report, and searches them for each partition.
@@ -90,6 +90,7 @@ async fn report_health(
         unreadable_dirs: dirs(&health.unreadable_dirs),
         proven_dirs: dirs(&health.proven_dirs),
         unreachable_brokers: brokers.map(BrokerId).collect(),
+        disks: health.disks.first().map(|it| to_disk_report(it).into()),
     };
     match node_result(controller.submit(params).await) {
         Ok(result) => BrokerHeartbeatResponse {
@@ -104,6 +105,18 @@ async fn report_health(
             ..Default::default()
         },
         Err(code) => BrokerHeartbeatResponse::default().with_error_code(code as i16),
+    }
+}
+
+fn to_disk_report(disks: &BrokerDisks) -> DiskReport {
+    let bytes = |count: i64| count.max(0).unsigned_abs();
+    let logs = disks.logs.iter().take(DiskReport::LOGS_MAX);
+    DiskReport {
+        room_bytes: bytes(disks.room_bytes),
+        log_bytes: logs
+            .map(|it| ((TopicId(it.topic_id), it.partition_index), bytes(it.size_bytes)))
+            .collect(),
+        other_log_bytes: bytes(disks.other_log_bytes),
     }
 }
 

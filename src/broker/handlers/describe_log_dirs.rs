@@ -25,12 +25,20 @@ impl Handler for DescribeLogDirsRequest {
             all.collect()
         });
         let replicas = broker.replicas.clone();
-        let task =
-            broker.env.tasks.spawn_blocking(move || replicas.log_dirs.describe(filter.as_ref()));
-        let dirs = task.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+        let wants_set_aside = call.request.wants_set_aside;
+        let task = broker.env.tasks.spawn_blocking(move || {
+            let paths = wants_set_aside.then(|| replicas.log_dirs.set_aside_paths());
+            (replicas.log_dirs.describe(filter.as_ref()), paths)
+        });
+        let (dirs, paths) =
+            task.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         let has_cordons = supports_cordons(&broker.image());
         let results = dirs.into_iter().map(|dir| dir_result(dir, has_cordons)).collect();
-        DescribeLogDirsResponse::default().with_results(results)
+        let paths = paths.iter().flatten().map(|it| wire_str(it)).collect();
+        DescribeLogDirsResponse::default()
+            .with_results(results)
+            .with_set_aside_paths(paths)
+            .with_knows_set_aside(wants_set_aside)
     }
 }
 

@@ -217,10 +217,14 @@ impl ReplicaFetchers {
     fn lane_for(&self, partition: &Partition, registration: &PartitionRegistration) -> FetcherLane {
         let (config, id) = (partition.config(), self.context.id);
         let throttled = &config.follower_replication_throttled_replicas;
-        let count = self.context.config.load().replication.num_replica_fetchers.max(1) as u32;
+        let keys = &self.context.config.load().replication;
+        let count = keys.num_replica_fetchers.max(1) as u32;
         let spread = (partition.topic_id.0.as_u128() as u32).wrapping_add(partition.index as u32);
         match registration.isr.contains(&id) {
             false if is_throttled_replica(throttled, partition.index, id) => FetcherLane::Throttled,
+            false if keys.balancer_enable && registration.adding_replicas.contains(&id) => {
+                FetcherLane::Throttled
+            }
             false => FetcherLane::CatchingUp(spread % count),
             true if config.flush_messages <= 1 => FetcherLane::Flushing,
             true => FetcherLane::Plain(spread % count),

@@ -53,6 +53,7 @@ pub enum Validator {
     NotEmpty,
     /// `partition:broker,…` or `*`.
     ThrottledReplicas,
+    NodeIds,
     /// `earliest`, `latest`, or `by_duration:` followed by a non-negative ISO 8601 duration.
     ShareOffsetReset,
 }
@@ -187,6 +188,10 @@ impl ConfigKey {
         let allowed: &[&str] = match self.validator {
             Validator::ListOf(allowed) | Validator::SomeOf(allowed) => allowed,
             Validator::ThrottledReplicas => return self.check_throttled(items),
+            Validator::NodeIds if items.iter().any(|it| !matches!(it.parse::<i32>(), Ok(0..))) => {
+                let reason = "Value must be node ids, separated by commas".to_owned();
+                return Err(ConfigError::invalid_value(self.name, &items.join(","), reason));
+            }
             _ => &[],
         };
         if items.is_empty()

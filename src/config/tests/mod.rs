@@ -46,6 +46,7 @@ fn format_validator(key: &ConfigKey) -> String {
     match key.validator {
         Validator::Any
         | Validator::ThrottledReplicas
+        | Validator::NodeIds
         | Validator::ShareOffsetReset
         | Validator::NotEmptyList => String::new(),
         Validator::AtLeast(min) => format!("[{min},...]"),

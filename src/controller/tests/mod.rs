@@ -1,6 +1,7 @@
 //! Controller tests and their fixture. Expected results are those of Kafka 4.4.0. The tests use no
 //! sockets and never sleep.
 
+mod balancer;
 mod best_log;
 mod brokers;
 mod config_rules;
@@ -8,6 +9,7 @@ mod configs;
 mod features;
 mod handle;
 mod large_brokers;
+mod leader_returns;
 mod mirror;
 mod placement;
 mod registration;
@@ -235,6 +237,7 @@ pub(super) fn controller_config() -> ControllerConfig {
         default_replication_factor: 1,
         is_deletion_enabled: true,
         rebalance_interval: Some(Duration::from_secs(300)),
+        returns_leaders_early: false,
         session_timeout: Duration::from_secs(9),
         shutdown_window: Duration::ZERO,
         local_broker: None,

@@ -61,7 +61,7 @@ impl ControllerFixture {
         self.fire_timers();
     }
 
-    fn reassign(&mut self, replicas: Option<&[i32]>) -> i16 {
+    pub(super) fn reassign(&mut self, replicas: Option<&[i32]>) -> i16 {
         let reassignment = Reassignment { index: 0, replicas: replicas.map(ids) };
         let topics = vec![("t".into(), vec![reassignment])];
         let results = self.submit(ReassignPartitionsParams { topics, may_change_factor: true });

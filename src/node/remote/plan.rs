@@ -12,8 +12,8 @@ use ottla_base::common::{BrokerId, TopicId, TopicName};
 use ottla_config::BrokerConfig;
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
-    ConfigResourceType, Image, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, TopicImage,
-    is_internal_topic,
+    ConfigResourceType, Image, MAINTENANCE_KEY, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY,
+    RETIRED_KEY, TopicImage, is_internal_topic,
 };
 use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
@@ -120,7 +120,8 @@ impl RestorePlan<'_> {
                 tracing::warn!(broker, key, "a setting of a single broker is not restored");
                 false
             }
-            _ => true,
+            // The new nodes may have any ids.
+            _ => ![MAINTENANCE_KEY, RETIRED_KEY].contains(&&*setting.name),
         }
     }
 

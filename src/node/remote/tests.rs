@@ -91,3 +91,10 @@ fn older_metadata_does_not_end_a_topics_tiering() {
     let newer = image("t:remote.storage.enable=true");
     assert!(restore(RestoreKind::Regain, &own, &newer, None).is_tiered("t"));
 }
+
+#[test]
+fn the_nodes_of_a_restored_cluster_are_not_retired() {
+    let restored =
+        restore(RestoreKind::Rebuild, &Image::default(), &image(":ottla.retired.nodes=1"), None);
+    assert_eq!(restored.node_marks().retired().count(), 0);
+}

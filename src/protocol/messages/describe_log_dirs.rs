@@ -1,10 +1,12 @@
-//! DescribeLogDirs (key 35). kafka-protocol supports it only up to version 4.
+//! DescribeLogDirs (key 35). kafka-protocol supports it only up to version 4. The tagged fields are
+//! Ottla's own, and tell whether a broker's disks have records that no log serves.
 
 use crate::dsl::messages;
 
 messages! {
     struct DescribeLogDirsRequest "1-5" flexible "2+" {
         topics: [DescribableLogDirTopic], "0+", null "0+";
+        wants_set_aside: bool, "2+", tag 20000;
     }
 
     struct DescribableLogDirTopic {
@@ -16,6 +18,8 @@ messages! {
         throttle_time_ms: int32, "0+";
         error_code: int16, "3+";
         results: [DescribeLogDirsResult], "0+";
+        set_aside_paths: [string], "2+", tag 20000;
+        knows_set_aside: bool, "2+", tag 20001;
     }
 
     struct DescribeLogDirsResult {

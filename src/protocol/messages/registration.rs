@@ -71,6 +71,20 @@ messages! {
         unreadable_dirs: [uuid], "2+";
         proven_dirs: [uuid], "2+";
         unreachable_brokers: [int32], "2+";
+        disks: [BrokerDisks], "2+", tag 0;
+    }
+
+    /// For the balancer. No log that is left out has more than `other_log_bytes`.
+    struct BrokerDisks {
+        room_bytes: int64, "2+";
+        logs: [LogSize], "2+";
+        other_log_bytes: int64, "2+";
+    }
+
+    struct LogSize {
+        topic_id: uuid, "2+";
+        partition_index: int32, "2+";
+        size_bytes: int64, "2+";
     }
 
     /// What a replica's log holds while its partition is in `leader_epoch`.

@@ -215,6 +215,21 @@ impl LogDirectories {
         opened.chain(unopened.map(|path| LogDirDescription { path, online: None })).collect()
     }
 
+    /// The paths that have records which no log serves. A directory that cannot be read may have any.
+    pub fn set_aside_paths(&self) -> Vec<String> {
+        let mut paths = self.unopened_paths.clone();
+        for (index, dir) in self.dirs.iter().enumerate() {
+            let is_readable = !dir.is_offline() && !self.is_stalled(index);
+            match is_readable.then(|| dir.storage().set_aside_folders()) {
+                Some(Ok(names)) => {
+                    paths.extend(names.iter().map(|it| format!("{}/{it}", dir.absolute_path())))
+                }
+                _ => paths.push(dir.absolute_path().to_owned()),
+            }
+        }
+        paths
+    }
+
     fn describe_online(
         &self,
         dir_index: usize,

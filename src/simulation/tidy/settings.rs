@@ -8,6 +8,7 @@ use super::{assert_no_problems, leading_identifier, sources_under};
 /// the default of a topic or group setting.
 #[rustfmt::skip]
 const READ_AS: &[(&str, &[&str])] = &[
+    ("node_marks", &["ottla.maintenance.nodes", "ottla.retired.nodes"]),
     ("has_broker_role",          &["process.roles"]),
     ("has_authorizer",           &["authorizer.class.name"]),
     ("validates_signed_tokens",  &["sasl.server.callback.handler.class"]),

@@ -45,9 +45,35 @@ config_keys! {
     /// Whether the controller hands partitions back to their preferred leaders.
     auto_leader_rebalance_enable: bool = "true", Any;
         key "auto.leader.rebalance.enable", dynamic ReadOnly;
-    /// Longest time until a preferred leader that is in sync leads again.
+    /// Longest time until a preferred leader that is in sync leads again. Without this setting and
+    /// `auto.leader.rebalance.enable`, a broker gets back sooner what it has lost.
     leader_imbalance_check_interval_seconds: i64 = "300", AtLeast(1);
         key "leader.imbalance.check.interval.seconds", dynamic ReadOnly;
+    /// Whether the cluster fills new brokers and replaces the replicas of dead ones by itself.
+    balancer_enable: bool = "false", Any;
+        key "ottla.balancer.enable", dynamic ClusterWide;
+    /// How long a broker must be down before the balancer replaces its replicas.
+    balancer_dead_broker_timeout_ms: i64 = "900000", AtLeast(1000);
+        key "ottla.balancer.dead.broker.timeout.ms", dynamic ClusterWide;
+    /// How long the balancer waits after brokers or operators have changed something, and between plans.
+    balancer_delay_ms: i64 = "60000", Between(1000, 86_400_000);
+        key "ottla.balancer.delay.ms", dynamic ClusterWide;
+    /// With the balancer on, the bytes per second that a broker fetches for its new replicas.
+    /// `follower.replication.throttled.rate` takes precedence.
+    balancer_throttled_rate: i64 = "52428800", AtLeast(1);
+        key "ottla.balancer.throttled.rate", dynamic ClusterWide;
+    /// The share of a disk that the balancer leaves free.
+    balancer_disk_free_percent: i32 = "15", Between(0, 100);
+        key "ottla.balancer.disk.free.percent", dynamic ClusterWide;
+    /// Topics that the balancer moves only off dead and retired brokers.
+    balancer_excluded_topics: Vec<String> = "", Any;
+        key "ottla.balancer.excluded.topics", dynamic ClusterWide;
+    /// The nodes that `ottla tools maintenance` has marked. Only the cluster's dynamic default counts.
+    maintenance_nodes: Vec<String> = "", NodeIds;
+        key "ottla.maintenance.nodes", dynamic ClusterWide;
+    /// The nodes that `ottla tools retire` has marked. Only the cluster's dynamic default counts.
+    retired_nodes: Vec<String> = "", NodeIds;
+        key "ottla.retired.nodes", dynamic ClusterWide;
 }
 
 impl ReplicationKeys {

@@ -19,6 +19,7 @@
 //! - `events/`: random runs with an operator's events, such as a restore or a full disk.
 //! - `control/`: resets, snapshots and restores of `--test`, among the same faults.
 //! - `shares.rs`, `registry.rs`: a share group and the schema registry among those faults.
+//! - `balancer.rs`: a cluster that moves its replicas by itself, among those faults and events.
 //! - `mirror/`: the copy of another cluster's topic among those faults.
 //! - `tiering/`: tiered and backed-up topics among those faults and the store's, and their restore.
 //! - `log.rs`: the nodes' log, for the checks and for finding out why a seed fails.
@@ -31,6 +32,7 @@
 //! OTTLA_SIM_SEEDS=7..8 OTTLA_SIM_LOG=ottla=debug cargo test -p ottla-simulation many_clusters -- --ignored
 //! ```
 
+mod balancer;
 mod capacity_scenarios;
 mod client;
 mod control;

@@ -131,6 +131,10 @@ impl Topology {
         self.controllers.iter().chain(only_brokers).copied().collect()
     }
 
+    pub fn has_balancer(&self) -> bool {
+        self.settings.contains(&super::balancer::SETTINGS[0])
+    }
+
     pub fn rack(&self, node: NodeId) -> Option<i32> {
         self.rack_count.map(|count| node % count)
     }
@@ -176,7 +180,7 @@ impl Topology {
         let joins_by_itself = self.uses_bootstrap_servers && is_controller;
         let replication = self.replication;
         let flush_messages = if replication.flushes_every_append { 1 } else { i64::MAX };
-        let imbalance_seconds = replication.imbalance_check_interval.as_secs();
+        let imbalance_seconds = replication.imbalance_check_interval.as_secs().to_string();
         let settings: &[(&str, &str)] = &[
             ("node.id", &node.to_string()),
             ("process.roles", &roles.join(",")),
@@ -195,10 +199,12 @@ impl Topology {
             ("min.insync.replicas", &replication.min_isr.to_string()),
             ("replica.lag.time.max.ms", &replication.lag_max.as_millis().to_string()),
             ("replica.fetch.wait.max.ms", &replication.fetch_wait_max.as_millis().to_string()),
-            ("leader.imbalance.check.interval.seconds", &imbalance_seconds.to_string()),
         ];
+        // Without this setting, leaders return early.
+        let imbalance = (!self.has_balancer())
+            .then_some(("leader.imbalance.check.interval.seconds", &*imbalance_seconds));
         let rack = self.rack(node).map(|rack| rack.to_string());
         let rack = rack.as_deref().map(|rack| ("broker.rack", rack));
-        node_options(&[settings, rack.as_slice(), &self.settings].concat())
+        node_options(&[settings, imbalance.as_slice(), rack.as_slice(), &self.settings].concat())
     }
 }

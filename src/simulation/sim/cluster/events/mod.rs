@@ -98,10 +98,22 @@ fn pick_topology(random: &Random) -> Topology {
     topology
 }
 
-/// Panics if the cluster breaks the promise, or an invariant that `event` does not excuse.
 fn run_seed(event: Event, seed: u64) -> EventSimResult {
     let random = Random::seeded(seed);
-    let mut topology = pick_topology(&random);
+    run_on(pick_topology(&random), event, &random)
+}
+
+pub fn run_with_balancer(seed: u64) {
+    let random = Random::seeded(seed);
+    let mut topologies = std::iter::repeat_with(|| pick_topology(&random));
+    let mut topology =
+        topologies.find(|it| it.brokers.len() > it.replication.factor as usize).expect("endless");
+    topology.settings.extend(super::balancer::SETTINGS);
+    run_on(topology, faults::pick(&random, &Vec::from_iter(Event::all())), &random);
+}
+
+/// Panics if the cluster breaks the promise, or an invariant that `event` does not excuse.
+fn run_on(mut topology: Topology, event: Event, random: &Random) -> EventSimResult {
     let has_compaction =
         event.0 == EventKind::Absence || (!event.may_lose_records() && random.below(3) == 0);
     if has_compaction {
@@ -135,6 +147,9 @@ fn run_seed(event: Event, seed: u64) -> EventSimResult {
         cluster.verify_recovery().await;
 
         cluster.model().is_workload_over = true;
+        if cluster.topology.has_balancer() {
+            super::balancer::verify_balance(cluster).await;
+        }
         let (served_records, records_kept_aside) = records.verify(cluster).await;
         if let Some(keys) = keys {
             keys.await.expect("finished").verify(cluster).await;

@@ -1,0 +1,85 @@
+//! What the balancer asks of the controller.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::brokers::ControllerSoftState;
+use crate::election::LeaderElection;
+use crate::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use crate::partition_change::PartitionChangeBuilder;
+use crate::reassign_partitions::set_target;
+use ottla_base::common::{BrokerId, TopicId};
+use ottla_metadata::Image;
+
+/// What a broker says of its disks while the balancer is on.
+#[derive(Debug, Clone, Default)]
+pub struct DiskReport {
+    /// What new replicas may fill of the fullest directory that takes any.
+    pub room_bytes: u64,
+    /// The sizes of the largest logs.
+    pub log_bytes: BTreeMap<(TopicId, i32), u64>,
+    /// No other log is larger.
+    pub other_log_bytes: u64,
+}
+
+impl DiskReport {
+    pub const LOGS_MAX: usize = 1_000;
+}
+
+pub type DiskReports = BTreeMap<BrokerId, Arc<DiskReport>>;
+
+/// Returns the image, and the last report of each broker that is still reporting.
+pub struct ReadDiskReportsParams;
+
+impl ControllerRequest for ReadDiskReportsParams {
+    type Response = (Image, DiskReports);
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        _: &ControllerContext<'_>,
+    ) -> ControllerResult<Self::Response> {
+        ControllerResult::without_records((image.clone(), soft.health.disk_reports()))
+    }
+}
+
+pub(super) struct Move {
+    pub topic_id: TopicId,
+    pub index: i32,
+    /// The move is left out if the partition has changed since.
+    pub partition_epoch: i32,
+    pub replicas: Vec<BrokerId>,
+}
+
+#[derive(Default)]
+pub struct StartMovesParams {
+    pub(super) moves: Vec<Move>,
+}
+
+impl ControllerRequest for StartMovesParams {
+    type Response = ();
+
+    fn plan(
+        &self,
+        image: &Image,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> ControllerResult<()> {
+        let election = LeaderElection::new(image, soft, cx);
+        let records = self.moves.iter().filter_map(|next| {
+            let topic = image.topics().by_id(next.topic_id)?;
+            let partition = topic
+                .partition(next.index)
+                .filter(|it| it.partition_epoch == next.partition_epoch)?;
+            let mut change = PartitionChangeBuilder::new(topic.id, next.index, partition);
+            set_target(image, &mut change, &next.replicas);
+            election.finish_reassignment(&mut change, topic);
+            change.build().map(Into::into)
+        });
+        let mut plan = ControllerResult { records: records.collect(), response: () };
+        plan.keep_first_batch(cx);
+        self.moves.iter().for_each(|it| soft.returns.note_claim(it.replicas[0], cx));
+        plan
+    }
+}

@@ -1,0 +1,188 @@
+//! What the balancer does, and when it waits.
+
+use super::*;
+use ottla_config::{BrokerConfig, ReplicationKeys};
+use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY};
+
+/// Five brokers, of which the first three have 20 partitions of 10 bytes each.
+struct Cluster {
+    controller: ControllerFixture,
+    balancer: Balancer,
+    keys: ReplicationKeys,
+    min_isr: usize,
+    /// What each broker can hold.
+    capacity_bytes: u64,
+    /// Whether new replicas catch up.
+    can_copy: bool,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut controller = ControllerFixture::with_elr(3);
+        controller.create_topic("t", 20, 3);
+        for id in [4, 5] {
+            controller
+                .submit(RegisterBrokerParams { rack: Some(id.to_string()), ..registration(id, 1) })
+                .unwrap();
+        }
+        let keys = ReplicationKeys {
+            balancer_delay_ms: 10_000,
+            balancer_dead_broker_timeout_ms: 50_000,
+            ..BrokerConfig::default().replication
+        };
+        Self {
+            controller,
+            balancer: Balancer::default(),
+            keys,
+            min_isr: 1,
+            capacity_bytes: 1000,
+            can_copy: true,
+        }
+    }
+
+    fn counts(&self) -> [u64; 5] {
+        let partitions = || self.controller.image().topics().partitions();
+        [1, 2, 3, 4, 5].map(|id| {
+            partitions().filter(|it| it.2.replicas.contains(&BrokerId(id))).count() as u64
+        })
+    }
+
+    fn catch_up(&mut self) {
+        let image = self.controller.image().clone();
+        for (topic, index, partition) in
+            image.topics().partitions().filter(|it| it.2.is_reassigning())
+        {
+            let isr = partition
+                .replicas
+                .iter()
+                .filter(|id| crate::placement::is_active(&image, **id))
+                .map(|id| (*id, -1))
+                .collect();
+            let (leader_epoch, partition_epoch) =
+                (partition.leader_epoch, partition.partition_epoch);
+            let changes = vec![IsrChange {
+                topic_id: topic.id,
+                index,
+                leader_epoch,
+                partition_epoch,
+                isr,
+                is_recovering: false,
+            }];
+            let leader = image.broker(partition.leader.unwrap()).unwrap();
+            self.controller
+                .submit(AlterPartitionParams {
+                    broker: leader.id,
+                    broker_epoch: leader.epoch,
+                    changes,
+                })
+                .unwrap();
+        }
+    }
+
+    fn run(&mut self, seconds: u64) -> ([u64; 5], BalancerStatus) {
+        for _ in 0..seconds {
+            let reports = (1..).map(BrokerId).zip(self.counts()).map(|(id, count)| {
+                let room_bytes = self.capacity_bytes.saturating_sub(10 * count);
+                (id, Arc::new(DiskReport { room_bytes, other_log_bytes: 10, ..Default::default() }))
+            });
+            let (image, now) = (self.controller.image(), self.controller.now);
+            let moves = self.balancer.step(&BalancerInput {
+                image,
+                reports: &reports.collect(),
+                keys: &self.keys,
+                min_isr: self.min_isr,
+                now,
+            });
+            self.controller.submit(moves);
+            if self.can_copy {
+                self.catch_up();
+            }
+            self.controller.pass_second();
+        }
+        (self.counts(), self.balancer.status)
+    }
+}
+
+const UNTOUCHED: [u64; 5] = [20, 20, 20, 0, 0];
+
+#[test]
+fn new_brokers_are_filled_after_the_delay_and_a_few_replicas_at_a_time() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    assert_eq!(it.run(10), (UNTOUCHED, BalancerStatus::Settling));
+    let ([.., fourth, fifth], _) = it.run(30);
+    assert_eq!(fourth.max(fifth), 8);
+    assert_eq!(it.run(600).1, BalancerStatus::Stuck);
+    it.can_copy = true;
+    assert_eq!(it.run(9), ([12; 5], BalancerStatus::Idle));
+    assert!(
+        it.controller
+            .image()
+            .topics()
+            .partitions()
+            .all(|(.., it)| it.leader == Some(it.replicas[0]))
+    );
+    let end_offset = it.controller.end_offset();
+    it.run(100);
+    assert_eq!(it.controller.end_offset(), end_offset);
+}
+
+#[test]
+fn a_broker_is_replaced_only_when_it_has_been_down_for_the_set_time() {
+    let mut it = Cluster::new();
+    it.controller.fence(1);
+    assert_eq!(it.run(50), (UNTOUCHED, BalancerStatus::Awaiting(BrokerId(1))));
+    assert_eq!(it.run(5).0, [0, 20, 20, 10, 10]);
+    assert_eq!(it.run(20), ([0, 15, 15, 15, 15], BalancerStatus::Idle));
+}
+
+#[test]
+fn a_broker_in_maintenance_is_never_taken_for_dead() {
+    let mut it = Cluster::new();
+    it.controller.mark(MAINTENANCE_KEY, "1");
+    it.controller.fence(1);
+    assert_eq!(it.run(100).0, UNTOUCHED);
+}
+
+#[test]
+fn nothing_moves_while_a_third_is_down_until_the_operator_decides() {
+    let mut it = Cluster::new();
+    [1, 2].into_iter().for_each(|id| it.controller.fence(id));
+    assert_eq!(it.run(100), (UNTOUCHED, BalancerStatus::Halted { down: 2, all: 5 }));
+    it.controller.mark(RETIRED_KEY, "1,2");
+    assert_eq!(it.run(10).0, [0, 0, 20, 20, 20]);
+}
+
+#[test]
+fn full_disks_leave_replicas_on_a_dead_broker() {
+    let mut it = Cluster { capacity_bytes: 55, ..Cluster::new() };
+    it.controller.fence(1);
+    assert_eq!(it.run(100), ([10, 20, 20, 5, 5], BalancerStatus::Stranded(BrokerId(1))));
+}
+
+#[test]
+fn an_operators_move_and_an_excluded_topic_are_left_alone() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    it.controller.reassign(Some(&[1, 2, 4]));
+    assert_eq!(it.run(50), ([20, 20, 20, 1, 0], BalancerStatus::Yielding));
+    it.can_copy = true;
+    it.keys.balancer_excluded_topics = vec!["t".into()];
+    assert_eq!(it.run(50), ([20, 20, 19, 1, 0], BalancerStatus::Idle));
+}
+
+#[test]
+fn the_next_controller_redirects_the_moves_to_a_broker_that_has_died() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    it.run(12);
+    it.controller.fence(5);
+    it.controller.replace_controller();
+    (it.balancer, it.can_copy) = (Balancer::default(), true);
+    assert_eq!(it.run(100), ([15, 15, 15, 15, 0], BalancerStatus::Idle));
+}
+
+#[test]
+fn no_move_is_worth_a_pause_of_the_commits_or_a_guess_about_racks() {
+    assert_eq!(Cluster { min_isr: 4, ..Cluster::new() }.run(20), (UNTOUCHED, BalancerStatus::Idle));
+    let mut it = Cluster::new();
+    it.controller.submit(registration(6, 1)).unwrap();
+    assert_eq!(it.run(20), (UNTOUCHED, BalancerStatus::MixedRacks));
+}
