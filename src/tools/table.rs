@@ -1,4 +1,4 @@
-//! Every script of Kafka's `bin/`, Ottla's own `kafka-mirror` and `kafka-rebalance`, those of
+//! Every script of Kafka's `bin/`, Ottla's own, such as `kafka-mirror`, those of
 //! Confluent and Redpanda that are included, and what happens when one is called.
 
 use ottla_schema::SchemaType::{Avro, Json, Protobuf};
@@ -120,6 +120,12 @@ pub const TOOLS: &[Tool] = &[
         .with_summary("Copy another cluster's topics with their offsets; move in"),
     tool("kafka-rebalance", Support::Main(super::rebalance::main))
         .with_summary("Spread replicas and leaders evenly; drain a broker"),
+    tool("kafka-replication-factor", Support::Main(super::rebalance::factor::main))
+        .with_summary("Change the replication factor of topics"),
+    tool("kafka-maintenance", Support::Main(super::rebalance::maintenance::main))
+        .with_summary("Take a node out of leadership, and back"),
+    tool("kafka-retire", Support::Main(super::rebalance::retire::main))
+        .with_summary("Take a broker or a controller out of the cluster"),
 
     // Security.
     tool("kafka-acls", Support::Main(super::acls::main))

@@ -2,10 +2,14 @@
 
 mod voters;
 
+use std::collections::BTreeSet;
+
 use clap::{Parser, Subcommand};
 use kafka_protocol::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use kafka_protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
+use uuid::Uuid;
 
+pub use self::voters::remove_voter;
 use super::admin::{Admin, RequestTarget, address, single_result, topic_name};
 use super::argparse::{self, ConnectionArgs};
 use super::columns::Columns;
@@ -79,14 +83,17 @@ pub fn leader_id(admin: &mut Admin) -> Result<i32, Exception> {
     Ok(QuorumReport::describe(admin)?.log.leader_id.0)
 }
 
-struct QuorumReport {
+/// The leader hears from each voter several times a second.
+const SILENCE_MS_MAX: i64 = 2_000;
+
+pub struct QuorumReport {
     log: PartitionData,
     leader: ReplicaState,
     nodes: Vec<Node>,
 }
 
 impl QuorumReport {
-    fn describe(admin: &mut Admin) -> Result<Self, Exception> {
+    pub fn describe(admin: &mut Admin) -> Result<Self, Exception> {
         let topic = describe_quorum_request::TopicData::default()
             .with_topic_name(topic_name("__cluster_metadata"))
             .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
@@ -99,6 +106,25 @@ impl QuorumReport {
         Exception::check(log.error_code, log.error_message.as_deref())?;
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
         Ok(Self { leader: single_result(leader)?.clone(), log, nodes: response.nodes })
+    }
+
+    /// The id and the directory id of each voter.
+    pub fn voters(&self) -> impl Iterator<Item = (i32, Uuid)> {
+        self.log.current_voters.iter().map(|it| (it.replica_id.0, it.replica_directory_id))
+    }
+
+    pub fn voter_ids(&self) -> BTreeSet<i32> {
+        self.voters().map(|(id, _)| id).collect()
+    }
+
+    pub fn live_voter_ids(&self) -> BTreeSet<i32> {
+        let since_ms = self.leader.last_fetch_timestamp.saturating_sub(SILENCE_MS_MAX);
+        let live = self.log.current_voters.iter().filter(|it| it.last_fetch_timestamp >= since_ms);
+        live.map(|it| it.replica_id.0).collect()
+    }
+
+    pub fn member_ids(&self) -> impl Iterator<Item = i32> {
+        self.log.current_voters.iter().chain(&self.log.observers).map(|it| it.replica_id.0)
     }
 
     fn lag(&self, replica: &ReplicaState) -> i64 {

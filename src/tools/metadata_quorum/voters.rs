@@ -133,7 +133,7 @@ impl RemoveControllerArgs {
             }
             return Ok(());
         }
-        self.remove(admin, directory_id).map_err(|cause| match cause.code {
+        remove_voter(admin, *id, directory_id).map_err(|cause| match cause.code {
             Some(ErrorCode::UnsupportedVersion | ErrorCode::VoterNotFound) if self.unregister => {
                 self.error_with_hint("remove KRaft voter", &cause)
             }
@@ -148,14 +148,6 @@ impl RemoveControllerArgs {
         Ok(())
     }
 
-    fn remove(&self, admin: &mut Admin, directory_id: Uuid) -> Result<(), Exception> {
-        let request = RemoveRaftVoterRequest::default()
-            .with_cluster_id(None)
-            .with_voter_id(self.controller_id)
-            .with_voter_directory_id(directory_id);
-        admin.change(RequestTarget::Any, &request, |it| vec![(it.error_code, it.error_message)])
-    }
-
     fn error_with_hint(&self, step: &str, cause: &Exception) -> ToolError {
         let id = self.controller_id;
         let cause = &cause.message;
@@ -164,4 +156,12 @@ impl RemoveControllerArgs {
              `kafka-cluster.sh unregister-controller --id {id}`."
         ))
     }
+}
+
+pub fn remove_voter(admin: &mut Admin, id: i32, directory_id: Uuid) -> Result<(), Exception> {
+    let request = RemoveRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_voter_id(id)
+        .with_voter_directory_id(directory_id);
+    admin.change(RequestTarget::Any, &request, |it| vec![(it.error_code, it.error_message)])
 }

@@ -166,13 +166,19 @@ pub fn racks_of(nodes: &[Node], options: &Options) -> ToolResult<Racks> {
     let is_rack_aware = !options.has("disable-rack-aware");
     let racks: Racks =
         nodes.iter().map(|node| (node.id, node.rack.clone().filter(|_| is_rack_aware))).collect();
-    if racks.values().any(Option::is_some) && racks.values().any(Option::is_none) {
+    check_racks(racks.values().map(Option::as_deref))?;
+    Ok(racks)
+}
+
+pub fn check_racks<'a>(mut racks: impl Iterator<Item = Option<&'a str>>) -> ToolResult {
+    let first = racks.next().flatten();
+    if racks.any(|rack| rack.is_some() != first.is_some()) {
         return Err(operation_failure(
             "Not all brokers have rack information. Add --disable-rack-aware in command line to \
              make replica assignment without rack information.",
         ));
     }
-    Ok(racks)
+    Ok(())
 }
 
 fn broker_ids(ids: &[BrokerId]) -> Vec<i32> {

@@ -1,0 +1,184 @@
+//! What the tools know of a cluster when they plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use kafka_protocol::messages::DescribeClusterRequest;
+
+use crate::admin::{
+    Admin, Reassignments, RequestTarget, ResourceType, Topics, partitions_in, set_config,
+};
+use crate::options::Options;
+use crate::reassign::directories::Locations;
+use crate::reassign::{Assignment, assignment_of};
+use crate::{Exception, ToolResult, java};
+use ottla_base::common::TopicPartition;
+use ottla_controller::ConfigOperation;
+use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY, parse_node_ids};
+
+/// How much of a disk's free space one plan may fill.
+const USABLE_PERCENT: u64 = 90;
+
+#[derive(Default)]
+pub struct Layout {
+    pub topics: Topics,
+    pub ongoing: Reassignments,
+    /// The replicas after the ongoing reassignments.
+    pub current: Assignment,
+    /// The rack of each registered broker.
+    pub racks: super::plan::Racks,
+    /// Only the brokers that are up are in here.
+    pub disks: BTreeMap<i32, Disks>,
+    pub locations: Locations,
+    pub sizes: BTreeMap<TopicPartition, u64>,
+    pub marks: Marks,
+}
+
+/// A broker's log directories that are neither failed nor cordoned.
+pub struct Disks {
+    pub paths: Vec<String>,
+    pub room_bytes: u64,
+}
+
+#[derive(Default)]
+pub struct Marks {
+    pub maintenance: BTreeSet<i32>,
+    pub retired: BTreeSet<i32>,
+}
+
+impl Marks {
+    pub fn fetch(admin: &mut Admin) -> ToolResult<Self> {
+        let mut ids = |key| -> ToolResult<_> {
+            Ok(parse_node_ids(&setting(admin, ResourceType::Broker, "", key)?)
+                .map(|id| id.0)
+                .collect())
+        };
+        Ok(Self { maintenance: ids(MAINTENANCE_KEY)?, retired: ids(RETIRED_KEY)? })
+    }
+
+    pub fn contains(&self, id: i32) -> bool {
+        self.maintenance.contains(&id) || self.retired.contains(&id)
+    }
+
+    /// Only the controller edits the list, so two tools at once lose no entry.
+    pub fn change(
+        admin: &mut Admin,
+        key: &str,
+        operation: ConfigOperation,
+        ids: &BTreeSet<i32>,
+    ) -> ToolResult {
+        let edit = set_config(key, &java::join(ids, ",")).with_config_operation(operation as i8);
+        Ok(admin.alter_configs(RequestTarget::Any, ResourceType::Broker, "", &[edit])?)
+    }
+}
+
+/// Returns an empty text for a key without a value.
+fn setting(admin: &mut Admin, kind: ResourceType, name: &str, key: &str) -> ToolResult<String> {
+    let mut entries = admin.describe_configs(kind, &[name])?.remove(0)?.into_iter();
+    Ok(entries
+        .find(|it| it.name.as_str() == key)
+        .and_then(|it| it.value)
+        .unwrap_or_default()
+        .to_string())
+}
+
+/// The `min.insync.replicas` of each of these topics that still exists.
+pub fn min_isrs<'a>(admin: &mut Admin, topics: &[&'a str]) -> ToolResult<BTreeMap<&'a str, usize>> {
+    let results = topics.iter().zip(admin.describe_configs(ResourceType::Topic, topics)?);
+    let minimums = results.filter_map(|(topic, entries)| {
+        let entry =
+            entries.ok()?.into_iter().find(|it| it.name.as_str() == "min.insync.replicas")?;
+        Some((*topic, entry.value?.parse().ok()?))
+    });
+    Ok(minimums.collect())
+}
+
+/// A cluster that cannot list its fenced brokers gives the others.
+pub fn registered_brokers(admin: &mut Admin) -> ToolResult<super::plan::Racks> {
+    if !admin.version::<DescribeClusterRequest>(RequestTarget::Any).is_ok_and(|it| it >= 2) {
+        return Ok(admin.cluster()?.nodes.into_iter().map(|it| (it.id, it.rack)).collect());
+    }
+    let response = admin.call(
+        RequestTarget::Any,
+        &DescribeClusterRequest::default().with_include_fenced_brokers(true),
+    )?;
+    Exception::check(response.error_code, response.error_message.as_deref())?;
+    Ok(response
+        .brokers
+        .into_iter()
+        .map(|it| (it.broker_id.0, it.rack.as_deref().map(str::to_owned)))
+        .collect())
+}
+
+impl Layout {
+    pub fn fetch(admin: &mut Admin, options: &Options) -> ToolResult<Self> {
+        // The metadata does not tell old replicas from new ones, and a move may begin or end meanwhile.
+        let mut ongoing = admin.reassignments()?;
+        let topics = admin.list_topics()?;
+        ongoing.extend(admin.reassignments()?);
+        topics.values().try_for_each(|topic| Exception::check(topic.error_code, None))?;
+        let mut current = assignment_of(&topics);
+        for (partition, it) in &ongoing {
+            let target = it.replicas.iter().filter(|id| !it.removing_replicas.contains(id));
+            current.insert(partition.clone(), target.map(|id| id.0).collect());
+        }
+        let (mut racks, marks) = (registered_brokers(admin)?, Marks::fetch(admin)?);
+        if options.has("disable-rack-aware") {
+            racks.values_mut().for_each(|rack| *rack = None);
+        }
+        let mut layout = Self { topics, ongoing, current, racks, marks, ..Self::default() };
+        for node in admin.cluster()?.nodes {
+            let result = layout.add_disks(admin, node.id);
+            // The tool need not reach a broker that it only drains.
+            if !super::node_ids(options, "drain")?.contains(&node.id) {
+                result?;
+            }
+        }
+        Ok(layout)
+    }
+
+    fn add_disks(&mut self, admin: &mut Admin, broker: i32) -> ToolResult {
+        let cordoned =
+            setting(admin, ResourceType::Broker, &broker.to_string(), "cordoned.log.dirs")?;
+        let mut directories = admin.log_dirs(broker)?;
+        self.locations.add(broker, &directories);
+        for topic in directories.iter().flat_map(|it| &it.topics) {
+            for log in &topic.partitions {
+                let size = self
+                    .sizes
+                    .entry(TopicPartition::new(topic.name.as_str(), log.partition_index))
+                    .or_default();
+                *size = u64::try_from(log.partition_size).unwrap_or(0).max(*size);
+            }
+        }
+        directories.retain(|directory| directory.error_code == 0);
+        // A cordoned directory may be given by a relative path, whereas the response has absolute ones.
+        for entry in cordoned.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+            directories
+                .retain(|it| entry != "*" && !Path::new(it.log_dir.as_str()).ends_with(entry));
+        }
+        let mut paths = Vec::from_iter(directories.iter().map(|it| it.log_dir.to_string()));
+        paths.sort();
+        // An old broker does not tell its free space.
+        let free = directories.iter().map(|it| u64::try_from(it.usable_bytes).unwrap_or(u64::MAX));
+        let room_bytes = free.fold(0, u64::saturating_add) / 100 * USABLE_PERCENT;
+        self.disks.insert(broker, Disks { paths, room_bytes });
+        Ok(())
+    }
+
+    pub fn live(&self) -> BTreeSet<i32> {
+        self.disks.keys().copied().collect()
+    }
+
+    /// The brokers with any replica, even one that is being removed.
+    pub fn used(&self) -> BTreeSet<i32> {
+        partitions_in(&self.topics).flat_map(|(_, it)| &it.replica_nodes).map(|id| id.0).collect()
+    }
+
+    pub fn leaderless(&self) -> BTreeSet<TopicPartition> {
+        partitions_in(&self.topics)
+            .filter(|(_, it)| it.leader_id.0 < 0)
+            .map(|(name, _)| name)
+            .collect()
+    }
+}

@@ -1,0 +1,310 @@
+//! A plan of moves: making it, printing it and carrying it out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::layout::{Layout, min_isrs};
+use super::{count_down, plan};
+use crate::admin::{Admin, ElectionType, Reassignments, Replica};
+use crate::columns::Columns;
+use crate::reassign::directories::Locations;
+use crate::reassign::{Assignment, Directories, check_racks, throttles};
+use crate::{Output, ToolError, ToolResult, ensure, java};
+use ottla_base::common::{BrokerId, TopicPartition};
+use ottla_controller::{PlanBroker, PlanPartition, PlanScope};
+use ottla_protocol::error::ErrorCode;
+
+/// A controller limits the number of changes in one request.
+const PARTITIONS_PER_REQUEST: usize = 1000;
+
+pub struct Plan<'a> {
+    layout: &'a Layout,
+    scope: PlanScope,
+    planned: Assignment,
+    /// The partitions whose replicas, or the order of them, change.
+    changes: Assignment,
+    /// Those, and the partitions that an earlier run may have begun to move.
+    awaited: BTreeSet<TopicPartition>,
+    /// The partitions without a leader. They stay, because a move of one could never end.
+    offline: BTreeSet<TopicPartition>,
+    /// The replicas that are to be created in, or moved to, a particular directory.
+    directories: Directories,
+}
+
+impl<'a> Plan<'a> {
+    /// Empties the `drained` brokers, and gives topics their `new_factor`.
+    pub fn new(
+        layout: &'a Layout,
+        drained: &BTreeSet<i32>,
+        new_factor: impl Fn(&str) -> Option<usize>,
+        scope: PlanScope,
+    ) -> ToolResult<Self> {
+        let Layout { current, ongoing, .. } = layout;
+        let brokers =
+            Vec::from_iter((&layout.live() | &layout.used()).difference(drained).map(|id| {
+                let disks = layout
+                    .disks
+                    .get(id)
+                    .filter(|it| !it.paths.is_empty() && !layout.marks.contains(*id));
+                let rack = layout.racks.get(id).and_then(Option::as_deref);
+                PlanBroker { id: BrokerId(*id), rack, room_bytes: disks.map(|it| it.room_bytes) }
+            }));
+        check_racks(brokers.iter().filter(|it| it.room_bytes.is_some()).map(|it| it.rack))?;
+        let is_concerned = |name: &TopicPartition| {
+            let leaving =
+                ongoing.get(name).into_iter().flat_map(|it| &it.removing_replicas).map(|id| &id.0);
+            scope == PlanScope::Even
+                || new_factor(&name.topic).is_some()
+                || current[name].iter().chain(leaving).any(|id| drained.contains(id))
+        };
+        let offline = BTreeSet::from_iter(layout.leaderless().into_iter().filter(is_concerned));
+        let partitions = Vec::from_iter(current.iter().map(|(name, ids)| PlanPartition {
+            factor: new_factor(&name.topic).unwrap_or(ids.len()),
+            size_bytes: layout.sizes.get(name).copied().unwrap_or(0),
+            is_pinned: offline.contains(name),
+            ..plan::to_plan_partition(name, ids)
+        }));
+        let planned = plan::plan_completely(current, &brokers, &partitions, scope)
+            .map_err(|error| ToolError::Message(error.message))?;
+        let mut changes = planned.clone();
+        changes.retain(|partition, ids| current[partition] != *ids);
+        let awaited =
+            changes.keys().chain(ongoing.keys().filter(|it| is_concerned(it))).cloned().collect();
+        Ok(Self {
+            layout,
+            scope,
+            planned,
+            changes,
+            awaited,
+            offline,
+            directories: Directories::new(),
+        })
+    }
+
+    pub fn spread_over_disks(&mut self) {
+        for (&broker, disks) in self.layout.disks.iter().filter(|(_, it)| !it.paths.is_empty()) {
+            let own = self.planned.iter().filter(|(_, ids)| ids.contains(&broker));
+            let replicas =
+                own.map(|(partition, _)| Replica { broker, partition: partition.clone() });
+            self.directories.extend(plan_directories(
+                replicas.collect(),
+                &disks.paths,
+                &self.layout.locations,
+            ));
+        }
+    }
+
+    /// Refuses what the controller would refuse, or could never complete.
+    pub fn check(&self) -> ToolResult {
+        let Layout { racks, disks, .. } = self.layout;
+        let is_refused = |id: &&i32| {
+            !racks.contains_key(id) || disks.get(id).is_some_and(|it| it.paths.is_empty())
+        };
+        if let Some(id) = self.changes.values().flatten().find(is_refused) {
+            return Err(ToolError::message(format!(
+                "Broker {id} has replicas of the same partitions, but is cordoned or not registered. Bring it back, or retire it."
+            )));
+        }
+        let Some(first) = self.offline.first() else { return Ok(()) };
+        Err(ToolError::message(format!(
+            "{} partition(s) have no leader, such as {first}, so their records cannot be copied. Bring back a broker that has them. \
+             To give them up, run an unclean leader-election or delete the topic.",
+            self.offline.len()
+        )))
+    }
+
+    /// As in Kafka, the minimum is capped by the number of replicas, which a move raises.
+    fn warn_of_pauses(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
+        let factors = BTreeMap::from_iter(
+            self.changes.keys().map(|it| (&*it.topic, self.layout.current[it].len())),
+        );
+        for (topic, min_isr) in min_isrs(admin, &Vec::from_iter(factors.keys().copied()))? {
+            if factors[topic] < min_isr {
+                writeln!(
+                    out,
+                    "{topic} has fewer replicas than min.insync.replicas, so consumers and acks=all wait while it is copied."
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn print(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
+        for (partition, ids) in &self.changes {
+            let old = java::join(&self.layout.current[partition], ",");
+            writeln!(out, "{partition}: replicas {old} -> {}", java::join(ids, ","))?;
+        }
+        for (Replica { broker, partition }, path) in &self.directories {
+            writeln!(out, "{partition}: on broker {broker} -> {path}")?;
+        }
+        for partition in &self.offline {
+            writeln!(out, "{partition}: cannot be moved, because it has no leader")?;
+        }
+        for partition in self.awaited.iter().filter(|it| !self.changes.contains_key(*it)) {
+            writeln!(
+                out,
+                "{partition}: already moving to {}",
+                java::join(&self.planned[partition], ",")
+            )?;
+        }
+        if self.awaited.is_empty() && self.directories.is_empty() && self.offline.is_empty() {
+            writeln!(out, "No replica needs to move.")?;
+        }
+        let mut brokers = self.layout.live();
+        brokers.extend(self.layout.current.values().flatten());
+        let brokers: Vec<i32> = brokers.into_iter().collect();
+        let counts = |broker: i32, positions: usize| {
+            let [before, after] = [&self.layout.current, &self.planned].map(|assignment| {
+                let ids = assignment.values().flat_map(|ids| ids.iter().take(positions));
+                ids.filter(|id| **id == broker).count()
+            });
+            format!("{before} -> {after}")
+        };
+        let mut columns = Columns::new(&brokers);
+        columns.add_fitted("BROKER", |broker| *broker);
+        columns.add_fitted("REPLICAS", |broker| counts(*broker, usize::MAX));
+        columns.add_fitted("PREFERRED-LEADERS", |broker| counts(*broker, 1));
+        out.write_all(b"\n")?;
+        columns.print(out)?;
+        out.write_all(b"\n")?;
+        self.warn_of_pauses(admin, out)?;
+        out.flush()
+    }
+
+    pub fn execute(&self, admin: &mut Admin, rate: Option<i64>, out: &mut Output) -> ToolResult {
+        let Layout { ongoing, current, marks, .. } = self.layout;
+        if let Some(rate) = rate {
+            throttles::limit_replication(
+                admin,
+                &throttles::moves(ongoing, current, &self.changes),
+                rate,
+            )?;
+            throttles::limit_directory_moves(admin, &self.directories, rate)?;
+        }
+        let mut failures = self.move_replicas(admin, out)?;
+        if rate.is_some() {
+            // Clearing every topic also cleans up after an earlier run that was interrupted.
+            throttles::clear_brokers(admin, &self.layout.live())?;
+            for topic in admin.topic_names()? {
+                throttles::clear_topic(admin, &topic)?;
+            }
+            writeln!(out, "Removed the throttles.")?;
+        }
+        if self.scope == PlanScope::Even {
+            let unmarked = self.planned.iter().filter(|(_, ids)| !marks.contains(ids[0]));
+            failures.extend(elect_preferred(admin, unmarked.map(|(name, _)| name))?);
+        } else {
+            // A preferred leader that is away now gets its turn from the controller.
+            elect_preferred(admin, &self.awaited)?;
+        }
+        ensure(
+            failures.is_empty(),
+            format!("{}\nThe plan was not completed. Run it again.", failures.join("\n")),
+        )
+    }
+
+    /// Starts all moves and waits until none is in progress. Returns what went wrong, since one
+    /// failure must not leave the other moves throttled and unattended.
+    fn move_replicas(&self, admin: &mut Admin, out: &mut Output) -> ToolResult<Vec<String>> {
+        let mut failures = Vec::new();
+        // Directories come first, so that a new replica is created on its disk and copied only once.
+        for (replica, path) in &self.directories {
+            if let Err(error) = admin.move_replica(replica, path) {
+                failures.push(format!("{replica}: {}", error.message));
+            }
+        }
+        let rows: Vec<_> =
+            self.changes.iter().map(|(it, ids)| (it.clone(), Some(ids.clone()))).collect();
+        // A broker that has yet to learn of a move's end lists too many replicas. `rebalance` begins
+        // without any move, and also serves clusters that cannot check the factor.
+        let may_change_factor = self.scope == PlanScope::Even
+            || self.changes.iter().any(|(it, ids)| self.layout.current[it].len() != ids.len());
+        for batch in rows.chunks(PARTITIONS_PER_REQUEST) {
+            for (partition, error) in admin.reassign(batch, may_change_factor)? {
+                failures.push(format!("{partition}: {}", error.message));
+            }
+        }
+        let mut locations = Locations::default();
+        let mut reported = BTreeSet::new();
+        count_down("Moves in progress", out, |out| {
+            let mut ongoing = admin.reassignments()?;
+            ongoing.retain(|partition, _| self.awaited.contains(partition));
+            for (id, partition) in absent_brokers(admin, &ongoing)? {
+                if reported.insert(id) {
+                    writeln!(
+                        out,
+                        "{partition} may have to wait for broker {id}, which is down. Start it, or retire it."
+                    )?;
+                    out.flush()?;
+                }
+            }
+            locations = Locations::fetch_for(admin, &self.directories)?;
+            let disk_moves =
+                self.directories.keys().filter(|it| locations.future.contains_key(*it));
+            Ok(ongoing.len() + disk_moves.count())
+        })?;
+        for (replica, path) in &self.directories {
+            if locations.current.get(replica) != Some(path) {
+                failures.push(locations.status(replica, path));
+            }
+        }
+        Ok(failures)
+    }
+}
+
+/// The brokers that are down but are to have a replica, each with one such partition.
+fn absent_brokers<'a>(
+    admin: &mut Admin,
+    ongoing: &'a Reassignments,
+) -> ToolResult<BTreeMap<i32, &'a TopicPartition>> {
+    let mut brokers = BTreeMap::new();
+    for (partition, it) in ongoing {
+        brokers.extend(
+            it.replicas
+                .iter()
+                .filter(|id| !it.removing_replicas.contains(id))
+                .map(|id| (id.0, partition)),
+        );
+    }
+    admin.cluster()?.nodes.iter().for_each(|node| _ = brokers.remove(&node.id));
+    Ok(brokers)
+}
+
+/// Returns the elections that have failed.
+pub fn elect_preferred<'a>(
+    admin: &mut Admin,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> ToolResult<Vec<String>> {
+    let mut failures = Vec::new();
+    for batch in Vec::from_iter(partitions.into_iter().cloned()).chunks(PARTITIONS_PER_REQUEST) {
+        for (partition, outcome) in admin.elect_leaders(ElectionType::Preferred, Some(batch))? {
+            let error = outcome.err().filter(|it| !it.is(ErrorCode::ElectionNotNeeded));
+            failures.extend(error.map(|it| format!("{partition}: {}", it.message)));
+        }
+    }
+    Ok(failures)
+}
+
+/// The directories for those of a broker's `replicas` that are not in the right one.
+fn plan_directories(
+    replicas: Vec<Replica>,
+    paths: &[String],
+    locations: &Locations,
+) -> Directories {
+    let disk_of = |replica: &Replica| {
+        let path = locations.future.get(replica).or(locations.current.get(replica))?;
+        paths.iter().position(|it| it == path)
+    };
+    let current: Vec<Option<usize>> = replicas.iter().map(disk_of).collect();
+    let planned = plan::spread_over_disks(&current, paths.len());
+    let mut directories = Directories::new();
+    for (replica, disk) in replicas.into_iter().zip(planned) {
+        let is_placed = match locations.current.get(&replica) {
+            Some(path) => *path == paths[disk],
+            None => paths.len() == 1,
+        };
+        if !is_placed {
+            directories.insert(replica, paths[disk].clone());
+        }
+    }
+    directories
+}
