@@ -37,7 +37,7 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 
 def write_tarball(release: Release, folder: Path, scratch: Path) -> None:
     extras = ["README.md", "CHANGELOG.md", "SECURITY.md", "docs", "examples"]
-    extras += ["deploy/systemd", "deploy/kubernetes", "deploy/prometheus", "deploy/grafana"]
+    extras += ["deploy/systemd", "deploy/helm", "deploy/kubernetes", "deploy/prometheus", "deploy/grafana"]
     completions = scratch / "completions"
     completions.mkdir()
     for shell, name in COMPLETION_FILES.items():

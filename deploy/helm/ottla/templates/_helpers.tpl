@@ -1,0 +1,99 @@
+{{- define "ottla.labels" -}}
+app.kubernetes.io/name: ottla, app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
+{{- define "ottla.metadata" -}}
+namespace: {{ quote .Release.Namespace }}, labels: { {{ include "ottla.labels" . }} }
+{{- end }}
+
+{{- define "ottla.protocol" -}}
+{{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{- define "ottla.voters" -}}
+{{ range until (int .Values.controllers) }}{{ if . }},{{ end }}{{ . }}@{{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:9093{{ end }}
+{{- end }}
+
+{{/* The settings that all nodes share. None depends on `brokers`, so scaling restarts no pod. */}}
+{{- define "ottla.settings" -}}
+{{- $protocol := include "ottla.protocol" . -}}
+controller.quorum.voters: {{ include "ottla.voters" . }}
+controller.listener.names: CONTROLLER
+inter.broker.listener.name: BROKER
+listener.security.protocol.map: CLIENT:{{ $protocol }},EXTERNAL:{{ $protocol }},BROKER:{{ $protocol }},CONTROLLER:{{ $protocol }}
+ottla.balancer.enable: {{ .Values.balancer }}
+{{- if .Values.sasl.existingSecret }}
+sasl.mechanism.inter.broker.protocol: SCRAM-SHA-512
+sasl.mechanism.controller.protocol: SCRAM-SHA-512
+{{- end }}
+{{- if .Values.tls.existingSecret }}
+ssl.keystore.type: PEM
+ssl.keystore.location: /tmp/node.pem
+ssl.truststore.type: PEM
+ssl.truststore.location: /etc/ottla/tls/ca.crt
+listener.name.broker.ssl.client.auth: required
+listener.name.controller.ssl.client.auth: required
+{{- end }}
+{{- range $value, $key := dict "url" "url" "region" "s3.region" "endpoint" "s3.endpoint" }}
+{{ with get $.Values.tieredStorage $value }}ottla.remote.{{ $key }}: {{ quote . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* What the pods of the nodes and of the hook share. It ends in the list of volumes. */}}
+{{- define "ottla.pod" -}}
+# The variables that Kubernetes derives from a Service named kafka or ottla would be read as settings.
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+securityContext: {{ toJson .Values.podSecurityContext }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+volumes:
+  - { name: tmp, emptyDir: { medium: Memory } }
+  {{- with .Values.tls.existingSecret }}
+  - { name: tls, secret: { secretName: {{ quote . }} } }
+  {{- end }}
+  {{- range .Values.volumes }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}
+
+{{/* What their containers share. It ends in the list of variables. */}}
+{{- define "ottla.container" -}}
+image: {{ quote .Values.image }}
+imagePullPolicy: IfNotPresent
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+args:
+  {{- $defaults := dict "default.replication.factor" (min 3 .Values.controllers) "min.insync.replicas" (min 2 .Values.controllers) }}
+  {{- range $key, $value := mergeOverwrite $defaults .Values.settings (include "ottla.settings" . | fromYaml) }}
+  {{- /* Only toJson prints a large number without an exponent. */}}
+  - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+  {{- end }}
+volumeMounts:
+  - { name: data, mountPath: /var/lib/kafka/data }
+  - { name: tmp, mountPath: /tmp }
+  {{- if .Values.tls.existingSecret }}
+  - { name: tls, mountPath: /etc/ottla/tls, readOnly: true }
+  {{- end }}
+  {{- range .Values.volumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
+env:
+  - { name: RELEASE, value: {{ quote .Release.Name }} }
+  - { name: NAMESPACE, value: {{ quote .Release.Namespace }} }
+  - { name: CONTROLLERS, value: {{ quote .Values.controllers }} }
+  - { name: PROTOCOL, value: {{ include "ottla.protocol" . }} }
+  - { name: EXTERNAL_TYPE, value: {{ quote .Values.external.type }} }
+  - { name: EXTERNAL_HOST, value: {{ quote .Values.external.host }} }
+  - { name: FIRST_NODE_PORT, value: {{ quote .Values.external.firstNodePort }} }
+  {{- with .Values.sasl.existingSecret }}
+  - { name: OTTLA_SASL, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: users } } }
+  {{- end }}
+  {{- with .Values.tieredStorage.existingSecret }}
+  - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: AWS_ACCESS_KEY_ID } } }
+  - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: AWS_SECRET_ACCESS_KEY } } }
+  {{- end }}
+  {{- range .Values.env }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}

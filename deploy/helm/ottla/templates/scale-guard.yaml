@@ -1,0 +1,27 @@
+{{- if and .Values.scaleGuard (gt (int .Values.brokers) 1) }}
+{{- $name := printf "ottla.%s.%s" .Release.Namespace .Release.Name -}}
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: { name: {{ $name }} }
+spec:
+  matchConstraints:
+    namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: {{ quote .Release.Namespace }} } }
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        resources: [statefulsets, statefulsets/scale]
+        resourceNames: [{{ quote .Release.Name }}]
+        operations: [UPDATE]
+  validations:
+    # Stopping all pods is allowed. The hook's approval names a generation, so it ends with the next change.
+    - expression: >-
+        object.spec.?replicas.orValue(0) == 0 || object.spec.replicas >= oldObject.spec.?replicas.orValue(0) ||
+        oldObject.metadata.?annotations[?'ottla/approved'].orValue('') ==
+        string(object.spec.replicas) + ' after generation ' + string(oldObject.metadata.?generation.orValue(0))
+      message: These brokers are not retired yet. Lower the chart's value `brokers`, and let the Job {{ .Release.Name }}-hook complete first.
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: { name: {{ $name }} }
+spec: { policyName: {{ $name }}, validationActions: [Deny] }
+{{- end }}
