@@ -141,7 +141,7 @@ impl ReplicaFollower {
             }
             let mut outdated = BTreeSet::new();
             for (dirs, pending) in prepared {
-                let high_watermark = || pending.partition.snapshot().map(|it| it.high_watermark);
+                let high_watermark = || pending.partition.high_watermark();
                 let (is_ready, before) =
                     (dirs.iter().all(|dir| ready.contains(dir)), high_watermark());
                 if !is_ready || !self.cut(&pending) {
