@@ -7,23 +7,11 @@ use super::plan::{Access, Item, Place, PlanScope};
 /// Which steps are taken. In this order, a later step seldom makes an earlier one needless.
 #[derive(Clone, Copy)]
 enum Stage {
-    Topics,
-    /// Also those from above the mean of the totals to below it.
-    AcrossMean(f64),
+    /// Those from above a topic's mean to below it.
+    TopicMean,
+    /// All that even out a topic, and those from above the mean of the totals to below it.
+    TotalMean,
     All,
-}
-
-impl Stage {
-    fn allows(self, from: Load, to: Load) -> bool {
-        match self {
-            _ if from.topic > to.topic + 1 => true,
-            Self::Topics => false,
-            Self::AcrossMean(mean) => {
-                from.exceeds(to) && f64::from(from.total) > mean && f64::from(to.total) < mean
-            }
-            Self::All => from.exceeds(to),
-        }
-    }
 }
 
 struct Spreader<'a> {
@@ -32,6 +20,9 @@ struct Spreader<'a> {
     racks: Vec<Vec<usize>>,
     loads: Loads,
     scope: PlanScope,
+    /// What the open places have on average, of the present topic and in all.
+    topic_mean: f64,
+    total_mean: f64,
     /// By place, the items of the present topic that have yet to try a step.
     untried: Vec<Vec<usize>>,
 }
@@ -41,20 +32,26 @@ fn used_places(items: &[Item]) -> impl Iterator<Item = usize> {
 }
 
 pub(super) fn spread_replicas(topics: &mut [Vec<Item>], places: &mut [Place], scope: PlanScope) {
-    let open = Vec::from_iter((0..places.len()).filter(|it| places[*it].access == Access::Open));
+    let open = (0..places.len()).filter(|it| places[*it].access == Access::Open);
     let mut racks = vec![Vec::new(); places.len()];
-    open.iter().for_each(|place| racks[places[*place].rack].push(*place));
+    open.for_each(|place| racks[places[place].rack].push(place));
     racks.retain(|rack| !rack.is_empty());
     let loads = Loads::new(places.len(), topics.iter().flat_map(|it| used_places(it)));
-    let mut spreader =
-        Spreader { untried: vec![Vec::new(); places.len()], places, racks, loads, scope };
+    let mut spreader = Spreader {
+        untried: vec![Vec::new(); places.len()],
+        places,
+        racks,
+        loads,
+        scope,
+        topic_mean: 0.0,
+        total_mean: 0.0,
+    };
     for items in &mut *topics {
         spreader.loads.begin_topic(used_places(items));
         items.iter_mut().filter(|it| !it.is_pinned).for_each(|item| spreader.settle(item));
     }
-    let total: u32 = open.iter().map(|place| spreader.loads.of(*place).total).sum();
-    let mean = f64::from(total) / open.len() as f64;
-    for stage in [Stage::Topics, Stage::AcrossMean(mean), Stage::All] {
+    spreader.total_mean = spreader.mean(|it| it.total);
+    for stage in [Stage::TopicMean, Stage::TotalMean, Stage::All] {
         while topics.iter_mut().map(|items| spreader.even_out(items, stage)).sum::<usize>() > 0 {}
     }
     for item in topics.iter_mut().flatten() {
@@ -65,6 +62,22 @@ pub(super) fn spread_replicas(topics: &mut [Vec<Item>], places: &mut [Place], sc
 }
 
 impl Spreader<'_> {
+    fn mean(&self, count: impl Fn(Load) -> u32) -> f64 {
+        let sum: u32 = self.racks.iter().flatten().map(|it| count(self.loads.of(*it))).sum();
+        f64::from(sum) / self.racks.iter().map(Vec::len).sum::<usize>() as f64
+    }
+
+    fn allows(&self, stage: Stage, from: Load, to: Load) -> bool {
+        let crosses = |from: u32, mean, to: u32| f64::from(from) > mean && mean > f64::from(to);
+        let evens_topic = from.topic > to.topic + 1;
+        from.exceeds(to)
+            && match stage {
+                Stage::TopicMean => evens_topic && crosses(from.topic, self.topic_mean, to.topic),
+                Stage::TotalMean => evens_topic || crosses(from.total, self.total_mean, to.total),
+                Stage::All => true,
+            }
+    }
+
     fn count_in_rack(&self, places: &[usize], place: usize) -> usize {
         places.iter().filter(|it| self.places[**it].rack == self.places[place].rack).count()
     }
@@ -149,6 +162,7 @@ impl Spreader<'_> {
     /// Lets each replica of a topic try one step, from the fullest place first. Returns how many took one.
     fn even_out(&mut self, items: &mut [Item], stage: Stage) -> usize {
         self.loads.begin_topic(used_places(items));
+        self.topic_mean = self.mean(|it| it.topic);
         let (mut sources, mut step_count) = (self.list_untried(items), 0);
         let mut floors = self.floors();
         while let Some(position) = (0..sources.len()).max_by_key(|it| self.loads.of(sources[*it])) {
@@ -180,7 +194,7 @@ impl Spreader<'_> {
 
     /// The emptiest place that leaves the item as well spread over the racks as it is.
     fn find_step(&self, item: &Item, from: usize, floors: &[Load], stage: Stage) -> Option<usize> {
-        let is_better = |load| stage.allows(self.loads.of(from), load);
+        let is_better = |load| self.allows(stage, self.loads.of(from), load);
         let keeps_spread = |to: usize| {
             self.places[to].rack == self.places[from].rack
                 || self.count_in_rack(&item.places, to) < self.count_in_rack(&item.places, from)

@@ -17,6 +17,8 @@ impl ControllerFixture {
     }
 
     pub(super) fn mark(&mut self, key: &str, ids: &str) {
+        self.config.rules =
+            ControllerConfig::new(&ottla_config::BrokerConfig::default(), None).rules;
         let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(ids.into()) }];
         let resources = vec![ConfigEdits { kind: 4, name: String::new(), edits }];
         let request = AlterConfigsParams {
