@@ -10,6 +10,7 @@ use crate::admin::{
 };
 use crate::options::Options;
 use crate::reassign::directories::Locations;
+use crate::reassign::throttles::FOLLOWER_RATE;
 use crate::reassign::{Assignment, assignment_of};
 use crate::{Exception, ToolResult, java};
 use ottla_base::common::TopicPartition;
@@ -80,6 +81,15 @@ fn setting(admin: &mut Admin, kind: ResourceType, name: &str, key: &str) -> Tool
         .and_then(|it| it.value)
         .unwrap_or_default()
         .to_string())
+}
+
+/// A broker that cannot be asked counts as having none.
+pub fn has_throttles(admin: &mut Admin) -> ToolResult<bool> {
+    let nodes = admin.cluster()?.nodes;
+    let mut rates = nodes
+        .iter()
+        .flat_map(|it| setting(admin, ResourceType::Broker, &it.id.to_string(), FOLLOWER_RATE));
+    Ok(rates.any(|rate| rate.parse().is_ok_and(|it: i64| it < i64::MAX)))
 }
 
 /// The `min.insync.replicas` of each of these topics that still exists.

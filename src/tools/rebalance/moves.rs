@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layout::{Layout, min_isrs};
+use super::layout::{Layout, has_throttles, min_isrs};
 use super::{count_down, plan};
 use crate::admin::{Admin, ElectionType, Reassignments, Replica};
 use crate::columns::Columns;
@@ -188,6 +188,11 @@ impl<'a> Plan<'a> {
                 throttles::clear_topic(admin, &topic)?;
             }
             writeln!(out, "Removed the throttles.")?;
+        } else if has_throttles(admin)? {
+            writeln!(
+                out,
+                "Brokers still have throttles from an earlier run. Run this with --throttle to remove them."
+            )?;
         }
         if self.scope == PlanScope::Even {
             let unmarked = self.planned.iter().filter(|(_, ids)| !marks.contains(ids[0]));

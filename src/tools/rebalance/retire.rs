@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use super::layout::{Layout, Marks};
 use super::moves::Plan;
-use super::{EXECUTE, NOT_EXECUTED, POLL_PAUSE, THROTTLE, connect, node_ids, throttle_rate};
+use super::{
+    EXECUTE, NOT_EXECUTED, POLL_PAUSE, THROTTLE, connect, count_down, node_ids, throttle_rate,
+};
 use crate::admin::{Admin, RequestTarget};
-use crate::metadata_quorum::{QuorumReport, remove_voter};
+use crate::metadata_quorum::{QuorumReport, leader_id, remove_voter};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::reassign::DISABLE_RACK_AWARE;
 use crate::{Exception, Output, ToolError, ToolResult, ensure, java};
@@ -78,6 +80,10 @@ impl Retirement<'_> {
         self.check_disks(&layout)?;
         self.check_no_logs(&layout)?;
         self.remove_votes(out)?;
+        // A leader without a vote stays active for a moment, and cannot be unregistered then.
+        count_down("Active controllers to be replaced", out, |_| {
+            Ok(self.nodes.contains(&leader_id(&mut self.admin)?).into())
+        })?;
         self.unregister(&layout)?;
         writeln!(out, "Retired: {}. Stop these nodes now.", java::join(&self.nodes, ", "))
     }
