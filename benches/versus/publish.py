@@ -46,8 +46,9 @@ CLUSTER_ROWS = {
     "busy-disk-3": [", p99.9"],
     "cold-disk-3": [", p99.9"],
 }
+SUSTAINED_ROWS = {"sustained-3": [""]}
 MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open"]
-TIERING_ROWS = ["tiered-directory", "tiered-s3", "tiered-small"]
+TIERING_ROWS = ["tiered-directory", "tiered-s3", "tiered-small", "tiered-restore"]
 LATENCY_PANELS = {
     "crowd": "many clients",
     "busy-disk": "busy disk",
@@ -148,29 +149,30 @@ def main(source: str | None = None) -> None:
     given = Results.load(Path(source)) if source else None
     results = chosen_run(given, "results.jsonl", ROWS)
     production = chosen_run(given, "production.jsonl", PRODUCTION_ROWS)
-    cluster = chosen_run(given, "cluster.jsonl", CLUSTER_ROWS)
-    mirroring = chosen_run(given, "mirroring.jsonl", MIRRORING_ROWS)
-    tiering = chosen_run(given, "tiering.jsonl", TIERING_ROWS)
-    if given and given not in (results, production, cluster, mirroring, tiering):
+    side_rows: dict[str, Collection[str]] = {
+        "cluster": CLUSTER_ROWS,
+        "sustained": SUSTAINED_ROWS,
+        "mirroring": MIRRORING_ROWS,
+        "tiering": TIERING_ROWS,
+    }
+    side_runs = {name: chosen_run(given, f"{name}.jsonl", rows) for name, rows in side_rows.items()}
+    if given and given not in (results, production, *side_runs.values()):
         sys.exit(f"{source} has none of the published rows")
     for row in results.rows.values():
         row.lines = {name: line for name, line in row.lines.items() if not UNPUBLISHED.search(name)}
     page, sizes, readme = ROOT / "docs/internals/performance.md", ROOT / "docs/operate/sizing.md", ROOT / "README.md"
     tables = {"production": production_table(production, PRODUCTION_ROWS), **{name: results.table(rows) for name, rows in TABLES.items()}}
-    tables["cluster"] = production_table(cluster, CLUSTER_ROWS)
-    tables["cluster-conditions"] = cluster.describe()
-    tables["mirroring"] = mirroring.table(MIRRORING_ROWS).replace("| Kafka |", "| MirrorMaker 2 |")
-    tables["mirroring-conditions"] = mirroring.describe()
-    tables["tiering"] = tiering.table(TIERING_ROWS)
-    tables["tiering-conditions"] = tiering.describe()
+    tables["cluster"] = production_table(side_runs["cluster"], CLUSTER_ROWS)
+    tables["sustained"] = production_table(side_runs["sustained"], SUSTAINED_ROWS)
+    tables["mirroring"] = side_runs["mirroring"].table(MIRRORING_ROWS).replace("| Kafka |", "| MirrorMaker 2 |")
+    tables["tiering"] = side_runs["tiering"].table(TIERING_ROWS)
+    tables |= {f"{name}-conditions": run.describe() for name, run in side_runs.items()}
     size_table = sizing.table(first_figure(production, "ottla", "sustained", ": processor"), partial(first_figure, results, "ottla"))
     files = {
         page: filled(page, {"production-conditions": production.describe(), "conditions": results.describe(), **tables}),
         sizes: filled(sizes, {"sizes": size_table}),
         FOLDER / "production.jsonl": production.path.read_text(),
-        FOLDER / "cluster.jsonl": cluster.path.read_text(),
-        FOLDER / "mirroring.jsonl": mirroring.path.read_text(),
-        FOLDER / "tiering.jsonl": tiering.path.read_text(),
+        **{FOLDER / f"{name}.jsonl": run.path.read_text() for name, run in side_runs.items()},
         FOLDER / "latency.svg": latency_chart(production),
         readme: filled(readme, {"figures": headlines(results), **opening_figures(results)}),
         FOLDER / "results.jsonl": results.path.read_text(),
