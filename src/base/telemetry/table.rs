@@ -169,8 +169,6 @@ counted! {
     gauge balancer_moves in IntGauge: "ottla_balancer_moves";
     /// 1 while the balancer needs an operator. The active controller's log says why.
     gauge balancer_blocked in IntGauge: "ottla_balancer_blocked";
-    /// Failed attempts of this controller to back up the metadata in the bucket.
-    counter remote_metadata_errors in IntCounter: "ottla_remote_metadata_errors_total";
     /// Bytes of record batches that this broker's followers have fetched.
     counter replication_bytes_in in ShardedCounter: "kafka_server_brokertopicmetrics_replicationbytesin_total";
     /// Bytes of record batches sent to followers.
@@ -395,6 +393,8 @@ scraped! {
     gauge RemoteLag: "ottla_remote_lag_seconds";
     /// Partitions that this broker is elected to lead, but does not serve before it has seen the bucket.
     gauge RemoteWaitingPartitions: "ottla_remote_waiting_partitions";
+    /// Failed attempts of this controller to back up the metadata in the bucket.
+    counter RemoteMetadataErrors: "ottla_remote_metadata_errors_total";
 
     /// 1 on the active controller.
     gauge ActiveController: "kafka_controller_kafkacontroller_activecontrollercount";

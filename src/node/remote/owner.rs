@@ -4,7 +4,7 @@
 //! `cluster`. Of two clusters with the same disks only one can do that, and the other stops writing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
 use ottla_base::machine::Journal;
-use ottla_base::telemetry::{Metrics, RateLimit};
+use ottla_base::telemetry::{Metrics, RateLimit, ScrapedMetric};
 use ottla_broker::ControllerApis;
 use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
 use ottla_metadata::Image;
@@ -38,7 +38,7 @@ pub struct BucketOwner {
     /// any case, which brings back a lost part.
     is_snapshot_settled: AtomicBool,
     restore_failure: Arc<OnceLock<String>>,
-    metrics: Arc<Metrics>,
+    snapshot_errors: Arc<AtomicU64>,
 }
 
 impl BucketOwner {
@@ -57,9 +57,13 @@ impl BucketOwner {
             purged,
             is_snapshot_settled: AtomicBool::new(false),
             restore_failure,
-            metrics,
+            snapshot_errors: Arc::default(),
             warnings: RateLimit::once_per(WARNING_INTERVAL),
         };
+        let errors = owner.snapshot_errors.clone();
+        metrics.on_scrape(move |page| {
+            page.put(ScrapedMetric::RemoteMetadataErrors, errors.load(Ordering::Relaxed))
+        });
         let mut leadership = owner.apis.quorum.leadership();
         while leadership.wait_for(|it| it.is_leader).await.is_ok() {
             // A long purge must not keep a broker waiting for its token.
@@ -212,7 +216,7 @@ impl BucketOwner {
             match self.bucket.put_snapshot(draft, version, &env.random).await {
                 Ok(new) => snapshot = new,
                 Err(error) => {
-                    self.metrics.remote_metadata_errors.inc();
+                    self.snapshot_errors.fetch_add(1, Ordering::Relaxed);
                     failure = Some(error);
                 }
             }

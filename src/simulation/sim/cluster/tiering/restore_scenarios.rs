@@ -189,6 +189,8 @@ fn a_read_only_node_follows_replaced_chunks_and_never_writes() {
     run_with_backup(single(), async |live| {
         let mut reader = live.neighbour();
         reader.topology.settings.push(("ottla.remote.read.only", "true"));
+        // The simulated store stands in for this directory, which a reader requires.
+        reader.files(1).create_dir_all("/bucket".as_ref()).expect("created");
         reader.model().tiering = live.model().tiering.clone();
         // It drops its log to go on at the end of one that was compacted.
         reader.observer().partitions.expects_cuts = true;
