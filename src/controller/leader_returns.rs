@@ -54,12 +54,15 @@ impl LeaderReturns {
             return returns;
         }
         returns.schedule(image, cx);
+        if !cx.inputs.returns_leaders_early {
+            return returns;
+        }
         let (mut leaders, mut preferred) = (BTreeSet::new(), BTreeSet::new());
         for (_, _, partition) in image.topics().partitions().filter(|it| it.2.replicas.len() > 1) {
             leaders.extend(partition.leader);
             preferred.insert(partition.replicas[0]);
         }
-        for broker in image.brokers().filter(|_| cx.inputs.returns_leaders_early) {
+        for broker in image.brokers() {
             let history = returns.histories.entry(broker.id).or_default();
             history.epoch = Some(broker.epoch);
             if preferred.contains(&broker.id) && !leaders.contains(&broker.id) {

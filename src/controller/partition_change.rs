@@ -13,6 +13,13 @@ const NO_LEADER: i32 = -1;
 /// The value of `PartitionChangeRecord.LeaderRecoveryState` that keeps the current state.
 const RECOVERY_UNCHANGED: i8 = -1;
 
+/// The replicas after any reassignment.
+pub(super) fn target_of(partition: &PartitionRegistration) -> Vec<BrokerId> {
+    let mut staying = partition.replicas.clone();
+    staying.retain(|id| !partition.removing_replicas.contains(id));
+    staying
+}
+
 /// The record is the difference of `target` from `current`.
 pub(super) struct PartitionChangeBuilder<'a> {
     pub topic_id: TopicId,
@@ -89,10 +96,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// Drops the removed replicas once the added ones are in sync. If the partition shrinks, all
     /// that stay must be, or it could fall below `min.insync.replicas`.
     pub fn complete_reassignment_if_ready(&mut self) {
-        let PartitionRegistration { replicas, isr, adding_replicas, removing_replicas, .. } =
-            &self.target;
-        let mut staying = replicas.clone();
-        staying.retain(|id| !removing_replicas.contains(id));
+        let PartitionRegistration { isr, adding_replicas, removing_replicas, .. } = &self.target;
+        let staying = target_of(&self.target);
         let is_shrinking = adding_replicas.len() < removing_replicas.len();
         let awaited = if is_shrinking { &staying } else { adding_replicas };
         if self.target.is_reassigning() && awaited.iter().all(|id| isr.contains(id)) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::plan::{PlanBroker, PlanPartition, PlanScope, plan_replicas};
 use super::requests::{DiskReports, Move, StartMovesParams};
+use crate::partition_change::target_of;
 use crate::placement::is_active;
 use ottla_base::common::{BrokerId, TopicId, millis};
 use ottla_base::env::Instant;
@@ -121,16 +122,6 @@ pub struct Balancer {
     /// When one of them last began or ended.
     last_progress: Instant,
     pub status: BalancerStatus,
-}
-
-/// The replicas after any reassignment.
-fn target_of(partition: &PartitionRegistration) -> Vec<BrokerId> {
-    partition
-        .replicas
-        .iter()
-        .copied()
-        .filter(|id| !partition.removing_replicas.contains(id))
-        .collect()
 }
 
 /// Only a replica that has to go is moved while another one is missing.
@@ -285,8 +276,7 @@ impl Balancer {
             None if image.broker(id).is_some_and(|it| it.is_cordoned()) => BrokerState::Cordoned,
             None => BrokerState::Open,
         };
-        let ids =
-            image.brokers().filter(|it| it.is_active()).map(|it| it.id).chain(used.iter().copied());
+        let ids = input.active_brokers().map(|it| it.id).chain(used.iter().copied());
         let states = BTreeMap::from_iter(ids.map(|id| (id, state_of(id))));
         if states != self.states {
             self.states = states;

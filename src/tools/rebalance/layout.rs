@@ -6,7 +6,8 @@ use std::path::Path;
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use crate::admin::{
-    Admin, Reassignments, RequestTarget, ResourceType, Topics, partitions_in, set_config,
+    Admin, ConfigEntry, Reassignments, RequestTarget, ResourceType, Topics, partitions_in,
+    set_config,
 };
 use crate::options::Options;
 use crate::reassign::directories::Locations;
@@ -49,12 +50,9 @@ pub struct Marks {
 
 impl Marks {
     pub fn fetch(admin: &mut Admin) -> ToolResult<Self> {
-        let mut ids = |key| -> ToolResult<_> {
-            Ok(parse_node_ids(&setting(admin, ResourceType::Broker, "", key)?)
-                .map(|id| id.0)
-                .collect())
-        };
-        Ok(Self { maintenance: ids(MAINTENANCE_KEY)?, retired: ids(RETIRED_KEY)? })
+        let entries = broker_settings(admin, "")?;
+        let ids = |key| parse_node_ids(value_of(&entries, key)).map(|id| id.0).collect();
+        Ok(Self { maintenance: ids(MAINTENANCE_KEY), retired: ids(RETIRED_KEY) })
     }
 
     pub fn contains(&self, id: i32) -> bool {
@@ -73,32 +71,29 @@ impl Marks {
     }
 }
 
+/// An empty `name` stands for the cluster's defaults.
+fn broker_settings(admin: &mut Admin, name: &str) -> ToolResult<Vec<ConfigEntry>> {
+    Ok(admin.describe_configs(ResourceType::Broker, &[name])?.remove(0)?)
+}
+
 /// Returns an empty text for a key without a value.
-fn setting(admin: &mut Admin, kind: ResourceType, name: &str, key: &str) -> ToolResult<String> {
-    let mut entries = admin.describe_configs(kind, &[name])?.remove(0)?.into_iter();
-    Ok(entries
-        .find(|it| it.name.as_str() == key)
-        .and_then(|it| it.value)
-        .unwrap_or_default()
-        .to_string())
+fn value_of<'a>(entries: &'a [ConfigEntry], key: &str) -> &'a str {
+    let entry = entries.iter().find(|it| it.name.as_str() == key);
+    entry.and_then(|it| it.value.as_deref()).unwrap_or_default()
 }
 
 /// A broker that cannot be asked counts as having none.
 pub fn has_throttles(admin: &mut Admin) -> ToolResult<bool> {
     let nodes = admin.cluster()?.nodes;
-    let mut rates = nodes
-        .iter()
-        .flat_map(|it| setting(admin, ResourceType::Broker, &it.id.to_string(), FOLLOWER_RATE));
-    Ok(rates.any(|rate| rate.parse().is_ok_and(|it: i64| it < i64::MAX)))
+    let mut settings = nodes.iter().flat_map(|it| broker_settings(admin, &it.id.to_string()));
+    Ok(settings.any(|it| value_of(&it, FOLLOWER_RATE).parse().is_ok_and(|it: i64| it < i64::MAX)))
 }
 
 /// The `min.insync.replicas` of each of these topics that still exists.
 pub fn min_isrs<'a>(admin: &mut Admin, topics: &[&'a str]) -> ToolResult<BTreeMap<&'a str, usize>> {
     let results = topics.iter().zip(admin.describe_configs(ResourceType::Topic, topics)?);
     let minimums = results.filter_map(|(topic, entries)| {
-        let entry =
-            entries.ok()?.into_iter().find(|it| it.name.as_str() == "min.insync.replicas")?;
-        Some((*topic, entry.value?.parse().ok()?))
+        Some((*topic, value_of(&entries.ok()?, "min.insync.replicas").parse().ok()?))
     });
     Ok(minimums.collect())
 }
@@ -137,10 +132,11 @@ impl Layout {
             racks.values_mut().for_each(|rack| *rack = None);
         }
         let mut layout = Self { topics, ongoing, current, racks, marks, ..Self::default() };
+        let drained = super::node_ids(options, "drain")?;
         for node in admin.cluster()?.nodes {
             let result = layout.add_disks(admin, node.id);
             // The tool need not reach a broker that it only drains.
-            if !super::node_ids(options, "drain")?.contains(&node.id) {
+            if !drained.contains(&node.id) {
                 result?;
             }
         }
@@ -148,8 +144,8 @@ impl Layout {
     }
 
     fn add_disks(&mut self, admin: &mut Admin, broker: i32) -> ToolResult {
-        let cordoned =
-            setting(admin, ResourceType::Broker, &broker.to_string(), "cordoned.log.dirs")?;
+        let settings = broker_settings(admin, &broker.to_string())?;
+        let cordoned = value_of(&settings, "cordoned.log.dirs");
         let mut directories = admin.log_dirs(broker)?;
         self.locations.add(broker, &directories);
         for topic in directories.iter().flat_map(|it| &it.topics) {
