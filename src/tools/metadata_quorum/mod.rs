@@ -15,6 +15,7 @@ use super::argparse::{self, ConnectionArgs};
 use super::columns::Columns;
 use super::{Exception, Output, ToolError, ToolResult, java};
 use ottla_base::common::{NO_TIMESTAMP, format_uuid};
+use ottla_protocol::error::ErrorCode;
 
 /// Shows the state of the controllers' quorum, and changes its voters.
 #[derive(Parser)]
@@ -99,7 +100,14 @@ impl QuorumReport {
             .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let response = admin.call_with_retries(RequestTarget::Any, &request, |it| {
-            Some(it.topics.first()?.partitions.first()?.error_code)
+            let log = it.topics.first()?.partitions.first()?;
+            // A leader that has removed its own vote is about to resign.
+            let is_voter = log.current_voters.iter().any(|voter| voter.replica_id == log.leader_id);
+            Some(if log.error_code == 0 && !is_voter {
+                ErrorCode::NotLeaderOrFollower as i16
+            } else {
+                log.error_code
+            })
         })?;
         Exception::check(response.error_code, response.error_message.as_deref())?;
         let log = single_result(single_result(response.topics)?.partitions)?;
