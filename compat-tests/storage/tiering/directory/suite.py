@@ -85,7 +85,7 @@ def only_their_owner_reads_the_secrets(backup: Backup) -> None:
 
 def the_console_of_an_opened_bucket_is_read_only(backup: Backup) -> None:
     with open_bucket(backup.store) as broker:
-        assert ">read-only<" in broker.request("GET", "console/topics").text
+        assert ">read-only<" in broker.request("GET", "").text
 
 
 def a_mistyped_directory_is_not_waited_for() -> None:
@@ -112,7 +112,7 @@ def the_console_names_a_partition_that_waits_for_a_lost_chunk() -> None:
     for chunk in store.path.glob("topics/*/0/*.chunk"):
         chunk.unlink()
     with Broker(*options(PACE | store.settings | {GENERATION: 1})) as broker:
-        wait_until(lambda: "before it serves 1 partition" in broker.request("GET", "console/topics").text, "the console warns")
+        wait_until(lambda: "before it serves 1 partition" in broker.request("GET", "").text, "the console warns")
 
 
 def has_topic(store: Directory, topic: str) -> bool:
