@@ -22,6 +22,8 @@
 mod change;
 mod chunk;
 mod folder;
+#[cfg(feature = "testing")]
+pub mod fuzz;
 mod manifest;
 mod object;
 mod owner;

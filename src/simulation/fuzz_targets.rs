@@ -29,6 +29,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("checkpoint", ottla_storage::fuzz::checkpoint),
     ("leader_epochs", ottla_storage::fuzz::leader_epochs),
     ("small_files", ottla_storage::fuzz::small_files),
+    ("bucket_objects", ottla_remote::fuzz::objects),
     ("avro_schemas", ottla_schema::fuzz::avro),
     ("json_schemas", ottla_schema::fuzz::json),
     ("protobuf_schemas", ottla_schema::fuzz::protobuf),
