@@ -18,20 +18,34 @@ pub struct ReplicaRole {
     pub leader_epoch: LeaderEpoch,
     /// The id of the log directory that the image assigns to this replica, or nil if unassigned.
     pub directory_id: Uuid,
+    /// This replica is catching up for a move that keeps no old one. Unless it flushes its copy, a
+    /// power loss after the move could take records that had long been on disk.
+    pub flushes_copy: bool,
 }
 
 impl ReplicaRole {
     pub(super) fn unassigned() -> Self {
         let (partition, directory_id) = (Arc::default(), Uuid::nil());
-        Self { partition, is_leader: false, leader_epoch: LeaderEpoch::NONE, directory_id }
+        Self {
+            partition,
+            is_leader: false,
+            leader_epoch: LeaderEpoch::NONE,
+            directory_id,
+            flushes_copy: false,
+        }
     }
 
     pub fn for_broker(partition: &Arc<PartitionRegistration>, broker_id: BrokerId) -> Self {
+        let PartitionRegistration { replicas, isr, adding_replicas, removing_replicas, .. } =
+            &**partition;
+        let is_copying = adding_replicas.contains(&broker_id) && !isr.contains(&broker_id);
+        let is_moving = |id| adding_replicas.contains(id) || removing_replicas.contains(id);
         Self {
             partition: partition.clone(),
             is_leader: partition.leader == Some(broker_id),
             leader_epoch: partition.leader_epoch,
             directory_id: partition.replica_directory(broker_id),
+            flushes_copy: is_copying && replicas.iter().all(is_moving),
         }
     }
 

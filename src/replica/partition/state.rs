@@ -402,10 +402,14 @@ impl PartitionState {
     }
 
     /// The offset up to which the local log counts towards an acknowledgement: the flushed offset
-    /// with `flush.messages=1`, and the log end offset otherwise.
+    /// with `flush.messages=1` or [`ReplicaRole::flushes_copy`], and the log end offset otherwise.
     pub fn acknowledgeable_end_offset(&self, config: &TopicConfig) -> Offset {
         let Some(log) = &self.log else { return self.high_watermark };
-        if flushes_every_append(config) { log.durable_until() } else { log.end_offset() }
+        if flushes_every_append(config) || self.role.flushes_copy {
+            log.durable_until()
+        } else {
+            log.end_offset()
+        }
     }
 
     /// Raises the leader's high watermark to the smallest end offset of all replicas that are or

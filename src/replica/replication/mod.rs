@@ -9,6 +9,8 @@ mod clocks;
 #[cfg(test)]
 mod election_tests;
 mod follower;
+#[cfg(test)]
+mod full_disk_tests;
 mod isr_manager;
 #[cfg(test)]
 mod tests;

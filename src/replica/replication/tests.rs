@@ -18,11 +18,10 @@ use crate::testing::{
     partition_record, summarize,
 };
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
-use ottla_base::env::{Files, Instant, SimFiles};
+use ottla_base::env::{Files, Instant};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, TopicRecord};
-use ottla_storage::LogDirOptions;
 
-const UNCHANGED: i32 = -2;
+pub(super) const UNCHANGED: i32 = -2;
 
 /// Broker 1 with a replica of `t-0`, whose replicas are 1, 2 and 3.
 pub(super) fn node_with(
@@ -34,7 +33,12 @@ pub(super) fn node_with(
     add_replica(TestNode::with_files(files), leader, isr, configs)
 }
 
-fn add_replica(mut node: TestNode, leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNode {
+pub(super) fn add_replica(
+    mut node: TestNode,
+    leader: i32,
+    isr: &[i32],
+    configs: &[(&str, &str)],
+) -> TestNode {
     let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
     let mut records =
         vec![MetadataRecord::Topic(topic), partition_record(1, 0, leader, &[1, 2, 3])];
@@ -59,7 +63,9 @@ pub(super) async fn fetch_as(node: &TestNode, id: i32, offset: Offset) -> FetchR
 }
 
 /// Appends one record, and returns the wait for its acknowledgement by the ISR.
-async fn produce(node: &TestNode) -> impl Future<Output = Vec<PartitionAppendResult>> + use<> {
+pub(super) async fn produce(
+    node: &TestNode,
+) -> impl Future<Output = Vec<PartitionAppendResult>> + use<> {
     node.replicas.writer.produce(node.produce_params(-1, vec![(0, batch(&["v"]))])).await.wait()
 }
 
@@ -74,7 +80,7 @@ pub(super) fn proposal(node: &TestNode) -> Option<IsrProposal> {
     }
 }
 
-fn members(proposal: &IsrProposal) -> Vec<(i32, i64)> {
+pub(super) fn members(proposal: &IsrProposal) -> Vec<(i32, i64)> {
     proposal.isr.iter().map(|(id, epoch)| (id.0, *epoch)).collect()
 }
 
@@ -312,6 +318,28 @@ async fn a_follower_acknowledges_only_flushed_records_if_the_topic_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_replica_flushes_its_copy_if_no_old_one_stays() {
+    for (removing, flushes) in [(vec![2], false), (vec![2, 3], true)] {
+        let mut node = node(2, &[2, 3], &[]);
+        node.use_manual_flusher();
+        let MetadataRecord::PartitionChange(mut change) = partition_change(1, 0, UNCHANGED, None)
+        else {
+            unreachable!()
+        };
+        change.adding_replicas = Some(vec![1]);
+        change.removing_replicas = Some(removing);
+        node.apply([change.into()]);
+        replicate(&node, position(&node), &[stored(0, 0)], 1);
+        assert_eq!(
+            node.replicas.follower.next_step(&node.partition(0)) == FollowerStep::Flush,
+            flushes
+        );
+        node.run_flusher();
+        assert_eq!(position(&node).end_offset, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_that_is_killed_after_skipping_to_its_leaders_start_fetches_again() {
     let node = node(2, &[2], &[]);
     truncate(&node, position(&node), Truncation::RestartAt(5)).await;
@@ -413,75 +441,6 @@ async fn a_cut_needs_no_checkpoint_of_another_directory() {
     assert_eq!(checkpoint(), before);
     assert!(node.replicas.log_dirs.write_checkpoints());
     assert_ne!(checkpoint(), before);
-}
-
-/// What is free on `disk` is below the reserve, but enough for a follower.
-fn node_on_full_disk(disk: &SimFiles, leader: i32, isr: &[i32]) -> TestNode {
-    let options = LogDirOptions { reserve_bytes: Some(32 << 20), ..LogDirOptions::default() };
-    let node = TestNode::with_options(Files::Sim(disk.clone()), &["/data"], &[], &options);
-    let node = add_replica(node, leader, isr, &[]);
-    disk.set_free_bytes(20 << 20);
-    node
-}
-
-/// A leader that has rejected a record for lack of space.
-async fn full_leader(isr: &[i32]) -> TestNode {
-    let node = node_on_full_disk(&SimFiles::default(), 1, isr);
-    drop(produce(&node).await);
-    node
-}
-
-fn is_idle(node: &TestNode) -> bool {
-    node.replicas.follower.next_step(&node.partition(0)) == FollowerStep::Idle
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_full_disk_never_leaves_a_partition_to_a_single_replica() {
-    let node = full_leader(&[1, 2]).await;
-    assert!(!node.partition(0).resign_if_disk_full(node.env.clock.now()));
-
-    let mut node = full_leader(&[1, 2, 3]).await;
-    assert!(node.partition(0).resign_if_disk_full(node.env.clock.now()));
-    node.apply([partition_change(1, 0, 2, Some(&[2, 3]))]);
-    assert!(is_idle(&node));
-    node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);
-    assert!(!is_idle(&node));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_has_no_room_to_create_its_log_hands_over() {
-    let disk = SimFiles::default();
-    let node = TestNode::with_files(Files::Sim(disk.clone()));
-    disk.set_full(true);
-    let node = add_replica(node, 1, &[1, 2], &[]);
-    assert!(node.partition(0).needs_log());
-    assert!(node.partition(0).resign_if_disk_full(node.env.clock.now()));
-    assert_eq!(members(&proposal(&node).unwrap()), [(2, -1)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
-    let disk = SimFiles::default();
-    let node = node_on_full_disk(&disk, 2, &[1, 2]);
-    assert!(replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 2));
-    disk.set_free_bytes(1 << 20);
-    let (before, batches) = (position(&node), stored(2, 0));
-    let records = LeaderRecords { batches: &batches, high_watermark: 3, start_offset: 1 };
-    assert!(!node.replicas.follower.append(&node.partition(0), before, &records));
-    let expected = FollowerStep::Fetch { position: before, start_offset: 1, high_watermark: 2 };
-    assert_eq!(node.replicas.follower.next_step(&node.partition(0)), expected);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_has_resigned_follows_in_the_end_although_its_disk_stays_full() {
-    let mut node = full_leader(&[1, 2, 3]).await;
-    let start = node.env.clock.now();
-    assert!(node.partition(0).resign_if_disk_full(start));
-    node.apply([partition_change(1, 0, 2, Some(&[2, 3]))]);
-    for (seconds, expected) in [(10, true), (3_600, false)] {
-        assert!(!node.partition(0).resign_if_disk_full(start + Duration::from_secs(seconds)));
-        assert_eq!(is_idle(&node), expected, "after {seconds} s");
-    }
 }
 
 /// It could count as repaired at a high watermark that lags, before the controller has heard of it.
