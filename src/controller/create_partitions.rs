@@ -118,7 +118,7 @@ fn validate_assignments(
     }
     for (index, replicas) in (topic.partition_count()..).zip(assignments) {
         let expected = Some(topic.replication_factor());
-        placement::validate_manual_assignment(image, replicas, expected)?;
+        placement::validate_manual_assignment(image, replicas, &[], expected)?;
         if !replicas.iter().any(|id| placement::is_active(image, *id)) {
             return Err(ReplicaAssignmentError::AllFenced(index));
         }

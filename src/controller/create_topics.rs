@@ -227,7 +227,7 @@ fn validate_assignments(
         if partitions.contains_key(index) {
             return Err(ReplicaAssignmentError::DuplicatePartition(*index).into());
         }
-        placement::validate_manual_assignment(image, replicas, expected)?;
+        placement::validate_manual_assignment(image, replicas, &[], expected)?;
         expected = Some(replicas.len());
         if !replicas.iter().any(|id| placement::is_active(image, *id)) {
             return Err(ReplicaAssignmentError::AllFenced(*index).into());

@@ -188,6 +188,8 @@ pub enum ReplicaAssignmentError {
          cordoned."
     )]
     Cordoned(BrokerId),
+    #[error("The manual partition assignment includes broker {0}, which is retired.")]
+    Retired(BrokerId),
     #[error("The manual partition assignment includes the broker {0} more than once.")]
     DuplicateBroker(BrokerId),
     #[error(

@@ -133,6 +133,7 @@ impl Rack {
 pub(super) fn validate_manual_assignment(
     image: &Image,
     replicas: &[BrokerId],
+    current: &[BrokerId],
     expected: Option<usize>,
 ) -> Result<(), ReplicaAssignmentError> {
     if replicas.is_empty() {
@@ -145,6 +146,9 @@ pub(super) fn validate_manual_assignment(
             None => return Err(ReplicaAssignmentError::UnknownBroker(*id)),
             Some(broker) if broker.is_cordoned() => {
                 return Err(ReplicaAssignmentError::Cordoned(*id));
+            }
+            Some(_) if image.node_marks().is_retired(*id) && !current.contains(id) => {
+                return Err(ReplicaAssignmentError::Retired(*id));
             }
             Some(_) if index > 0 && sorted[index - 1] == *id => {
                 return Err(ReplicaAssignmentError::DuplicateBroker(*id));

@@ -80,8 +80,8 @@ impl ReassignPartitionsParams {
         change: &mut PartitionChangeBuilder<'_>,
         replicas: &[BrokerId],
     ) -> Result<(), ControllerError> {
-        validate_manual_assignment(image, replicas, None)?;
         let current = change.current;
+        validate_manual_assignment(image, replicas, &current.replicas, None)?;
         let (from, to) = (current.replicas.len() - current.removing_replicas.len(), replicas.len());
         if !self.may_change_factor && from != to {
             return Err(PlacementError::FactorChanged { from, to }.into());

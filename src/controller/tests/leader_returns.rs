@@ -3,6 +3,7 @@
 use super::replication::fixture;
 use super::*;
 use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY};
+use ottla_protocol::error::ErrorCode;
 
 fn early() -> ControllerFixture {
     let mut it = fixture("1");
@@ -99,4 +100,13 @@ fn a_new_topic_avoids_retired_brokers_and_is_not_led_from_maintenance() {
     for (_, _, partition) in it.image().topics().partitions() {
         assert!(partition.leader > Some(BrokerId(2)) && !partition.replicas.contains(&BrokerId(2)));
     }
+}
+
+#[test]
+fn a_retired_broker_may_keep_a_replica_but_gets_none_by_hand() {
+    let mut it = fixture("1");
+    it.mark(RETIRED_KEY, "2");
+    assert_eq!(it.reassign(Some(&[1, 2])), 0);
+    assert_eq!(it.reassign(Some(&[1])), 0);
+    assert_eq!(it.reassign(Some(&[1, 2])), ErrorCode::InvalidReplicaAssignment as i16);
 }
