@@ -53,7 +53,8 @@ impl Slot {
 #[derive(Default)]
 struct Slots {
     by_key: BTreeMap<SlotKey, Slot>,
-    is_disk_crowded: bool,
+    /// What the disk had room for at the last trim.
+    limit_bytes: Option<u64>,
 }
 
 impl Slots {
@@ -117,7 +118,7 @@ impl ChunkCache {
     /// Returns `None` if there is no room. A chunk that exceeds the whole cache is alone in it.
     pub fn reserve(&self, log_id: u64, chunk: &Entry) -> Option<watch::Sender<Outcome>> {
         let (mut slots, now) = (lock(&self.slots), self.env.clock.now());
-        let limit_bytes = if slots.is_disk_crowded { CHUNK_BYTES_MAX as u64 } else { u64::MAX };
+        let limit_bytes = slots.limit_bytes.unwrap_or(u64::MAX).max(CHUNK_BYTES_MAX as u64);
         let size_bytes = chunk.size_bytes.max(SLOT_BYTES_MIN);
         let room_bytes = self.capacity_bytes.min(limit_bytes).saturating_sub(size_bytes);
         let mut used_bytes: u64 = slots.by_key.values().map(|it| it.size_bytes).sum();
@@ -171,11 +172,18 @@ impl ChunkCache {
             .await;
     }
 
-    /// On a crowded disk only the chunks stay that are being read.
-    pub fn trim(&self, is_disk_crowded: bool) {
+    /// Lets the cache grow by `room_bytes`. Without any room, only the chunks stay that are being read.
+    pub fn trim(&self, room_bytes: u64) {
         let (mut slots, now) = (lock(&self.slots), self.env.clock.now());
-        let time = if is_disk_crowded { Duration::ZERO } else { UNUSED_TIME_MAX };
-        slots.is_disk_crowded = is_disk_crowded;
+        let loaded = slots.by_key.values().filter(|it| it.outcome.borrow().is_some());
+        let (time, limit_bytes) = match room_bytes {
+            0 => (Duration::ZERO, 0),
+            _ => (
+                UNUSED_TIME_MAX,
+                loaded.map(|it| it.size_bytes).fold(room_bytes, u64::saturating_add),
+            ),
+        };
+        slots.limit_bytes = Some(limit_bytes);
         let victims = Vec::from_iter(
             slots.by_key.iter().filter(|it| it.1.is_unused_for(time, now)).map(|it| *it.0),
         );

@@ -114,10 +114,10 @@ impl RemoteStorage {
         let keys = &self.config.load().remote;
         self.copy_throttle.set_rate(keys.copy_bytes_per_second);
         self.fetch_throttle.set_rate(keys.fetch_bytes_per_second);
-        let is_crowded = self.log_dirs.opened()[dir_index].storage().is_near_reserve();
-        let urgency = if is_crowded { Urgency::CrowdedDisk } else { Urgency::Routine };
+        let room_bytes = self.log_dirs.opened()[dir_index].storage().bytes_until_crowded();
+        let urgency = if room_bytes == 0 { Urgency::CrowdedDisk } else { Urgency::Routine };
         if self.cache_dir() == Some(dir_index) {
-            self.cache.trim(is_crowded);
+            self.cache.trim(room_bytes);
             self.forget_counts_of_deleted_topics();
         }
         let mut logs =

@@ -80,14 +80,16 @@ impl LogDir {
         if_found(self.context.files.remove_dir_all(&dir)).context("remove", &dir).map(drop)
     }
 
-    /// Whether so little space is left that what the bucket has should give way.
-    pub fn is_near_reserve(&self) -> bool {
+    /// How much may be written before what the bucket has should give way.
+    pub fn bytes_until_crowded(&self) -> u64 {
         const MARGIN_BYTES_MAX: u64 = 1 << 30;
-        self.context.files.disk_space(self.path()).is_ok_and(|space| {
+        self.context.files.disk_space(self.path()).map_or(u64::MAX, |space| {
             let margin_bytes = MARGIN_BYTES_MAX.min(space.total_bytes / 5);
             let free_bytes = self.context.files.free_bytes(self.path()).unwrap_or(u64::MAX);
-            free_bytes.min(space.usable_bytes).saturating_sub(margin_bytes)
-                <= self.context.reserve.reserve_bytes
+            free_bytes
+                .min(space.usable_bytes)
+                .saturating_sub(margin_bytes)
+                .saturating_sub(self.context.reserve.reserve_bytes)
         })
     }
 

@@ -175,3 +175,16 @@ async fn the_last_uploaded_offset_outlasts_its_record() {
         .await;
     assert_eq!(listed.unwrap().offset, 19);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_cache_takes_no_more_than_its_disk_has_room_for() {
+    let it = TieredNode::with_history().await;
+    let cache = crate::remote::cache::ChunkCache::new(&it.node.env, 1 << 30);
+    let mut chunk = ottla_remote::Entry::default();
+    chunk.size_bytes = 8 << 20;
+    cache.trim(20 << 20);
+    assert_eq!(
+        [1, 2, 3].map(|log_id| cache.reserve(log_id, &chunk).is_some()),
+        [true, true, false]
+    );
+}
