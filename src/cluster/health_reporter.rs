@@ -98,6 +98,9 @@ impl HealthReporter {
         while !self.committed_metadata.image().has_replication()
             && committed.changed().await.is_ok()
         {}
+        if self.committed_metadata.image().node_marks().is_marked(self.lifecycle.id) {
+            tracing::warn!("this node is retired or in maintenance; see `ottla tools maintenance`");
+        }
         let interval = (lag_max / INTERVALS_PER_LAG_LIMIT).clamp(INTERVAL_MIN, INTERVAL_MAX);
         tokio::select! {
             biased;
@@ -125,7 +128,7 @@ impl HealthReporter {
         let dirs = Vec::from_iter(
             self.replicas.log_dirs.describe(None).into_iter().filter_map(|it| it.online),
         );
-        let rooms = dirs.iter().filter(|it| !it.is_cordoned).map(|it| {
+        let rooms = dirs.iter().filter(|it| !it.is_cordoned && !it.refuses_new_logs).map(|it| {
             it.space
                 .usable_bytes
                 .saturating_sub(it.reserve_bytes.max(it.space.total_bytes / 100 * free_percent))

@@ -110,7 +110,7 @@ pub(super) fn set_target(
 }
 
 /// Returns to the replicas from before the reassignment.
-fn cancel(
+pub(super) fn cancel(
     election: &LeaderElection<'_>,
     change: &mut PartitionChangeBuilder<'_>,
     topic: &TopicImage,

@@ -32,7 +32,8 @@ async fn balance_while_enabled(apis: &ControllerApis, metrics: &Metrics) -> Opti
     let ControllerApis { env, handle, .. } = apis;
     let mut balancer = Balancer::default();
     loop {
-        let config = Some(apis.config.load_full()).filter(|it| it.replication.balancer_enable)?;
+        let config = Some(apis.config.load_full())
+            .filter(|it| it.replication.balancer_enable || balancer.move_count() > 0)?;
         let (image, reports) = handle.submit(ReadDiskReportsParams).await.ok()?;
         let (now, old_status) = (env.clock.now(), balancer.status);
         let step = env.tasks.spawn_blocking(move || {
@@ -47,6 +48,12 @@ async fn balance_while_enabled(apis: &ControllerApis, metrics: &Metrics) -> Opti
         });
         let moves;
         (moves, balancer) = step.await.ok()?;
+        if let count @ 1.. = moves.cancellation_count() {
+            tracing::warn!(
+                count,
+                "the balancer cancels moves, because a broker is full or down, or it was turned off"
+            );
+        }
         handle.submit(moves).await.ok()?;
         report(&balancer, old_status, metrics);
         env.clock.sleep(STEP_INTERVAL).await;

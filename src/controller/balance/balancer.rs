@@ -1,7 +1,7 @@
 //! Decides when the cluster moves replicas by itself. Nothing of this is replicated: a new active
 //! controller counts all times anew, and takes the moves under way for an operator's.
 //!
-//! A plan is carried out to its end, a few moves at a time, unless a broker comes or goes.
+//! A plan is carried out to its end, a few moves at a time, unless a broker or a setting changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,6 +20,9 @@ const COPIES_MAX: usize = 8;
 const MOVES_PER_STEP_MAX: usize = 1_000;
 /// Beyond twice the time that the throttle needs for them.
 const MOVE_PATIENCE: Duration = Duration::from_secs(600);
+/// For this long, a broker's report may be from before the end of a copy.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+const PLAN_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 type PartitionKey = (TopicId, i32);
 
@@ -45,6 +48,8 @@ pub enum BalancerStatus {
     Yielding,
     #[error("the balancer waits for broker {0}, which is down or in maintenance")]
     Awaiting(BrokerId),
+    #[error("the balancer gives broker {0} nothing, because one of its disks is too full")]
+    NoRoom(BrokerId),
     #[error(
         "the balancer does nothing while {down} of {all} brokers are down; start or retire them"
     )]
@@ -79,6 +84,8 @@ struct PlannedMove {
     key: PartitionKey,
     from: Vec<BrokerId>,
     to: Vec<BrokerId>,
+    size_bytes: u64,
+    scope: PlanScope,
 }
 
 /// What the moves under way leave of a broker.
@@ -111,14 +118,16 @@ pub struct Balancer {
     /// The brokers that are down, have replicas, and are not retired.
     down_since: BTreeMap<BrokerId, Instant>,
     states: BTreeMap<BrokerId, BrokerState>,
+    keys: Option<ReplicationKeys>,
     calm_since: Instant,
     next_plan: Instant,
     /// How many brokers had reported their disks at the last plan.
     report_count: usize,
     queue: Vec<PlannedMove>,
-    scope: PlanScope,
-    /// The targets of the moves that this balancer has started.
-    own_moves: BTreeMap<PartitionKey, Vec<BrokerId>>,
+    /// The moves that this balancer has started.
+    own_moves: BTreeMap<PartitionKey, PlannedMove>,
+    /// Those that the reports may not show yet, each with the time of its end.
+    ended_moves: Vec<(Instant, PlannedMove)>,
     /// When one of them last began or ended.
     last_progress: Instant,
     pub status: BalancerStatus,
@@ -139,6 +148,10 @@ impl BalancerInput<'_> {
     fn size_bytes(&self, key: PartitionKey, partition: &PartitionRegistration) -> Option<u64> {
         let report = self.reports.get(&partition.leader?)?;
         Some(report.log_bytes.get(&key).copied().unwrap_or(report.other_log_bytes))
+    }
+
+    fn is_full(&self, id: BrokerId) -> bool {
+        self.reports.get(&id).is_some_and(|it| it.room_bytes == 0)
     }
 
     fn active_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> {
@@ -162,16 +175,21 @@ impl Balancer {
         self.queue.len() + self.own_moves.len()
     }
 
-    /// Returns the moves to start now. Call it about once a second. It may take as long as a plan.
+    /// Returns the moves to start or cancel now. Call it about once a second. It may take as long as a plan.
     pub fn step(&mut self, input: &BalancerInput<'_>) -> StartMovesParams {
-        let old_count = self.own_moves.len();
-        self.own_moves.retain(|key, to| {
-            input.partition(*key).is_some_and(|it| it.is_reassigning() && target_of(it) == *to)
-        });
-        if old_count == 0 || self.own_moves.len() < old_count {
-            self.last_progress = input.now;
-        }
+        self.note_ended_moves(input);
         let used = self.survey_brokers(input);
+        let cancellations = Vec::from_iter(
+            self.own_moves.values().filter_map(|it| self.cancel_if_harmful(input, it)),
+        );
+        if !cancellations.is_empty() || self.keys.as_ref() != Some(input.keys) {
+            self.keys = Some(input.keys.clone());
+            self.queue.clear();
+            self.next_plan = input.now;
+        }
+        if !cancellations.is_empty() || !input.keys.balancer_enable {
+            return StartMovesParams { moves: cancellations };
+        }
         let down = self.down_since.len();
         let all = down + input.active_brokers().count();
         // A rack that is cut off returns, and its replicas might fill the others' disks.
@@ -184,7 +202,7 @@ impl Balancer {
             (find(BrokerState::Leaving), self.find_obstacle(input, find(BrokerState::Away)));
         if obstacle.is_some() {
             self.calm_since = input.now;
-            self.queue.retain(|_| self.scope == PlanScope::Necessary);
+            self.queue.retain(|it| it.scope == PlanScope::Necessary);
         }
         let is_calm = self.calm_since + millis(input.keys.balancer_delay_ms) <= input.now;
         let mut capacities = self.capacities(input);
@@ -199,16 +217,63 @@ impl Balancer {
             }
         }
         let moves = self.take_moves(input, &mut capacities);
+        let full = self
+            .states
+            .iter()
+            .find(|(id, state)| **state == BrokerState::Open && input.is_full(**id));
         self.status = match (obstacle, leaving) {
             _ if self.is_stuck(input) => BalancerStatus::Stuck,
             _ if self.move_count() > 0 => BalancerStatus::Moving,
             (Some(BalancerStatus::Yielding), _) => BalancerStatus::Yielding,
             (_, Some(id)) => BalancerStatus::Stranded(id),
             (Some(status), None) => status,
-            (None, None) if is_calm => BalancerStatus::Idle,
+            (None, None) if is_calm => {
+                full.map_or(BalancerStatus::Idle, |(id, _)| BalancerStatus::NoRoom(*id))
+            }
             (None, None) => BalancerStatus::Settling,
         };
         StartMovesParams { moves }
+    }
+
+    fn note_ended_moves(&mut self, input: &BalancerInput<'_>) {
+        self.ended_moves.retain(|(time, _)| input.now < *time + REPORT_AGE_MAX);
+        if self.own_moves.is_empty() {
+            self.last_progress = input.now;
+        }
+        for (key, own) in std::mem::take(&mut self.own_moves) {
+            if input.partition(key).is_some_and(|it| it.is_reassigning() && target_of(it) == own.to)
+            {
+                self.own_moves.insert(key, own);
+            } else {
+                self.ended_moves.push((input.now, own));
+                self.last_progress = input.now;
+            }
+        }
+    }
+
+    fn cancel_if_harmful(&self, input: &BalancerInput<'_>, own: &PlannedMove) -> Option<Move> {
+        let partition = input.partition(own.key)?;
+        let is_new = |id: &BrokerId| partition.adding_replicas.contains(id);
+        let is_obstacle = |id: &BrokerId| {
+            if is_new(id) {
+                input.is_full(*id) || self.states.get(id) == Some(&BrokerState::Leaving)
+            } else {
+                // The move would end by dropping a copy that is needed now.
+                own.scope == PlanScope::Even && !is_active(input.image, *id)
+            }
+        };
+        let mut absent = own.to.iter().filter(|id| !partition.isr.contains(id));
+        // The throttle ends with the balancer.
+        let is_harmful = !input.keys.balancer_enable || absent.any(is_obstacle);
+        // Only an old replica that leads is sure to have all records.
+        let can_revert = partition.leader.is_some_and(|id| !is_new(&id));
+        let ((topic_id, index), partition_epoch) = (own.key, partition.partition_epoch);
+        (is_harmful && can_revert).then_some(Move {
+            topic_id,
+            index,
+            partition_epoch,
+            replicas: None,
+        })
     }
 
     /// What keeps the balancer from all moves but the necessary ones.
@@ -242,6 +307,11 @@ impl Balancer {
             .iter()
             .map(|(id, it)| (*id, Capacity { room_bytes: it.room_bytes, copy_count: 0 }));
         let mut capacities = Capacities(rooms.collect());
+        for (_, PlannedMove { from, to, size_bytes, .. }) in &self.ended_moves {
+            for id in to.iter().filter(|id| !from.contains(id)) {
+                capacities.take_room(*id, *size_bytes);
+            }
+        }
         for (topic, index, partition) in input.image.topics().partitions() {
             let is_copying =
                 |id: &BrokerId| is_active(input.image, *id) && !partition.isr.contains(id);
@@ -319,11 +389,12 @@ impl Balancer {
             key: (topic.id, index),
             from: old.replicas,
             to,
+            size_bytes: old.size_bytes,
+            scope,
         });
         self.queue = moves.filter(|it| it.from != it.to).collect();
-        self.scope = scope;
         self.report_count = input.reports.len();
-        self.next_plan = now + millis(keys.balancer_delay_ms);
+        self.next_plan = now + millis(keys.balancer_delay_ms).min(PLAN_INTERVAL_MAX);
     }
 
     /// A move that no longer fits is left to the next plan.
@@ -331,7 +402,7 @@ impl Balancer {
         let mut moves = Vec::new();
         for next in std::mem::take(&mut self.queue) {
             let is_current = |it: &&PartitionRegistration| {
-                may_move(it, self.scope) && target_of(it) == next.from
+                may_move(it, next.scope) && target_of(it) == next.from
             };
             let Some(partition) = input.partition(next.key).filter(is_current) else { continue };
             let Some((leader, size_bytes)) =
@@ -348,14 +419,14 @@ impl Balancer {
                     capacities.take_room(id, size_bytes);
                     capacities.count_copy(leader, id);
                 }
-                self.own_moves.insert(next.key, next.to.clone());
                 let (topic_id, index) = next.key;
                 moves.push(Move {
                     topic_id,
                     index,
                     partition_epoch: partition.partition_epoch,
-                    replicas: next.to,
+                    replicas: Some(next.to.clone()),
                 });
+                self.own_moves.insert(next.key, PlannedMove { size_bytes, ..next });
             }
         }
         moves

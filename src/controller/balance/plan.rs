@@ -28,10 +28,9 @@ pub struct PlanPartition<'a> {
     pub is_pinned: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlanScope {
     /// Only the partitions change that have another factor, or a replica on a broker to be emptied.
-    #[default]
     Necessary,
     Even,
 }

@@ -7,7 +7,7 @@ use crate::brokers::ControllerSoftState;
 use crate::election::LeaderElection;
 use crate::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use crate::partition_change::PartitionChangeBuilder;
-use crate::reassign_partitions::set_target;
+use crate::reassign_partitions::{cancel, set_target};
 use ottla_base::common::{BrokerId, TopicId};
 use ottla_metadata::Image;
 
@@ -49,12 +49,19 @@ pub(super) struct Move {
     pub index: i32,
     /// The move is left out if the partition has changed since.
     pub partition_epoch: i32,
-    pub replicas: Vec<BrokerId>,
+    /// `None` cancels the move under way.
+    pub replicas: Option<Vec<BrokerId>>,
 }
 
 #[derive(Default)]
 pub struct StartMovesParams {
     pub(super) moves: Vec<Move>,
+}
+
+impl StartMovesParams {
+    pub fn cancellation_count(&self) -> usize {
+        self.moves.iter().filter(|it| it.replicas.is_none()).count()
+    }
 }
 
 impl ControllerRequest for StartMovesParams {
@@ -73,13 +80,19 @@ impl ControllerRequest for StartMovesParams {
                 .partition(next.index)
                 .filter(|it| it.partition_epoch == next.partition_epoch)?;
             let mut change = PartitionChangeBuilder::new(topic.id, next.index, partition);
-            set_target(image, &mut change, &next.replicas);
+            match &next.replicas {
+                Some(replicas) => set_target(image, &mut change, replicas),
+                None => cancel(&election, &mut change, topic, next.index).ok()?,
+            }
             election.finish_reassignment(&mut change, topic);
             change.build().map(Into::into)
         });
         let mut plan = ControllerResult { records: records.collect(), response: () };
         plan.keep_first_batch(cx);
-        self.moves.iter().for_each(|it| soft.returns.note_claim(it.replicas[0], cx));
+        self.moves
+            .iter()
+            .flat_map(|it| &it.replicas)
+            .for_each(|ids| soft.returns.note_claim(ids[0], cx));
         plan
     }
 }

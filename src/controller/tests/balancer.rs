@@ -14,6 +14,10 @@ struct Cluster {
     capacity_bytes: u64,
     /// Whether new replicas catch up.
     can_copy: bool,
+    /// This broker reports no room.
+    full_broker: Option<i32>,
+    /// The reports stay as they were with these counts.
+    reported_counts: Option<[u64; 5]>,
 }
 
 impl Cluster {
@@ -26,6 +30,7 @@ impl Cluster {
                 .unwrap();
         }
         let keys = ReplicationKeys {
+            balancer_enable: true,
             balancer_delay_ms: 10_000,
             balancer_dead_broker_timeout_ms: 50_000,
             ..BrokerConfig::default().replication
@@ -37,6 +42,8 @@ impl Cluster {
             min_isr: 1,
             capacity_bytes: 1000,
             can_copy: true,
+            full_broker: None,
+            reported_counts: None,
         }
     }
 
@@ -81,8 +88,11 @@ impl Cluster {
 
     fn run(&mut self, seconds: u64) -> ([u64; 5], BalancerStatus) {
         for _ in 0..seconds {
-            let reports = (1..).map(BrokerId).zip(self.counts()).map(|(id, count)| {
-                let room_bytes = self.capacity_bytes.saturating_sub(10 * count);
+            let counts = self.reported_counts.unwrap_or(self.counts());
+            let reports = (1..).map(BrokerId).zip(counts).map(|(id, count)| {
+                let capacity_bytes =
+                    if self.full_broker == Some(id.0) { 0 } else { self.capacity_bytes };
+                let room_bytes = capacity_bytes.saturating_sub(10 * count);
                 (id, Arc::new(DiskReport { room_bytes, other_log_bytes: 10, ..Default::default() }))
             });
             let (image, now) = (self.controller.image(), self.controller.now);
@@ -185,4 +195,62 @@ fn no_move_is_worth_a_pause_of_the_commits_or_a_guess_about_racks() {
     let mut it = Cluster::new();
     it.controller.submit(registration(6, 1)).unwrap();
     assert_eq!(it.run(20), (UNTOUCHED, BalancerStatus::MixedRacks));
+}
+
+#[test]
+fn a_copy_takes_room_until_the_reports_can_show_it() {
+    let mut it = Cluster { capacity_bytes: 55, reported_counts: Some(UNTOUCHED), ..Cluster::new() };
+    it.keys.balancer_delay_ms = 1_000;
+    assert_eq!(it.run(8).0[3..], [5, 5]);
+}
+
+#[test]
+fn moves_to_a_broker_that_fills_up_are_cancelled_and_go_elsewhere() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    it.controller.fence(1);
+    assert!(it.run(55).0[4] > 0);
+    it.full_broker = Some(5);
+    assert_eq!(it.run(1).0[4], 0);
+    it.can_copy = true;
+    assert_eq!(it.run(30), ([0, 20, 20, 20, 0], BalancerStatus::NoRoom(BrokerId(5))));
+}
+
+#[test]
+fn a_needless_move_drops_no_copy_while_one_that_should_stay_is_down() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    it.run(12);
+    it.controller.fence(1);
+    it.run(1);
+    for (.., partition) in it.controller.image().topics().partitions() {
+        assert!(!partition.is_reassigning() || partition.removing_replicas.contains(&BrokerId(1)));
+    }
+}
+
+#[test]
+fn a_changed_setting_ends_the_plan() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    let (begun, _) = it.run(12);
+    it.keys.balancer_excluded_topics = vec!["t".into()];
+    it.can_copy = true;
+    assert_eq!(it.run(20).0[3..], begun[3..]);
+}
+
+#[test]
+fn a_long_delay_does_not_put_off_a_replacement_once_there_is_room() {
+    let mut it = Cluster { capacity_bytes: 0, ..Cluster::new() };
+    it.keys.balancer_delay_ms = 86_400_000;
+    it.controller.fence(1);
+    assert_eq!(it.run(55).0, UNTOUCHED);
+    it.capacity_bytes = 1000;
+    assert_eq!(it.run(70).0[0], 0);
+}
+
+#[test]
+fn turning_the_balancer_off_restores_the_factor_even_after_a_target_has_died() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    it.run(12);
+    it.controller.fence(5);
+    it.run(70);
+    it.keys.balancer_enable = false;
+    assert_eq!((it.run(20).0, it.balancer.move_count()), (UNTOUCHED, 0));
 }

@@ -60,6 +60,8 @@ pub struct OnlineDirDescription {
     pub reserve_bytes: u64,
     pub space: DiskSpace,
     pub is_cordoned: bool,
+    /// A log could not be created lately, as for lack of inodes.
+    pub refuses_new_logs: bool,
     /// Sorted by partition.
     pub logs: Vec<LogDescription>,
 }
@@ -243,6 +245,7 @@ impl LogDirectories {
                 reserve_bytes: dir.storage().reserve_bytes(),
                 space,
                 is_cordoned: self.is_cordoned(dir),
+                refuses_new_logs: self.refuses_new_logs(dir_index),
                 logs,
             }),
             Err(source) => {

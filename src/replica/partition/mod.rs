@@ -259,7 +259,7 @@ impl Partition {
             if state.log().is_none() {
                 tracing::warn!(
                     partition = %partition.name(),
-                    "a partition whose only replica is lost begins anew, empty"
+                    "a partition whose only replica is lost begins anew, empty or from its bucket"
                 );
                 partition.dir_index.store(dir_index, Ordering::Release);
                 state.tier.is_enabled = partition.config().is_in_bucket();
