@@ -5,6 +5,7 @@ imagePullSecrets: []
 # The number of pods. Each is a broker, and its index is its node id.
 brokers: 3
 # How many of the first pods are also the quorum's voters: 1, 3 or 5. This cannot change later.
+# With 1, topics get one replica by default, however many brokers there are.
 controllers: 3
 # Fills new brokers, and replaces the replicas of dead ones.
 balancer: false
@@ -13,7 +14,7 @@ retireArguments: ""
 # Has Kubernetes refuse a scale-down that skips the hook. Installing this takes cluster-wide rights.
 scaleGuard: true
 
-# The nodes' settings, such as `num.partitions: 6`. Secret ones belong in `env`.
+# The nodes' settings, such as `num.partitions: 6`. Secret ones belong in `env`. Quote numbers of more than 15 digits.
 settings: {}
 
 # These cannot change later.

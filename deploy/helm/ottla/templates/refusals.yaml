@@ -18,9 +18,18 @@
   {{- fail "external.type would let anybody in: set sasl.existingSecret or external.allowWithoutSasl" }}
 {{- else if and .tieredStorage.url (not .tieredStorage.existingSecret) (not (hasKey .settings "ottla.remote.s3.credentials")) }}
   {{- fail "tieredStorage.url needs tieredStorage.existingSecret, or for a role the setting ottla.remote.s3.credentials" }}
+{{- else if and .tieredStorage.existingSecret (not .tieredStorage.url) }}
+  {{- fail "tieredStorage.existingSecret needs tieredStorage.url" }}
+{{- else if and (get .settings "authorizer.class.name") (not .sasl.existingSecret) (not .tls.existingSecret) }}
+  {{- fail "an authorizer needs sasl.existingSecret or tls.existingSecret, or it cannot tell the nodes from other clients" }}
 {{- end }}
 {{- $reserved := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "broker.rack" "log.dir" "log.dirs" "metadata.log.dir"
   "ottla.sasl" "ottla.tls" "ottla.http.host" "ottla.http.port" "ottla.http.tls" "ottla.http.login.required" }}
+{{- range .env }}
+  {{- if has (trimPrefix "KAFKA_" .name | trimPrefix "CFG_" | lower | replace "_" ".") $reserved }}
+    {{- fail (printf "env cannot have %s, which the chart decides" .name) }}
+  {{- end }}
+{{- end }}
 {{- range $key, $value := .settings }}
   {{- if or (has $key $reserved) (hasKey (include "ottla.settings" $ | fromYaml) $key) }}
     {{- fail (printf "settings cannot have %s, which the chart decides" $key) }}
