@@ -13,7 +13,7 @@ from nodes import start, stop
 from operators import fill, throttles
 from replicas import MIN_ISR
 from rig import Proxy, Rig, bootstrap_servers
-from runner import eventually, expect, main, timed
+from runner import PATIENCE_SECONDS, eventually, expect, main, timed
 
 BALANCER = {"ottla.balancer.enable": "true", "ottla.balancer.delay.ms": 1000, "ottla.balancer.dead.broker.timeout.ms": 5000}
 # At this rate, a copy of that many records takes more than an hour.
@@ -68,11 +68,16 @@ def change_factor() -> None:
         rig.check_spread(2)
 
 
+def begin_slowly(rig: Rig, line: str) -> subprocess.Popen:
+    process = subprocess.Popen(rig.command(f"{line} --execute --throttle {SLOW_RATE}"), stdout=subprocess.PIPE, text=True)
+    assert "Moves in progress: 1\n" in process.stdout, "the tool has shown no progress"
+    return process
+
+
 def interrupt_and_repeat(line: str, replicas: list[int]) -> None:
     with Rig({}) as rig:
         fill(rig.start(), rig.create("bulk", [[1, 3]]), RECORD_COUNT)
-        process = subprocess.Popen(rig.command(f"{line} --execute --throttle {SLOW_RATE}"), stdout=subprocess.PIPE, text=True)
-        assert "Moves in progress: 1\n" in process.stdout, "the tool has shown no progress"
+        process = begin_slowly(rig, line)
         time.sleep(WATCH_SECONDS)
         process.kill()
         eventually(lambda: rig.tool(line, "bulk-0: already moving"))
@@ -81,6 +86,40 @@ def interrupt_and_repeat(line: str, replicas: list[int]) -> None:
         eventually(lambda: expect(throttles(rig, "bulk"), set(), "the throttles"))
         rig.wait_for_records("bulk", RECORD_COUNT)
         rig.execute(line, "No replica needs to move")
+
+
+def overrule_rebalance() -> None:
+    with Rig({}) as rig:
+        fill(rig.start(), rig.create("bulk", [[1, 3]]), RECORD_COUNT)
+        rig.create("idle", [[2]])
+        process = begin_slowly(rig, "rebalance --drain 3")
+        plan = rig.node(1).disk / "plan.json"
+        plan.write_text('{"version":1,"partitions":[{"topic":"bulk","partition":0,"replicas":[1,2]}]}')
+        rig.tool(f"reassign-partitions --cancel --reassignment-json-file {plan}")
+        expect(process.wait(PATIENCE_SECONDS), 1, "the exit code after a cancellation")
+        begin_slowly(rig, "rebalance --drain 3").kill()
+        rig.execute(f"replication-factor --topic idle --factor 1 --throttle {SLOW_RATE}", "Other moves keep the throttle")
+        rig.tool("rebalance --drain 3 --execute --throttle 50000000", "The cluster is balanced")
+        rig.wait_for_records("bulk", RECORD_COUNT)
+
+
+def drop_laggard() -> None:
+    with Rig({}) as rig:
+        fill(rig.start(), rig.create("bulk", [[2, 3]]), RECORD_COUNT)
+        rig.create("other", [[2, 3]])
+        begin_slowly(rig, "replication-factor --topic bulk --factor 3").kill()
+        rig.execute("replication-factor --topic bulk --factor 2")
+        eventually(lambda: expect(sorted(rig.partition("bulk").replica_nodes), [2, 3], "the replicas"))
+
+
+def hide_topic() -> None:
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    with Rig({"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as rig:
+        rig.start().create("hidden", [[3]])
+        rig.tool("acls --add --allow-principal User:other --topic hidden")
+        eventually(lambda: expect(any(ask.metadata(node.external).topics for node in rig.nodes), False, "a topic is visible"))
+        for line in ("maintenance --node 3", "replication-factor --all-topics --factor 3"):
+            rig.check_refused(line, "Broker 3 also has hidden-0")
 
 
 def maintain() -> None:
@@ -99,6 +138,8 @@ def maintain() -> None:
         time.sleep(WATCH_SECONDS)
         rig.wait_for_leaders("bulk", [1, 2, 1])
         rig.execute("maintenance --node 2", "the quorum has no majority", code=1)
+        rig.execute("retire --node 2", "The quorum would be lost", code=1)
+        rig.execute("maintenance --node 2 --end", "Still in maintenance: node 3")
         rig.execute("maintenance --node 3 --end", "Back in service: node 3")
         rig.wait_for_leaders("bulk", [1, 2, 3])
         rig.wait_for_records("bulk", RECORD_COUNT)
@@ -207,6 +248,9 @@ TESTS = {
     "retire refuses without a majority, enough brokers, room or a leader": refuse_retirement,
     "retire refuses for cut records and strays, and a node serves again after --cancel": cancel_and_find_stray,
     "rebalance gives a new broker its share of each topic": spread_each_topic,
+    "rebalance reports a cancellation, keeps its throttle beside other tools, and takes a new one": overrule_rebalance,
+    "a smaller factor drops the replica that lags": drop_laggard,
+    "a user who cannot see all topics is refused": hide_topic,
     "leaders return after the brokers' proxies restart": restart_proxies,
 }
 main(TESTS, {}, after_failure=lambda: None)

@@ -45,6 +45,12 @@ pub fn moves(
     moves
 }
 
+/// A list that no request can hold becomes `*`. Replicas that are in sync are never throttled.
+fn replica_list(entries: BTreeSet<String>) -> String {
+    let list = java::join(entries, ",");
+    if list.len() > i16::MAX as usize { "*".to_owned() } else { list }
+}
+
 /// Limits the traffic between brokers to `rate` bytes per second.
 pub fn limit_replication(
     admin: &mut Admin,
@@ -61,8 +67,8 @@ pub fn limit_replication(
     }
     for (topic, [leaders, followers]) in lists {
         let changes = [
-            set_config(LEADER_REPLICAS, &java::join(leaders, ",")),
-            set_config(FOLLOWER_REPLICAS, &java::join(followers, ",")),
+            set_config(LEADER_REPLICAS, &replica_list(leaders)),
+            set_config(FOLLOWER_REPLICAS, &replica_list(followers)),
         ];
         admin.alter_configs(RequestTarget::Any, ResourceType::Topic, topic, &changes)?;
     }
@@ -111,6 +117,12 @@ mod tests {
     use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 
     use super::*;
+
+    #[test]
+    fn thousands_of_replicas_are_throttled_by_a_wildcard() {
+        let list = |count| replica_list((0..count).map(|index| format!("{index}:1")).collect());
+        assert_eq!([list(2), list(9_000)], ["0:1,1:1", "*"]);
+    }
 
     #[test]
     fn a_replica_that_is_still_being_added_is_no_source() {

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use super::layout::{Layout, min_isrs};
 use super::moves::Plan;
-use super::{EXECUTE, NOT_EXECUTED, POLL_PAUSE, THROTTLE, connect, list_of, throttle_rate};
-use crate::admin::partitions_in;
+use super::{EXECUTE, NOT_EXECUTED, THROTTLE, connect, list_of, throttle_rate};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::reassign::DISABLE_RACK_AWARE;
 use crate::{Output, ToolError, ToolResult, ensure};
@@ -22,8 +21,6 @@ const OPTIONS: &[OptionSpec] = &[
     THROTTLE,
     DISABLE_RACK_AWARE,
 ];
-/// A broker may learn of the last move's end after the tool.
-const CHECKS_MAX: usize = 10;
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
@@ -58,19 +55,13 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return writeln!(out, "{NOT_EXECUTED}");
     }
     plan.execute(admin, rate, out)?;
-    for _ in 0..CHECKS_MAX {
-        if partitions_in(&admin.describe_topics(&names)?)
-            .all(|(_, it)| it.replica_nodes.len() == factor)
-        {
-            return writeln!(out, "The replication factor is {factor}.");
-        }
-        std::thread::sleep(POLL_PAUSE);
-    }
-    Err(ToolError::message("Something else has changed the replicas meanwhile. Run this again."))
+    plan.verify(admin)?;
+    writeln!(out, "The replication factor is {factor}.")
 }
 
 fn chosen_topics<'a>(options: &'a Options, layout: &'a Layout) -> ToolResult<BTreeSet<&'a str>> {
     if options.has("all-topics") {
+        layout.check_visibility(&layout.live())?;
         return Ok(layout
             .topics
             .iter()

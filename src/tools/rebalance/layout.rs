@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::reassign::directories::Locations;
 use crate::reassign::throttles::FOLLOWER_RATE;
 use crate::reassign::{Assignment, assignment_of};
-use crate::{Exception, ToolResult, java};
+use crate::{Exception, ToolError, ToolResult, java};
 use ottla_base::common::TopicPartition;
 use ottla_controller::ConfigOperation;
 use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY, parse_node_ids};
@@ -167,7 +167,9 @@ impl Layout {
         paths.sort();
         // An old broker does not tell its free space.
         let free = directories.iter().map(|it| u64::try_from(it.usable_bytes).unwrap_or(u64::MAX));
-        let room_bytes = free.fold(0, u64::saturating_add) / 100 * USABLE_PERCENT;
+        // Logs are spread by their number, so the fullest directory gets its share too.
+        let room_bytes =
+            free.min().unwrap_or(0).saturating_mul(paths.len() as u64) / 100 * USABLE_PERCENT;
         self.disks.insert(broker, Disks { paths, room_bytes });
         Ok(())
     }
@@ -179,6 +181,32 @@ impl Layout {
     /// The brokers with any replica, even one that is being removed.
     pub fn used(&self) -> BTreeSet<i32> {
         partitions_in(&self.topics).flat_map(|(_, it)| &it.replica_nodes).map(|id| id.0).collect()
+    }
+
+    /// Leaves out replicas that are out of sync while more than `factor` remain. A smaller factor waits for all that stay.
+    pub fn without_laggards(&self, name: &TopicPartition, factor: usize) -> Vec<i32> {
+        let mut ids = self.current[name].clone();
+        let partition =
+            self.topics.get(&*name.topic).and_then(|it| it.partitions.get(name.partition as usize));
+        let lags = |id: &i32| partition.is_some_and(|it| !it.isr_nodes.contains(&(*id).into()));
+        while ids.len() > factor
+            && let Some(index) = ids.iter().rposition(lags)
+        {
+            ids.remove(index);
+        }
+        ids
+    }
+
+    /// ACLs may hide a topic from this tool's user, but not its logs on these `brokers`.
+    pub fn check_visibility(&self, brokers: &BTreeSet<i32>) -> ToolResult {
+        let mut logs = self.locations.current.keys().filter(|it| brokers.contains(&it.broker));
+        match logs.find(|it| !self.current.contains_key(&it.partition)) {
+            Some(log) => Err(ToolError::message(format!(
+                "Broker {} also has {}. Run this again, as a user who may describe all topics.",
+                log.broker, log.partition
+            ))),
+            None => Ok(()),
+        }
     }
 
     pub fn leaderless(&self) -> BTreeSet<TopicPartition> {

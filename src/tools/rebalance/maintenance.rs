@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::layout::{Marks, min_isrs, registered_brokers};
+use super::layout::{Layout, Marks, min_isrs, registered_brokers};
 use super::moves::elect_preferred;
 use super::{EXECUTE, NOT_EXECUTED, connect, count_down, node_ids};
 use crate::admin::{Admin, partitions_in};
@@ -54,22 +54,52 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     if options.has("end") {
         return end(admin, &options, &nodes, out);
     }
-    // All of these may be stopped at the same time.
-    let resting = &nodes | &marks.maintenance;
-    let risks = find_risks(admin, &quorum, &resting)?;
-    let risks =
-        String::from_iter(risks.iter().map(|it| format!("Without {}, {it}.\n", names(&resting))));
-    ensure(
-        risks.is_empty() || options.has("force"),
-        format!("{risks}Nothing was changed. Add --force to go on anyway."),
-    )?;
+    if !options.has("force") {
+        Layout::fetch(admin, &options)?.check_visibility(&nodes)?;
+    }
+    let risks = check_risks(admin, &options, &quorum, &nodes, &marks)?;
     writeln!(out, "{risks}Leaderships to hand over: {}", count_movable(admin, &nodes)?)?;
     if !options.has("execute") {
         return writeln!(out, "{NOT_EXECUTED}");
     }
     Marks::change(admin, MAINTENANCE_KEY, ConfigOperation::Append, &nodes)?;
+    // Another command may have passed the same check meanwhile.
+    let new_marks = Marks::fetch(admin)?;
+    if !new_marks.maintenance.is_subset(&(&nodes | &marks.maintenance))
+        && let Err(error) = check_risks(admin, &options, &quorum, &nodes, &new_marks)
+    {
+        Marks::change(
+            admin,
+            MAINTENANCE_KEY,
+            ConfigOperation::Subtract,
+            &(&nodes - &marks.maintenance),
+        )?;
+        return Err(error);
+    }
     count_down("Leaderships left", out, |_| count_movable(admin, &nodes))?;
-    writeln!(out, "In maintenance: {}", names(&resting))
+    writeln!(out, "In maintenance: {}", names(&(&nodes | &new_marks.maintenance)))
+}
+
+/// Returns the risks that `--force` takes. All nodes in maintenance may be stopped at the same time.
+fn check_risks(
+    admin: &mut Admin,
+    options: &Options,
+    quorum: &QuorumReport,
+    nodes: &BTreeSet<i32>,
+    marks: &Marks,
+) -> ToolResult<String> {
+    let resting = nodes | &marks.maintenance;
+    let risks = find_risks(admin, quorum, &resting)?;
+    let risks =
+        String::from_iter(risks.iter().map(|it| format!("Without {}, {it}.\n", names(&resting))));
+    let others = names(&(&resting - nodes));
+    ensure(
+        risks.is_empty() || options.has("force"),
+        format!(
+            "{risks}Already in maintenance: {others}. Nothing was changed. Add --force to go on anyway."
+        ),
+    )?;
+    Ok(risks)
 }
 
 fn names(ids: &BTreeSet<i32>) -> String {
@@ -147,5 +177,6 @@ fn end(
     })?;
     let failures = elect_preferred(admin, &preferring)?;
     ensure(failures.is_empty(), failures.join("\n"))?;
-    writeln!(out, "Back in service: {}", names(nodes))
+    let rest = &Marks::fetch(admin)?.maintenance - nodes;
+    writeln!(out, "Back in service: {}\nStill in maintenance: {}", names(nodes), names(&rest))
 }

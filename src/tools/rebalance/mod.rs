@@ -17,7 +17,7 @@ use self::layout::Layout;
 use self::moves::Plan;
 use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
-use super::reassign::DISABLE_RACK_AWARE;
+use super::reassign::{Assignment, DISABLE_RACK_AWARE, throttles};
 use super::{Output, ToolError, ToolResult, ensure, java};
 use ottla_controller::PlanScope;
 
@@ -44,7 +44,12 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let rate = throttle_rate(&options)?;
     let admin = &mut connect(&options)?;
     let message = "A reassignment is in progress. With --execute, this tool waits for it.";
-    ensure(options.has("execute") || admin.reassignments()?.is_empty(), message)?;
+    let ongoing = admin.reassignments()?;
+    ensure(options.has("execute") || ongoing.is_empty(), message)?;
+    if let Some(rate) = rate {
+        let moves = throttles::moves(&ongoing, &Assignment::new(), &Assignment::new());
+        throttles::limit_replication(admin, &moves, rate)?;
+    }
     count_down("Earlier moves in progress", out, |_| Ok(admin.reassignments()?.len()))?;
     let layout = Layout::fetch(admin, &options)?;
     let mut plan =
@@ -55,6 +60,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return writeln!(out, "{NOT_EXECUTED}");
     }
     plan.execute(admin, rate, out)?;
+    plan.verify(admin)?;
     writeln!(out, "The cluster is balanced.")
 }
 

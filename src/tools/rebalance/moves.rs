@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
+
 use super::layout::{Layout, has_throttles, min_isrs};
-use super::{count_down, plan};
-use crate::admin::{Admin, ElectionType, Reassignments, Replica};
+use super::{POLL_PAUSE, count_down, plan};
+use crate::admin::{Admin, ElectionType, Reassignments, Replica, RequestTarget};
 use crate::columns::Columns;
 use crate::reassign::directories::Locations;
-use crate::reassign::{Assignment, Directories, check_racks, throttles};
+use crate::reassign::{Assignment, Directories, assignment_of, check_racks, throttles};
 use crate::{Output, ToolError, ToolResult, ensure, java};
 use ottla_base::common::{BrokerId, TopicPartition};
 use ottla_controller::{PlanBroker, PlanPartition, PlanScope};
@@ -15,6 +17,8 @@ use ottla_protocol::error::ErrorCode;
 
 /// A controller limits the number of changes in one request.
 const PARTITIONS_PER_REQUEST: usize = 1000;
+/// A broker may learn of the last move's end after the tool.
+const CHECKS_MAX: usize = 20;
 
 pub struct Plan<'a> {
     layout: &'a Layout,
@@ -57,11 +61,14 @@ impl<'a> Plan<'a> {
                 || current[name].iter().chain(leaving).any(|id| drained.contains(id))
         };
         let offline = BTreeSet::from_iter(layout.leaderless().into_iter().filter(is_concerned));
-        let partitions = Vec::from_iter(current.iter().map(|(name, ids)| PlanPartition {
-            factor: new_factor(&name.topic).unwrap_or(ids.len()),
-            size_bytes: layout.sizes.get(name).copied().unwrap_or(0),
-            is_pinned: offline.contains(name),
-            ..plan::to_plan_partition(name, ids)
+        let partitions = Vec::from_iter(current.iter().map(|(name, ids)| {
+            let factor = new_factor(&name.topic).unwrap_or(ids.len());
+            PlanPartition {
+                factor,
+                size_bytes: layout.sizes.get(name).copied().unwrap_or(0),
+                is_pinned: offline.contains(name),
+                ..plan::to_plan_partition(name, &layout.without_laggards(name, factor))
+            }
         }));
         let planned = plan::plan_completely(current, &brokers, &partitions, scope)
             .map_err(|error| ToolError::Message(error.message))?;
@@ -107,7 +114,7 @@ impl<'a> Plan<'a> {
         let Some(first) = self.offline.first() else { return Ok(()) };
         Err(ToolError::message(format!(
             "{} partition(s) have no leader, such as {first}, so their records cannot be copied. Bring back a broker that has them. \
-             To give them up, run an unclean leader-election or delete the topic.",
+             To give them up, delete the topic, or run an unclean leader-election, if need be after starting an empty node with the lost id.",
             self.offline.len()
         )))
     }
@@ -182,12 +189,7 @@ impl<'a> Plan<'a> {
         }
         let mut failures = self.move_replicas(admin, out)?;
         if rate.is_some() {
-            // Clearing every topic also cleans up after an earlier run that was interrupted.
-            throttles::clear_brokers(admin, &self.layout.live())?;
-            for topic in admin.topic_names()? {
-                throttles::clear_topic(admin, &topic)?;
-            }
-            writeln!(out, "Removed the throttles.")?;
+            self.clear_throttles(admin, out)?;
         } else if has_throttles(admin)? {
             writeln!(
                 out,
@@ -207,6 +209,38 @@ impl<'a> Plan<'a> {
         )
     }
 
+    /// This also cleans up after an earlier run that was interrupted.
+    fn clear_throttles(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
+        let moving = BTreeSet::from_iter(admin.reassignments()?.into_keys().map(|it| it.topic));
+        for topic in admin.topic_names()?.iter().filter(|it| !moving.contains(it.as_str())) {
+            throttles::clear_topic(admin, topic)?;
+        }
+        if !moving.is_empty() {
+            return writeln!(
+                out,
+                "Other moves keep the throttle. Run this again after them, to remove it."
+            );
+        }
+        throttles::clear_brokers(admin, &self.layout.live())?;
+        writeln!(out, "Removed the throttles.")
+    }
+
+    /// Fails if a move has ended otherwise than planned.
+    pub fn verify(&self, admin: &mut Admin) -> ToolResult {
+        for _ in 0..CHECKS_MAX {
+            let current = assignment_of(&admin.list_topics()?);
+            if self
+                .awaited
+                .iter()
+                .all(|it| current.get(it).is_none_or(|ids| *ids == self.planned[it]))
+            {
+                return Ok(());
+            }
+            std::thread::sleep(POLL_PAUSE);
+        }
+        Err(ToolError::message("Moves were cancelled or changed meanwhile. Run this again."))
+    }
+
     /// Starts all moves and waits until none is in progress. Returns what went wrong, since one
     /// failure must not leave the other moves throttled and unattended.
     fn move_replicas(&self, admin: &mut Admin, out: &mut Output) -> ToolResult<Vec<String>> {
@@ -219,9 +253,10 @@ impl<'a> Plan<'a> {
         }
         let rows: Vec<_> =
             self.changes.iter().map(|(it, ids)| (it.clone(), Some(ids.clone()))).collect();
-        // A broker that has yet to learn of a move's end lists too many replicas. `rebalance` begins
-        // without any move, and also serves clusters that cannot check the factor.
-        let may_change_factor = self.scope == PlanScope::Even
+        // A broker that has yet to learn of a move's end lists too many replicas.
+        let can_check_factor =
+            admin.version::<AlterPartitionReassignmentsRequest>(RequestTarget::Controller)? >= 1;
+        let may_change_factor = !can_check_factor
             || self.changes.iter().any(|(it, ids)| self.layout.current[it].len() != ids.len());
         for batch in rows.chunks(PARTITIONS_PER_REQUEST) {
             for (partition, error) in admin.reassign(batch, may_change_factor)? {

@@ -50,7 +50,7 @@ pub(super) fn plan_completely(
         if count == factor || partition.is_pinned {
             return Ok((name.clone(), ids.iter().map(|id| id.0).collect()));
         }
-        let others = if count < known.len() { " The others are down, in maintenance, cordoned or too full." } else { "" };
+        let others = if count < known.len() { " The others are down, retired, in maintenance, cordoned or too full." } else { "" };
         Err(Exception::new(
             "org.apache.kafka.common.errors.InvalidReplicationFactorException",
             format!("The replication factor {factor} of {name} cannot be reached because only {count} broker(s) can be used.{others}"),

@@ -59,7 +59,7 @@ impl Retirement<'_> {
         Marks::change(&mut self.admin, RETIRED_KEY, ConfigOperation::Subtract, &retired)?;
         writeln!(
             out,
-            "No longer retired: {names}. Moves under way go on. Restart a node that was unregistered."
+            "No longer retired: {names}. Moves under way go on, and throttles stay. Restart a node that was unregistered."
         )
     }
 
@@ -68,17 +68,21 @@ impl Retirement<'_> {
         let quorum = QuorumReport::describe(&mut self.admin)?;
         self.check_nodes(&layout, &quorum)?;
         let plan = self.plan(&layout)?;
-        self.check_disks(&layout)?;
+        self.check_brokers(layout.live())?;
         plan.print(&mut self.admin, out)?;
         self.print_warnings(&layout, &quorum, out)?;
         if !self.options.has("execute") {
             return writeln!(out, "{NOT_EXECUTED}");
         }
         Marks::change(&mut self.admin, RETIRED_KEY, ConfigOperation::Append, &self.nodes)?;
+        writeln!(
+            out,
+            "These nodes now get no replica, even if this command fails. Undo that with --cancel."
+        )?;
         plan.execute(&mut self.admin, self.rate, out)?;
         let layout = self.move_the_rest(out)?;
-        self.check_disks(&layout)?;
-        self.check_no_logs(&layout)?;
+        self.check_brokers(&layout.live() & &self.nodes)?;
+        layout.check_visibility(&self.nodes)?;
         self.remove_votes(out)?;
         // A leader without a vote stays active for a moment, and cannot be unregistered then.
         count_down("Active controllers to be replaced", out, |_| {
@@ -102,12 +106,16 @@ impl Retirement<'_> {
         }
         let leaving = &self.nodes | &layout.marks.retired;
         ensure(!layout.live().is_subset(&leaving), "No running broker would be left.")?;
-        let (voters, live) = (&quorum.voter_ids() - &leaving, &quorum.live_voter_ids() - &leaving);
+        let (voters, mut live) =
+            (&quorum.voter_ids() - &leaving, &quorum.live_voter_ids() - &leaving);
+        if voters != quorum.voter_ids() {
+            live = &live - &layout.marks.maintenance;
+        }
         let (count, live_count) = (voters.len(), live.len());
         ensure(
             2 * live_count > count,
             format!(
-                "The quorum would be lost: {count} voter(s) would be left, of which {live_count} answer. Start or add another first."
+                "The quorum would be lost: {count} voter(s) would be left, of which {live_count} answer and are not in maintenance. Start or add another first."
             ),
         )
     }
@@ -141,8 +149,9 @@ impl Retirement<'_> {
         out.flush()
     }
 
-    fn check_disks(&mut self, layout: &Layout) -> ToolResult {
-        for id in layout.live() {
+    /// Each must know of retirements, and one that leaves must have no records that were set aside.
+    fn check_brokers(&mut self, ids: BTreeSet<i32>) -> ToolResult {
+        for id in ids {
             let matters = self.nodes.contains(&id) && !self.options.has("ignore-set-aside");
             let request =
                 DescribeLogDirsRequest { topics: Some(Vec::new()), wants_set_aside: true };
@@ -164,18 +173,6 @@ impl Retirement<'_> {
             )?;
         }
         Ok(())
-    }
-
-    /// ACLs may hide a topic from this tool's user, but not its logs.
-    fn check_no_logs(&self, layout: &Layout) -> ToolResult {
-        let mut logs = layout.locations.current.keys().filter(|it| self.nodes.contains(&it.broker));
-        match logs.find(|it| !layout.current.contains_key(&it.partition)) {
-            Some(log) => Err(ToolError::message(format!(
-                "Broker {} still has {}. Run this again, as a user who may describe all topics.",
-                log.broker, log.partition
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// Returns a layout in which the nodes have no replica.
