@@ -25,6 +25,10 @@ fn assignment(cluster: &SimCluster) -> Vec<Vec<BrokerId>> {
 
 /// Asserts that the moves end, and that the brokers of each rack then have equal shares.
 pub async fn verify_balance(cluster: &SimCluster) {
+    // A directory that could not create a log takes none for a minute.
+    if cluster.expects_storage_errors {
+        cluster.clock.sleep(60 * SECOND).await;
+    }
     let deadline = cluster.clock.deadline_in(6 * RECOVERY_TIME);
     let (mut last, mut changed_at) = (Vec::new(), cluster.clock.now());
     while cluster.clock.now() < changed_at + CALM_TIME {

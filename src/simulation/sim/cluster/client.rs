@@ -140,7 +140,7 @@ impl ClusterClient {
                 }
                 last_code = Some(code);
             }
-            self.routes.remove(&destination);
+            self.forget_route(destination);
             clock.sleep(RETRY_BACKOFF).await;
         }
         let key = R::KEY;
@@ -162,6 +162,10 @@ impl ClusterClient {
                 self.routes.extend(partition.leader.map(|leader| (destination, leader.0)));
             }
         }
+    }
+
+    pub fn forget_route(&mut self, destination: Destination) {
+        self.routes.remove(&destination);
     }
 
     async fn route(&mut self, destination: Destination) -> Option<NodeId> {

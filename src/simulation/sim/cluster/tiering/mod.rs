@@ -141,15 +141,13 @@ async fn elect(cluster: &mut SimCluster, heir: NodeId) {
 /// Describes a replica whose uploads, evictions or deletions are not done.
 fn find_backlog(client: &ClusterClient) -> Option<String> {
     let manifest = client.model().tiering.manifest.clone();
-    let given_up_end = client.model().tiering.given_up_end;
     replicas(client).into_iter().find_map(|(node, replica)| {
         let (config, snapshot) = (replica.config(), replica.snapshot()?);
         let segments = replica.with_log(Log::segments).ok()?;
         let slack = |limit: i64| (limit as u64).saturating_add(config.segment_size_bytes() as u64);
-        // Each replica of a log that is whole on disk applies the retention to its own segments.
-        // A leader may also have dropped its history in a time of disabling that its successor has missed.
-        let has_own_start =
-            !snapshot.is_leader && (config.is_backed_up() || snapshot.start_offset <= given_up_end);
+        // A follower may have applied a deletion that the leader has missed, as a deposed leader or by
+        // its own retention. The audit bounds its start.
+        let has_own_start = !snapshot.is_leader;
         let is_done = if config.is_in_bucket() {
             manifest.end_offset.max(snapshot.start_offset) == snapshot.end_offset
                 && (manifest.is_empty()

@@ -26,8 +26,6 @@ pub struct TieringModel {
     /// No start may be higher. Only retention, DeleteRecords and disabling raise this.
     pub start_max: Offset,
     pub may_be_disabled: bool,
-    /// Disabling has given up the records below this.
-    pub given_up_end: Offset,
     /// The records that were committed or read.
     pub visible: BTreeMap<Offset, RecordValue>,
     /// The records of transactions whose commit was not requested.
@@ -67,7 +65,6 @@ impl TieringModel {
 
     pub fn allow_disabling(&mut self) {
         (self.may_be_disabled, self.start_max) = (true, self.start_max.max(self.uploaded_end));
-        self.given_up_end = self.uploaded_end;
     }
 
     /// Gives up what the bucket lacks, and the transactions that are open at its end.
