@@ -183,7 +183,10 @@ impl Manifest {
     pub(crate) fn is_consistent(&self) -> bool {
         let start = start_of_run(&self.chunks, self.end_offset);
         let start = start.and_then(|offset| start_of_run(&self.pages, offset));
-        start.is_some_and(|it| (it.max(0)..=self.end_offset).contains(&self.start_offset))
+        let has_room_for_markers =
+            self.end_offset.checked_add(self.open_txns.len() as Offset).is_some();
+        has_room_for_markers
+            && start.is_some_and(|it| (it.max(0)..=self.end_offset).contains(&self.start_offset))
     }
 
     pub fn is_empty(&self) -> bool {
