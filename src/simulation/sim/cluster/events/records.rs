@@ -128,7 +128,9 @@ impl Records {
         for node in cluster.topology.nodes() {
             let mut ends = BTreeMap::new();
             let files = cluster.back_up(node).files;
-            for (path, content) in files.iter().filter(|(path, _)| is_segment(path)) {
+            // A replica that was moved away before the event only awaits its removal.
+            let is_kept = |path: &Path| is_segment(path) && !dir_name(path).ends_with("-delete");
+            for (path, content) in files.iter().filter(|(path, _)| is_kept(path)) {
                 let end = ends.entry(dir_name(path)).or_insert(0);
                 for (offset, value) in intact_records(content) {
                     if remains != Remains::UpToFirstTear || offset == *end {
