@@ -18,6 +18,7 @@ from runner import PATIENCE_SECONDS, eventually, expect, main, timed
 BALANCER = {"ottla.balancer.enable": "true", "ottla.balancer.delay.ms": 1000, "ottla.balancer.dead.broker.timeout.ms": 5000}
 # At this rate, a copy of that many records takes more than an hour.
 SLOW_RATE, RECORD_COUNT = 1000, 600
+RATES = "leader.replication.throttled.rate,follower.replication.throttled.rate"
 # How long something that must not happen gets to happen. A slow machine can only hide a failure.
 WATCH_SECONDS = 4
 
@@ -101,6 +102,25 @@ def overrule_rebalance() -> None:
         rig.execute(f"replication-factor --topic idle --factor 1 --throttle {SLOW_RATE}", "Other moves keep the throttle")
         rig.tool("rebalance --drain 3 --execute --throttle 50000000", "The cluster is balanced")
         rig.wait_for_records("bulk", RECORD_COUNT)
+
+
+def add_partition_meanwhile() -> None:
+    with Rig({}) as rig:
+        fill(rig.start(), rig.create("bulk", [[1, 3]]), RECORD_COUNT)
+        process = begin_slowly(rig, "rebalance --drain 3")
+        rig.tool("topics --alter --topic bulk --partitions 2")
+        for node in rig.nodes:
+            rig.tool(f"configs --alter --broker {node.id} --delete-config {RATES}")
+        expect(process.wait(PATIENCE_SECONDS), 1, "the exit code with a partition that the plan lacks")
+        eventually(lambda: expect(sorted(rig.partition("bulk").replica_nodes), [1, 2], "the replicas"))
+
+
+def maintain_two_at_once() -> None:
+    with Rig({}) as rig:
+        rig.start()
+        eventually(lambda: rig.tool("maintenance --node 1", "Nothing was changed"))
+        processes = [subprocess.Popen(rig.command(f"maintenance --node {id} --execute"), stdout=subprocess.DEVNULL) for id in (1, 2)]
+        assert 1 in [it.wait(PATIENCE_SECONDS) for it in processes], "both may stop, which loses the quorum"
 
 
 def drop_laggard() -> None:
@@ -249,6 +269,8 @@ TESTS = {
     "retire refuses for cut records and strays, and a node serves again after --cancel": cancel_and_find_stray,
     "rebalance gives a new broker its share of each topic": spread_each_topic,
     "rebalance reports a cancellation, keeps its throttle beside other tools, and takes a new one": overrule_rebalance,
+    "a partition that is added during a move is reported": add_partition_meanwhile,
+    "of two voters that enter maintenance at once, one is refused": maintain_two_at_once,
     "a smaller factor drops the replica that lags": drop_laggard,
     "a user who cannot see all topics is refused": hide_topic,
     "leaders return after the brokers' proxies restart": restart_proxies,

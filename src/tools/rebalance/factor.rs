@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::layout::{Layout, min_isrs};
+use super::layout::{Layout, check_visibility, min_isrs};
 use super::moves::Plan;
 use super::{EXECUTE, NOT_EXECUTED, THROTTLE, connect, list_of, throttle_rate};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
@@ -61,7 +61,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
 
 fn chosen_topics<'a>(options: &'a Options, layout: &'a Layout) -> ToolResult<BTreeSet<&'a str>> {
     if options.has("all-topics") {
-        layout.check_visibility(&layout.live())?;
+        check_visibility(&layout.topics, &layout.locations, &layout.live())?;
         return Ok(layout
             .topics
             .iter()

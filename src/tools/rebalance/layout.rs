@@ -115,6 +115,22 @@ pub fn registered_brokers(admin: &mut Admin) -> ToolResult<super::plan::Racks> {
         .collect())
 }
 
+/// ACLs may hide a topic from this tool's user, but not its logs on these `brokers`.
+pub fn check_visibility(
+    topics: &Topics,
+    locations: &Locations,
+    brokers: &BTreeSet<i32>,
+) -> ToolResult {
+    let mut logs = locations.current.keys().filter(|it| brokers.contains(&it.broker));
+    match logs.find(|it| !topics.contains_key(&*it.partition.topic)) {
+        Some(log) => Err(ToolError::message(format!(
+            "Broker {} also has {}. Run this again, as a user who may describe all topics.",
+            log.broker, log.partition
+        ))),
+        None => Ok(()),
+    }
+}
+
 impl Layout {
     pub fn fetch(admin: &mut Admin, options: &Options) -> ToolResult<Self> {
         // The metadata does not tell old replicas from new ones, and a move may begin or end meanwhile.
@@ -195,18 +211,6 @@ impl Layout {
             ids.remove(index);
         }
         ids
-    }
-
-    /// ACLs may hide a topic from this tool's user, but not its logs on these `brokers`.
-    pub fn check_visibility(&self, brokers: &BTreeSet<i32>) -> ToolResult {
-        let mut logs = self.locations.current.keys().filter(|it| brokers.contains(&it.broker));
-        match logs.find(|it| !self.current.contains_key(&it.partition)) {
-            Some(log) => Err(ToolError::message(format!(
-                "Broker {} also has {}. Run this again, as a user who may describe all topics.",
-                log.broker, log.partition
-            ))),
-            None => Ok(()),
-        }
     }
 
     pub fn leaderless(&self) -> BTreeSet<TopicPartition> {

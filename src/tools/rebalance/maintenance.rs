@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::layout::{Layout, Marks, min_isrs, registered_brokers};
+use super::layout::{Marks, check_visibility, min_isrs, registered_brokers};
 use super::moves::elect_preferred;
 use super::{EXECUTE, NOT_EXECUTED, connect, count_down, node_ids};
 use crate::admin::{Admin, partitions_in};
 use crate::metadata_quorum::QuorumReport;
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
+use crate::reassign::directories::Locations;
 use crate::{Output, ToolError, ToolResult, ensure, java};
 use ottla_base::common::TopicPartition;
 use ottla_controller::ConfigOperation;
@@ -55,7 +56,8 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return end(admin, &options, &nodes, out);
     }
     if !options.has("force") {
-        Layout::fetch(admin, &options)?.check_visibility(&nodes)?;
+        let locations = Locations::fetch(admin, &nodes)?;
+        check_visibility(&admin.list_topics()?, &locations, &nodes)?;
     }
     let risks = check_risks(admin, &options, &quorum, &nodes, &marks)?;
     writeln!(out, "{risks}Leaderships to hand over: {}", count_movable(admin, &nodes)?)?;

@@ -225,20 +225,24 @@ impl<'a> Plan<'a> {
         writeln!(out, "Removed the throttles.")
     }
 
-    /// Fails if a move has ended otherwise than planned.
+    /// Fails if a move has ended otherwise than planned, or its topic has a partition that the plan lacks.
     pub fn verify(&self, admin: &mut Admin) -> ToolResult {
+        let topics = BTreeSet::from_iter(self.awaited.iter().map(|it| &*it.topic));
+        let topics = Vec::from_iter(topics);
         for _ in 0..CHECKS_MAX {
-            let current = assignment_of(&admin.list_topics()?);
-            if self
-                .awaited
-                .iter()
-                .all(|it| current.get(it).is_none_or(|ids| *ids == self.planned[it]))
-            {
+            let current = assignment_of(&admin.describe_topics(&topics)?);
+            if current.iter().all(|(name, ids)| self.is_as_planned(name, ids)) {
                 return Ok(());
             }
             std::thread::sleep(POLL_PAUSE);
         }
-        Err(ToolError::message("Moves were cancelled or changed meanwhile. Run this again."))
+        Err(ToolError::message(
+            "Moves were cancelled or changed, or partitions were added meanwhile. Run this again.",
+        ))
+    }
+
+    fn is_as_planned(&self, name: &TopicPartition, ids: &[i32]) -> bool {
+        self.planned.get(name).is_some_and(|it| it == ids || !self.awaited.contains(name))
     }
 
     /// Starts all moves and waits until none is in progress. Returns what went wrong, since one

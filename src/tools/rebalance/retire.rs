@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::layout::{Layout, Marks};
+use super::layout::{Layout, Marks, check_visibility};
 use super::moves::Plan;
 use super::{
     EXECUTE, NOT_EXECUTED, POLL_PAUSE, THROTTLE, connect, count_down, node_ids, throttle_rate,
@@ -82,7 +82,7 @@ impl Retirement<'_> {
         plan.execute(&mut self.admin, self.rate, out)?;
         let layout = self.move_the_rest(out)?;
         self.check_brokers(&layout.live() & &self.nodes)?;
-        layout.check_visibility(&self.nodes)?;
+        check_visibility(&layout.topics, &layout.locations, &self.nodes)?;
         self.remove_votes(out)?;
         // A leader without a vote stays active for a moment, and cannot be unregistered then.
         count_down("Active controllers to be replaced", out, |_| {
