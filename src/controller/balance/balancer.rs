@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::plan::{PlanBroker, PlanPartition, PlanScope, plan_replicas};
-use super::requests::{DiskReports, Move, StartMovesParams};
+use super::requests::{AlterMovesParams, DiskReports, Move};
 use crate::partition_change::target_of;
 use crate::placement::is_active;
 use ottla_base::common::{BrokerId, TopicId, millis};
@@ -176,7 +176,7 @@ impl Balancer {
     }
 
     /// Returns the moves to start or cancel now. Call it about once a second. It may take as long as a plan.
-    pub fn step(&mut self, input: &BalancerInput<'_>) -> StartMovesParams {
+    pub fn step(&mut self, input: &BalancerInput<'_>) -> AlterMovesParams {
         self.note_ended_moves(input);
         let used = self.survey_brokers(input);
         let cancellations = Vec::from_iter(
@@ -184,18 +184,17 @@ impl Balancer {
         );
         if !cancellations.is_empty() || self.keys.as_ref() != Some(input.keys) {
             self.keys = Some(input.keys.clone());
-            self.queue.clear();
-            self.next_plan = input.now;
+            self.drop_plan(input.now);
         }
         if !cancellations.is_empty() || !input.keys.balancer_enable {
-            return StartMovesParams { moves: cancellations };
+            return AlterMovesParams { moves: cancellations };
         }
         let down = self.down_since.len();
         let all = down + input.active_brokers().count();
         // A rack that is cut off returns, and its replicas might fill the others' disks.
         if down > 1 && 3 * down >= all {
             self.status = BalancerStatus::Halted { down, all };
-            return StartMovesParams::default();
+            return AlterMovesParams::default();
         }
         let find = |state| used.iter().copied().find(|id| self.states.get(id) == Some(&state));
         let (leaving, obstacle) =
@@ -232,7 +231,7 @@ impl Balancer {
             }
             (None, None) => BalancerStatus::Settling,
         };
-        StartMovesParams { moves }
+        AlterMovesParams { moves }
     }
 
     fn note_ended_moves(&mut self, input: &BalancerInput<'_>) {
@@ -350,10 +349,15 @@ impl Balancer {
         let states = BTreeMap::from_iter(ids.map(|id| (id, state_of(id))));
         if states != self.states {
             self.states = states;
-            self.queue.clear();
-            (self.calm_since, self.next_plan) = (now, now);
+            self.calm_since = now;
+            self.drop_plan(now);
         }
         used
+    }
+
+    fn drop_plan(&mut self, now: Instant) {
+        self.queue.clear();
+        self.next_plan = now;
     }
 
     fn plan(&mut self, input: &BalancerInput<'_>, capacities: &Capacities, scope: PlanScope) {

@@ -54,17 +54,17 @@ pub(super) struct Move {
 }
 
 #[derive(Default)]
-pub struct StartMovesParams {
+pub struct AlterMovesParams {
     pub(super) moves: Vec<Move>,
 }
 
-impl StartMovesParams {
+impl AlterMovesParams {
     pub fn cancellation_count(&self) -> usize {
         self.moves.iter().filter(|it| it.replicas.is_none()).count()
     }
 }
 
-impl ControllerRequest for StartMovesParams {
+impl ControllerRequest for AlterMovesParams {
     type Response = ();
 
     fn plan(
