@@ -57,6 +57,8 @@ pub struct ClusterClient {
     model: Arc<Mutex<ClusterModel>>,
     connections: BTreeMap<SocketAddr, Stream>,
     routes: BTreeMap<Destination, NodeId>,
+    /// Like Kafka's clients, this one never returns to a deposed leader (KIP-320).
+    leader_epochs: BTreeMap<Destination, i32>,
     correlation_id: i32,
     /// The time by which every request must have been served.
     deadline: Option<Instant>,
@@ -83,6 +85,7 @@ impl ClusterClient {
             model,
             connections: BTreeMap::new(),
             routes: BTreeMap::new(),
+            leader_epochs: BTreeMap::new(),
             correlation_id: 0,
             deadline: None,
             lost_responses: 0,
@@ -140,7 +143,7 @@ impl ClusterClient {
                 }
                 last_code = Some(code);
             }
-            self.forget_route(destination);
+            self.routes.remove(&destination);
             clock.sleep(RETRY_BACKOFF).await;
         }
         let key = R::KEY;
@@ -164,10 +167,6 @@ impl ClusterClient {
         }
     }
 
-    pub fn forget_route(&mut self, destination: Destination) {
-        self.routes.remove(&destination);
-    }
-
     async fn route(&mut self, destination: Destination) -> Option<NodeId> {
         if let Some(broker) = self.routes.get(&destination) {
             return Some(*broker);
@@ -179,7 +178,13 @@ impl ClusterClient {
             Destination::Leader { topic_id, index } => {
                 let metadata = self.metadata(any).await?;
                 let topic = metadata.topics.iter().find(|topic| topic.topic_id == topic_id)?;
-                topic.partitions.iter().find(|it| it.partition_index == index)?.leader_id.0
+                let partition = topic.partitions.iter().find(|it| it.partition_index == index)?;
+                let newest_epoch = self.leader_epochs.entry(destination).or_default();
+                if partition.leader_epoch < *newest_epoch {
+                    return None;
+                }
+                *newest_epoch = partition.leader_epoch;
+                partition.leader_id.0
             }
             Destination::GroupCoordinator(key) => self.find_coordinator(any, 0, key).await?,
             Destination::TxnCoordinator(key) => self.find_coordinator(any, 1, key).await?,

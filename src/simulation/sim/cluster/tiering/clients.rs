@@ -17,7 +17,6 @@ use ottla_base::common::{Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
-const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 /// NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR, OFFSET_NOT_AVAILABLE, and those of stale metadata.
 const RETRIABLE_FETCH_ERRORS: [i16; 7] = [6, 56, 78, 3, 74, 75, 100];
 
@@ -124,18 +123,9 @@ impl Producer {
             let response = client.request(leader, &request, 12, |response| {
                 response.responses[0].partition_responses[0].error_code
             });
-            let Some(mut response) = response.await else { continue };
-            let result = response.responses.remove(0).partition_responses.remove(0);
-            // Unlike real clients (KIP-320), this one may return to a deposed leader, which lacks its last batches.
-            let image = client.observer.lock().newest_image();
-            let leader_id =
-                image.topic(self.topic).and_then(|it| it.partition(0)?.leader).map(|id| id.0);
-            if result.error_code != OUT_OF_ORDER_SEQUENCE_NUMBER
-                || leader_id == Some(client.last_broker)
-            {
-                break result;
+            if let Some(mut response) = response.await {
+                break response.responses.remove(0).partition_responses.remove(0);
             }
-            client.forget_route(leader);
         };
         self.check(result.error_code)?;
         Some((result.base_offset..).zip(values).collect())
