@@ -58,6 +58,9 @@ impl CallTimer {
 pub struct TimedCall<T: Deref<Target = CallTimer>> {
     timer: T,
     phase: usize,
+    /// The time of the simulated calls before this one, which must not count as its own.
+    #[cfg(any(test, feature = "testing"))]
+    earlier_time: Duration,
 }
 
 impl<T: Deref<Target = CallTimer>> TimedCall<T> {
@@ -69,7 +72,12 @@ impl<T: Deref<Target = CallTimer>> TimedCall<T> {
             timer.is_watch_asleep.store(false, SeqCst);
             timer.first_call.notify_one();
         }
-        Self { timer, phase }
+        Self {
+            timer,
+            phase,
+            #[cfg(any(test, feature = "testing"))]
+            earlier_time: super::scheduler::blocked_time(),
+        }
     }
 }
 
@@ -77,9 +85,11 @@ impl<T: Deref<Target = CallTimer>> Drop for TimedCall<T> {
     #[inline]
     fn drop(&mut self) {
         #[cfg(any(test, feature = "testing"))]
-        if let end @ Some(_) = super::scheduler::blocked_until() {
+        if super::scheduler::blocked_time() > self.earlier_time {
+            let end =
+                tokio::time::Instant::now() + super::scheduler::blocked_time() - self.earlier_time;
             let latest = &mut crate::common::lock(&self.timer.simulated_ends)[self.phase];
-            *latest = end.max(*latest);
+            *latest = Some(end).max(*latest);
         }
         self.timer.counts.0[self.phase].fetch_sub(1, SeqCst);
     }
@@ -138,6 +148,19 @@ mod tests {
     use super::*;
 
     const TICK: Duration = Duration::from_millis(250);
+
+    #[tokio::test(start_paused = true)]
+    async fn many_short_simulated_calls_in_a_row_are_no_delay() {
+        let (timer, clock) = (CallTimer::default(), Clock::simulated(0));
+        let mut watch = DelayWatch::new(&timer, &clock, TICK);
+        for _ in 0..100 {
+            let _call = TimedCall::begin(&timer);
+            super::super::scheduler::block_thread(TICK / 2);
+        }
+        for _ in 0..3 {
+            assert_eq!(watch.tick().await, Duration::ZERO);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn one_call_that_hangs_is_a_delay_and_many_that_overlap_are_none() {

@@ -284,9 +284,9 @@ pub(super) fn block_thread_until(end: Instant) {
     BLOCKED_FOR.set(BLOCKED_FOR.get().max(end - Instant::now()));
 }
 
-/// When the calls of the current poll would have ended, if they have blocked its thread.
-pub(super) fn blocked_until() -> Option<Instant> {
-    Some(BLOCKED_FOR.get()).filter(|it| !it.is_zero()).map(|duration| Instant::now() + duration)
+/// How long the calls of the current poll would have taken so far.
+pub(super) fn blocked_time() -> Duration {
+    BLOCKED_FOR.get()
 }
 
 struct ReadyMarker {
