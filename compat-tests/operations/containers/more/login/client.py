@@ -1,6 +1,7 @@
 """client.py: reads librdkafka's settings as JSON, writes a record and reads it back, and prints the outcome."""
 
 import json
+import os
 import sys
 import uuid
 
@@ -36,4 +37,6 @@ if outcome == "served":
     consumer = Consumer(settings | {"group.id": "unused", "enable.auto.commit": False})
     consumer.assign([TopicPartition(topic, 0, 0)])
     assert consumer.poll(50).value() == b"hello"
-print(outcome)
+print(outcome, flush=True)
+# An orderly exit frees OpenSSL under a thread that tries to log in again, which then crashes.
+os._exit(0)
