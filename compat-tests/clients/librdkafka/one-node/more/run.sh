@@ -27,7 +27,7 @@ END
 chmod +x "$KAFKA_PATH"/bin/*
 cp -r "$source/tests/java" "$room/java"
 javac -nowarn -d "$room/java" -cp "$KAFKA_LIBS/*" "$room"/java/*.java >&2 || exit 2
-gcc -shared -fPIC -o "$room/one-broker.so" "$SUPPORT/librdkafka/one-broker.c" "$(dirname "$0")/late-deletion.c" || exit 2
+gcc -shared -fPIC -o "$room/one-broker.so" "$SUPPORT/librdkafka/one-broker.c" "$(dirname "$0")"/late-*.c || exit 2
 
 one() { # one HOST:PORT NUMBER[/PART]
   local number=${2%/*} part=${2#*/} scratch=$room/${TEST_SCENARIO:-default}/$2
