@@ -13,8 +13,8 @@
 //! 6. Start the background tasks, listen (`ports/socket_server.rs`), and wait to be unfenced.
 //!
 //! The sole voter of a quorum waits for nobody. A fresh directory costs it four fsyncs:
-//! `meta.properties` and the quorum's first log file, each with its directory. A startup after a
-//! clean shutdown costs one, for the registration.
+//! `meta.properties` and the quorum's first log file, each with its directory. Creating that
+//! directory costs a fifth. A startup after a clean shutdown costs one, for the registration.
 //!
 //! `settings.rs`, `memory.rs` and `descriptors.rs` derive each crate's limits, `reconfigure.rs`
 //! applies dynamic settings, `client_quotas.rs` follows the quotas, `gauges/` reads node-wide

@@ -70,6 +70,23 @@ impl Files {
         }
     }
 
+    /// Like [`Files::create_dir_all`], but what it creates survives a power loss. Each new directory costs an fsync.
+    pub fn create_durable_dir(&self, dir: &Path) -> io::Result<()> {
+        // This gives a relative path a parent.
+        let dir = Path::new(".").join(dir);
+        let is_missing = |path: &&Path| matches!(self.try_exists(path), Ok(false));
+        let missing = Vec::from_iter(dir.ancestors().take_while(is_missing));
+        self.create_dir_all(&dir)?;
+        for parent in missing.into_iter().filter_map(Path::parent) {
+            match self.sync_dir(parent) {
+                // A user may be allowed to add to a directory, but not to open it.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
     /// Fails unless `dir` is empty.
     pub fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         match self {

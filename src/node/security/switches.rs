@@ -25,7 +25,8 @@ const CLIENT_CERTIFICATE_FILE: &str = "client.pem";
 /// clients go on trusting the node.
 pub fn write_files(config: &BrokerConfig, env: &Env) -> Result<(), NodeError> {
     let Some(dir) = config.switch_dir() else { return Ok(()) };
-    env.files.create_dir_all(&dir).map_err(NodeError::directory(&dir))?;
+    // This may create the log directory too.
+    env.files.create_durable_dir(&dir).map_err(NodeError::directory(&dir))?;
     if config.ottla.tls.is_some() {
         tls::generate(&dir, &own_hosts(config, env), &env.files, env.clock.wall_ms())?;
     }

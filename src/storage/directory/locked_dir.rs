@@ -135,7 +135,7 @@ impl LockedDir {
     /// [`DiskError`], or [`LogDirError::InUse`] if another process created it in the meantime.
     pub fn create(&mut self) -> Result<(), StorageError> {
         if self.lock.is_none() {
-            self.files.create_dir_all(&self.path).context("create", &self.path)?;
+            self.files.create_durable_dir(&self.path).context("create", &self.path)?;
             self.lock = Some(lock_dir(&self.files, &self.path)?);
         }
         Ok(())
@@ -189,7 +189,7 @@ impl LockedDir {
     }
 }
 
-pub(crate) fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {
+fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {
     let path = dir.join(LOCK_FILE);
     files.lock(&path).map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => LogDirError::InUse { dir: dir.to_owned() }.into(),

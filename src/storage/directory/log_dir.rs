@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::dir_checkpoints::{CachedCheckpoint, CheckpointRow};
 use super::disk_reserve::DiskReserve;
-use super::locked_dir::{self, LockedDir};
+use super::locked_dir::LockedDir;
 use crate::error::{DiskError, IoContext, LogDirError, StorageError};
 use crate::formats::checkpoint::MalformedFileError;
 use crate::formats::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker};
@@ -405,19 +405,14 @@ impl LockedDir {
     /// # Errors
     /// [`DiskError`], or [`LogDirError::InUse`] if another process created it in the meantime.
     pub fn open(
-        self,
+        mut self,
         random: &Random,
         owner: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<LogDir, StorageError> {
+        self.create()?;
         let Self { files, path, lock, meta, .. } = self;
-        let lock = match lock {
-            Some(lock) => lock,
-            None => {
-                files.create_dir_all(&path).context("create", &path)?;
-                locked_dir::lock_dir(&files, &path)?
-            }
-        };
+        let lock = lock.expect("a directory that exists is locked");
         let mut meta = meta.unwrap_or_else(|| MetaProperties {
             cluster_id: owner.cluster_id.clone().unwrap_or_else(|| format_uuid(random.uuid())),
             node_id: owner.node_id,

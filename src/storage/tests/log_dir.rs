@@ -82,6 +82,16 @@ fn identity_survives_restarts() {
 }
 
 #[test]
+fn a_directory_that_the_broker_creates_survives_a_power_loss() {
+    for seed in 0..20 {
+        let disk = TestDisk { path: "/var/lib/data".into(), ..TestDisk::new(small_config()) };
+        disk.open().unwrap();
+        disk.sim.crash(seed);
+        assert!(disk.files.try_exists(&disk.path.join("meta.properties")).unwrap(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
     let disk = TestDisk::new(LogConfig::default());
     let before = disk.sim.counts().syncs;

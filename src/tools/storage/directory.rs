@@ -73,7 +73,7 @@ impl Directory {
         has_secrets: bool,
     ) -> io::Result<()> {
         let files = Files::Real;
-        files.create_dir_all(&self.path)?;
+        files.create_durable_dir(&self.path)?;
         let _lock = files.lock(&self.path.join(LOCK_FILE))?;
         if self.content()? != DirectoryContent::Empty {
             return Err(io::Error::other("another process has begun to use the directory"));

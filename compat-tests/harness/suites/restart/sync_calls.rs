@@ -5,7 +5,8 @@ use crate::context::RunContext;
 use crate::suite_dir::SuiteDir;
 use crate::verdict::TestResult;
 
-const FRESH_START_SYNCS_MAX: usize = 4;
+/// One of these is for the parent of the log directory, which the broker creates here.
+const FRESH_START_SYNCS_MAX: usize = 5;
 const WARM_START_SYNCS_MAX: usize = 1;
 
 pub fn run(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Vec<TestResult> {
