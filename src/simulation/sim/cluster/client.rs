@@ -163,6 +163,7 @@ impl ClusterClient {
             for (index, partition) in &topic.partitions {
                 let destination = Destination::Leader { topic_id: topic.id.0, index: *index };
                 self.routes.extend(partition.leader.map(|leader| (destination, leader.0)));
+                self.leader_epochs.insert(destination, partition.leader_epoch.0);
             }
         }
     }
