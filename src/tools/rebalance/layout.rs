@@ -115,14 +115,22 @@ pub fn registered_brokers(admin: &mut Admin) -> ToolResult<super::plan::Racks> {
         .collect())
 }
 
+/// A topic with an error lists no partitions, so it would pass every check.
+pub fn all_topics(admin: &mut Admin) -> ToolResult<Topics> {
+    let topics = admin.list_topics()?;
+    topics.values().try_for_each(|topic| Exception::check(topic.error_code, None))?;
+    Ok(topics)
+}
+
 /// ACLs may hide a topic from this tool's user, but not its logs on these `brokers`.
 pub fn check_visibility(
     topics: &Topics,
     locations: &Locations,
     brokers: &BTreeSet<i32>,
 ) -> ToolResult {
+    let visible = BTreeSet::from_iter(partitions_in(topics).map(|(name, _)| name));
     let mut logs = locations.current.keys().filter(|it| brokers.contains(&it.broker));
-    match logs.find(|it| !topics.contains_key(&*it.partition.topic)) {
+    match logs.find(|it| !visible.contains(&it.partition)) {
         Some(log) => Err(ToolError::message(format!(
             "Broker {} also has {}. Run this again, as a user who may describe all topics.",
             log.broker, log.partition
@@ -135,9 +143,8 @@ impl Layout {
     pub fn fetch(admin: &mut Admin, options: &Options) -> ToolResult<Self> {
         // The metadata does not tell old replicas from new ones, and a move may begin or end meanwhile.
         let mut ongoing = admin.reassignments()?;
-        let topics = admin.list_topics()?;
+        let topics = all_topics(admin)?;
         ongoing.extend(admin.reassignments()?);
-        topics.values().try_for_each(|topic| Exception::check(topic.error_code, None))?;
         let mut current = assignment_of(&topics);
         for (partition, it) in &ongoing {
             let target = it.replicas.iter().filter(|id| !it.removing_replicas.contains(id));
@@ -218,5 +225,31 @@ impl Layout {
             .filter(|(_, it)| it.leader_id.0 < 0)
             .map(|(name, _)| name)
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::metadata_response::{
+        MetadataResponsePartition, MetadataResponseTopic,
+    };
+
+    use super::*;
+    use crate::admin::Replica;
+
+    #[test]
+    fn a_log_is_visible_only_if_its_own_partition_is_listed() {
+        let topic = MetadataResponseTopic::default()
+            .with_partitions(vec![MetadataResponsePartition::default()]);
+        let topics = Topics::from([("orders".to_owned(), topic)]);
+        let is_visible = |topic: &str, index| {
+            let replica = Replica { broker: 1, partition: TopicPartition::new(topic, index) };
+            let mut locations = Locations::default();
+            locations.current.insert(replica, "/data".to_owned());
+            check_visibility(&topics, &locations, &BTreeSet::from([1])).is_ok()
+        };
+        assert!(is_visible("orders", 0));
+        assert!(!is_visible("orders", 1));
+        assert!(!is_visible("payments", 0));
     }
 }

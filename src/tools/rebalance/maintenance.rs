@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::layout::{Marks, check_visibility, min_isrs, registered_brokers};
+use super::layout::{Marks, all_topics, check_visibility, min_isrs, registered_brokers};
 use super::moves::elect_preferred;
 use super::{EXECUTE, NOT_EXECUTED, connect, count_down, node_ids};
-use crate::admin::{Admin, partitions_in};
+use crate::admin::{Admin, Topics, partitions_in};
 use crate::metadata_quorum::QuorumReport;
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::reassign::directories::Locations;
@@ -55,10 +55,6 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     if options.has("end") {
         return end(admin, &options, &nodes, out);
     }
-    if !options.has("force") {
-        let locations = Locations::fetch(admin, &nodes)?;
-        check_visibility(&admin.list_topics()?, &locations, &nodes)?;
-    }
     let risks = check_risks(admin, &options, &quorum, &nodes, &marks)?;
     writeln!(out, "{risks}Leaderships to hand over: {}", count_movable(admin, &nodes)?)?;
     if !options.has("execute") {
@@ -90,8 +86,12 @@ fn check_risks(
     nodes: &BTreeSet<i32>,
     marks: &Marks,
 ) -> ToolResult<String> {
+    let topics = all_topics(admin)?;
+    if !options.has("force") {
+        check_visibility(&topics, &Locations::fetch(admin, nodes)?, nodes)?;
+    }
     let resting = nodes | &marks.maintenance;
-    let risks = find_risks(admin, quorum, &resting)?;
+    let risks = find_risks(admin, quorum, &topics, &resting)?;
     let risks =
         String::from_iter(risks.iter().map(|it| format!("Without {}, {it}.\n", names(&resting))));
     let others = names(&(&resting - nodes));
@@ -116,7 +116,7 @@ fn partitions_where(
     admin: &mut Admin,
     matches: impl Fn(&MetadataResponsePartition) -> bool,
 ) -> ToolResult<Vec<TopicPartition>> {
-    Ok(partitions_in(&admin.list_topics()?)
+    Ok(partitions_in(&all_topics(admin)?)
         .filter(|(_, it)| matches(it))
         .map(|(name, _)| name)
         .collect())
@@ -134,15 +134,15 @@ fn count_movable(admin: &mut Admin, nodes: &BTreeSet<i32>) -> ToolResult<usize> 
 fn find_risks(
     admin: &mut Admin,
     quorum: &QuorumReport,
+    topics: &Topics,
     resting: &BTreeSet<i32>,
 ) -> ToolResult<Vec<String>> {
     let mut risks = Vec::new();
     if 2 * quorum.live_voter_ids().difference(resting).count() <= quorum.voter_ids().len() {
         risks.push("the quorum has no majority".to_owned());
     }
-    let topics = admin.list_topics()?;
     let minimums = min_isrs(admin, &Vec::from_iter(topics.keys().map(|it| &**it)))?;
-    let mut dependent = partitions_in(&topics).filter(|(name, it)| {
+    let mut dependent = partitions_in(topics).filter(|(name, it)| {
         let rest = it.isr_nodes.iter().filter(|id| !resting.contains(&id.0)).count();
         rest < it.isr_nodes.len() && rest < minimums.get(&*name.topic).copied().unwrap_or(1)
     });
