@@ -55,7 +55,8 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return writeln!(out, "{NOT_EXECUTED}");
     }
     plan.execute(admin, rate, out)?;
-    plan.verify(admin)?;
+    plan.verify_moves(admin)?;
+    plan.verify_new_partitions(admin, |topic, ids| topics.contains(topic) && ids.len() != factor)?;
     writeln!(out, "The replication factor is {factor}.")
 }
 

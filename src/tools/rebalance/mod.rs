@@ -52,15 +52,16 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     }
     count_down("Earlier moves in progress", out, |_| Ok(admin.reassignments()?.len()))?;
     let layout = Layout::fetch(admin, &options)?;
-    let mut plan =
-        Plan::new(&layout, &drained_brokers(&options, &layout)?, |_| None, PlanScope::Even)?;
+    let drained = drained_brokers(&options, &layout)?;
+    let mut plan = Plan::new(&layout, &drained, |_| None, PlanScope::Even)?;
     plan.spread_over_disks();
     plan.print(admin, out)?;
     if !options.has("execute") {
         return writeln!(out, "{NOT_EXECUTED}");
     }
     plan.execute(admin, rate, out)?;
-    plan.verify(admin)?;
+    plan.verify_moves(admin)?;
+    plan.verify_new_partitions(admin, |_, ids| ids.iter().any(|id| drained.contains(id)))?;
     writeln!(out, "The cluster is balanced.")
 }
 

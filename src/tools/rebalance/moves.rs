@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 
-use super::layout::{Layout, has_throttles, min_isrs};
+use super::layout::{Layout, all_topics, has_throttles, min_isrs};
 use super::{POLL_PAUSE, count_down, plan};
 use crate::admin::{Admin, ElectionType, Reassignments, Replica, RequestTarget};
 use crate::columns::Columns;
@@ -225,24 +225,35 @@ impl<'a> Plan<'a> {
         writeln!(out, "Removed the throttles.")
     }
 
-    /// Fails if a move has ended otherwise than planned, or its topic has a partition that the plan lacks.
-    pub fn verify(&self, admin: &mut Admin) -> ToolResult {
+    /// Fails if a move has ended otherwise than planned.
+    pub fn verify_moves(&self, admin: &mut Admin) -> ToolResult {
         let topics = BTreeSet::from_iter(self.awaited.iter().map(|it| &*it.topic));
         let topics = Vec::from_iter(topics);
         for _ in 0..CHECKS_MAX {
-            let current = assignment_of(&admin.describe_topics(&topics)?);
-            if current.iter().all(|(name, ids)| self.is_as_planned(name, ids)) {
+            let mut current = assignment_of(&admin.describe_topics(&topics)?);
+            current.retain(|name, _| self.awaited.contains(name));
+            if current.iter().all(|(name, ids)| self.planned[name] == *ids) {
                 return Ok(());
             }
             std::thread::sleep(POLL_PAUSE);
         }
-        Err(ToolError::message(
-            "Moves were cancelled or changed, or partitions were added meanwhile. Run this again.",
-        ))
+        Err(ToolError::message("Moves were cancelled or changed meanwhile. Run this again."))
     }
 
-    fn is_as_planned(&self, name: &TopicPartition, ids: &[i32]) -> bool {
-        self.planned.get(name).is_some_and(|it| it == ids || !self.awaited.contains(name))
+    /// Fails if a partition is newer than the plan, and `needs_move` by its topic and its replicas.
+    pub fn verify_new_partitions(
+        &self,
+        admin: &mut Admin,
+        needs_move: impl Fn(&str, &[i32]) -> bool,
+    ) -> ToolResult {
+        let mut added = assignment_of(&all_topics(admin)?);
+        added.retain(|name, _| !self.planned.contains_key(name));
+        match added.iter().find(|(name, ids)| needs_move(&name.topic, ids)) {
+            Some((name, _)) => Err(ToolError::message(format!(
+                "{name} was created meanwhile, and must move too. Run this again."
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Starts all moves and waits until none is in progress. Returns what went wrong, since one
