@@ -104,15 +104,29 @@ def overrule_rebalance() -> None:
         rig.wait_for_records("bulk", RECORD_COUNT)
 
 
-def add_partition_meanwhile(line: str, addition: str, code: int) -> None:
+def finish(rig: Rig, process: subprocess.Popen) -> int:
+    for node in rig.nodes:
+        rig.tool(f"configs --alter --broker {node.id} --delete-config {RATES}")
+    eventually(lambda: expect(sorted(rig.partition("bulk").replica_nodes), [1, 2], "the replicas"))
+    return process.wait(PATIENCE_SECONDS)
+
+
+def add_partition_meanwhile() -> None:
     with Rig({}) as rig:
         fill(rig.start(), rig.create("bulk", [[1, 3]]), RECORD_COUNT)
-        process = begin_slowly(rig, line)
-        rig.tool(f"topics {addition}")
-        for node in rig.nodes:
-            rig.tool(f"configs --alter --broker {node.id} --delete-config {RATES}")
-        expect(process.wait(PATIENCE_SECONDS), code, "the exit code with a partition that the plan lacks")
-        eventually(lambda: expect(2 in rig.partition("bulk").isr_nodes, True, "the move has ended"))
+        begin_slowly(rig, "rebalance --drain 3").kill()
+        process = begin_slowly(rig, "replication-factor --topic bulk --factor 2")
+        # A new partition gets as many replicas as the first has during its move.
+        rig.tool("topics --alter --topic bulk --partitions 2")
+        expect(finish(rig, process), 1, "the exit code")
+
+
+def create_topic_meanwhile(broker: int, code: int) -> None:
+    with Rig({}) as rig:
+        fill(rig.start(), rig.create("bulk", [[1, 3]]), RECORD_COUNT)
+        process = begin_slowly(rig, "rebalance --drain 3")
+        rig.tool(f"topics --create --topic late --replica-assignment {broker}")
+        expect(finish(rig, process), code, "the exit code")
 
 
 def maintain_two_at_once() -> None:
@@ -269,15 +283,9 @@ TESTS = {
     "retire refuses for cut records and strays, and a node serves again after --cancel": cancel_and_find_stray,
     "rebalance gives a new broker its share of each topic": spread_each_topic,
     "rebalance reports a cancellation, keeps its throttle beside other tools, and takes a new one": overrule_rebalance,
-    "a partition that is added with the old factor is reported": partial(
-        add_partition_meanwhile, "replication-factor --topic bulk --factor 3", "--alter --topic bulk --partitions 2", 1
-    ),
-    "a topic that is created on a draining broker is reported": partial(
-        add_partition_meanwhile, "rebalance --drain 3", "--create --topic late --replica-assignment 3", 1
-    ),
-    "a topic that is created on another broker lets a drain succeed": partial(
-        add_partition_meanwhile, "rebalance --drain 3", "--create --topic late --replica-assignment 2", 0
-    ),
+    "a partition that is added with another factor is reported": add_partition_meanwhile,
+    "a topic that is created on a draining broker is reported": partial(create_topic_meanwhile, broker=3, code=1),
+    "a topic that is created on another broker lets a drain succeed": partial(create_topic_meanwhile, broker=2, code=0),
     "of two voters that enter maintenance at once, one is refused": maintain_two_at_once,
     "a smaller factor drops the replica that lags": drop_laggard,
     "a user who cannot see all topics is refused": hide_topic,
