@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use super::super::client::topic_name;
 use super::client::{ClusterClient, Destination};
-use super::hosts::SimCluster;
+use super::hosts::{NodeStatus, SimCluster};
 use super::replication_scenarios::watched_partition;
 use super::scenarios::SECOND;
 use super::topology::{NodeId, Topology};
@@ -124,7 +124,10 @@ async fn write(cluster: &SimCluster, batch_count: usize) {
 async fn elect(cluster: &mut SimCluster, heir: NodeId) {
     cluster.excuse_lost_records();
     cluster.model().tiering.excuse_loss();
-    cluster.start_and_wait(heir).await;
+    cluster.start(heir).await;
+    // While it has the setting of a restore, it may wait ten more seconds for the store.
+    let is_running = |it: &SimCluster| it.status(heir) == NodeStatus::Running;
+    cluster.wait_until(RECOVERY_TIME + 10 * SECOND, "the broker runs", is_running).await;
     let mut client = cluster.client();
     client.brokers = vec![heir];
     let deadline = cluster.clock.deadline_in(2 * RECOVERY_TIME);

@@ -1,6 +1,5 @@
 //! Who may use a bucket, what goes on without it, and that the audit can fail.
 
-use super::super::hosts::NodeStatus;
 use super::super::replication_scenarios::three_brokers;
 use super::*;
 
