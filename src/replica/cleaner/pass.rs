@@ -21,6 +21,11 @@ impl LogCleaner {
     pub(super) fn clean_log(&self, selected: &LogToClean, ahead_ms: i64) -> Option<CleanStats> {
         let partition = &selected.partition;
         let _permit = partition.try_rewrite()?;
+        // The markers of the transactions that displace older values may be in the active segment.
+        // If a power loss took them, neither the old nor the new values would be committed.
+        if !self.log_dirs.flush_now(partition) {
+            return None;
+        }
         // Write the recovery points first. Crash recovery scans the log above them and would treat
         // the offset gaps that compaction leaves as corruption.
         if !self.log_dirs.write_checkpoints_in(partition.dir_index()) {

@@ -1,12 +1,12 @@
-//! Tests that no replica and no copy of a log misses a tombstone.
+//! Tests that no replica and no copy of a log misses a tombstone or a marker.
 
 use super::*;
 use crate::fetch::FetchParams;
 use crate::testing::*;
 use crate::{FollowerStep, LeaderRecords, PendingTruncation, Truncation};
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
-use ottla_protocol::batch::{BatchBuilder, batches, records};
+use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
 const UNCHANGED: i32 = -2;
@@ -31,18 +31,26 @@ fn start_empty(leader: i32, isr: &[i32]) -> TestNode {
     start(Files::Sim(Default::default()), &DIRS, leader, isr)
 }
 
-/// Commits a record in a segment of its own, as a follower of broker 2.
-fn replicate(node: &TestNode, key: &str, value: Option<&str>) {
+/// Commits a batch of one record, as a follower of broker 2.
+fn replicate_batch(node: &TestNode, batch_at: impl FnOnce(Offset) -> BatchBuilder) {
     let partition = node.partition(0);
     let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
         panic!("the replica does not follow")
     };
-    let mut builder = BatchBuilder::new(position.end_offset);
-    builder.push(NOW_MS, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+    let builder = batch_at(position.end_offset);
     let (batches, high_watermark) = (&builder.build(), position.end_offset + 1);
     let records = LeaderRecords { batches, high_watermark, start_offset: 0 };
     assert!(node.replicas.follower.append(&partition, position, &records));
-    partition.with_log_mut(|log| log.roll(NOW_MS).and_then(|()| log.flush()).unwrap());
+}
+
+/// Commits a record, and then seals and flushes its segment.
+fn replicate(node: &TestNode, key: &str, value: Option<&str>) {
+    replicate_batch(node, |offset| {
+        let mut builder = BatchBuilder::new(offset);
+        builder.push(NOW_MS, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+        builder
+    });
+    node.partition(0).with_log_mut(|log| log.roll(NOW_MS).and_then(|()| log.flush()).unwrap());
 }
 
 /// Runs the two passes after which a tombstone has expired.
@@ -199,4 +207,29 @@ async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     assert!(partition.flush_caught_up_future(&last.unwrap(), &node.env.files).is_ok());
     assert!(matches!(partition.promote_future(NOW_MS, |_| Ok(()), drop), Ok(Some(()))));
     assert!(offsets_of_key(&node).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
+    let node = start_empty(2, &[1, 2, 3]);
+    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
+    replicate(&node, "k", Some("old"));
+    replicate_batch(&node, |offset| {
+        let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
+        let mut builder = BatchBuilder::new(offset).producer(producer);
+        builder.push(NOW_MS, Some(b"k"), Some(b"new"), &[]);
+        builder
+    });
+    replicate(&node, "filler", Some("v"));
+    let commit = TxnEnd {
+        producer_id: id,
+        producer_epoch: epoch,
+        commit: true,
+        coordinator_epoch: 0,
+        transaction_version: 1,
+    };
+    replicate_batch(&node, |offset| BatchBuilder::marker(offset, &commit, NOW_MS));
+    assert!(node.manual_cleaner().clean_filthiest(0));
+    assert_eq!(offsets_of_key(&node), [1]);
+    assert_eq!(node.partition(0).with_log(|log| log.durable_until()).unwrap(), 4);
 }

@@ -455,6 +455,21 @@ impl LogDirectories {
         dir.flusher_or_init(start).schedule(partition, scope);
     }
 
+    /// Returns whether all that was appended before the call is durable. Blocks on the disk.
+    pub(crate) fn flush_now(self: &Arc<Self>, partition: &Arc<Partition>) -> bool {
+        let Ok(end_offset) = partition.with_log(|log| log.end_offset()) else { return false };
+        let is_flushed =
+            || partition.with_log(|log| log.durable_until() >= end_offset).unwrap_or(false);
+        if is_flushed() {
+            return true;
+        }
+        self.schedule_flush(partition, FlushScope::WholeLog);
+        if let Some(flusher) = self.get(partition.dir_index()).and_then(|dir| dir.flusher()) {
+            flusher.run_once(&self.env.files, &self.flush_failure_callback());
+        }
+        is_flushed()
+    }
+
     /// Completes the flushes that a crash has made necessary in topics with `flush.messages=1`.
     /// Call it once the roles are applied, which queues them, and before the ports open, so that no
     /// client sees a high watermark below an acknowledged offset.
