@@ -36,6 +36,12 @@ fn lacks_markers(change: &ManifestChange<'_>, cleaned_end: Offset) -> bool {
     change.manifest().has_open_txn_below(cleaned_end)
 }
 
+/// After a restart, the stable offset may be below records that have displaced earlier ones.
+fn ends_within_cleaned_part(status: &TierStatus) -> bool {
+    let cleaned_end = status.compaction.map_or(0, |it| it.first_dirty_offset);
+    status.uploadable_end < cleaned_end.min(status.end_offset)
+}
+
 impl Job<'_> {
     /// Uploads all that `status` allows. After an error, `change` is as the bucket has it.
     pub(super) async fn upload_all_or_nothing(
@@ -43,7 +49,9 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         status: TierStatus,
     ) -> Result<(), TierError> {
-        let result = if self.storage.is_replacement_due(self.log, change.manifest(), &status) {
+        let result = if ends_within_cleaned_part(&status) {
+            Err(TierError::Postponed)
+        } else if self.storage.is_replacement_due(self.log, change.manifest(), &status) {
             self.replace_chunks(change).await
         } else if status.compaction.is_some() {
             self.extend_chunks(change, status).await

@@ -90,6 +90,36 @@ async fn a_backup_evicts_nothing_and_follows_deletions_until_it_is_turned_off() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_setting_that_deletes_tiered_records_leaves_a_paused_backup_alone() {
+    let mut it = setup("delete").start().await;
+    it.write("abcd").await;
+    for key in ["remote.log.copy.disable", "remote.log.delete.on.disable"] {
+        it.setup.records.push(config_record("t", key, Some("true")));
+    }
+    let it = it.restart(|_| {}).await;
+    it.node.partition(0).delete_records(1).unwrap();
+    it.settle().await;
+    let bytes_before = it.store.counts().get_bytes;
+    it.settle().await;
+    assert_eq!((it.store.counts().get_bytes, it.in_bucket().await), (bytes_before, 0..4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_uploads_nothing_while_its_stable_offset_is_within_the_cleaned_part() {
+    let mut it = setup("compact").start().await;
+    it.write("abc").await;
+    it.set_down(true);
+    it.write("adef").await;
+    it.compact().await;
+    it.setup.records.push(partition_record(1, 0, 1, &[1, 2]));
+    let checkpoint = Path::new("/data/replication-offset-checkpoint");
+    let it = it.restart(|files| files.write(checkpoint, b"0\n1\nt 0 3\n").unwrap()).await;
+    it.set_down(false);
+    it.settle().await;
+    assert_eq!(it.read_bucket().await, "abc");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cleaned_log_is_replaced_in_one_swap_or_not_at_all() {
     let it = setup("compact").start().await;
     it.write("abcdefgh").await;
