@@ -60,6 +60,9 @@ pub struct Cleanup {
     pub retention_bytes: i64,
     #[prost(bool, tag = "3")]
     pub is_compacted: bool,
+    /// `remote.log.delete.on.disable` applies to tiered records, but not to a backup.
+    #[prost(bool, tag = "4")]
+    pub is_tiered: bool,
 }
 
 impl Cleanup {
@@ -69,6 +72,7 @@ impl Cleanup {
             retention_ms: if deletes { config.retention_ms } else { -1 },
             retention_bytes: if deletes { config.retention_bytes } else { -1 },
             is_compacted: config.cleanup_policy.compact,
+            is_tiered: config.remote_storage_enable,
         }
     }
 }
@@ -191,6 +195,10 @@ impl Manifest {
 
     pub fn is_empty(&self) -> bool {
         self.start_offset == self.end_offset
+    }
+
+    pub fn is_tiered(&self) -> bool {
+        self.cleanup.is_some_and(|it| it.is_tiered)
     }
 
     fn entries(&self) -> impl Iterator<Item = &Entry> {

@@ -79,7 +79,7 @@ fn new_defaults_never_shorten_a_retention() {
         (-1, ":log.cleanup.policy=compact", "t:retention.ms=-1 t:retention.bytes=-1 t:cleanup.policy=delete"),
     ];
     for (retention_ms, defaults, kept) in cases {
-        let cleanup = Some(Cleanup { retention_ms, retention_bytes: -1, is_compacted: false });
+        let cleanup = Some(Cleanup { retention_ms, retention_bytes: -1, ..Cleanup::default() });
         let new = restore(RestoreKind::Rebuild, &Image::default(), &image(defaults), cleanup);
         assert_eq!(new.topic_configs("t"), image(kept).topic_configs("t"));
     }

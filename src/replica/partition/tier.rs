@@ -162,14 +162,17 @@ fn uploadable_end(
 }
 
 impl Partition {
-    /// Returns `None` unless the replica is tiered, still has traces of that, or leads and is backed up.
+    /// Returns `None` unless the replica is tiered or still has traces of that, or it leads and may have
+    /// to back up or delete records.
     pub(crate) fn tier_term(&self) -> Option<Term> {
         let config = self.config();
         self.with_state(|state, _| {
             let is_tiered = config.remote_storage_enable || state.log()?.history().is_some();
             term_of(state, &config).filter(|term| match term.duty {
                 Duty::Follow | Duty::Read => is_tiered,
-                Duty::Lead => is_tiered || config.is_backed_up(),
+                Duty::Lead => {
+                    is_tiered || config.is_backed_up() || config.remote_log_delete_on_disable
+                }
                 Duty::Reconcile => true,
             })
         })

@@ -55,6 +55,9 @@ impl Job<'_> {
         if log.term.duty == Duty::Reconcile {
             return self.reconcile(change).await;
         }
+        if is_leaving_bucket(&log.partition.config()) && !self.status().await?.is_adopted {
+            return self.finish_deletion(&mut change).await.map(|()| false);
+        }
         self.drop_backup_of_cut_mirror(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;

@@ -198,6 +198,9 @@ impl RemoteStorage {
         if manifest.is_none() || progress.last_job.is_none() || !progress.backoff.is_zero() {
             return true;
         }
+        if is_leaving_bucket(&log.partition.config()) && !status.is_adopted {
+            return progress.next_sweep <= now;
+        }
         log.partition.note_uploads(log.term, bucket_end, keys.follower_fetch_last_tiered_offset);
         let cleanup = Some(Cleanup::of(&log.partition.config()));
         self.is_upload_due(&progress, status, bucket_end)

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::TierError;
 use super::job::{Job, Urgency};
 use super::schedule::{SWEEP_INTERVAL, is_leaving_bucket};
-use crate::partition::Retention;
+use crate::partition::{Retention, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_metadata::is_internal_topic;
 use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
@@ -56,15 +56,37 @@ impl Job<'_> {
         result
     }
 
+    /// The partition may have left all replicas that were tiered before they could delete its chunks.
+    pub(super) async fn finish_deletion(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
+        if change.manifest().is_tiered() {
+            self.clear(change, self.status().await?).await?;
+        }
+        lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
+        self.sweep_if_due(change).await;
+        self.log.replace_manifest(change.landed().clone());
+        Ok(())
+    }
+
+    async fn clear(
+        &self,
+        change: &mut ManifestChange<'_>,
+        status: TierStatus,
+    ) -> Result<(), TierError> {
+        change.clear(status.local_start).await?;
+        self.count_deletions(change.commit().await?);
+        Ok(())
+    }
+
     async fn change_manifest(&self, change: &mut ManifestChange<'_>) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
         let retention = self.apply_retention(change.manifest()).await;
         let (time, status) = (storage.env.clock.now(), self.status().await?);
         let manifest = change.manifest();
         if is_leaving_bucket(&log.partition.config()) {
-            change.clear(status.local_start).await?;
-            self.count_deletions(change.commit().await?);
-            return Ok(false);
+            return self.clear(change, status).await.map(|()| false);
         }
         let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
         let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
