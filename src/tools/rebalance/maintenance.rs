@@ -86,10 +86,11 @@ fn check_risks(
     nodes: &BTreeSet<i32>,
     marks: &Marks,
 ) -> ToolResult<String> {
+    // The logs come first, so that a topic which is created meanwhile does not look hidden.
+    let locations =
+        if options.has("force") { Locations::default() } else { Locations::fetch(admin, nodes)? };
     let topics = all_topics(admin)?;
-    if !options.has("force") {
-        check_visibility(&topics, &Locations::fetch(admin, nodes)?, nodes)?;
-    }
+    check_visibility(&topics, &locations, nodes)?;
     let resting = nodes | &marks.maintenance;
     let risks = find_risks(admin, quorum, &topics, &resting)?;
     let risks =
