@@ -13,6 +13,7 @@ use super::client::{ClusterClient, Destination};
 use super::hosts::{NodeStatus, SimCluster};
 use super::offsets::OffsetCommitter;
 use super::scenarios::{SECOND, run};
+use super::tiering::GENERATION_KEY;
 use super::topology::{NodeId, Topology, ip};
 use super::{RECOVERY_TIME, Workload, operator, topics};
 use ottla_base::common::{BrokerId, Offset, TopicId};
@@ -99,7 +100,10 @@ impl SimCluster {
     pub async fn start_and_wait(&mut self, node: NodeId) {
         self.start(node).await;
         let is_running = |it: &Self| it.status(node) == NodeStatus::Running;
-        self.wait_until(RECOVERY_TIME, "the broker runs", is_running).await;
+        // With the setting of a restore, a broker waits for the store before it serves.
+        let is_restoring = self.topology.settings.iter().any(|it| it.0 == GENERATION_KEY);
+        let store_wait = if is_restoring { 10 * SECOND } else { Duration::ZERO };
+        self.wait_until(RECOVERY_TIME + store_wait, "the broker runs", is_running).await;
     }
 
     /// Writes more, deletes all but the last record, and returns the new start offset.

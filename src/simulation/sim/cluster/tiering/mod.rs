@@ -31,6 +31,7 @@ use ottla_base::env::Random;
 use ottla_remote::{SimStore, StoreFaults};
 use ottla_replica::Partition;
 use ottla_storage::Log;
+pub use restore::GENERATION_KEY;
 
 const TOPIC: &str = "t";
 const SWITCH: &str = "remote.storage.enable";
@@ -124,10 +125,7 @@ async fn write(cluster: &SimCluster, batch_count: usize) {
 async fn elect(cluster: &mut SimCluster, heir: NodeId) {
     cluster.excuse_lost_records();
     cluster.model().tiering.excuse_loss();
-    cluster.start(heir).await;
-    // While it has the setting of a restore, it may wait ten more seconds for the store.
-    let is_running = |it: &SimCluster| it.status(heir) == NodeStatus::Running;
-    cluster.wait_until(RECOVERY_TIME + 10 * SECOND, "the broker runs", is_running).await;
+    cluster.start_and_wait(heir).await;
     let mut client = cluster.client();
     client.brokers = vec![heir];
     let deadline = cluster.clock.deadline_in(2 * RECOVERY_TIME);

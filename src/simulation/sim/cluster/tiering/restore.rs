@@ -9,7 +9,7 @@ use super::clients::{Producer, consume, group_offset, start_clients};
 use super::seeds::disturb_store;
 use super::*;
 
-const GENERATION_KEY: &str = "ottla.remote.restore.generation";
+pub const GENERATION_KEY: &str = "ottla.remote.restore.generation";
 /// The time for an upload itself, and for the audit to see it.
 const UPLOAD_TIME: Duration = Duration::from_millis(100);
 
