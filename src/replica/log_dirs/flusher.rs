@@ -41,6 +41,8 @@ struct FlusherInner {
     queue: Mutex<FlushQueue>,
     /// Held during a flush. A log's second plan would leave out what its first has yet to sync.
     turn: Mutex<()>,
+    /// Held while waiting for `turn`, which a busy thread would otherwise take again at once.
+    next_turn: Mutex<()>,
     wake_thread: Condvar,
     wake_task: Notify,
     timer: Option<FlushTimer>,
@@ -181,7 +183,9 @@ impl FlusherInner {
 
     /// Returns `false` if some flushes are back in the queue, to be tried again.
     fn flush_queued(&self, files: &Files, on_failure: &FlushFailureCallback) -> bool {
+        let next_turn = lock(&self.next_turn);
         let _turn = lock(&self.turn);
+        drop(next_turn);
         let mut queue = lock(&self.queue);
         let call = queue.call.take();
         let batch = queue.take_all_but_write_behinds();
