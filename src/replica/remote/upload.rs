@@ -1,6 +1,8 @@
 //! A leader's changes of the bucket: retention, uploads, and the removal of orphans.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 use super::TierError;
 use super::job::{Job, Urgency};
@@ -61,22 +63,24 @@ impl Job<'_> {
         &self,
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
-        if change.manifest().is_tiered() {
-            self.clear(change, self.status().await?).await?;
-        }
-        lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
+        self.delete_tiered_records(change, self.status().await?).await?;
+        // A sweep may stamp the manifest, and a paused backup need not be of this log anymore.
+        let pause = if change.manifest().is_empty() { Duration::ZERO } else { SWEEP_INTERVAL };
+        lock(&self.log.progress).next_sweep = self.storage.env.clock.deadline_in(pause);
         self.sweep_if_due(change).await;
         self.log.replace_manifest(change.landed().clone());
         Ok(())
     }
 
-    async fn clear(
+    async fn delete_tiered_records(
         &self,
         change: &mut ManifestChange<'_>,
         status: TierStatus,
     ) -> Result<(), TierError> {
-        change.clear(status.local_start).await?;
-        self.count_deletions(change.commit().await?);
+        if status.is_adopted || change.manifest().is_tiered() {
+            change.clear(status.local_start).await?;
+            self.count_deletions(change.commit().await?);
+        }
         Ok(())
     }
 
@@ -85,8 +89,9 @@ impl Job<'_> {
         let retention = self.apply_retention(change.manifest()).await;
         let (time, status) = (storage.env.clock.now(), self.status().await?);
         let manifest = change.manifest();
-        if is_leaving_bucket(&log.partition.config()) {
-            return self.clear(change, status).await.map(|()| false);
+        let config = Arc::clone(&log.partition.config());
+        if is_leaving_bucket(&config) {
+            return self.delete_tiered_records(change, status).await.map(|()| false);
         }
         let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
         let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
@@ -123,7 +128,7 @@ impl Job<'_> {
         if let Err(TierError::Remote(_)) = has_more {
             return has_more;
         }
-        change.note_cleanup(Cleanup::of(&log.partition.config()));
+        change.note_cleanup(Cleanup::of(&config));
         self.count_deletions(change.commit().await?);
         if change.manifest().end_offset >= status.uploadable_end {
             lock(&log.progress).caught_up_at = time;
