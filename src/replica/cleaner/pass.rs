@@ -46,7 +46,11 @@ impl LogCleaner {
             && !awaits_backup
             && partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
         let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, may_purge) };
-        match clean(&view, &context, &selected.cleanable, &limits, &mut pass) {
+        let result = clean(&view, &context, &selected.cleanable, &limits, &mut pass);
+        if result.is_err() {
+            partition.note_interrupted_pass();
+        }
+        match result {
             Ok(stats) => {
                 let topic = &*partition.topic;
                 let index = partition.index;

@@ -28,6 +28,8 @@ pub(super) struct TierState {
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
+    /// See [`Partition::unrecorded_pass_end`].
+    unrecorded_pass_end: Option<Offset>,
 }
 
 /// Whether `log` lacks records that the bucket had when the cluster was restored.
@@ -71,6 +73,7 @@ impl TierState {
             && (may_lack_records || (is_new_leader && is_behind_restore(log, new)));
         if old.leader_epoch != new.leader_epoch {
             self.uploads = Uploads::default();
+            self.unrecorded_pass_end = None;
         }
     }
 }
@@ -124,6 +127,8 @@ pub struct TierStatus {
     pub has_retention_check: bool,
     /// Only a backed-up log that is or was compacted has this.
     pub compaction: Option<Compaction>,
+    /// The records below this may have displaced earlier ones in passes that are over.
+    pub cleaned_end: Offset,
     pub is_corrupt: bool,
     /// See [`ReplicaRole::copied_epochs_end`].
     pub copied_epochs_end: LeaderEpoch,
@@ -217,6 +222,7 @@ impl Partition {
         let (has_retention_check, copied_epochs_end) = self.with_state(|state, _| {
             (state.tier.expiry_ms.is_some(), state.role().copied_epochs_end())
         });
+        let unrecorded_pass_end = self.unrecorded_pass_end().unwrap_or(0);
         let status = self.in_term(term, |log, stable_offset| {
             let (uploadable_end, evictable_end) = if config.is_backed_up() {
                 (stable_offset, 0)
@@ -238,6 +244,9 @@ impl Partition {
                 && (config.cleanup_policy.compact || compaction != Compaction::default());
             Ok(TierStatus {
                 compaction: is_compacted.then_some(compaction),
+                cleaned_end: unrecorded_pass_end
+                    .max(log.first_dirty_offset())
+                    .min(log.end_offset()),
                 is_corrupt: is_compacted && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
@@ -251,6 +260,23 @@ impl Partition {
             })
         });
         status.transpose()
+    }
+
+    /// A log does not record how far an interrupted pass came, nor a pass over the log that it copied.
+    /// A leader assumes the worst once, so that its uploads can get past that offset.
+    fn unrecorded_pass_end(&self) -> Option<Offset> {
+        self.with_state(|state, _| {
+            term_of(state, &self.config()).filter(|it| it.duty == Duty::Lead)?;
+            let high_watermark = state.high_watermark();
+            let log = state.log_mut()?;
+            // After a restart, the stable offset may be lower than the cleaner saw it.
+            let end = last_stable_offset(log, high_watermark).max(log.active_base_offset());
+            Some(*state.tier.unrecorded_pass_end.get_or_insert(end))
+        })
+    }
+
+    pub(crate) fn note_interrupted_pass(&self) {
+        self.with_state(|state, _| state.tier.unrecorded_pass_end = None);
     }
 
     /// A sole replica fills a hole from its backup, whose keys would return without their tombstones.

@@ -36,12 +36,6 @@ fn lacks_markers(change: &ManifestChange<'_>, cleaned_end: Offset) -> bool {
     change.manifest().has_open_txn_below(cleaned_end)
 }
 
-/// After a restart, the stable offset may be below records that have displaced earlier ones.
-fn ends_within_cleaned_part(status: &TierStatus) -> bool {
-    let cleaned_end = status.compaction.map_or(0, |it| it.first_dirty_offset);
-    status.uploadable_end < cleaned_end.min(status.end_offset)
-}
-
 impl Job<'_> {
     /// Uploads all that `status` allows. After an error, `change` is as the bucket has it.
     pub(super) async fn upload_all_or_nothing(
@@ -49,9 +43,11 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         status: TierStatus,
     ) -> Result<(), TierError> {
-        let result = if ends_within_cleaned_part(&status) {
-            Err(TierError::Postponed)
-        } else if self.storage.is_replacement_due(self.log, change.manifest(), &status) {
+        if status.compaction.is_some() && status.uploadable_end < status.cleaned_end {
+            change.abandon();
+            return Err(TierError::Postponed);
+        }
+        let result = if self.storage.is_replacement_due(self.log, change.manifest(), &status) {
             self.replace_chunks(change).await
         } else if status.compaction.is_some() {
             self.extend_chunks(change, status).await
@@ -78,7 +74,7 @@ impl Job<'_> {
         change.begin_anew(change.manifest().start_offset, compaction).await?;
         self.upload_all(change, status.uploadable_end).await?;
         while change.manifest().end_offset < status.end_offset
-            && lacks_markers(change, compaction.first_dirty_offset)
+            && lacks_markers(change, status.cleaned_end)
         {
             self.storage.env.clock.sleep(MARKER_POLL).await;
             let status = Some(self.status().await?).filter(|it| it.compaction.is_some());
@@ -109,7 +105,7 @@ impl Job<'_> {
                 return Err(TierError::Postponed);
             }
             if until >= needed_end {
-                // The replacement after this pass waits for the markers.
+                // A later upload includes the markers.
                 let is_torn = cleaned_end > first_offset && lacks_markers(change, cleaned_end);
                 return if is_torn { Err(TierError::Postponed) } else { Ok(()) };
             }
@@ -117,10 +113,8 @@ impl Job<'_> {
             self.upload_all(change, until).await?;
             let is_in_pass = self.log.partition.is_rewriting();
             status = self.status().await?;
-            cleaned_end = status
-                .compaction
-                .filter(|_| !is_in_pass)
-                .map_or(status.active_base, |it| it.first_dirty_offset);
+            let pass_end = if is_in_pass { status.active_base } else { 0 };
+            cleaned_end = status.cleaned_end.max(pass_end);
             // Records may have given way to any in a sealed segment.
             needed_end = status.active_base.min(status.uploadable_end);
         }

@@ -106,17 +106,21 @@ async fn the_setting_that_deletes_tiered_records_leaves_a_paused_backup_alone() 
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_uploads_nothing_while_its_stable_offset_is_within_the_cleaned_part() {
-    let mut it = setup("compact").start().await;
-    it.write("abc").await;
-    it.set_down(true);
-    it.write("adef").await;
-    it.compact().await;
-    it.setup.records.push(partition_record(1, 0, 1, &[1, 2]));
-    let checkpoint = Path::new("/data/replication-offset-checkpoint");
-    let it = it.restart(|files| files.write(checkpoint, b"0\n1\nt 0 3\n").unwrap()).await;
-    it.set_down(false);
-    it.settle().await;
-    assert_eq!(it.read_bucket().await, "abc");
+    // An interrupted pass leaves its segments, but not its end.
+    for first_dirty_offset in [7, 0] {
+        let mut it = setup("compact").start().await;
+        it.write("ab").await;
+        it.set_down(true);
+        it.write("cadef").await;
+        it.compact().await;
+        it.node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(first_dirty_offset));
+        it.setup.records.push(partition_record(1, 0, 1, &[1, 2]));
+        let checkpoint = Path::new("/data/replication-offset-checkpoint");
+        let it = it.restart(|files| files.write(checkpoint, b"0\n1\nt 0 3\n").unwrap()).await;
+        it.set_down(false);
+        it.settle().await;
+        assert_eq!(it.read_bucket().await, "ab", "{first_dirty_offset}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
