@@ -6,6 +6,7 @@ use crate::testing::*;
 use crate::{FollowerStep, LeaderRecords, PendingTruncation, Truncation};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
+use ottla_config::{BucketUse, TopicConfig};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
@@ -209,8 +210,8 @@ async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     assert!(offsets_of_key(&node).is_empty());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
+/// The cleaner has come to offset 3, where the transaction that has replaced `k` is committed.
+fn with_displacing_transaction() -> TestNode {
     let node = start_empty(2, &[1, 2, 3]);
     let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
     replicate(&node, "k", Some("old"));
@@ -231,5 +232,29 @@ async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
     replicate_batch(&node, |offset| BatchBuilder::marker(offset, &commit, NOW_MS));
     assert!(node.manual_cleaner().clean_filthiest(0));
     assert_eq!(offsets_of_key(&node), [1]);
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
+    let node = with_displacing_transaction();
     assert_eq!(node.partition(0).with_log(|log| log.durable_until()).unwrap(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displacing_transaction() {
+    let mut node = with_displacing_transaction();
+    let defaults = TopicConfig { bucket_use: BucketUse::Backup, ..TopicConfig::default() };
+    node.replicas.lifecycle.set_topic_defaults(defaults);
+    node.apply([
+        config_record("t", "remote.log.copy.disable", Some("false")),
+        partition_change(1, 0, 3, Some(&[3])),
+    ]);
+    let (partition, follower) = (node.partition(0), &node.replicas.follower);
+    let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
+        panic!("the replica does not follow")
+    };
+    let truncation = Truncation::To(3);
+    follower.truncate(vec![PendingTruncation { partition, position, truncation }]).await;
+    cut_whole_log(&node).await;
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::TierError;
 use super::job::{Job, continues, history_of};
 use super::upload::CHUNKS_PER_SWAP_MAX;
-use crate::partition::{FetchPosition, LeaderRecords, Truncation};
+use crate::partition::{FetchPosition, LeaderRecords, Truncation, cleaner_reach};
 use crate::replication::PendingTruncation;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_remote::{Manifest, ManifestChange, RemoteError};
@@ -46,7 +46,7 @@ fn has_outlived(log: &Log, manifest: &Manifest) -> bool {
 fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
     let end = common_end(log, manifest).min(hole.unwrap_or(Offset::MAX));
     let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
-    if misses_tombstones || log.first_dirty_offset() > end { 0 } else { end }
+    if misses_tombstones || cleaner_reach(log, log.end_offset()) > end { 0 } else { end }
 }
 
 impl Job<'_> {
