@@ -102,6 +102,23 @@ fn an_own_producer_goes_on_under_a_new_leader_after_its_records_are_deleted() {
     }
 }
 
+#[test]
+fn no_copied_transaction_stays_open_after_a_restart_and_a_cut_to_the_start() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    log.set_copy_id(1);
+    assert_eq!(append(&mut log, &[0, 2].map(|it| two_records(it, |_| {})).concat()), None);
+    log.advance_start_offset(2).unwrap();
+    disk.shut_down(dir, log);
+    disk.sim.kill();
+    let (_dir, mut log) = disk.reopen(Some(7));
+    log.truncate_to(2, NOW).unwrap();
+    log.assign_epoch(OPENING_EPOCH);
+    log.abort_copied_transactions(OPENING_EPOCH, OPENING_EPOCH, NOW).unwrap();
+    assert_eq!((log.start_offset(), log.first_unstable_offset(log.end_offset())), (2, None));
+}
+
 fn garble(header: &mut BatchHeader, random: &Random) {
     let extreme =
         |max: i64| [-max - 1, -2, -1, 0, 1, max / 2, max - 1, max][random.below(8) as usize];

@@ -120,6 +120,15 @@ impl Log {
         CopiedEnd { opening_epoch, offset, is_exact }
     }
 
+    /// Whether a cut has left a copy with an open transaction, but with no record and no epoch that show
+    /// whose it is. An opening would not abort it, so it must go with the deleted records.
+    pub(super) fn has_txn_of_unknown_origin(&self) -> bool {
+        self.copy_id().is_some()
+            && self.start_offset == self.end_offset
+            && self.last_epoch().is_none()
+            && self.producers.iter().any(|(_, it)| it.txn_first_offset.is_some())
+    }
+
     /// Makes the producer state fit for this cluster's clients. Each leader has to call this,
     /// because followers and recoveries build the state from all batches.
     pub fn forget_copied_producers(
