@@ -4,7 +4,7 @@ use super::*;
 use crate::fetch::FetchParams;
 use crate::testing::*;
 use crate::{FollowerStep, LeaderRecords, PendingTruncation, Truncation};
-use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
 use ottla_config::{BucketUse, TopicConfig};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
@@ -38,19 +38,21 @@ fn replicate_batch(node: &TestNode, batch_at: impl FnOnce(Offset) -> BatchBuilde
     let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
         panic!("the replica does not follow")
     };
-    let builder = batch_at(position.end_offset);
+    let builder = batch_at(position.end_offset).leader_epoch(LeaderEpoch(0));
     let (batches, high_watermark) = (&builder.build(), position.end_offset + 1);
     let records = LeaderRecords { batches, high_watermark, start_offset: 0 };
     assert!(node.replicas.follower.append(&partition, position, &records));
 }
 
+fn record(offset: Offset, key: &str, value: Option<&str>) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(offset);
+    builder.push(NOW_MS, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+    builder
+}
+
 /// Commits a record, and then seals and flushes its segment.
 fn replicate(node: &TestNode, key: &str, value: Option<&str>) {
-    replicate_batch(node, |offset| {
-        let mut builder = BatchBuilder::new(offset);
-        builder.push(NOW_MS, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
-        builder
-    });
+    replicate_batch(node, |offset| record(offset, key, value));
     node.partition(0).with_log_mut(|log| log.roll(NOW_MS).and_then(|()| log.flush()).unwrap());
 }
 
@@ -241,9 +243,8 @@ async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
     assert_eq!(node.partition(0).with_log(|log| log.durable_until()).unwrap(), 4);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displacing_transaction() {
-    let mut node = with_displacing_transaction();
+/// Turns the backup on, and follows an unclean leader whose log ends at `offset`.
+async fn cut_backed_up_log(node: &mut TestNode, offset: Offset) {
     let defaults = TopicConfig { bucket_use: BucketUse::Backup, ..TopicConfig::default() };
     node.replicas.lifecycle.set_topic_defaults(defaults);
     node.apply([
@@ -254,7 +255,52 @@ async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displaci
     let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
         panic!("the replica does not follow")
     };
-    let truncation = Truncation::To(3);
+    let truncation = Truncation::Diverged { epoch: LeaderEpoch(0), end_offset: offset };
     follower.truncate(vec![PendingTruncation { partition, position, truncation }]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displacing_transaction() {
+    let mut node = with_displacing_transaction();
+    node.partition(0).with_log_mut(|log| log.expire_producers(2 * NOW_MS));
+    cut_backed_up_log(&mut node, 3).await;
     cut_whole_log(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backed_up_log_is_fetched_anew_if_a_cut_follows_an_interrupted_first_pass() {
+    let mut node = with_displacing_transaction();
+    node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(0));
+    cut_backed_up_log(&mut node, 1).await;
+    cut_whole_log(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_what_its_leader_has_compacted() {
+    let mut node = with_displacing_transaction();
+    replicate_batch(&node, |offset| record(offset + 1, "after a gap", Some("v")));
+    for key in ["displacing", "filler"] {
+        replicate_batch(&node, |offset| record(offset, key, Some("v")));
+    }
+    cut_backed_up_log(&mut node, 6).await;
+    cut_whole_log(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backed_up_log_that_lacks_its_tail_is_fetched_anew_after_such_a_cut_too() {
+    let mut node = with_displacing_transaction();
+    node.partition(0).with_log_mut(|log| log.roll(NOW_MS).unwrap());
+    assert!(node.partition(0).give_up_corrupt_records(4));
+    cut_backed_up_log(&mut node, 1).await;
+    cut_whole_log(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backed_up_log_that_was_never_compacted_stays_after_a_cut() {
+    let mut node = start_empty(2, &[1, 2, 3]);
+    replicate(&node, "k", Some("old"));
+    replicate(&node, "k", Some("new"));
+    cut_backed_up_log(&mut node, 1).await;
+    replicate(&node, "filler", Some("v"));
+    assert_eq!(offsets_of_key(&node), [0]);
 }

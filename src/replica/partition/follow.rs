@@ -271,25 +271,20 @@ pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Opt
     state.log_mut().filter(|_| is_current)
 }
 
-/// The end of the records on which the cleaner may have relied when it removed others. They go beyond its
-/// last whole pass, because a pass can be interrupted, and a transaction's marker can be anywhere.
-pub(crate) fn cleaner_reach(log: &Log, committed_offset: Offset) -> Offset {
-    if log.first_dirty_offset() == 0 {
-        return 0;
-    }
-    let has_markers = log.producers().iter().any(|(_, it)| it.coordinator_epoch >= 0);
-    let end = if has_markers { log.end_offset() } else { log.active_base_offset() };
-    end.min(committed_offset).max(log.first_dirty_offset())
-}
-
 /// Whether the cut of a mirror or a backed-up log takes records in favour of which compaction has removed
 /// earlier ones. The source or the leader still has those, so the whole log has to be fetched again.
 fn loses_keys(state: &PartitionState, truncation: Truncation) -> bool {
     let has_other_copy = state.role().partition.mirror.is_some() || state.tier.is_enabled;
-    let log = state.log().filter(|_| has_other_copy && state.damaged_from().is_none());
+    // What a repair cuts is fetched again.
+    let is_repair =
+        state.damaged_from().is_some() && !matches!(truncation, Truncation::Diverged { .. });
+    let log = state.log().filter(|_| has_other_copy && !is_repair);
     log.is_some_and(|log| {
-        let reach = cleaner_reach(log, state.committed_offset());
-        (log.start_offset() + 1..reach).contains(&cut_offset(log, truncation))
+        let offset = cut_offset(log, truncation);
+        let committed_offset =
+            state.committed_offset().min(log.end_offset()).max(log.first_dirty_offset());
+        (log.start_offset() + 1..committed_offset).contains(&offset)
+            && log.may_have_displaced_records()
     })
 }
 

@@ -73,7 +73,6 @@ pub use append::VerificationParams;
 pub(super) use append::{
     AppendError, AppendParams, AppendSource, AppendedBatch, PendingAck, RequiredAcks,
 };
-pub(super) use follow::cleaner_reach;
 pub use follow::{FetchPosition, FollowerStep, LeaderRecords, Truncation};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, MoveError};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::TierError;
 use super::job::{Job, continues, history_of};
 use super::upload::CHUNKS_PER_SWAP_MAX;
-use crate::partition::{FetchPosition, LeaderRecords, Truncation, cleaner_reach};
+use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_remote::{Manifest, ManifestChange, RemoteError};
@@ -44,9 +44,12 @@ fn has_outlived(log: &Log, manifest: &Manifest) -> bool {
 
 /// What `log` can keep. If either side has compacted beyond that, keys would vanish or return.
 fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
-    let end = common_end(log, manifest).min(hole.unwrap_or(Offset::MAX));
+    let common_end = common_end(log, manifest);
+    let end = common_end.min(hole.unwrap_or(Offset::MAX));
     let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
-    if misses_tombstones || cleaner_reach(log, log.end_offset()) > end { 0 } else { end }
+    // The records between a hole and the common end come back from the bucket.
+    let loses_keys = common_end < log.end_offset() && log.may_have_displaced_records();
+    if misses_tombstones || loses_keys || log.first_dirty_offset() > end { 0 } else { end }
 }
 
 impl Job<'_> {

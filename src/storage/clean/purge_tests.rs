@@ -24,3 +24,17 @@ fn expired_tombstones_and_markers_stay_while_they_may_not_be_purged() {
     assert_eq!(run_pass(&mut log, None, NOW + DAY_MS).purges_withheld, 0);
     assert_eq!(offsets(&log), [3]);
 }
+
+#[test]
+fn a_copy_of_thinned_batches_knows_that_it_is_compacted() {
+    let disks = [TestDisk::new(config()), TestDisk::new(config())];
+    let [mut log, mut copy] = disks.each_ref().map(|disk| disk.create(&disk.open().unwrap()));
+    for keys in [["a", "b"], ["c", "d"], ["k", "e"], ["k", "f"]] {
+        append(&mut log, &plain_batch(&keys.map(|key| (key, Some("v"))))).unwrap();
+    }
+    log.roll(NOW).unwrap();
+    run_pass(&mut log, None, NOW);
+    let batches = log.read(0, 8, usize::MAX, true).unwrap().read().unwrap();
+    copy.append_replicated(&batches, EPOCH, NOW).unwrap();
+    assert!(copy.may_have_displaced_records());
+}

@@ -106,7 +106,7 @@ impl Log {
             } else if overlaps {
                 return corrupt(self, "overlaps the end of the log");
             }
-            if header.base_offset > self.end_offset {
+            if header.base_offset > self.end_offset || is_thinned(&header) {
                 self.allow_gaps()?;
             }
             self.roll_if_due(&config, &header, now_ms)?;
@@ -138,6 +138,7 @@ impl Log {
         for (header, batch) in batch::batches(&batches.slice(run.size_bytes..)).flatten() {
             if (header.base_offset, header.leader_epoch) != (next_offset, first.leader_epoch)
                 || header.last_offset() < next_offset
+                || (is_thinned(&header) && self.is_never_compacted())
                 || self.exceeds_segment(config, run, &header, now_ms)?
                 || compute_crc(&batch) != header.crc
             {
@@ -148,6 +149,11 @@ impl Log {
         }
         Ok(run.size_bytes)
     }
+}
+
+/// Whether compaction has removed some of the batch's records.
+fn is_thinned(header: &BatchHeader) -> bool {
+    header.records_count <= header.last_offset_delta
 }
 
 #[cfg(test)]

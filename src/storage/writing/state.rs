@@ -48,6 +48,13 @@ impl Log {
         self.state_file.state.is_never_compacted
     }
 
+    /// Whether compaction, here or in a log that this one has copied, may have removed records in
+    /// favour of later ones. A cut of any committed record or marker can then lose a key.
+    pub fn may_have_displaced_records(&self) -> bool {
+        // A log of Kafka or of an early format does not know whether it was ever compacted.
+        !self.is_never_compacted() && (self.config().compacted || self.first_dirty_offset() > 0)
+    }
+
     /// Call this before a gap is made on purpose. After an error, none may be made.
     pub(crate) fn allow_gaps(&mut self) -> Result<(), DiskError> {
         self.state_file.change(|state| state.is_never_compacted = false);
