@@ -28,7 +28,7 @@ pub(super) struct TierState {
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
-    /// See [`Partition::unrecorded_pass_end`].
+    /// See [`cleaned_end`].
     unrecorded_pass_end: Option<Offset>,
 }
 
@@ -114,6 +114,21 @@ fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
     })
 }
 
+/// The records of a leader below this may have displaced earlier ones in passes that are over.
+///
+/// A log does not record how far an interrupted pass came, nor a pass over the log that it copied.
+/// A leader assumes the worst once, so that its uploads can get past that offset.
+fn cleaned_end(state: &mut PartitionState, config: &TopicConfig) -> Option<Offset> {
+    term_of(state, config).filter(|it| it.duty == Duty::Lead)?;
+    let high_watermark = state.high_watermark();
+    let log = state.log_mut()?;
+    let (recorded_end, end_offset) = (log.first_dirty_offset(), log.end_offset());
+    // After a restart, the stable offset may be lower than the cleaner saw it.
+    let worst_end = last_stable_offset(log, high_watermark).max(log.active_base_offset());
+    let unrecorded_end = *state.tier.unrecorded_pass_end.get_or_insert(worst_end);
+    Some(unrecorded_end.max(recorded_end).min(end_offset))
+}
+
 /// How far a log may be uploaded and evicted, whatever the bucket has.
 #[derive(Debug, Clone, Copy)]
 pub struct TierStatus {
@@ -127,7 +142,7 @@ pub struct TierStatus {
     pub has_retention_check: bool,
     /// Only a backed-up log that is or was compacted has this.
     pub compaction: Option<Compaction>,
-    /// The records below this may have displaced earlier ones in passes that are over.
+    /// The records below this may have displaced earlier ones.
     pub cleaned_end: Offset,
     pub is_corrupt: bool,
     /// See [`ReplicaRole::copied_epochs_end`].
@@ -219,10 +234,10 @@ impl Partition {
         is_crowded: bool,
     ) -> Result<Option<TierStatus>, DiskError> {
         let config = self.config();
-        let (has_retention_check, copied_epochs_end) = self.with_state(|state, _| {
-            (state.tier.expiry_ms.is_some(), state.role().copied_epochs_end())
+        let (has_retention_check, copied_epochs_end, cleaned_end) = self.with_state(|state, _| {
+            let cleaned_end = cleaned_end(state, &config).unwrap_or(0);
+            (state.tier.expiry_ms.is_some(), state.role().copied_epochs_end(), cleaned_end)
         });
-        let unrecorded_pass_end = self.unrecorded_pass_end().unwrap_or(0);
         let status = self.in_term(term, |log, stable_offset| {
             let (uploadable_end, evictable_end) = if config.is_backed_up() {
                 (stable_offset, 0)
@@ -244,9 +259,8 @@ impl Partition {
                 && (config.cleanup_policy.compact || compaction != Compaction::default());
             Ok(TierStatus {
                 compaction: is_compacted.then_some(compaction),
-                cleaned_end: unrecorded_pass_end
-                    .max(log.first_dirty_offset())
-                    .min(log.end_offset()),
+                // A pass may have ended between the two locks.
+                cleaned_end: cleaned_end.max(log.first_dirty_offset()).min(log.end_offset()),
                 is_corrupt: is_compacted && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
@@ -262,31 +276,19 @@ impl Partition {
         status.transpose()
     }
 
-    /// A log does not record how far an interrupted pass came, nor a pass over the log that it copied.
-    /// A leader assumes the worst once, so that its uploads can get past that offset.
-    fn unrecorded_pass_end(&self) -> Option<Offset> {
-        self.with_state(|state, _| {
-            term_of(state, &self.config()).filter(|it| it.duty == Duty::Lead)?;
-            let high_watermark = state.high_watermark();
-            let log = state.log_mut()?;
-            // After a restart, the stable offset may be lower than the cleaner saw it.
-            let end = last_stable_offset(log, high_watermark).max(log.active_base_offset());
-            Some(*state.tier.unrecorded_pass_end.get_or_insert(end))
-        })
-    }
-
     pub(crate) fn note_interrupted_pass(&self) {
         self.with_state(|state, _| state.tier.unrecorded_pass_end = None);
     }
 
     /// A sole replica fills a hole from its backup, whose keys would return without their tombstones.
     pub(crate) fn backup_lacks_tombstones(&self) -> bool {
-        self.config().is_backed_up()
+        let config = self.config();
+        config.is_backed_up()
             && self.with_state(|state, _| {
-                let cleaned_end = state.log().map_or(0, Log::first_dirty_offset);
                 !state.role().is_replicated()
                     && state.mirror.is_none()
-                    && state.tier.uploads.end_offset < cleaned_end
+                    && cleaned_end(state, &config)
+                        .is_none_or(|end| state.tier.uploads.end_offset < end)
             })
     }
 
