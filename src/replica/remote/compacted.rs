@@ -43,7 +43,9 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         status: TierStatus,
     ) -> Result<(), TierError> {
-        if status.compaction.is_some() && status.uploadable_end < status.cleaned_end {
+        let is_torn = status.uploadable_end < status.cleaned_end
+            || lock(&self.log.progress).torn_end == Some(status.uploadable_end);
+        if status.compaction.is_some() && is_torn {
             change.abandon();
             return Err(TierError::Postponed);
         }
@@ -107,6 +109,7 @@ impl Job<'_> {
             if until >= needed_end {
                 // A later upload includes the markers.
                 let is_torn = cleaned_end > first_offset && lacks_markers(change, cleaned_end);
+                lock(&self.log.progress).torn_end = is_torn.then_some(until);
                 return if is_torn { Err(TierError::Postponed) } else { Ok(()) };
             }
             until = status.uploadable_end;

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use super::job::{Job, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{Duty, TierStatus};
-use ottla_base::common::lock;
+use ottla_base::common::{Offset, lock};
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
 use ottla_remote::{Cleanup, RemoteError};
@@ -28,6 +28,8 @@ pub(super) struct Progress {
     has_deletions: bool,
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
+    /// An upload to this offset was discarded, because it lacked the marker of a transaction.
+    pub torn_end: Option<Offset>,
     last_job: Option<Instant>,
     backoff: Duration,
 }
@@ -40,6 +42,7 @@ impl Progress {
             has_deletions: false,
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
+            torn_end: None,
             last_job: None,
             backoff: Duration::ZERO,
         }

@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use super::*;
+use crate::cleaner::LogCleaner;
 use ottla_base::env::Files;
 use ottla_config::BucketUse;
 use ottla_metadata::SHARE_TOPIC;
-use ottla_protocol::batch::{BatchBuilder, records};
+use ottla_protocol::batch::records;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
 
 fn setup(policy: &str) -> TieredSetup {
@@ -222,18 +223,56 @@ fn lose_segment(offset: Offset) -> impl FnOnce(&Files) {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_that_was_deleted_in_an_outage_does_not_return_with_a_lost_segment() {
-    let it = setup("compact").start().await;
-    it.write("abcdefghi").await;
-    it.set_down(true);
-    for keys in ["Ajklm", "nopqrstuvwxyz"] {
-        it.write(keys).await;
-        it.node.manual_cleaner().compact_ahead(0).await.unwrap();
+    for is_interrupted in [false, true] {
+        let it = setup("compact").start().await;
+        it.write("abcdefghi").await;
+        it.set_down(true);
+        for keys in ["Ajklm", "nopqrstuvwxyz"] {
+            it.write(keys).await;
+            it.node.manual_cleaner().compact_ahead(0).await.unwrap();
+            if is_interrupted {
+                it.node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(0));
+                it.node.partition(0).note_interrupted_pass();
+            }
+        }
+        let it = it.restart(lose_segment(3)).await;
+        it.set_down(false);
+        it.settle().await;
+        it.compact().await;
+        assert_eq!(it.read(0).await, "bcdefghijklmnopqrstuvwxyz", "{is_interrupted}");
     }
-    let it = it.restart(lose_segment(3)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tombstone_beyond_a_full_offset_map_waits_for_the_bucket_too() {
+    let it = setup("compact").start().await;
+    it.write("abcdefghijk").await;
+    it.set_down(true);
+    it.write("Almn").await;
+    let mut settings = it.setup.config.cleaner.clone();
+    // This holds ten keys.
+    settings.dedupe_buffer_size = 12 * 24;
+    let TestNode { env, metrics, replicas, .. } = &it.node;
+    LogCleaner::without_workers(env, metrics, replicas, settings).compact_ahead(0).await.unwrap();
+    assert_eq!(it.read(0).await, "bcdefghijkalmn");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_that_lacks_a_marker_is_repeated_only_when_it_can_get_further() {
+    let it = setup("compact").start().await;
+    it.set_down(true);
+    it.begin_txn(1).await;
+    it.begin_txn(2).await;
+    it.abort_txn(1).await;
+    it.node.partition(0).note_interrupted_pass();
     it.set_down(false);
     it.settle().await;
-    it.compact().await;
-    assert_eq!(it.read(0).await, "bcdefghijklmnopqrstuvwxyz");
+    let puts_before = it.store.counts().puts;
+    it.settle().await;
+    assert_eq!((it.store.counts().puts, it.in_bucket().await), (puts_before, 0..0));
+    it.abort_txn(2).await;
+    it.settle().await;
+    assert_eq!(it.in_bucket().await, 0..4);
 }
 
 /// The bucket has "abcde" of epoch 0. The log has "abcvwxyz", whose last five are of epoch 1.

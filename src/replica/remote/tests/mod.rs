@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use crate::testing::*;
 use crate::{FetchParams, IsolationLevel};
-use ottla_base::common::Offset;
-use ottla_protocol::batch::batches;
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_remote::{Manifest, StoreFaults};
 
@@ -25,6 +25,26 @@ fn record_at(timestamp: i64) -> Bytes {
 }
 
 impl TieredNode {
+    async fn begin_txn(&self, producer_id: i64) {
+        let (id, epoch) = (ProducerId(producer_id), ProducerEpoch(0));
+        let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
+        let mut builder = BatchBuilder::new(0).producer(producer);
+        builder.push(NOW_MS, Some(b"t"), Some(&[0; 1000]), &[]);
+        self.node.append(builder.build()).await;
+    }
+
+    async fn abort_txn(&self, producer_id: i64) {
+        let end = TxnEnd {
+            producer_id: ProducerId(producer_id),
+            producer_epoch: ProducerEpoch(0),
+            commit: false,
+            coordinator_epoch: 0,
+            transaction_version: 0,
+        };
+        let markers = vec![(Ok(self.node.partition(0)), end)];
+        self.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
+    }
+
     /// The bucket has 20 records, of which the last two are local too.
     async fn with_history() -> Self {
         let it = TieredSetup::default().start().await;

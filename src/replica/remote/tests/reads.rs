@@ -6,8 +6,6 @@ use futures_util::future::join_all;
 
 use super::*;
 use crate::{ListOffsetParams, OffsetSpec};
-use ottla_base::common::{ProducerEpoch, ProducerId, TxnEnd};
-use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 
 /// Twelve partitions have 48 records in three chunks each, and the cache holds four chunks.
 async fn wide_topic(mut setup: TieredSetup) -> TieredNode {
@@ -76,26 +74,11 @@ async fn downloads_run_side_by_side_outlive_their_fetch_and_are_served_together(
 #[tokio::test(start_paused = true)]
 async fn one_chunk_tells_of_an_abort_whose_marker_is_local() {
     let it = TieredSetup::default().start().await;
-    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
-    let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
-    let mut builder = BatchBuilder::new(0).producer(producer);
-    builder.push(NOW_MS, None, Some(&[0; 1000]), &[]);
     it.fill(4).await;
-    it.node.append(builder.build()).await;
+    it.begin_txn(7).await;
     it.fill(15).await;
     assert_eq!((it.settle().await, it.in_bucket().await), ([0, 3, 20], 0..4));
-    let end = TxnEnd {
-        producer_id: id,
-        producer_epoch: epoch,
-        commit: false,
-        coordinator_epoch: 0,
-        transaction_version: 0,
-    };
-    it.node
-        .replicas
-        .writer
-        .write_markers(vec![(Ok(it.node.partition(0)), end)], Duration::ZERO)
-        .await;
+    it.abort_txn(7).await;
     assert_eq!(it.settle().await, [0, 18, 21]);
     for (offset, expected) in [(1, None), (4, Some(4)), (16, Some(4)), (18, Some(4))] {
         let bytes_before = it.store.counts().get_bytes;
