@@ -47,10 +47,7 @@ impl LogCleaner {
             && partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
         let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, may_purge) };
         let result = clean(&view, &context, &selected.cleanable, &limits, &mut pass);
-        // A pass whose offset map is full has marked the tombstones in all of its last segment.
-        if !result.as_ref().is_ok_and(|it| it.clean_until >= selected.cleanable.end_offset) {
-            partition.note_interrupted_pass();
-        }
+        partition.note_pass_range(selected.cleanable.end_offset);
         match result {
             Ok(stats) => {
                 let topic = &*partition.topic;

@@ -276,8 +276,13 @@ impl Partition {
         status.transpose()
     }
 
-    pub(crate) fn note_interrupted_pass(&self) {
-        self.with_state(|state, _| state.tier.unrecorded_pass_end = None);
+    /// A pass that is interrupted, or whose offset map is full, changes records beyond the end that it stores.
+    pub(crate) fn note_pass_range(&self, end_offset: Offset) {
+        self.with_state(|state, _| {
+            if let Some(end) = &mut state.tier.unrecorded_pass_end {
+                *end = end_offset.max(*end);
+            }
+        });
     }
 
     /// A sole replica fills a hole from its backup, whose keys would return without their tombstones.

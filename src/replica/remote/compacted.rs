@@ -108,9 +108,13 @@ impl Job<'_> {
             }
             if until >= needed_end {
                 // A later upload includes the markers.
-                let is_torn = cleaned_end > first_offset && lacks_markers(change, cleaned_end);
-                lock(&self.log.progress).torn_end = is_torn.then_some(until);
-                return if is_torn { Err(TierError::Postponed) } else { Ok(()) };
+                let is_torn = |end| end > first_offset && lacks_markers(change, end);
+                if !is_torn(cleaned_end) {
+                    return Ok(());
+                }
+                // A pass that is under way may end earlier than was assumed.
+                lock(&self.log.progress).torn_end = is_torn(status.cleaned_end).then_some(until);
+                return Err(TierError::Postponed);
             }
             until = status.uploadable_end;
             self.upload_all(change, until).await?;

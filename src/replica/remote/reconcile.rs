@@ -47,8 +47,9 @@ fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
     let common_end = common_end(log, manifest);
     let end = common_end.min(hole.unwrap_or(Offset::MAX));
     let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
-    // The records between a hole and the common end come back from the bucket.
-    let loses_keys = common_end < log.end_offset() && log.may_have_displaced_records();
+    // An interrupted download resumes at its hole. A log's own cleaner may have relied on what the hole took.
+    let trusted_end = if log.first_dirty_offset() == 0 { common_end } else { end };
+    let loses_keys = trusted_end < log.end_offset() && log.may_have_displaced_records();
     if misses_tombstones || loses_keys || log.first_dirty_offset() > end { 0 } else { end }
 }
 

@@ -232,7 +232,6 @@ async fn a_key_that_was_deleted_in_an_outage_does_not_return_with_a_lost_segment
             it.node.manual_cleaner().compact_ahead(0).await.unwrap();
             if is_interrupted {
                 it.node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(0));
-                it.node.partition(0).note_interrupted_pass();
             }
         }
         let it = it.restart(lose_segment(3)).await;
@@ -260,11 +259,12 @@ async fn a_tombstone_beyond_a_full_offset_map_waits_for_the_bucket_too() {
 #[tokio::test(start_paused = true)]
 async fn an_upload_that_lacks_a_marker_is_repeated_only_when_it_can_get_further() {
     let it = setup("compact").start().await;
+    it.settle().await;
     it.set_down(true);
     it.begin_txn(1).await;
     it.begin_txn(2).await;
     it.abort_txn(1).await;
-    it.node.partition(0).note_interrupted_pass();
+    it.node.partition(0).note_pass_range(1);
     it.set_down(false);
     it.settle().await;
     let puts_before = it.store.counts().puts;
