@@ -175,9 +175,15 @@ async fn lose_records(cluster: &mut SimCluster) {
     let producer = tasks.spawn_data(Producer::run(client, TOPIC, None));
     cluster.clock.sleep(Duration::from_millis(random.below(3_000))).await;
     cluster.heal().await;
+    // The heir leads only when it has seen the bucket, which a failing store can put off for any time.
+    let deadline = cluster.clock.deadline_in(10 * SECOND);
+    while cluster.find_defect().is_some() && cluster.clock.now() < deadline {
+        cluster.clock.sleep(SECOND / 10).await;
+    }
+    disturber.abort();
+    store(cluster).set_faults(StoreFaults::default());
     cluster.start_complete().await;
     producer.abort();
-    disturber.abort();
 }
 
 fn run_seed(seed: u64) -> (u64, u64) {
