@@ -149,6 +149,15 @@ pub struct TierStatus {
     pub copied_epochs_end: LeaderEpoch,
 }
 
+fn backed_up_compaction(log: &Log, config: &TopicConfig) -> Option<Compaction> {
+    let compaction = Compaction {
+        first_dirty_offset: log.first_dirty_offset(),
+        purged_below: log.purged_below(),
+    };
+    let is_compacted = config.cleanup_policy.compact || compaction != Compaction::default();
+    (is_compacted && config.is_backed_up()).then_some(compaction)
+}
+
 /// Also evicts corrupt segments, whose records the bucket has intact.
 fn evictable_end(
     log: &Log,
@@ -234,11 +243,16 @@ impl Partition {
         is_crowded: bool,
     ) -> Result<Option<TierStatus>, DiskError> {
         let config = self.config();
-        let (has_retention_check, copied_epochs_end, cleaned_end) = self.with_state(|state, _| {
-            let cleaned_end = cleaned_end(state, &config).unwrap_or(0);
-            (state.tier.expiry_ms.is_some(), state.role().copied_epochs_end(), cleaned_end)
-        });
-        let status = self.in_term(term, |log, stable_offset| {
+        self.with_state(|state, _| {
+            let is_in_term = term_of(state, &config) == Some(term);
+            let Some(log) = state.log().filter(|_| is_in_term) else { return Ok(None) };
+            let compaction = backed_up_compaction(log, &config);
+            let cleaned_end = compaction.and_then(|_| cleaned_end(state, &config)).unwrap_or(0);
+            let has_retention_check = state.tier.expiry_ms.is_some();
+            let copied_epochs_end = state.role().copied_epochs_end();
+            let high_watermark = state.high_watermark();
+            let log = state.log_mut().expect("a term has a log");
+            let stable_offset = last_stable_offset(log, high_watermark);
             let (uploadable_end, evictable_end) = if config.is_backed_up() {
                 (stable_offset, 0)
             } else if !config.remote_storage_enable || config.remote_log_copy_disable {
@@ -251,17 +265,10 @@ impl Partition {
                     evictable_end(log, &config, stable_offset, now_ms)?,
                 )
             };
-            let compaction = Compaction {
-                first_dirty_offset: log.first_dirty_offset(),
-                purged_below: log.purged_below(),
-            };
-            let is_compacted = config.is_backed_up()
-                && (config.cleanup_policy.compact || compaction != Compaction::default());
-            Ok(TierStatus {
-                compaction: is_compacted.then_some(compaction),
-                // A pass may have ended between the two locks.
-                cleaned_end: cleaned_end.max(log.first_dirty_offset()).min(log.end_offset()),
-                is_corrupt: is_compacted && !log.corrupt_segments().is_empty(),
+            Ok(Some(TierStatus {
+                compaction,
+                cleaned_end,
+                is_corrupt: compaction.is_some() && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
                 end_offset: log.end_offset(),
@@ -271,9 +278,8 @@ impl Partition {
                 active_base: log.active_base_offset(),
                 is_adopted: log.history().is_some(),
                 has_retention_check: has_retention_check && log.has_evicted_records(),
-            })
-        });
-        status.transpose()
+            }))
+        })
     }
 
     /// A pass that is interrupted, or whose offset map is full, changes records beyond the end that it stores.
