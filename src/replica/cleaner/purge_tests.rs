@@ -243,8 +243,12 @@ async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
     assert_eq!(node.partition(0).with_log(|log| log.durable_until()).unwrap(), 4);
 }
 
-/// Turns the backup on, and follows an unclean leader whose log ends at `offset`.
-async fn cut_backed_up_log(node: &mut TestNode, offset: Offset) {
+fn divergence_at(end_offset: Offset) -> Truncation {
+    Truncation::Diverged { epoch: LeaderEpoch(0), end_offset }
+}
+
+/// Turns the backup on, and follows an unclean leader.
+async fn cut_backed_up_log(node: &mut TestNode, truncation: Truncation) {
     let defaults = TopicConfig { bucket_use: BucketUse::Backup, ..TopicConfig::default() };
     node.replicas.lifecycle.set_topic_defaults(defaults);
     node.apply([
@@ -255,23 +259,24 @@ async fn cut_backed_up_log(node: &mut TestNode, offset: Offset) {
     let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
         panic!("the replica does not follow")
     };
-    let truncation = Truncation::Diverged { epoch: LeaderEpoch(0), end_offset: offset };
     follower.truncate(vec![PendingTruncation { partition, position, truncation }]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displacing_transaction() {
-    let mut node = with_displacing_transaction();
-    node.partition(0).with_log_mut(|log| log.expire_producers(2 * NOW_MS));
-    cut_backed_up_log(&mut node, 3).await;
-    cut_whole_log(&node).await;
+    for truncation in [divergence_at(3), Truncation::To(3)] {
+        let mut node = with_displacing_transaction();
+        node.partition(0).with_log_mut(|log| log.expire_producers(2 * NOW_MS));
+        cut_backed_up_log(&mut node, truncation).await;
+        cut_whole_log(&node).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_backed_up_log_is_fetched_anew_if_a_cut_follows_an_interrupted_first_pass() {
     let mut node = with_displacing_transaction();
     node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(0));
-    cut_backed_up_log(&mut node, 1).await;
+    cut_backed_up_log(&mut node, divergence_at(1)).await;
     cut_whole_log(&node).await;
 }
 
@@ -282,7 +287,7 @@ async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_what_its_leader_has_comp
     for key in ["displacing", "filler"] {
         replicate_batch(&node, |offset| record(offset, key, Some("v")));
     }
-    cut_backed_up_log(&mut node, 6).await;
+    cut_backed_up_log(&mut node, divergence_at(6)).await;
     cut_whole_log(&node).await;
 }
 
@@ -291,7 +296,7 @@ async fn a_backed_up_log_that_lacks_its_tail_is_fetched_anew_after_such_a_cut_to
     let mut node = with_displacing_transaction();
     node.partition(0).with_log_mut(|log| log.roll(NOW_MS).unwrap());
     assert!(node.partition(0).give_up_corrupt_records(4));
-    cut_backed_up_log(&mut node, 1).await;
+    cut_backed_up_log(&mut node, divergence_at(1)).await;
     cut_whole_log(&node).await;
 }
 
@@ -300,7 +305,7 @@ async fn a_backed_up_log_that_was_never_compacted_stays_after_a_cut() {
     let mut node = start_empty(2, &[1, 2, 3]);
     replicate(&node, "k", Some("old"));
     replicate(&node, "k", Some("new"));
-    cut_backed_up_log(&mut node, 1).await;
+    cut_backed_up_log(&mut node, divergence_at(1)).await;
     replicate(&node, "filler", Some("v"));
     assert_eq!(offsets_of_key(&node), [0]);
 }
