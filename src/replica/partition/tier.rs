@@ -350,6 +350,12 @@ impl Partition {
         })
     }
 
+    /// Marks a damaged log as damaged from its start, and stores that.
+    pub(crate) fn widen_damage(&self) -> Result<(), DiskError> {
+        self.with_state(|state, _| state.set_damaged_from(state.damaged_from().and(Some(0))));
+        self.store_state()
+    }
+
     /// See [`Log::skip_to`]. Does nothing if the replica has left `position`.
     pub(crate) fn skip_to(
         &self,

@@ -47,9 +47,8 @@ fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
     let common_end = common_end(log, manifest);
     let end = common_end.min(hole.unwrap_or(Offset::MAX));
     let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
-    // An interrupted download resumes at its hole. A log's own cleaner may have relied on what the hole took.
-    let trusted_end = if log.first_dirty_offset() == 0 { common_end } else { end };
-    let loses_keys = trusted_end < log.end_offset() && log.may_have_displaced_records();
+    // The records between a hole and the common end come back from the bucket.
+    let loses_keys = common_end < log.end_offset() && log.may_have_displaced_records();
     if misses_tombstones || loses_keys || log.first_dirty_offset() > end { 0 } else { end }
 }
 
@@ -87,10 +86,26 @@ impl Job<'_> {
             }
         }
         if own_end.is_none() || hole.is_some() {
+            if is_backed_up && self.may_have_lost_commit(change.manifest()).await? {
+                // This is stored first, because the manifest shows the transactions only until the swap.
+                let partition = log.partition.clone();
+                storage.on_disk(partition.dir_index(), move || partition.widen_damage()).await?;
+                hole = Some(0);
+            }
             change.abort_open_txns().await?;
         }
         change.swap().await?;
         self.catch_up(change.landed(), hole).await
+    }
+
+    /// Whether damage may have taken the marker of a transaction that is open in `manifest`, after
+    /// its records had displaced others. If it is aborted, only the bucket has the values that count.
+    async fn may_have_lost_commit(&self, manifest: &Manifest) -> Result<bool, TierError> {
+        let suspect_end = self.storage.with_log(self.log, |log, _| {
+            let is_suspect = log.damaged_from().is_some() && log.may_have_displaced_records();
+            Ok(is_suspect.then(|| log.end_offset()))
+        });
+        Ok(suspect_end.await?.is_some_and(|end| manifest.has_open_txn_below(end)))
     }
 
     /// Like [`Self::reconcile`], but it changes only the log.

@@ -76,7 +76,11 @@ impl LogDir {
             );
             if !*is_future {
                 let marks = [*damaged_from, log.damaged_from(), damaged.remove(partition)];
-                log.set_damaged_from(marks.into_iter().flatten().min());
+                let mark = marks.into_iter().flatten().min();
+                // Lost records that the cleaner had seen may have displaced any earlier ones.
+                let has_lost_keys =
+                    log.first_dirty_offset() > log.end_offset() && !log.is_never_compacted();
+                log.set_damaged_from(mark.map(|offset| if has_lost_keys { 0 } else { offset }));
                 *damaged_from = log.damaged_from();
             }
             let whole_until = damaged_from.unwrap_or(log.end_offset());

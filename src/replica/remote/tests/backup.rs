@@ -1,10 +1,7 @@
 //! Logs that stay whole on the disk, and what a node without them makes of the bucket.
 
-use std::path::Path;
-
 use super::*;
 use crate::cleaner::LogCleaner;
-use ottla_base::env::Files;
 use ottla_config::BucketUse;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::batch::records;
@@ -240,6 +237,55 @@ async fn a_key_that_was_deleted_in_an_outage_does_not_return_with_a_lost_segment
         it.compact().await;
         assert_eq!(it.read(0).await, "bcdefghijklmnopqrstuvwxyz", "{is_interrupted}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_comes_back_if_damage_takes_the_marker_of_the_transaction_that_displaced_it() {
+    // An interrupted first pass leaves 0. The log ends before the bucket, or with it.
+    for (first_dirty_offset, kept_bytes) in [(3, 1500), (3, 2500), (0, 1500), (0, 2500)] {
+        let it = setup("compact").start().await;
+        it.write("t").await;
+        it.begin_txn(1).await;
+        it.write("abc").await;
+        it.begin_txn(2).await;
+        it.commit_txn(1).await;
+        it.settle().await;
+        it.set_down(true);
+        assert!(it.node.manual_cleaner().clean_filthiest(0));
+        it.node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(first_dirty_offset));
+        let it = it.restart(shorten_segment(3, kept_bytes)).await;
+        it.set_down(false);
+        // The last key is that of the marker that aborts the second "t".
+        assert_eq!(it.read(0).await, "ttabc\0", "{first_dirty_offset} {kept_bytes}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_comes_back_if_damage_takes_the_record_that_displaced_it() {
+    let it = setup("compact").start().await;
+    it.write("abcde").await;
+    it.set_down(true);
+    it.write("a").await;
+    it.compact().await;
+    let damage = |files: &Files| {
+        lose_segment(6)(files);
+        shorten_segment(3, 2500)(files);
+    };
+    let it = it.restart(damage).await;
+    it.set_down(false);
+    assert_eq!(it.read(0).await, "abcde");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_log_without_open_transactions_downloads_only_its_damaged_end() {
+    let it = setup("compact").start().await;
+    it.write("abbcde").await;
+    it.compact().await;
+    it.write("fg").await;
+    let has_offset_0 = |bytes: &Bytes| bytes.starts_with(&0_i64.to_be_bytes());
+    it.store.with_objects(|all| all.retain(|_, bytes| !has_offset_0(bytes)));
+    let it = it.restart(shorten_segment(6, 1500)).await;
+    assert_eq!(it.read(0).await, "abcdefg");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,17 +1,8 @@
 //! Damage to a sole replica or to the bucket costs no more than what it has hit.
 
-use std::path::Path;
-
 use super::*;
-use ottla_base::env::Files;
 
 const STATE: &str = "/data/t-0/partition.metadata";
-
-fn edit(files: &Files, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
-    let mut content = files.read(Path::new(path)).unwrap();
-    change(&mut content);
-    files.write(Path::new(path), &content).unwrap();
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_state_costs_no_consumer_its_position() {
@@ -29,7 +20,7 @@ async fn a_log_that_is_gone_or_has_lost_its_state_and_its_end_continues_the_buck
     let remove: fn(&Files) = |files| files.remove_dir_all(Path::new("/data/t-0")).unwrap();
     let cut: fn(&Files) = |files| {
         edit(files, STATE, |state| state[100] ^= 1);
-        edit(files, &format!("/data/t-0/{:020}.log", 18), |log| log.truncate(1500));
+        shorten_segment(18, 1500)(files);
     };
     for damage in [remove, cut] {
         let it = TieredNode::with_history().await.restart(damage).await;

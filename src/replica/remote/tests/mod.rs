@@ -6,6 +6,7 @@ mod reads;
 mod uploads;
 
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use crate::testing::*;
 use crate::{FetchParams, IsolationLevel};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_remote::{Manifest, StoreFaults};
@@ -22,6 +24,16 @@ const DAY_MS: i64 = 86_400_000;
 /// Three of these fill a segment.
 fn record_at(timestamp: i64) -> Bytes {
     timestamped_batch(&[(timestamp, &"v".repeat(1000))])
+}
+
+fn edit(files: &Files, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut content = files.read(Path::new(path)).unwrap();
+    change(&mut content);
+    files.write(Path::new(path), &content).unwrap();
+}
+
+fn shorten_segment(offset: Offset, kept_bytes: usize) -> impl FnOnce(&Files) {
+    move |files| edit(files, &format!("/data/t-0/{offset:020}.log"), |log| log.truncate(kept_bytes))
 }
 
 impl TieredNode {
@@ -34,10 +46,18 @@ impl TieredNode {
     }
 
     async fn abort_txn(&self, producer_id: i64) {
+        self.end_txn(producer_id, false).await;
+    }
+
+    async fn commit_txn(&self, producer_id: i64) {
+        self.end_txn(producer_id, true).await;
+    }
+
+    async fn end_txn(&self, producer_id: i64, commit: bool) {
         let end = TxnEnd {
             producer_id: ProducerId(producer_id),
             producer_epoch: ProducerEpoch(0),
-            commit: false,
+            commit,
             coordinator_epoch: 0,
             transaction_version: 0,
         };
