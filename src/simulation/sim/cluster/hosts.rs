@@ -383,13 +383,21 @@ impl SimCluster {
         self.observer().active_controller().expect("an active controller")
     }
 
-    /// Waits until `condition` holds, and panics if that takes longer than `limit`.
-    pub async fn wait_until(&self, limit: Duration, what: &str, condition: impl Fn(&Self) -> bool) {
+    /// Waits until `condition` holds, and returns whether that happened within `limit`.
+    pub async fn holds_within(&self, limit: Duration, condition: impl Fn(&Self) -> bool) -> bool {
         let deadline = self.clock.deadline_in(limit);
         while !condition(self) {
-            assert!(self.clock.now() < deadline, "not within {limit:?}: {what}");
+            if self.clock.now() >= deadline {
+                return false;
+            }
             self.clock.sleep(POLL_INTERVAL).await;
         }
+        true
+    }
+
+    /// Waits until `condition` holds, and panics if that takes longer than `limit`.
+    pub async fn wait_until(&self, limit: Duration, what: &str, condition: impl Fn(&Self) -> bool) {
+        assert!(self.holds_within(limit, condition).await, "not within {limit:?}: {what}");
     }
 
     /// Waits until all nodes run, all controllers vote, all nodes see all brokers unfenced, and all

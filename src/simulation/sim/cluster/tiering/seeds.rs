@@ -176,10 +176,7 @@ async fn lose_records(cluster: &mut SimCluster) {
     cluster.clock.sleep(Duration::from_millis(random.below(3_000))).await;
     cluster.heal().await;
     // The heir leads only when it has seen the bucket, which a failing store can put off for any time.
-    let deadline = cluster.clock.deadline_in(10 * SECOND);
-    while cluster.find_defect().is_some() && cluster.clock.now() < deadline {
-        cluster.clock.sleep(SECOND / 10).await;
-    }
+    cluster.holds_within(10 * SECOND, |it| it.find_defect().is_none()).await;
     disturber.abort();
     store(cluster).set_faults(StoreFaults::default());
     cluster.start_complete().await;
