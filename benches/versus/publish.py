@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """publish.py [RESULTS] : writes a run's figures into docs/internals/performance.md, its charts, docs/operate/sizing.md and README.md.
 
-The page has five runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
+The page has several runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
 
 import re
 import sys
