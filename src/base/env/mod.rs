@@ -9,13 +9,13 @@
 //!   errors).
 //! - Disks that are slow or hang: `disk`, `workers`, `call_timer`.
 //! - Network: `net`, `net_tls`, `net_wakeups`.
-//! - Tasks and threads: `tasks`, `standby_thread`.
+//! - Tasks and threads: `tasks`, `job_thread`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
 //! - What differs between Linux and other systems: `platform`.
 //! - Simulation: `files_sim`, `faults`, `fault_sweep`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
-//!   `net_links` and `scheduler`.
+//!   `net_links`, `scheduler`, `lock_hold` and `branches`.
 //! - Documentation tests: `generated_docs`.
 //!
 //! Code that interprets the contents of a file or a connection does not belong here.
@@ -23,6 +23,7 @@
 #![expect(clippy::disallowed_methods, reason = "this module wraps the forbidden calls")]
 
 mod background_writer;
+mod branches;
 mod call_timer;
 mod clock;
 pub mod container;
@@ -40,7 +41,10 @@ mod files_sim;
 pub mod generated_docs;
 mod headroom;
 pub mod heap;
+mod job_thread;
 mod lock;
+#[cfg(any(test, feature = "testing"))]
+mod lock_hold;
 mod net;
 #[cfg(any(test, feature = "testing"))]
 mod net_links;
@@ -64,6 +68,8 @@ mod uncached;
 mod workers;
 
 pub use background_writer::BackgroundWriter;
+#[cfg(any(test, feature = "testing"))]
+pub use branches::Branch;
 pub use call_timer::{CallTimer, DelayWatch, TimedCall};
 pub use clock::{Clock, Instant};
 pub use disk::Disk;
@@ -74,7 +80,10 @@ pub use files::{DirEntry, DiskSpace, File, Files, OpenMode, if_found};
 pub use files_dir::Dir;
 pub use files_sim::SimFiles;
 pub use headroom::{Headroom, Reservation, Shortage};
+pub use job_thread::{JobThread, PoolThread};
 pub use lock::FileLock;
+#[cfg(any(test, feature = "testing"))]
+pub use lock_hold::LockHold;
 pub use net::{BoundSocket, Listener, Net, Stream};
 #[cfg(any(test, feature = "testing"))]
 pub use net_links::{LinkState, SimNetwork, Traffic};

@@ -57,6 +57,8 @@ struct NetworkState {
     /// The most that a write takes on an open link.
     delay_max: Duration,
     hosts: BTreeMap<IpAddr, SimNet>,
+    names: BTreeMap<String, IpAddr>,
+    lookup_duration: Duration,
     /// The links that are not open, by sender and receiver.
     links: BTreeMap<(IpAddr, IpAddr), LinkState>,
     unplugged_hosts: BTreeSet<IpAddr>,
@@ -114,6 +116,8 @@ impl SimNetwork {
             random,
             delay_max,
             hosts: BTreeMap::new(),
+            names: BTreeMap::new(),
+            lookup_duration: Duration::ZERO,
             links: BTreeMap::new(),
             unplugged_hosts: BTreeSet::new(),
             connections: BTreeMap::new(),
@@ -133,6 +137,20 @@ impl SimNetwork {
     pub fn host(&self, ip: IpAddr) -> SimNet {
         let ports = self.state().hosts.entry(ip).or_default().clone();
         ports.with_uplink(Uplink { network: self.clone(), ip })
+    }
+
+    pub fn add_name(&self, name: String, ip: IpAddr) {
+        self.state().names.insert(name, ip);
+    }
+
+    /// Sets how long each connection to a name waits for the name server.
+    pub fn set_lookup_duration(&self, duration: Duration) {
+        self.state().lookup_duration = duration;
+    }
+
+    /// Sets the most that a write takes on an open link.
+    pub fn set_delay_max(&self, delay_max: Duration) {
+        self.state().delay_max = delay_max;
     }
 
     pub fn set_link(&self, from: IpAddr, to: IpAddr, link: LinkState) {
@@ -238,6 +256,14 @@ pub(super) struct Uplink {
 }
 
 impl Uplink {
+    /// Returns `None` at once if `host` is not the name of a host.
+    pub async fn look_up(&self, host: &str) -> Option<IpAddr> {
+        let ip = *self.network.state().names.get(host)?;
+        let duration = self.network.state().lookup_duration;
+        tokio::time::sleep(duration).await;
+        Some(ip)
+    }
+
     pub async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
         let Self { network, ip: from } = self;
         let from = *from;

@@ -62,7 +62,8 @@ impl SimNet {
         let address = Self::address(host, port.parse().map_err(|_| io::ErrorKind::InvalidInput)?);
         #[cfg(any(test, feature = "testing"))]
         if let Some(uplink) = &self.uplink {
-            return uplink.connect(address).await;
+            let ip = uplink.look_up(host).await.unwrap_or(address.ip());
+            return uplink.connect(SocketAddr::new(ip, address.port())).await;
         }
         let (client, server) = Stream::pair(STREAM_BUFFER_BYTES);
         self.enqueue_connection(address.port(), server, Ipv4Addr::LOCALHOST.into())?;

@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::job_thread::{JobThread, PoolThread};
 use super::pause::{PauseSwitch, govern};
 #[cfg(any(test, feature = "testing"))]
 use super::random::Random;
@@ -247,6 +248,20 @@ impl Tasks {
         work: impl FnOnce() -> R + Send + 'static,
     ) -> JoinHandle<R> {
         self.spawn_boxed_blocking(Box::new(work))
+    }
+
+    /// Like [`Self::spawn_blocking`], for work that a simulation should not take for one step.
+    pub fn spawn_job<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn JobThread) -> R + Send + 'static,
+    ) -> JoinHandle<R> {
+        #[cfg(any(test, feature = "testing"))]
+        if let ProcessMode::Simulated(_, random) = &self.process
+            && self.owner.is_some()
+        {
+            return self.spawn_data(super::job_thread::simulated::run(random.clone(), work));
+        }
+        self.spawn_blocking(|| work(&PoolThread))
     }
 
     fn spawn_boxed_blocking<R: Send + 'static>(

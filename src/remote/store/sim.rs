@@ -50,6 +50,8 @@ pub struct SimStore {
     clock: Clock,
     random: Random,
     bucket: Arc<Mutex<Bucket>>,
+    /// See [`Self::view`].
+    is_view: bool,
 }
 
 type Effect = Box<dyn FnOnce(&mut Bucket) + Send>;
@@ -60,11 +62,13 @@ struct Bucket {
     arrivals: BTreeMap<Instant, Vec<Effect>>,
     faults: StoreFaults,
     counts: StoreCounts,
+    /// The key of each put that has landed.
+    written_keys: Vec<String>,
 }
 
 impl SimStore {
     pub fn new(clock: Clock, random: Random) -> Self {
-        Self { clock, random, bucket: Arc::default() }
+        Self { clock, random, bucket: Arc::default(), is_view: false }
     }
 
     pub fn set_faults(&self, faults: StoreFaults) {
@@ -77,6 +81,16 @@ impl SimStore {
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         self.bucket().objects.clone()
+    }
+
+    /// The same bucket for a test's checks. Its gets are ready at once, never fail and are not counted.
+    pub fn view(&self) -> Self {
+        Self { is_view: true, ..self.clone() }
+    }
+
+    /// The keys of the puts that have landed after the first `count`.
+    pub fn written_keys_after(&self, count: usize) -> Vec<String> {
+        self.bucket().written_keys[count..].to_vec()
     }
 
     /// Reads or changes the objects without faults.
@@ -136,6 +150,12 @@ fn tag_of(content: &Bytes) -> Tag {
 
 impl Store for SimStore {
     fn get<'a>(&'a self, key: &'a str) -> StoreCall<'a, Option<Object>> {
+        if self.is_view {
+            let content = self.bucket().objects.get(key).cloned();
+            let object =
+                content.map(|it| Object { tag: tag_of(&it), body: stream::iter([Ok(it)]).boxed() });
+            return Box::pin(std::future::ready(Ok(object)));
+        }
         self.bucket().counts.gets += 1;
         let (key, random) = (key.to_owned(), self.random.clone());
         Box::pin(self.call(move |bucket| {
@@ -167,6 +187,7 @@ impl Store for SimStore {
             if only != Precondition::None && only != state && !bucket.faults.ignores_preconditions {
                 return Err(StoreError::Conflict);
             }
+            bucket.written_keys.push(key.clone());
             bucket.objects.insert(key, content.clone());
             Ok(tag_of(&content))
         }))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{LogCleaner, LogToClean};
 use crate::partition::Partition;
 use ottla_base::common::TopicPartition;
+use ottla_base::env::JobThread;
 use ottla_metadata::is_internal_topic;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(1);
@@ -31,7 +32,8 @@ impl LogCleaner {
         while !pending.is_empty() {
             for partition in std::mem::take(&mut pending) {
                 let (cleaner, log) = (self.clone(), partition.clone());
-                let attempt = self.env.tasks.spawn_blocking(move || cleaner.claim(&log, ahead_ms));
+                let attempt =
+                    self.env.tasks.spawn_job(move |thread| cleaner.claim(&log, ahead_ms, thread));
                 match attempt.await.unwrap_or(Attempt::Failed) {
                     Attempt::Busy => pending.push(partition),
                     Attempt::Failed if partition.is_rewriting() => pending.push(partition),
@@ -44,17 +46,22 @@ impl LogCleaner {
         Ok(())
     }
 
-    fn claim(&self, partition: &Arc<Partition>, ahead_ms: i64) -> Attempt {
+    fn claim(&self, partition: &Arc<Partition>, ahead_ms: i64, thread: &dyn JobThread) -> Attempt {
         if !self.state().in_progress.insert(partition.name()) {
             return Attempt::Busy;
         }
-        let attempt = self.clean_completely(partition, ahead_ms).unwrap_or(Attempt::Failed);
+        let attempt = self.clean_completely(partition, ahead_ms, thread).unwrap_or(Attempt::Failed);
         self.state().in_progress.remove(&partition.name());
         attempt
     }
 
     /// The pass that meets a tombstone only marks it, so one more follows when nothing is dirty.
-    fn clean_completely(&self, partition: &Arc<Partition>, ahead_ms: i64) -> Option<Attempt> {
+    fn clean_completely(
+        &self,
+        partition: &Arc<Partition>,
+        ahead_ms: i64,
+        thread: &dyn JobThread,
+    ) -> Option<Attempt> {
         let now_ms = self.env.clock.wall_ms();
         let rolled = partition.roll_if_due(now_ms, ahead_ms);
         rolled.map_err(|error| self.handle_disk_error(partition, error)).ok()?;
@@ -72,7 +79,7 @@ impl LogCleaner {
                     expiry_ms: Some(self.env.clock.wall_ms()),
                     overdue_ms: 0,
                 };
-                self.clean_log(&selected, ahead_ms)?;
+                self.clean_log(&selected, ahead_ms, thread)?;
             }
             if cleanable.cleanable_bytes == 0 {
                 return Some(Attempt::Done);

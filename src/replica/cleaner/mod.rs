@@ -26,7 +26,7 @@ use crate::replicas::Replicas;
 use crate::replication::BrokerClocks;
 use crate::topics::TopicTable;
 use ottla_base::common::{TopicId, TopicPartition, lock, millis};
-use ottla_base::env::{Env, Instant};
+use ottla_base::env::{Env, Instant, JobThread};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_config::CleanerKeys;
 use ottla_storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError};
@@ -179,7 +179,7 @@ impl LogCleaner {
             let cleaner = self.clone();
             let result = tokio::select! {
                 biased;
-                result = tasks.spawn_blocking(move || cleaner.clean_filthiest(worker_id)) => result,
+                result = tasks.spawn_job(move |thread| cleaner.run_round(worker_id, thread)) => result,
                 // The pass goes on alone when its disk answers, and keeps its log claimed.
                 () = self.wait_for_stall(worker_id) => Ok(false),
             };
@@ -199,12 +199,17 @@ impl LogCleaner {
         }
     }
 
-    /// Runs one round of a worker and returns whether it cleaned a log.
+    #[cfg(test)]
     pub(super) fn clean_filthiest(&self, worker_id: usize) -> bool {
+        self.run_round(worker_id, &ottla_base::env::PoolThread)
+    }
+
+    /// Runs one round of a worker and returns whether it cleaned a log.
+    fn run_round(&self, worker_id: usize, thread: &dyn JobThread) -> bool {
         self.remove_deleted_partitions();
         let Some(selected) = self.select_filthiest(worker_id) else { return false };
         let started_at = self.env.clock.now();
-        let stats = self.clean_log(&selected, 0);
+        let stats = self.clean_log(&selected, 0, thread);
         let elapsed = self.env.clock.now() - started_at;
         if stats.is_none() {
             self.postpone(selected.partition.dir_index());

@@ -7,6 +7,8 @@ use super::{LogCleaner, LogToClean};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::Partition;
 use ottla_base::common::{BrokerId, lock, millis};
+use ottla_base::env::JobThread;
+use ottla_base::reached;
 use ottla_storage::{
     CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, clean,
 };
@@ -18,7 +20,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 impl LogCleaner {
     /// Compacts the log as if `ahead_ms` had passed. Returns `None` if the pass failed or was aborted.
-    pub(super) fn clean_log(&self, selected: &LogToClean, ahead_ms: i64) -> Option<CleanStats> {
+    pub(super) fn clean_log(
+        &self,
+        selected: &LogToClean,
+        ahead_ms: i64,
+        thread: &dyn JobThread,
+    ) -> Option<CleanStats> {
         let partition = &selected.partition;
         let _permit = partition.try_rewrite()?;
         // The markers of the transactions that displace older values may be in the active segment.
@@ -31,13 +38,14 @@ impl LogCleaner {
         if !self.log_dirs.write_checkpoints_in(partition.dir_index()) {
             return None;
         }
+        thread.give_way();
         let (view, context) =
             partition.with_log(|log| (log.clean_view(), log.clean_context())).ok()?;
         // A cut since the selection may have made more of the log dirty.
         if selected.cleanable.first_dirty_offset > view.dirty_from() {
             return None;
         }
-        let mut pass = PartitionPass { cleaner: self, partition };
+        let mut pass = PartitionPass { cleaner: self, partition, thread };
         let awaited = partition.replicas_out_of_sync();
         let now_ms = selected.expiry_ms.unwrap_or(self.env.clock.wall_ms());
         // A test that skips ahead uploads afterwards.
@@ -47,12 +55,27 @@ impl LogCleaner {
             && partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
         let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, may_purge) };
         let result = clean(&view, &context, &selected.cleanable, &limits, &mut pass);
+        thread.give_way();
         partition.note_pass_range(selected.cleanable.end_offset);
+        reached!("pass aborted", matches!(result, Err(CleanError::Aborted)));
         match result {
             Ok(stats) => {
                 let topic = &*partition.topic;
                 let index = partition.index;
                 tracing::debug!(topic, index, ?stats, "log compacted");
+                reached!("pass");
+                reached!(
+                    "pass with a full offset map",
+                    stats.clean_until < selected.cleanable.end_offset
+                );
+                reached!(
+                    "purge withheld for a replica",
+                    stats.purges_withheld > 0 && !awaited.is_empty()
+                );
+                reached!(
+                    "purge withheld for the backup",
+                    stats.purges_withheld > 0 && awaits_backup
+                );
                 partition.complete_pass(&view, stats.clean_until);
                 self.log_dirs.store_state(partition);
                 self.log_dirs.write_checkpoints_in(partition.dir_index());
@@ -153,6 +176,7 @@ impl LogCleaner {
 struct PartitionPass<'a> {
     cleaner: &'a LogCleaner,
     partition: &'a Arc<Partition>,
+    thread: &'a dyn JobThread,
 }
 
 impl CleanerHooks for PartitionPass<'_> {
@@ -160,13 +184,9 @@ impl CleanerHooks for PartitionPass<'_> {
         let Some(mut delay) = self.cleaner.throttle(bytes) else {
             return self.partition.is_cleanable();
         };
-        // A pass runs on the blocking pool, so it may block on the clock.
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
-            return self.partition.is_cleanable();
-        };
         while self.partition.is_cleanable() {
             let pause = delay.min(PAUSE_MAX);
-            runtime.block_on(self.cleaner.env.clock.sleep(pause));
+            self.thread.sleep(pause);
             delay = delay.saturating_sub(pause);
             if delay.is_zero() {
                 return true;
@@ -176,10 +196,13 @@ impl CleanerHooks for PartitionPass<'_> {
     }
 
     fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError> {
+        self.thread.give_way();
         let log_dirs = &self.cleaner.log_dirs;
         let swapped = self.partition.swap_in_cleaned(cleaned);
         let swapped = swapped.inspect_err(|it| log_dirs.handle_swap_error(self.partition, it));
         let Some(old) = swapped? else { return Ok(false) };
+        reached!("swap of a cleaned segment");
+        reached!("purge", cleaned.purged_below > 0);
         let delay_ms = self.partition.config().file_delete_delay_ms;
         log_dirs.schedule_removal(
             self.partition.dir_index(),

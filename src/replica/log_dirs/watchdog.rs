@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::directories::LogDirectories;
 use ottla_base::common::lock;
 use ottla_base::env::{DelayWatch, DiskSpace, Instant};
+use ottla_base::reached;
 
 const TICK: Duration = Duration::from_millis(250);
 /// During a stall, a connection whose task does not run for this long is closed.
@@ -188,6 +189,7 @@ impl LogDirectories {
                 () = self.end_stall(dir_index, &mut watch, timeout) => {}
                 () = self.close_stuck_connections() => {}
             }
+            reached!("end of a stall");
             tracing::warn!(dir, "log directory answers again");
             managed.stall_ended.notify_one();
             self.notify_placement_changed();

@@ -14,6 +14,7 @@ use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::reached;
 use ottla_metadata::is_internal_topic;
 use ottla_storage::{CutReason, DiskError, Log};
 
@@ -174,6 +175,7 @@ impl Partition {
             if was_damaged {
                 state.set_damaged_from((!is_repaired).then_some(end_offset));
             }
+            reached!("damaged replica caught up", is_repaired);
             // What the repair has set aside stays until its replacement is durable.
             let due_flush = is_repaired.then_some(FlushScope::WholeLog).or(due_flush.flatten());
             result.map(|()| ReplicatedAppend { due_flush, is_repaired })
@@ -219,6 +221,7 @@ impl Partition {
             let offset = cut_offset(log, truncation);
             // A queued flush has run since the preparation, and a checkpoint may have its offset.
             if !log.is_prepared_for_truncation(offset) {
+reached!("flush between a cut and its checkpoint");
                 return Ok(false);
             }
             let reason = match truncation {
@@ -239,7 +242,15 @@ impl Partition {
             if to > offset {
                 return Ok(false);
             }
-            match to < high_watermark && damaged_from.is_none() {
+            reached!("cut");
+reached!("cut of committed records", reason == CutReason::Committed);
+reached!("cut for a refetch", reason == CutReason::Refetch);
+reached!("cut that loses keys", needs_refetch);
+reached!("cut inside a pass", self.is_rewriting());
+reached!("cut inside a move", state.future().is_some());
+reached!("cut on a mirror's leader", state.role().is_leader);
+reached!("restart at the leader's start", to > from);
+match to < high_watermark && damaged_from.is_none() {
                 true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
                 false => tracing::info!(%partition, from, to, "the log now ends where the leader's continues it"),
             }

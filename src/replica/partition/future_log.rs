@@ -12,6 +12,7 @@ use crate::disks::JobOutcome;
 use crate::error::ReplicaError;
 use ottla_base::common::Offset;
 use ottla_base::env::Files;
+use ottla_base::reached;
 use ottla_storage::{DiskError, Log, LogClientError, ReadPlan, StorageError};
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
@@ -309,6 +310,7 @@ impl Partition {
                 state.log_and_future().filter(|(_, it)| it.log.end_offset() == end_offset);
             let Some((log, future)) = complete else { return Ok(None) };
             rename(future)?;
+            reached!("move between directories");
             future.log.take_state_from(log);
             let dir_index = future.dir_index;
             let retired = state.promote_future().map(retire);

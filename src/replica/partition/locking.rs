@@ -72,6 +72,9 @@ impl Partition {
             return None;
         }
         let state = self.disk().lock_unless_slow(&self.state);
+        #[cfg(any(test, feature = "testing"))]
+        let state =
+            if self.disk().is_slow() && self.hold.remaining().is_some() { None } else { state };
         if state.is_none() {
             self.defer(Box::new(|_, _, _| {}));
         }
@@ -97,7 +100,13 @@ impl Partition {
     fn defer(self: &Arc<Self>, change: StateChange) {
         if self.backlog.push(change) {
             let partition = self.clone();
-            drop(self.disks.tasks.spawn_blocking(move || partition.with_state(|_, _| {})));
+            drop(self.disks.tasks.spawn_job(move |_thread| {
+                #[cfg(any(test, feature = "testing"))]
+                if let Some(remaining) = partition.hold.remaining() {
+                    _thread.sleep(remaining);
+                }
+                partition.with_state(|_, _| {})
+            }));
         }
     }
 
@@ -131,14 +140,16 @@ impl Partition {
         operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
     ) -> R {
         if self.backlog.has_changes() || self.state.is_poisoned() {
+            #[cfg(any(test, feature = "testing"))]
+            self.run_exposed(&mut state, |state| self.apply_backlog(state));
+            #[cfg(not(any(test, feature = "testing")))]
             self.apply_backlog(&mut state);
         }
         let mut wakeups = PendingWakeups::default();
         #[cfg(any(test, feature = "testing"))]
-        let before = super::ReplicaSnapshot::take(&state);
+        let result = self.run_exposed(&mut state, |state| operation(state, &mut wakeups));
+        #[cfg(not(any(test, feature = "testing")))]
         let result = operation(&mut state, &mut wakeups);
-        #[cfg(any(test, feature = "testing"))]
-        self.expose_change(before, &state);
         match &state.tickets {
             Some(tickets) if tickets.count() > 0 => Tickets::unlock(state),
             _ => drop(state),

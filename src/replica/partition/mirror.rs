@@ -15,6 +15,7 @@ use super::state::PartitionState;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
+use ottla_base::reached;
 use ottla_storage::{Log, StorageError};
 
 /// The tool reports every one to five seconds. After this long without it, the lag is unknown.
@@ -192,6 +193,7 @@ impl Partition {
             let leader_epoch = state.role().leader_epoch;
             let Ok(log) = state.leader_log() else { return Ok(false) };
             let _call = self.disk().begin_long_call();
+            reached!("abort of copied transactions");
             log.abort_copied_transactions(opening_epoch, leader_epoch, now_ms)?;
             update_mirror_state(state);
             self.advance_high_watermark(state, wakeups);

@@ -65,6 +65,7 @@ use ottla_base::common::{
 };
 use ottla_base::env::Instant;
 use ottla_base::machine::Leadership;
+use ottla_base::reached;
 use ottla_config::TopicConfig;
 use ottla_metadata::PartitionRegistration;
 use ottla_storage::{Log, LogConfig};
@@ -114,6 +115,8 @@ pub struct Partition {
     disks: Arc<Disks>,
     state: Mutex<PartitionState>,
     backlog: Backlog,
+    #[cfg(any(test, feature = "testing"))]
+    hold: ottla_base::env::LockHold,
     /// That of the latest role, for a scrape that cannot have the lock.
     registration: Mutex<Option<Arc<PartitionRegistration>>>,
     journal_watches: OnceLock<JournalWatches>,
@@ -180,6 +183,8 @@ impl Partition {
             log_config: logs.log_config,
             disks: logs.disks,
             backlog: Backlog::default(),
+            #[cfg(any(test, feature = "testing"))]
+            hold: Default::default(),
             registration: Mutex::default(),
             state: Mutex::new(PartitionState::new(
                 logs.log,
@@ -231,6 +236,7 @@ impl Partition {
         *lock(&self.registration) = Some(role.partition.clone());
         self.change_state(move |partition, state, wakeups| {
             state.tier.is_enabled = partition.config().is_in_bucket();
+            reached!("deferred role", partition.backlog.has_changes());
             state.apply_role(role, partition.broker_id, now, wakeups);
             partition.notify_leadership(state);
             partition.advance_high_watermark(state, wakeups);

@@ -11,6 +11,7 @@ use super::follow::{FetchPosition, log_at};
 use super::state::PartitionState;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::Instant;
+use ottla_base::reached;
 
 /// How long the ISR must have been complete. A replica that has just returned gets tombstones that
 /// have long expired, and would drop them before its consumers or its disk have seen them.
@@ -53,6 +54,7 @@ impl Partition {
                     "fetching the whole log anew, because the leader has compacted away tombstones \
                      or markers that this replica lacks"
                 );
+                reached!("refetch after a missed purge");
                 let first_offset = log.segment_base_for(0);
                 state.set_damaged_from(Some(first_offset));
                 return false;

@@ -3,6 +3,7 @@
 use super::Partition;
 use ottla_base::common::Offset;
 use ottla_base::env::Instant;
+use ottla_base::reached;
 use ottla_storage::{DeletedSegments, DiskError, Log, LogSnapshot, SnapshotDir};
 
 /// A new segment for each small log would make a reset several times slower.
@@ -93,6 +94,7 @@ impl Partition {
         self.with_state(|state, wakeups| {
             let replaced = replace(state.cleanable_log()?);
             if replaced.is_ok() {
+                reached!("log replaced by a snapshot");
                 self.repair_flags.mark_replaced();
                 state.begin_anew(self.broker_id, now, wakeups);
                 // Otherwise a journal would take its next records for committed.

@@ -16,6 +16,7 @@ use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::env::Instant;
 use ottla_base::invariant;
+use ottla_base::reached;
 use ottla_config::TopicConfig;
 use ottla_metadata::{LOST_DIRECTORY_ID, LogReport};
 use ottla_storage::{DiskError, FlushPlan, Log};
@@ -204,7 +205,7 @@ impl PartitionState {
         self.high_watermark = 0;
     }
 
-    fn check_invariants(&self) {
+    pub fn check_invariants(&self) {
         let is_leader = self.role.is_leader;
         invariant!(is_leader || self.followers.is_none(), "only a leader has followers");
         invariant!(!is_leader || self.damaged_from.is_none(), "a damaged replica leads");
@@ -487,6 +488,8 @@ impl PartitionState {
         has_rolled: bool,
         config: &TopicConfig,
     ) -> Option<FlushScope> {
+        reached!("append");
+        reached!("roll", has_rolled);
         self.unflushed_records = self.unflushed_records.saturating_add(record_count.into());
         if self.unflushed_records >= config.flush_messages.max(1) {
             self.unflushed_records = 0;

@@ -14,6 +14,7 @@ use super::state::{PartitionState, last_stable_offset};
 use crate::error::ReplicaError;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Instant;
+use ottla_base::reached;
 use ottla_config::{BucketUse, TopicConfig};
 use ottla_remote::Compaction;
 use ottla_storage::{DiskError, LocalBase, Log};
@@ -370,7 +371,8 @@ impl Partition {
             let result = log.skip_to(base, now_ms);
             let (from, to) = (position.end_offset, log.end_offset());
             tracing::info!(partition = %self.name(), from, to, "the log goes on after records that the bucket has");
-            state.set_high_watermark(to);
+            reached!("skip of evicted records");
+state.set_high_watermark(to);
             state.set_damaged_from(state.damaged_from().and(Some(to)));
             state.waiters_mut().wake_all(wakeups);
             result
@@ -389,6 +391,7 @@ impl Partition {
                 return;
             }
             state.tier.awaits_bucket = false;
+            reached!("leader reconciled with the bucket");
             state.tier.reconciled_epoch = Some(epoch);
             state.set_damaged_from(state.damaged_from().filter(|_| state.role().is_replicated()));
             state.set_high_watermark(state.high_watermark().max(bucket_end));

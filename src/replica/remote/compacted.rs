@@ -9,6 +9,7 @@ use super::upload::ChunkUpload;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::TierStatus;
 use ottla_base::common::{Offset, lock};
+use ottla_base::reached;
 use ottla_remote::{Manifest, ManifestChange};
 
 const MARKER_POLL: Duration = Duration::from_secs(1);
@@ -82,6 +83,7 @@ impl Job<'_> {
             let status = Some(self.status().await?).filter(|it| it.compaction.is_some());
             self.upload_all(change, status.ok_or(TierError::Postponed)?.uploadable_end).await?;
         }
+        reached!("upload of a whole compacted log");
         let bucket_end = change.landed().end_offset;
         if change.manifest().end_offset < bucket_end {
             return Err(TierError::Disagreement { bucket_end, problem: "has fewer records" });
@@ -112,6 +114,7 @@ impl Job<'_> {
                 if !is_torn(cleaned_end) {
                     return Ok(());
                 }
+                reached!("upload that lacks markers");
                 // A pass that is under way may end earlier than was assumed.
                 lock(&self.log.progress).torn_end = is_torn(status.cleaned_end).then_some(until);
                 return Err(TierError::Postponed);
@@ -119,6 +122,7 @@ impl Job<'_> {
             until = status.uploadable_end;
             self.upload_all(change, until).await?;
             let is_in_pass = self.log.partition.is_rewriting();
+            reached!("upload inside a pass", is_in_pass);
             status = self.status().await?;
             let pass_end = if is_in_pass { status.active_base } else { 0 };
             cleaned_end = status.cleaned_end.max(pass_end);

@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use super::cache::{CHUNKS_AHEAD_MAX, Outcome};
 use super::{RemoteLog, RemoteStorage, TierError};
 use ottla_base::common::{Offset, ProducerId};
+use ottla_base::reached;
 use ottla_remote::{Entry, Manifest, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, ChunkFile};
 
@@ -147,6 +148,7 @@ impl RemoteStorage {
             buffer.clear();
             download.read_into(&mut buffer, WRITE_BYTES_MIN).await?;
         }
+        reached!("read of evicted records");
         let aborted_txns = download.finish().await?.iter().map(to_aborted_txn).collect();
         self.on_disk(dir_index, move || file.index(aborted_txns).map(|()| file)).await
     }

@@ -8,6 +8,7 @@ use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{Duty, FlushScope, TierStatus};
 use ottla_base::common::RetryBackoff;
+use ottla_base::reached;
 use ottla_remote::{Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
@@ -204,6 +205,8 @@ impl Job<'_> {
         });
         let segments = eviction.await?;
         if !segments.is_empty() {
+            reached!("eviction");
+            reached!("eviction from a crowded disk", is_crowded);
             let delay_ms = if is_crowded { 0 } else { config.file_delete_delay_ms };
             storage.log_dirs.schedule_removal(
                 log.partition.dir_index(),

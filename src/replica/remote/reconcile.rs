@@ -12,6 +12,7 @@ use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
 use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::reached;
 use ottla_remote::{Manifest, ManifestChange, RemoteError};
 use ottla_storage::{History, LocalBase, Log};
 
@@ -87,11 +88,13 @@ impl Job<'_> {
         }
         if own_end.is_none() || hole.is_some() {
             if is_backed_up && self.may_have_lost_commit(change.manifest()).await? {
+                reached!("commit marker lost to damage");
                 // This is stored first, because the manifest shows the transactions only until the swap.
                 let partition = log.partition.clone();
                 storage.on_disk(partition.dir_index(), move || partition.widen_damage()).await?;
                 hole = Some(0);
             }
+            reached!("hole filled from the bucket", hole.is_some());
             change.abort_open_txns().await?;
         }
         change.swap().await?;
@@ -194,6 +197,7 @@ impl Job<'_> {
     }
 
     async fn finish_download(&self, manifest: &Manifest) -> Result<(), TierError> {
+        reached!("download of a backup");
         // Only a node that cannot write to the bucket still finds open transactions there.
         let now_ms = self.storage.env.clock.wall_ms();
         self.append(manifest.abort_markers(self.log.term.leader_epoch, now_ms), manifest).await?;

@@ -9,6 +9,7 @@ use super::job::{Job, Urgency};
 use super::schedule::{SWEEP_INTERVAL, is_leaving_bucket};
 use crate::partition::{Retention, TierStatus};
 use ottla_base::common::{Offset, lock};
+use ottla_base::reached;
 use ottla_metadata::is_internal_topic;
 use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
@@ -217,6 +218,7 @@ impl Job<'_> {
         let size_bytes = read.batches.len();
         storage.copy_throttle.record(size_bytes);
         lock(&log.progress).last_upload = Some(storage.env.clock.now());
+        reached!("upload");
         let aborted_txns = read.aborted_txns.iter().map(to_transaction).collect();
         change.add_chunk(Chunk { base_offset, batches: read.batches, aborted_txns }).await?;
         storage.count(&log.partition, |counts| {

@@ -23,6 +23,7 @@ use crate::partition::{FlushScope, Partition, RewritePermit};
 use crate::topics::TopicTable;
 use ottla_base::common::{BrokerId, Offset, TopicId};
 use ottla_base::env::{Env, Instant};
+use ottla_base::reached;
 use ottla_base::telemetry::Metrics;
 use ottla_storage::{DiskError, OfferOutcome, RepairStep, SegmentCheck, SegmentRepair};
 
@@ -196,6 +197,7 @@ impl LogRepairer {
                 self.metrics.repaired_segments.inc();
                 let (partition, segment) = (partition.name(), job.base_offset);
                 (job.check, job.stuck_at) = (None, 0);
+                reached!("repair of a segment");
                 tracing::warn!(%partition, segment, from, "repaired a corrupt segment");
                 Ok(())
             }

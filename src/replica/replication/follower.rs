@@ -10,7 +10,7 @@ use crate::partition::{
     FetchPosition, FlushScope, FollowerStep, LeaderRecords, Partition, Truncation,
 };
 use ottla_base::common::Offset;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, JobThread};
 use ottla_base::telemetry::Metrics;
 use ottla_storage::{DiskError, LocalBase};
 
@@ -105,7 +105,8 @@ impl ReplicaFollower {
     /// Cuts the logs on the blocking pool. Returns `false` if that has to be tried again later.
     pub async fn truncate(self: &Arc<Self>, truncations: Vec<PendingTruncation>) -> bool {
         let follower = self.clone();
-        let truncating = self.env.tasks.spawn_blocking(move || follower.truncate_now(truncations));
+        let truncating =
+            self.env.tasks.spawn_job(move |thread| follower.truncate_now(truncations, thread));
         truncating.await.unwrap_or(false)
     }
 
@@ -127,7 +128,11 @@ impl ReplicaFollower {
         skipping.await.unwrap_or(false)
     }
 
-    fn truncate_now(&self, mut truncations: Vec<PendingTruncation>) -> bool {
+    fn truncate_now(
+        &self,
+        mut truncations: Vec<PendingTruncation>,
+        thread: &dyn JobThread,
+    ) -> bool {
         for _ in 0..TRUNCATION_ATTEMPTS_MAX {
             let prepare = |it: PendingTruncation| {
                 (it.partition.prepare_truncation(it.position, it.truncation), it)
@@ -139,6 +144,7 @@ impl ReplicaFollower {
             if ready.is_empty() {
                 return false;
             }
+            thread.give_way();
             let mut outdated = BTreeSet::new();
             for (dirs, pending) in prepared {
                 let high_watermark = || pending.partition.high_watermark();

@@ -13,6 +13,7 @@ use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
 use ottla_base::common::{TopicPartition, lock};
 use ottla_base::env::try_map_parallel;
+use ottla_base::reached;
 
 /// Formats 5 and 6 have two parts of the logs' states in these offset checkpoints.
 const OLD_FILES: [&str; 2] = [".ottla_damaged", ".ottla_purged"];
@@ -80,6 +81,8 @@ impl LogDir {
                 // Lost records that the cleaner had seen may have displaced any earlier ones.
                 let has_lost_keys =
                     log.first_dirty_offset() > log.end_offset() && !log.is_never_compacted();
+                reached!("damage found at startup", mark.is_some());
+                reached!("damage in the cleaned part", mark.is_some() && has_lost_keys);
                 log.set_damaged_from(mark.map(|offset| if has_lost_keys { 0 } else { offset }));
                 *damaged_from = log.damaged_from();
             }

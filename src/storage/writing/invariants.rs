@@ -8,8 +8,14 @@ use super::log::Log;
 use ottla_base::invariant;
 
 impl Log {
-    pub(super) fn assert_invariants(&self) {
+    pub fn assert_invariants(&self) {
         self.assert_invariants_from(0);
+    }
+
+    /// The log's directory, for checks that read its files by themselves.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn dir_path(&self) -> std::path::PathBuf {
+        self.location.dir()
     }
 
     /// Looks only at the sealed segments from `first_index` on, so that a roll takes constant time.

@@ -23,6 +23,7 @@ use crate::startup::foreign_records;
 use crate::startup::startup_cleanup::PartitionDirListing;
 use ottla_base::common::Offset;
 use ottla_base::env::File;
+use ottla_base::reached;
 
 /// The bytes that follow the last valid batch of a recovered segment.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -242,6 +243,7 @@ impl LogLoader {
                 "flushed data is corrupt, truncating the log; records from this offset on are lost"
             ),
             false => {
+                reached!("recovery of a torn write");
                 tracing::warn!(%file, byte, cut_bytes, offset, kept_as, "truncating a torn write");
             }
         }

@@ -18,6 +18,7 @@ use crate::segments::segment_files::SegmentFiles;
 use crate::startup::reindex::{read_producers_at_base, rebuild_indexes};
 use ottla_base::common::Offset;
 use ottla_base::env::OpenMode;
+use ottla_base::reached;
 
 /// The properties of a segment that retention decides on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,6 +136,7 @@ impl Log {
         if count == 0 {
             return Ok(DeletedSegments::default());
         }
+        reached!("deletion of segments");
         self.sync_snapshots(count)?;
         let first = self.sealed.get(count).map_or(self.active.base_offset(), |it| it.base_offset());
         self.raise_start_offset(first);

@@ -1,7 +1,7 @@
 //! The methods that tests use to crash, fill and inspect the simulated file system.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{FileChange, FileOpCounts, Inode, SECTOR_BYTES, SimDisk, SimFiles, apply_dir_change};
@@ -64,6 +64,27 @@ impl SimFiles {
     /// Makes those calls block their threads until `duration` from now.
     pub fn hang_for(&self, duration: Duration) {
         self.state().hang_end = Some(tokio::time::Instant::now() + duration);
+    }
+
+    /// Makes each sync block its thread for `duration` more.
+    pub fn set_sync_duration(&self, duration: Duration) {
+        self.state().sync_duration = duration;
+    }
+
+    /// Shows the content of a file. No fault affects this, and nothing counts it.
+    pub fn peek<R>(&self, path: &Path, inspect: impl FnOnce(&[u8]) -> R) -> Option<R> {
+        let state = self.state();
+        let content = state.content(state.resolve(path).ok()?).ok()?;
+        Some(inspect(content))
+    }
+
+    /// Like [`Self::peek`], for the entries of a directory.
+    pub fn peek_dir(&self, dir: &Path) -> Vec<PathBuf> {
+        let state = self.state();
+        match state.resolve(dir).map(|inode| &state.inodes[inode]) {
+            Ok(Inode::Dir { names, .. }) => names.keys().map(|name| dir.join(name)).collect(),
+            _ => Vec::new(),
+        }
     }
 
     /// Makes reads of more than `bytes_max` fail with EIO, as at bad sectors between the headers.

@@ -66,6 +66,9 @@ struct SimDisk {
     /// How long each mutating call blocks its thread.
     #[cfg(any(test, feature = "testing"))]
     call_duration: std::time::Duration,
+    /// How much longer each sync takes.
+    #[cfg(any(test, feature = "testing"))]
+    sync_duration: std::time::Duration,
     /// Until then, a mutating call does not return.
     #[cfg(any(test, feature = "testing"))]
     hang_end: Option<tokio::time::Instant>,
@@ -144,6 +147,8 @@ impl Default for SimFiles {
             #[cfg(any(test, feature = "testing"))]
             call_duration: std::time::Duration::ZERO,
             #[cfg(any(test, feature = "testing"))]
+            sync_duration: std::time::Duration::ZERO,
+            #[cfg(any(test, feature = "testing"))]
             hang_end: None,
             read_bytes_max: usize::MAX,
         })))
@@ -205,6 +210,10 @@ impl SimDisk {
 
     fn find(&self, path: &Path) -> io::Result<usize> {
         self.check_power()?;
+        self.resolve(path)
+    }
+
+    fn resolve(&self, path: &Path) -> io::Result<usize> {
         let mut inode = ROOT_INODE;
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
@@ -254,6 +263,8 @@ impl SimDisk {
             Inode::File { .. } => FileOp::SyncData,
         };
         let result = self.begin_op(op, false);
+        #[cfg(any(test, feature = "testing"))]
+        super::scheduler::block_thread(self.sync_duration);
         if self.check_power().is_err() {
             return result;
         }
