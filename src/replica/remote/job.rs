@@ -92,7 +92,10 @@ impl Job<'_> {
             return Ok(());
         }
         let start = self.storage.with_log(self.log, move |log, _| {
-            Ok((!continues(log, &manifest)).then(|| log.start_offset()))
+            // In a copy, a lower epoch at the backup's end comes from the source, and not from a gap of compaction.
+            let own_epoch = log.epoch_for_offset(manifest.end_offset - 1);
+            let is_replaced = own_epoch.is_some() && own_epoch < manifest.last_epoch();
+            Ok((is_replaced || !continues(log, &manifest)).then(|| log.start_offset()))
         });
         if let Some(start_offset) = start.await? {
             change.begin_anew(start_offset, Default::default()).await?;
