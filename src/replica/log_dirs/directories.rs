@@ -264,7 +264,7 @@ impl LogDirectories {
         self.get(dir_index).is_none_or(ManagedLogDir::is_offline)
     }
 
-    pub(super) fn has_offline_dirs(&self) -> bool {
+    pub(crate) fn has_offline_dirs(&self) -> bool {
         !self.unopened_paths.is_empty() || self.dirs.iter().any(ManagedLogDir::is_offline)
     }
 

@@ -371,7 +371,9 @@ impl ReplicaLifecycle {
         let is_assigned_here = change.after.replicas.contains(&self.broker_id);
         match (&slots[index], is_assigned_here) {
             (PartitionSlot::Local(partition), true) => {
-                if change.after.restart_epoch() > change.before.and_then(|it| it.restart_epoch()) {
+                if change.after.restart_epoch() > change.before.and_then(|it| it.restart_epoch())
+                    || self.can_refetch_lost_log(partition, change)
+                {
                     self.restart_empty(partition);
                 }
                 self.apply_role(partition, change);
@@ -388,6 +390,15 @@ impl ReplicaLifecycle {
             }
         }
         None
+    }
+
+    /// A sole replica waits for its missing directory, but only until another broker leads without it.
+    fn can_refetch_lost_log(&self, partition: &Partition, change: &PartitionChange<'_>) -> bool {
+        let is_dir_missing =
+            self.log_dirs.is_offline(partition.dir_index()) && !self.log_dirs.has_offline_dirs();
+        let is_electable = change.after.isr.contains(&self.broker_id)
+            || change.after.elr.contains(&self.broker_id);
+        is_dir_missing && change.after.leader.is_some() && !is_electable
     }
 
     fn restart_empty(&self, partition: &Arc<Partition>) {
