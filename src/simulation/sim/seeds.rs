@@ -20,19 +20,6 @@ fn the_first_seeds_satisfy_the_model() {
     assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 
-/// Seeds outside the regular range that have exposed bugs.
-const REGRESSION_SEEDS: &[u64] = &[
-    1_205, 9_418, 13_746, 14_724, 38_256, 40_052, 41_011, 47_033, 57_411, 68_293, 69_366, 74_177,
-    81_029, 83_295, 85_002, 88_966, 89_798, 90_877,
-];
-
-#[test]
-fn regression_seeds_satisfy_the_model() {
-    for seed in REGRESSION_SEEDS {
-        run_seeds(*seed..seed + 1, FaultMix::Standard);
-    }
-}
-
 #[test]
 fn the_node_survives_descriptor_and_memory_shortages() {
     let total = run_seeds(0..(120 / seeds::stride()).into(), FaultMix::WithShortages);

@@ -29,10 +29,10 @@ const EXEMPTIONS: &[(&str, &str, &str)] = &[
 ];
 const _: () = assert!(EXEMPTIONS.len() <= 10);
 
-struct SourceFile {
+pub struct SourceFile {
     /// The path from the repository's root.
     path: String,
-    text: String,
+    pub text: String,
 }
 
 impl SourceFile {
@@ -51,7 +51,7 @@ impl SourceFile {
     }
 }
 
-fn sources_under(dir: &str) -> Vec<SourceFile> {
+pub fn sources_under(dir: &str) -> Vec<SourceFile> {
     let mut sources = Vec::new();
     for entry in Files::Real.list(&repository_root().join(dir)).expect(dir) {
         let path = format!("{dir}/{}", entry.name);

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::super::connection::{decode_response, read_frame, write_request};
 use super::invariants::SharedObserver;
-use super::topology::{BROKER_PORT, NodeId, Topology, ip};
+use super::topology::{BROKER_PORT, NodeId, Topology, host_name, ip};
 use super::{ClusterModel, RECOVERY_TIME};
 use ottla_base::common::TopicId;
 use ottla_base::env::{Env, Instant, Stream};
@@ -23,7 +23,7 @@ use ottla_base::env::{Env, Instant, Stream};
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the client retries a request while faults are injected.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+pub const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const THINK_TIME_MS_MAX: u64 = 800;
 
 /// UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT, the
@@ -41,6 +41,15 @@ pub enum Destination {
     Leader { topic_id: Uuid, index: i32 },
     GroupCoordinator(&'static str),
     TxnCoordinator(&'static str),
+}
+
+/// A connection with requests in flight.
+pub struct Pipeline {
+    address: SocketAddr,
+    stream: Stream,
+    version: i16,
+    correlation_ids: std::ops::Range<i32>,
+    deadline: Instant,
 }
 
 pub struct ClusterClient {
@@ -108,6 +117,16 @@ impl ClusterClient {
         !self.model().is_workload_over
     }
 
+    /// Like [`Self::think`], but a call for a burst ends the pause. Returns whether one did.
+    pub async fn think_until_burst(&self) -> Option<bool> {
+        let burst = self.model().burst.clone();
+        tokio::select! {
+            biased;
+            () = burst.notified() => Some(true),
+            goes_on = self.think() => goes_on.then_some(false),
+        }
+    }
+
     /// From now on, [`Self::request`] retries until `deadline` and then panics.
     pub fn insist_until(&mut self, deadline: Instant) {
         self.deadline = Some(deadline);
@@ -136,8 +155,7 @@ impl ClusterClient {
             {
                 let code = error_code(&response);
                 tracing::debug!(key = R::KEY, ?destination, broker, code, "response");
-                let is_disk_full = self.expects_full_disks && code == KAFKA_STORAGE_ERROR;
-                if !RETRIABLE_ERRORS.contains(&code) && !is_disk_full {
+                if !self.is_retriable(code) {
                     self.last_broker = broker;
                     return Some(response);
                 }
@@ -168,6 +186,46 @@ impl ClusterClient {
         }
     }
 
+    pub fn is_retriable(&self, code: i16) -> bool {
+        RETRIABLE_ERRORS.contains(&code) || (self.expects_full_disks && code == KAFKA_STORAGE_ERROR)
+    }
+
+    pub fn known_route(&self, destination: Destination) -> Option<NodeId> {
+        self.routes.get(&destination).copied()
+    }
+
+    pub fn forget_route(&mut self, destination: Destination) {
+        self.routes.remove(&destination);
+    }
+
+    /// Asks any broker for those of the `leaders` that are not known.
+    pub async fn refresh_leaders(&mut self, mut leaders: Vec<Destination>) {
+        leaders.retain(|it| !self.routes.contains_key(it));
+        if leaders.is_empty() {
+            return;
+        }
+        let Some(metadata) = self.metadata(self.brokers[self.below(self.brokers.len())]).await
+        else {
+            return;
+        };
+        for topic in metadata.topics {
+            for partition in topic.partitions {
+                let destination = Destination::Leader {
+                    topic_id: topic.topic_id,
+                    index: partition.partition_index,
+                };
+                let is_current =
+                    self.leader_epochs.get(&destination) <= Some(&partition.leader_epoch);
+                if leaders.contains(&destination) && is_current {
+                    self.leader_epochs.insert(destination, partition.leader_epoch);
+                    if partition.leader_id.0 >= 0 {
+                        self.routes.insert(destination, partition.leader_id.0);
+                    }
+                }
+            }
+        }
+    }
+
     async fn route(&mut self, destination: Destination) -> Option<NodeId> {
         if let Some(broker) = self.routes.get(&destination) {
             return Some(*broker);
@@ -176,16 +234,9 @@ impl ClusterClient {
         let broker = match destination {
             Destination::AnyBroker => return Some(any),
             Destination::Broker(broker) => return Some(broker),
-            Destination::Leader { topic_id, index } => {
-                let metadata = self.metadata(any).await?;
-                let topic = metadata.topics.iter().find(|topic| topic.topic_id == topic_id)?;
-                let partition = topic.partitions.iter().find(|it| it.partition_index == index)?;
-                let newest_epoch = self.leader_epochs.entry(destination).or_default();
-                if partition.leader_epoch < *newest_epoch {
-                    return None;
-                }
-                *newest_epoch = partition.leader_epoch;
-                partition.leader_id.0
+            Destination::Leader { .. } => {
+                self.refresh_leaders(vec![destination]).await;
+                return self.known_route(destination);
             }
             Destination::GroupCoordinator(key) => self.find_coordinator(any, 0, key).await?,
             Destination::TxnCoordinator(key) => self.find_coordinator(any, 1, key).await?,
@@ -213,8 +264,9 @@ impl ClusterClient {
         let request = MetadataRequest::default().with_topics(None);
         let metadata = self.call_broker(broker, &request, 12).await?;
         for broker in &metadata.brokers {
-            let address = format!("{}:{}", broker.host, broker.port);
-            assert_eq!(address, format!("{}:{BROKER_PORT}", ip(broker.node_id.0)));
+            let node = broker.node_id.0;
+            assert!([ip(node).to_string(), host_name(node)].contains(&broker.host.to_string()));
+            assert_eq!(broker.port, i32::from(BROKER_PORT));
         }
         Some(metadata)
     }
@@ -235,23 +287,53 @@ impl ClusterClient {
         request: &R,
         version: i16,
     ) -> Option<R::Response> {
+        let pipeline = self.send(address, std::slice::from_ref(request), version).await?;
+        self.receive::<R>(pipeline).await.pop()
+    }
+
+    pub async fn send_to_broker<R: Request>(
+        &mut self,
+        broker: NodeId,
+        requests: &[R],
+        version: i16,
+    ) -> Option<Pipeline> {
+        self.send((ip(broker), BROKER_PORT).into(), requests, version).await
+    }
+
+    async fn send<R: Request>(
+        &mut self,
+        address: SocketAddr,
+        requests: &[R],
+        version: i16,
+    ) -> Option<Pipeline> {
         let Env { clock, net, .. } = &self.env;
         let deadline = clock.deadline_in(self.request_timeout);
         let mut stream = match self.connections.remove(&address) {
             Some(stream) => stream,
             None => clock.timeout_at(deadline, net.connect(&address.to_string())).await?.ok()?,
         };
-        self.correlation_id += 1;
-        let correlation_id = self.correlation_id;
-        let exchange = async {
-            write_request(&mut stream, request, version, correlation_id).await?;
-            read_frame(&mut stream).await
-        };
-        let Some(frame) = clock.timeout_at(deadline, exchange).await.flatten() else {
-            self.lost_responses += 1;
-            return None;
-        };
-        self.connections.insert(address, stream);
-        Some(decode_response::<R>(frame, version, correlation_id))
+        let correlation_ids = self.correlation_id..self.correlation_id + requests.len() as i32;
+        self.correlation_id = correlation_ids.end;
+        for (request, id) in requests.iter().zip(correlation_ids.clone()) {
+            // After a failed write, the response is found missing.
+            clock.timeout_at(deadline, write_request(&mut stream, request, version, id)).await;
+        }
+        Some(Pipeline { address, stream, version, correlation_ids, deadline })
+    }
+
+    /// The responses that arrive in time. If any does not, the connection is closed.
+    pub async fn receive<R: Request>(&mut self, mut pipeline: Pipeline) -> Vec<R::Response> {
+        let mut responses = Vec::new();
+        for id in pipeline.correlation_ids {
+            let read =
+                self.env.clock.timeout_at(pipeline.deadline, read_frame(&mut pipeline.stream));
+            let Some(frame) = read.await.flatten() else {
+                self.lost_responses += 1;
+                return responses;
+            };
+            responses.push(decode_response::<R>(frame, pipeline.version, id));
+        }
+        self.connections.insert(pipeline.address, pipeline.stream);
+        responses
     }
 }

@@ -2,8 +2,9 @@
 
 use super::hosts::SimCluster;
 use super::scenarios::{SECOND, run};
-use super::topics;
 use super::topology::Topology;
+use super::{operator, topics};
+use crate::sim::client::topic_name;
 
 fn three_brokers() -> Topology {
     Topology::new(&[1], &[2, 3, 4]).replicated(3, 2)
@@ -100,7 +101,24 @@ fn the_checks_catch_replicas_that_differ_after_an_excused_loss() {
         let mut content = files.read(&path).expect("read");
         content[EPOCH_POSITION] ^= 1;
         files.write(&path, &content).expect("written");
-        cluster.excuse_lost_records();
+        cluster.excuse_replaced_logs();
         cluster.heal_and_verify().await;
+    });
+}
+
+#[test]
+fn a_lost_sole_replica_follows_the_leader_that_a_reassignment_has_brought() {
+    run(Topology::new(&[1], &[2, 3]), async |cluster| {
+        cluster.fill_topic("t").await;
+        let lost = cluster.leader();
+        let heir = 5 - lost;
+        cluster.wipe(lost).await;
+        cluster.start_and_wait(lost).await;
+        let mut client = cluster.insisting_client();
+        operator::reassign(&mut client, topic_name("t"), 0, Some(vec![heir.into(), lost.into()]))
+            .await;
+        cluster.clock.sleep(2 * SECOND).await;
+        operator::elect_unclean_in(&mut client, topic_name("t"), 0).await;
+        cluster.start_complete().await;
     });
 }

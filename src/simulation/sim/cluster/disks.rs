@@ -1,16 +1,16 @@
 //! What operators and their hardware do to a node's disk.
 //!
-//! Each of these lets its node exit with an error from then on, and a damaged file takes its replica
-//! out of the comparison of batches. Any greater loss needs [`SimCluster::excuse_lost_records`] or
-//! [`SimCluster::excuse_lost_metadata`].
+//! Each of these lets its node exit with an error, and excuses the batches that it takes from the disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::super::DATA_DIR;
 use super::hosts::SimCluster;
+use super::model::{Batch, Cause, Damage, segment_base};
 use super::topology::NodeId;
+use ottla_base::common::Offset;
 use ottla_base::env::{Files, OpenMode, SimFiles};
+use ottla_protocol::batch::BatchHeader;
 
 /// A copy of a data directory, taken in one instant.
 #[derive(Clone, Default)]
@@ -21,13 +21,12 @@ pub struct Backup {
 }
 
 impl Backup {
-    fn add_dir(&mut self, files: &Files, dir: &Path) {
+    fn add_dir(&mut self, disk: &SimFiles, dir: &Path) {
         self.dirs.push(dir.to_owned());
-        for entry in files.list(dir).expect("listed") {
-            let path = dir.join(entry.name);
-            match entry.is_dir {
-                true => self.add_dir(files, &path),
-                false => _ = self.files.insert(path.clone(), files.read(&path).expect("read")),
+        for path in disk.peek_dir(dir) {
+            match disk.peek(&path, <[u8]>::to_vec) {
+                Some(content) => _ = self.files.insert(path, content),
+                None => self.add_dir(disk, &path),
             }
         }
     }
@@ -39,10 +38,25 @@ fn write_durably(files: &Files, path: &Path, content: &[u8]) {
 }
 
 pub fn is_segment(path: &Path) -> bool {
-    let is_offset = |stem: &str| stem.parse::<u64>().is_ok();
-    let name = path.file_name().and_then(|name| name.to_str());
-    name.and_then(|name| name.strip_suffix(".log")).is_some_and(is_offset)
+    segment_base(path).is_some()
 }
+
+/// The intact batches of one log's directory, each with the base offset of its segment.
+#[derive(Default)]
+pub struct LogInventory {
+    batches: BTreeMap<Offset, (Offset, BatchHeader)>,
+    segments: BTreeSet<Offset>,
+    has_topic_id: bool,
+}
+
+impl LogInventory {
+    fn end(&self) -> Offset {
+        self.batches.values().next_back().map_or(0, |(_, header)| header.next_offset())
+    }
+}
+
+/// By the name of the directory.
+type Inventory = BTreeMap<String, LogInventory>;
 
 /// The name of the directory that has `path`, which is `t-0` for the files of that partition.
 pub fn dir_name(path: &Path) -> &str {
@@ -57,17 +71,18 @@ impl SimCluster {
     /// The node may be running, as under a snapshot of its volume.
     pub fn back_up(&self, node: NodeId) -> Backup {
         let mut backup = Backup::default();
-        backup.add_dir(&self.files(node), DATA_DIR.as_ref());
+        self.topology.log_dirs().for_each(|dir| backup.add_dir(self.disk(node), dir));
         backup
     }
 
     /// Kills the node and gives it a disk with the content of `backup`.
     pub async fn restore(&mut self, node: NodeId, backup: &Backup) {
-        self.unmount(node).await;
-        let files = self.files(node);
+        let disk = self.topology.empty_disk();
+        let files = Files::Sim(disk.clone());
         backup.dirs.iter().for_each(|dir| files.create_dir_all(dir).expect("created"));
         backup.files.iter().for_each(|(path, content)| write_durably(&files, path, content));
         backup.dirs.iter().for_each(|dir| files.sync_dir(dir).expect("synced"));
+        self.mount(node, disk).await;
     }
 
     /// Kills the node and leaves it an empty directory. Returns the real disk.
@@ -96,27 +111,107 @@ impl SimCluster {
 
     /// The segments of a partition such as `t-0`, oldest first.
     pub fn segments(&self, node: NodeId, partition: &str) -> Vec<PathBuf> {
-        let paths = self.back_up(node).files.into_keys();
-        paths.filter(|path| is_segment(path) && dir_name(path) == partition).collect()
+        let paths =
+            self.topology.log_dirs().flat_map(|dir| self.disk(node).peek_dir(&dir.join(partition)));
+        paths.filter(|path| is_segment(path)).collect()
     }
 
     pub fn flip_byte(&mut self, node: NodeId, path: &Path, position: usize) {
         let files = self.files(node);
+        tracing::info!(node, ?path, position, "flip");
+        let before = self.inventory(node);
         let mut content = files.read(path).expect("read");
         content[position] ^= 0xff;
         write_durably(&files, path, &content);
-        self.excuse_damage(node, path);
+        self.excuse_damage(node, path, &before);
     }
 
     pub fn remove_file(&mut self, node: NodeId, path: &Path) {
         let files = self.files(node);
+        tracing::info!(node, ?path, "remove");
+        let before = self.inventory(node);
         files.remove_file(path).expect("removed");
         files.sync_dir(path.parent().expect("a directory")).expect("synced");
-        self.excuse_damage(node, path);
+        self.excuse_damage(node, path, &before);
     }
 
-    fn excuse_damage(&mut self, node: NodeId, path: &Path) {
-        self.observer().partitions.excuse_damage(node, dir_name(path));
+    fn excuse_damage(&self, node: NodeId, path: &Path, before: &Inventory) {
         self.excuse_exit(node);
+        self.excuse_difference(node, before, Cause::FileDamage);
+        // A log that misses any of its files may be fetched anew, but has lost no record by that.
+        for partition in self.observer().records.iter_mut().filter(|it| it.name == dir_name(path)) {
+            partition.excuse_refetch(node);
+        }
+    }
+
+    pub fn inventory(&self, node: NodeId) -> Inventory {
+        let disk = self.disk(node);
+        let mut inventory = Inventory::new();
+        let dirs = self.topology.log_dirs().flat_map(|dir| disk.peek_dir(dir));
+        for path in dirs.flat_map(|dir| disk.peek_dir(&dir)) {
+            let log = inventory.entry(dir_name(&path).to_owned()).or_default();
+            let is_swap = path.extension().is_some_and(|it| it == "swap");
+            if let Some(base) =
+                segment_base(&if is_swap { path.with_extension("") } else { path.clone() })
+            {
+                log.segments.insert(base);
+                let batches = disk.peek(&path, Batch::salvage).unwrap_or_default();
+                log.batches
+                    .extend(batches.iter().map(|it| (it.header.base_offset, (base, it.header))));
+            } else if path.ends_with("partition.metadata") {
+                log.has_topic_id = disk.peek(&path, |it| it.ends_with(b"\n")) == Some(true);
+            }
+        }
+        inventory
+    }
+
+    /// Excuses what the disk of `node` had `before` a fault, and has no more.
+    pub fn excuse_difference(&self, node: NodeId, before: &Inventory, cause: Cause) {
+        let after = self.inventory(node);
+        for partition in self.observer().records.iter_mut() {
+            let Some(before) = before.get(&partition.name) else { continue };
+            let is_flushed = partition.config.as_ref().is_some_and(|it| it.flush_messages == 1);
+            if cause == Cause::PowerLoss && is_flushed && partition.permitted_loss().is_none() {
+                partition.excuse_unfinished_copy(node);
+                continue;
+            }
+            let after =
+                after.get(&partition.name).filter(|it| it.has_topic_id || !before.has_topic_id);
+            let lost = before
+                .batches
+                .iter()
+                .filter(|it| after.is_none_or(|after| !after.batches.contains_key(it.0)));
+            let lost = Vec::from_iter(lost.map(|it| it.1));
+            if let (Some((segment, first)), Some((_, last))) = (lost.first(), lost.last()) {
+                // The offsets in the gaps of compaction go with the batches beside them.
+                let first_offset =
+                    if cause == Cause::PowerLoss { first.base_offset } else { *segment };
+                let previous = before.batches.range(..first_offset).next_back();
+                let start = previous.map_or(*segment, |(_, (_, it))| it.next_offset());
+                let next_segment = before.segments.range(last.base_offset + 1..).next().copied();
+                let end = next_segment.unwrap_or(before.end());
+                partition.excuse_damage(
+                    node,
+                    Damage { cause, offsets: start..end, refetch_from: start.min(*segment) },
+                );
+            }
+        }
+    }
+
+    /// Another disk may have any part of the logs, also of a history that was lost.
+    pub fn excuse_other_disk(&self, node: NodeId, before: &Inventory) {
+        if self.observer().is_stranger(node) {
+            return;
+        }
+        self.excuse_difference(node, before, Cause::FileDamage);
+        for partition in
+            self.observer().records.iter_mut().filter(|it| it.replicas.contains_key(&node))
+        {
+            partition.excuse_refetch(node);
+            let first_loss = partition.losses.iter().map(|it| it.from).min();
+            let replica = partition.replicas.entry(node).or_default();
+            replica.stale_from = first_loss;
+            replica.last_high_watermark = None;
+        }
     }
 }

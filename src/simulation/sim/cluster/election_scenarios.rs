@@ -43,7 +43,7 @@ fn the_replica_that_returns_last_with_a_shorter_log_does_not_lead() {
         run(topology, async |cluster| {
             cluster.fill_topic("t").await;
             cluster.kill(&[1, 2, 3]).await;
-            cluster.edit_segment(3, Vec::clear);
+            cluster.damage_segment(3, Vec::clear);
             cluster.start_only(&[1, 2]).await;
             cluster.clock.sleep(cluster.topology.session_timeout + SECOND).await;
             assert!(cluster.image().topics().partitions().all(|(.., it)| it.leader.is_none()));
@@ -56,7 +56,7 @@ fn the_replica_that_returns_last_with_a_shorter_log_does_not_lead() {
 fn any_majority_serves_after_an_orderly_stop_of_all_nodes_under_load() {
     for majority in [[1, 2], [1, 3], [2, 3]] {
         run(Topology::combined().replicated(3, 1), async |cluster| {
-            let workload = Workload::start(cluster);
+            let workload = Workload::start(cluster).await;
             cluster.clock.sleep(2 * SECOND).await;
             cluster.wait_until_complete(RECOVERY_TIME).await;
             cluster.stop(&[1, 2, 3]).await;

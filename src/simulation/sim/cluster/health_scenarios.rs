@@ -185,7 +185,6 @@ fn a_lost_sole_replica_begins_anew_only_on_request_and_its_old_log_is_set_aside(
         cluster.stop(&[2]).await;
         let old_log = cluster.files(2).read(&cluster.segments(2, "t-0")[0]).expect("read");
         let old_disk = cluster.unmount(2).await;
-        cluster.excuse_lost_records();
         cluster.start_and_wait(2).await;
         operator::elect_unclean(&mut cluster.client()).await;
         cluster.clock.sleep(5 * SECOND).await;

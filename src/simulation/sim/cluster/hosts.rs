@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use tokio::sync::watch;
 
 use super::super::{SHUTDOWN_GRACE, START_MS};
 use super::client::ClusterClient;
-use super::invariants::{ClusterObserver, Loss, SharedObserver};
+use super::invariants::{ClusterObserver, Rewind, SharedObserver};
 use super::log::Warnings;
-use super::topology::{NodeId, Topology, ip};
+use super::model::Cause;
+use super::topology::{NodeId, Topology, host_name, ip};
 use super::{ClusterModel, RECOVERY_TIME, topics};
 use ottla_base::env::{
     Clock, Env, Files, LinkState, Net, Random, Scheduler, SimFiles, SimNetwork, SimProcess, Tasks,
@@ -26,6 +28,10 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 /// How often a test looks at a condition that it waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CLIENT_IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 1, 1));
+
+/// With its type erased, the runtime is compiled once and not for each test.
+type BoxedTest<'a> =
+    Box<dyn FnOnce(SimCluster) -> Pin<Box<dyn Future<Output = SimCluster> + 'a>> + 'a>;
 
 /// Where a node's process stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,8 +67,6 @@ pub struct SimCluster {
     pub warnings: Warnings,
     /// See [`ClusterClient::expects_full_disks`].
     pub expects_storage_errors: bool,
-    /// The random faults include disks that hang or fail to read.
-    pub has_disk_faults: bool,
     /// The nodes that start from now on are under it.
     pub test_control: Option<Arc<TestControl>>,
     /// The bucket of the nodes that have `ottla.remote.url`.
@@ -73,25 +77,45 @@ pub struct SimCluster {
     model: Arc<Mutex<ClusterModel>>,
 }
 
+impl Drop for Boot {
+    /// The observer refers to its process, so a long search would otherwise keep every disk.
+    fn drop(&mut self) {
+        self.process.observe_steps(|_| {});
+    }
+}
+
 impl SimCluster {
     /// Runs `test` on a cluster whose nodes have not been started.
     pub fn run<T>(seed: u64, topology: Topology, test: impl AsyncFnOnce(&mut Self) -> T) -> T {
+        let mut output = None;
+        let slot = &mut output;
+        let test: BoxedTest<'_> = Box::new(|mut cluster| {
+            Box::pin(async move {
+                *slot = Some(test(&mut cluster).await);
+                cluster
+            })
+        });
+        Self::run_boxed(seed, topology, test);
+        output.expect("the test has ended")
+    }
+
+    fn run_boxed(seed: u64, topology: Topology, test: BoxedTest<'_>) {
         let random = Random::seeded(seed);
         Scheduler::run(Random::seeded(random.next_u64()), async |scheduler| {
-            let mut cluster = Self::new(scheduler, random, topology);
+            let cluster = Self::new(scheduler, random, topology);
             let clock = cluster.clock.clone();
             let _log = cluster.warnings.subscribe(&clock);
             tracing::info!(topology = ?cluster.topology);
-            let test = Box::pin(test(&mut cluster));
-            let output = clock.timeout_at(clock.deadline_in(RUN_TIME_MAX), test).await;
+            let result = clock.timeout_at(clock.deadline_in(RUN_TIME_MAX), test(cluster)).await;
+            let mut cluster = result.expect("the test is stuck");
             cluster.kill(&cluster.topology.nodes()).await;
-            output.expect("the test is stuck")
         })
     }
 
     fn new(scheduler: Scheduler, random: Random, topology: Topology) -> Self {
         let delay_max = Duration::from_millis([0, 1, 1, 5][random.below(4) as usize]);
         let network = SimNetwork::new(Random::seeded(random.next_u64()), delay_max);
+        topology.nodes().into_iter().for_each(|node| network.add_name(host_name(node), ip(node)));
         let clock = Clock::simulated(START_MS);
         let client_env = Env {
             clock: clock.clone(),
@@ -110,7 +134,7 @@ impl SimCluster {
             client_env,
             warnings: Warnings::default(),
             expects_storage_errors: false,
-            has_disk_faults: false,
+
             test_control: None,
             store: None,
             scheduler,
@@ -177,22 +201,29 @@ impl SimCluster {
             net: Net::Sim(self.network.host(ip(node))),
             tasks: Tasks::in_process(process.clone(), Random::seeded(self.random.next_u64())),
         };
+        self.observer().begin_process(node, disk.clone());
+        let clock = env.clock.clone();
         let (disk, tasks) = (disk.clone(), env.tasks.clone());
         let (network, observer) = (self.network.clone(), self.observer.clone());
         let status = watch::Sender::new(NodeStatus::Starting);
         let exit_status = status.clone();
         process.observe_steps(move |process| {
             if !disk.has_power() {
+                // What the last step has committed may have been answered.
+                observer.lock().check_last_step(node, process);
                 network.set_unplugged(ip(node), true);
                 exit_status.send_replace(NodeStatus::Down);
             } else if tasks.is_aborted() {
+                observer.lock().check_last_step(node, process);
                 let is_excused = observer.lock().may_exit(node) && tasks.panicked_count() == 0;
                 assert!(is_excused, "node {node} aborted its process");
                 exit_status.send_replace(NodeStatus::Down);
             } else {
-                // The checks read the node's logs too.
+                // The checks read the metadata log too.
                 let bytes_max = disk.fail_reads_above(usize::MAX);
-                observer.lock().check_step(node, process);
+                let mut observer = observer.lock();
+                observer.records.wall_ms = observer.records.wall_ms.max(clock.wall_ms());
+                observer.check_step(node, process);
                 disk.fail_reads_above(bytes_max);
             }
             if *exit_status.borrow() == NodeStatus::Down {
@@ -251,7 +282,11 @@ impl SimCluster {
     pub async fn cut_power(&mut self, nodes: &[NodeId]) {
         nodes.iter().for_each(|node| self.network.set_unplugged(ip(*node), true));
         self.kill(nodes).await;
-        nodes.iter().for_each(|node| self.disk(*node).crash(self.random.next_u64()));
+        for node in nodes {
+            let before = self.inventory(*node);
+            self.disk(*node).crash(self.random.next_u64());
+            self.excuse_difference(*node, &before, Cause::PowerLoss);
+        }
     }
 
     /// Kills the node and gives it an empty disk.
@@ -261,11 +296,13 @@ impl SimCluster {
 
     pub async fn replace_disk(&mut self, node: NodeId, disk: SimFiles) {
         self.kill(&[node]).await;
+        let before = self.inventory(node);
         self.host_mut(node).disk = disk;
+        self.excuse_other_disk(node, &before);
         self.observer().forget_disk(node);
     }
 
-    /// Kills all nodes, and gives those of the present topology empty disks. The checks begin anew.
+    /// Kills all nodes, and gives those of the present topology empty disks.
     pub async fn replace_all_hosts(&mut self) {
         self.kill(&Vec::from_iter(self.hosts.keys().copied())).await;
         for node in self.topology.nodes() {
@@ -273,7 +310,7 @@ impl SimCluster {
             let disk = self.topology.empty_disk();
             self.hosts.insert(node, SimHost { disk, wall_offset_ms, boot: None });
         }
-        self.observer().forget_all_but_cluster_id();
+        self.observer().excuse_cluster_loss();
     }
 
     /// A stranger is a stopped node whose disk is of another cluster. Neither the checks nor the
@@ -289,15 +326,15 @@ impl SimCluster {
         self.observer().excuse_exit(node);
     }
 
-    /// Suspends the partitions' invariants until the cluster is next found complete, when its
-    /// replicas must agree with each other again. Call this while a node is down.
-    pub fn excuse_lost_records(&self) {
-        self.observer().excuse_loss(Loss::Records);
+    /// All logs are about to be replaced. Their histories begin anew when the cluster is next found
+    /// complete, and its replicas must then agree with each other.
+    pub fn excuse_replaced_logs(&self) {
+        self.observer().excuse_rewind(Rewind::Records);
     }
 
-    /// Like [`Self::excuse_lost_records`], and for the quorum's invariants too. Any node may exit.
+    /// Like [`Self::excuse_replaced_logs`], and for the quorum's invariants too. Any node may exit.
     pub fn excuse_lost_metadata(&self) {
-        self.observer().excuse_loss(Loss::Metadata);
+        self.observer().excuse_rewind(Rewind::Metadata);
         self.topology.nodes().into_iter().for_each(|node| self.excuse_exit(node));
     }
 
@@ -362,6 +399,7 @@ impl SimCluster {
         self.network.open_all_links();
         self.set_paused(&self.topology.nodes(), false);
         self.hosts.values().for_each(|host| host.disk.set_call_duration(Duration::ZERO));
+        self.hosts.values().for_each(|host| host.disk.set_free_bytes(u64::MAX));
         self.start_all().await;
     }
 
@@ -403,11 +441,8 @@ impl SimCluster {
     /// Waits until all nodes run, all controllers vote, all nodes see all brokers unfenced, and all
     /// replicas are in sync.
     pub async fn wait_until_complete(&self, limit: Duration) {
-        let deadline = self.clock.deadline_in(limit);
-        while let Some(defect) = self.find_defect() {
-            assert!(self.clock.now() < deadline, "after {limit:?}, {defect}");
-            self.clock.sleep(POLL_INTERVAL).await;
-        }
+        let is_complete = self.holds_within(limit, |it| it.find_defect().is_none()).await;
+        assert!(is_complete, "after {limit:?}, {}", self.find_defect().unwrap_or_default());
     }
 
     pub fn find_defect(&self) -> Option<String> {

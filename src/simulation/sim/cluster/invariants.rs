@@ -6,20 +6,21 @@
 //! - No node publishes metadata that is not committed.
 //! - Terms and broker epochs never fall, and neither do the offsets of a running process.
 //!
-//! The replicas that a step has changed go on to `partitions.rs`.
+//! The replicas that a step has changed go on to `model/`.
 //!
-//! A [`Loss`] suspends the checks that it breaks. They begin anew, from the first record of every
-//! node, once the cluster looks complete.
+//! A [`Rewind`] takes the whole cluster back in time. The checks that it breaks begin anew, from the
+//! first record of every node, once the cluster looks complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
-use super::partitions::PartitionChecks;
+use super::findings::count_branch;
+use super::model::{Extent, PartitionKey, RecordModel};
 use super::topology::{NodeId, Topology};
 use ottla_base::common::{BrokerId, Offset, TopicId};
-use ottla_base::env::{Instant, SimProcess};
+use ottla_base::env::{Branch, Instant, SimFiles, SimProcess};
 use ottla_base::machine::{Journal, JournalEntry, Leadership};
 use ottla_base::telemetry::Metrics;
 use ottla_metadata::{Image, Publisher};
@@ -41,17 +42,31 @@ impl SharedObserver {
 pub struct ClusterObserver {
     processes: BTreeMap<NodeId, ProcessView>,
     history: History,
-    pub partitions: PartitionChecks,
-    loss: Option<Loss>,
-    excused_exits: BTreeSet<NodeId>,
+    pub records: RecordModel,
+    rewind: Option<Rewind>,
+    excused_exits: BTreeMap<NodeId, ExitExcuse>,
+    trap: Option<Trap>,
     /// When the last hang of each node's disk ends. A shutdown that meets the stall reports it.
     pub hang_ends: BTreeMap<NodeId, Instant>,
     strangers: BTreeSet<NodeId>,
 }
 
-/// What may be gone although it was committed.
+/// How long a node may exit with an error.
+#[derive(PartialEq, Eq)]
+enum ExitExcuse {
+    UntilRepair,
+    ThisProcess,
+}
+
+/// Waits for a node to take one of the branches.
+struct Trap {
+    branches: &'static [&'static str],
+    victim: oneshot::Sender<NodeId>,
+}
+
+/// What goes back to an earlier state, in all partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loss {
+pub enum Rewind {
     Records,
     /// Metadata, and records too.
     Metadata,
@@ -151,25 +166,34 @@ impl ClusterObserver {
         if self.strangers.contains(&node) {
             return;
         }
-        let Self { processes, history, partitions, loss, .. } = self;
+        let Self { processes, history, records, rewind, trap, .. } = self;
         let view = processes.entry(node).or_default();
-        let mut changed = BTreeSet::new();
+        let mut changed = BTreeMap::new();
         for exposed in process.take_exposed() {
             if let Some(change) = exposed.downcast_ref::<ReplicaChange>() {
-                changed.insert((change.topic_id, change.index));
+                let extent =
+                    changed.entry((change.topic_id, change.index)).or_insert(Extent::NewRecords);
+                if change.is_rewritten {
+                    *extent = Extent::WholeLog;
+                }
+            } else if let Some(Branch(name)) = exposed.downcast_ref() {
+                count_branch(name);
+                if let Some(trap) = trap.take_if(|it| it.branches.contains(name)) {
+                    _ = trap.victim.send(node);
+                }
             } else if let Some(replicas) = exposed.downcast_ref::<Weak<Replicas>>() {
                 view.replicas = replicas.clone();
             } else {
                 let probe = *exposed.downcast::<NodeProbe>().expect("a probe");
                 let first = history.cluster_id.get_or_insert_with(|| probe.cluster_id.clone());
-                let is_member = *first == probe.cluster_id || *loss == Some(Loss::Metadata);
+                let is_member = *first == probe.cluster_id || *rewind == Some(Rewind::Metadata);
                 assert!(is_member, "node {node} is in a second cluster");
                 view.add_side(probe);
             }
         }
         let panics = view.metrics.upgrade().map_or(0, |metrics| metrics.handler_panics.get());
         assert_eq!(panics, 0, "a handler of node {node} panicked");
-        if *loss == Some(Loss::Metadata) {
+        if *rewind == Some(Rewind::Metadata) {
             return;
         }
         let mut has_begun_to_lead = false;
@@ -180,15 +204,17 @@ impl ClusterObserver {
         for image in &mut view.images {
             history.check_image(node, image);
         }
-        if loss.is_none() {
-            for (topic_id, index) in changed {
+        if rewind.is_none() {
+            for ((topic_id, index), extent) in changed {
                 match view.replica(topic_id, index) {
-                    Some(partition) => partitions.check_replica(node, &partition),
-                    None => partitions.forget_replica(node, topic_id, index),
+                    Some(partition) => records.check_replica(node, &partition, extent),
+                    None => {
+                        records.forget_replica(node, PartitionKey { topic_id: topic_id.0, index })
+                    }
                 }
             }
             if let Some((_, newest)) = history.images.last_key_value() {
-                partitions.check_image(newest);
+                records.check_image(newest);
             }
         }
         if has_begun_to_lead {
@@ -197,9 +223,21 @@ impl ClusterObserver {
         }
     }
 
+    /// Learns what a leader has committed in the step that ends its process.
+    pub fn check_last_step(&mut self, node: NodeId, process: &SimProcess) {
+        for change in
+            process.take_exposed().iter().filter_map(|it| it.downcast_ref::<ReplicaChange>())
+        {
+            self.records.learn_last_commits(
+                node,
+                PartitionKey { topic_id: change.topic_id.0, index: change.index },
+            );
+        }
+    }
+
     pub fn forget_process(&mut self, node: NodeId) {
         self.processes.remove(&node);
-        self.partitions.forget_process(node);
+        self.records.forget_process(node);
     }
 
     /// A node with an empty disk is a new member, whose term begins anew.
@@ -207,8 +245,12 @@ impl ClusterObserver {
         self.history.term_by_node.remove(&node);
     }
 
-    pub fn forget_all_but_cluster_id(&mut self) {
-        self.history.cluster_id = std::mem::take(self).history.cluster_id;
+    /// Only the cluster's id and what the bucket has of the records must return.
+    pub fn excuse_cluster_loss(&mut self) {
+        let old = std::mem::take(self);
+        self.history.cluster_id = old.history.cluster_id;
+        self.records = old.records;
+        self.records.excuse_cluster_loss();
     }
 
     pub fn set_stranger(&mut self, node: NodeId, is_stranger: bool) {
@@ -219,16 +261,44 @@ impl ClusterObserver {
     }
 
     pub fn excuse_exit(&mut self, node: NodeId) {
-        self.excused_exits.insert(node);
+        self.excused_exits.insert(node, ExitExcuse::UntilRepair);
+    }
+
+    pub fn limit_exit_excuse_to_process(&mut self, node: NodeId) {
+        self.excused_exits.insert(node, ExitExcuse::ThisProcess);
+    }
+
+    pub fn end_exit_excuses(&mut self) {
+        self.excused_exits.clear();
+    }
+
+    pub fn begin_process(&mut self, node: NodeId, disk: SimFiles) {
+        self.excused_exits.retain(|id, excuse| *id != node || *excuse == ExitExcuse::UntilRepair);
+        self.records.disks.insert(node, disk);
+    }
+
+    pub fn is_stranger(&self, node: NodeId) -> bool {
+        self.strangers.contains(&node)
+    }
+
+    pub fn has_lost_metadata(&self) -> bool {
+        self.rewind == Some(Rewind::Metadata)
+    }
+
+    /// Yields the first node that takes one of the `branches`.
+    pub fn await_branch(&mut self, branches: &'static [&'static str]) -> oneshot::Receiver<NodeId> {
+        let (victim, receiver) = oneshot::channel();
+        self.trap = Some(Trap { branches, victim });
+        receiver
     }
 
     pub fn may_exit(&self, node: NodeId) -> bool {
-        self.excused_exits.contains(&node)
+        self.excused_exits.contains_key(&node)
     }
 
-    pub fn excuse_loss(&mut self, loss: Loss) {
-        self.loss = self.loss.max(Some(loss));
-        self.partitions.forget_history();
+    pub fn excuse_rewind(&mut self, rewind: Rewind) {
+        self.rewind = self.rewind.max(Some(rewind));
+        self.records.rewind();
     }
 
     /// Stops keeping and comparing each image, which costs as much as the cluster is large. The
@@ -253,7 +323,7 @@ impl ClusterObserver {
 
     fn resume_checks(&mut self) {
         let image = self.newest_image();
-        if self.loss.take() == Some(Loss::Metadata) {
+        if self.rewind.take() == Some(Rewind::Metadata) {
             self.history = History::default();
             for (node, view) in &mut self.processes {
                 let Some(quorum) = view.quorum.as_ref().and_then(|it| it.quorum.upgrade()) else {
@@ -267,12 +337,18 @@ impl ClusterObserver {
             sides.for_each(|side| side.image = image.clone());
             self.history.images.insert(image.end_offset, image.clone());
         }
-        self.partitions.check_image(&image);
+        self.records.check_image(&image);
+        let mut all = Vec::new();
         for (topic, index, _) in image.topics().partitions() {
-            for (node, view) in &self.processes {
-                let replica = view.replica(topic.id, index);
-                replica.iter().for_each(|replica| self.partitions.check_replica(*node, replica));
-            }
+            let views = self.processes.iter();
+            let replicas = Vec::from_iter(
+                views.filter_map(|(node, view)| Some((*node, view.replica(topic.id, index)?))),
+            );
+            self.records.adopt(&replicas);
+            all.extend(replicas);
+        }
+        for (node, replica) in all {
+            self.records.check_replica(node, &replica, Extent::WholeLog);
         }
     }
 
@@ -280,7 +356,7 @@ impl ClusterObserver {
         self.processes.get(&node)?.quorum.as_ref()?.quorum.upgrade()
     }
 
-    /// Also finds a replica while a loss suspends the checks.
+    /// Also finds a replica while a rewind suspends the checks.
     pub fn replica(&self, node: NodeId, topic_id: TopicId, index: i32) -> Option<Arc<Partition>> {
         self.processes.get(&node)?.replica(topic_id, index)
     }
@@ -290,7 +366,7 @@ impl ClusterObserver {
     }
 
     pub fn newest_image(&self) -> Arc<Image> {
-        if self.loss == Some(Loss::Metadata) {
+        if self.rewind == Some(Rewind::Metadata) {
             let active = self.active_controller().map(|node| &self.processes[&node].images[0]);
             return active.and_then(ImageView::current).unwrap_or_default();
         }
@@ -339,7 +415,7 @@ impl ClusterObserver {
         if !self.do_all_controllers_vote(topology) {
             return Some("a controller is not a voter".to_owned());
         }
-        if self.loss.is_some() {
+        if self.rewind.is_some() {
             match self.find_disagreement() {
                 None => self.resume_checks(),
                 disagreement => return disagreement,
@@ -357,7 +433,7 @@ impl ClusterObserver {
         if alive != topology.brokers {
             return Some(format!("only the brokers {alive:?} are unfenced"));
         }
-        self.partitions.find_defect()
+        self.records.find_defect()
     }
 }
 

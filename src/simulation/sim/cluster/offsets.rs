@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::super::client::topic_name;
+use super::LEDGER_TOPIC;
 use super::client::{ClusterClient, Destination};
-use super::{LEDGER_TOPIC, topics};
 use ottla_base::common::Offset;
 use ottla_metadata::GROUP_TOPIC;
 
@@ -58,6 +58,7 @@ pub async fn fetch_offset_in(
 
 pub async fn commit_offset(
     client: &mut ClusterClient,
+    group: &'static str,
     topic: &'static str,
     offset: Offset,
 ) -> Option<()> {
@@ -66,10 +67,10 @@ pub async fn commit_offset(
         .with_name(topic_name(topic))
         .with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default()
-        .with_group_id(group_id(GROUP))
+        .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let response = client.request(Destination::GroupCoordinator(GROUP), &request, 8, |response| {
+    let response = client.request(Destination::GroupCoordinator(group), &request, 8, |response| {
         response.topics[0].partitions[0].error_code
     });
     assert_eq!(response.await?.topics[0].partitions[0].error_code, 0, "OffsetCommit");
@@ -79,6 +80,7 @@ pub async fn commit_offset(
 /// A client that commits rising offsets without joining its group.
 pub struct OffsetCommitter {
     client: ClusterClient,
+    topic: &'static str,
     last_offset: Offset,
     acknowledged: Offset,
     /// The offsets of commits that lacked a response. Each may still replace a later one.
@@ -87,11 +89,18 @@ pub struct OffsetCommitter {
 
 impl OffsetCommitter {
     pub fn new(client: ClusterClient) -> Self {
-        Self { client, last_offset: 0, acknowledged: NO_OFFSET, in_doubt: BTreeSet::new() }
+        Self::for_topic(client, LEDGER_TOPIC)
+    }
+
+    pub fn for_topic(client: ClusterClient, topic: &'static str) -> Self {
+        Self { client, topic, last_offset: 0, acknowledged: NO_OFFSET, in_doubt: BTreeSet::new() }
     }
 
     pub async fn run(mut self) -> Self {
-        while self.client.think().await && topics::create_ledger(&mut self.client).await.is_none() {
+        // The group may have an offset of an earlier committer.
+        self.last_offset = self.client.model().last_value as Offset;
+        while self.acknowledged == NO_OFFSET {
+            self.commit().await;
         }
         while self.client.think().await {
             match self.client.below(2) {
@@ -112,7 +121,7 @@ impl OffsetCommitter {
         self.last_offset += 1;
         let offset = self.last_offset;
         let lost_responses = self.client.lost_responses;
-        let response = commit_offset(&mut self.client, LEDGER_TOPIC, offset).await;
+        let response = commit_offset(&mut self.client, GROUP, self.topic, offset).await;
         if response.is_none() || self.client.lost_responses > lost_responses {
             self.in_doubt.insert(offset);
         }
@@ -122,11 +131,16 @@ impl OffsetCommitter {
     }
 
     async fn read_back(&mut self) {
-        let deposed = self.client.observer.lock().partitions.deposed_leaders(GROUP_TOPIC);
-        let Some(offset) = fetch_offset(&mut self.client, GROUP).await else { return };
+        let deposed = self.client.observer.lock().records.deposed_leaders(GROUP_TOPIC);
+        let Some(offset) = fetch_offset_in(&mut self.client, GROUP, self.topic).await else {
+            return;
+        };
         let broker = self.client.last_broker;
         // As in Kafka, a coordinator that has not heard of its successor answers from its old state.
         if deposed.contains(&broker) && offset < self.acknowledged {
+            return;
+        }
+        if self.client.observer.lock().records.has_coordinator_lost(GROUP_TOPIC, GROUP) {
             return;
         }
         let Self { acknowledged, in_doubt, .. } = self;

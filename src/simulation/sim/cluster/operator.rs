@@ -1,19 +1,28 @@
-//! An operator who moves leaders and replicas while the other clients work.
+//! An operator's requests. Those that give records up tell the model which.
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
-    DeleteRecordsRequest, ElectLeadersRequest, ElectLeadersResponse, TopicName,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    AlterReplicaLogDirsRequest, BrokerId, DeleteRecordsRequest, ElectLeadersRequest,
+    ElectLeadersResponse, TopicName, WriteTxnMarkersRequest,
 };
 
 use super::client::{ClusterClient, Destination};
-use ottla_base::common::Offset;
+use super::model::{PartitionKey, PartitionModel};
+use super::topology::NodeId;
+use ottla_base::common::{Offset, TopicId};
 
 /// With fewer replicas, a wiped broker could take the only copy with it.
 const FACTOR_MIN: usize = 2;
@@ -23,13 +32,7 @@ const ELECTION_CODES: [i16; 3] = [0, 80, 84];
 /// lose records) and NO_REASSIGNMENT_IN_PROGRESS.
 const REASSIGNMENT_CODES: [i16; 3] = [0, 39, 85];
 
-pub async fn run(mut client: ClusterClient) {
-    while client.think().await && client.think().await {
-        run_random_action(&mut client).await;
-    }
-}
-
-async fn run_random_action(client: &mut ClusterClient) -> Option<()> {
+pub async fn move_any_partition(client: &mut ClusterClient) -> Option<()> {
     let via = client.brokers[client.below(client.brokers.len())];
     let topics = client.metadata(via).await?.topics;
     let topic = topics.get(client.below(topics.len().max(1)))?;
@@ -38,7 +41,8 @@ async fn run_random_action(client: &mut ClusterClient) -> Option<()> {
         return elect_preferred(client, name, index).await;
     }
     let mut candidates = client.brokers.clone();
-    let factor = FACTOR_MIN + client.below(candidates.len() - FACTOR_MIN + 1);
+    let factor_min = FACTOR_MIN.min(client.factor as usize);
+    let factor = factor_min + client.below(candidates.len() - factor_min + 1);
     let replicas = (0..factor).map(|_| BrokerId(candidates.remove(client.below(candidates.len()))));
     let replicas: Vec<_> = replicas.collect();
     reassign(client, name.clone(), index, Some(replicas)).await?;
@@ -82,6 +86,8 @@ async fn request_unclean_election(client: &mut ClusterClient, only: Option<Vec<T
 
 /// Only an election that names its partition gives up a sole replica whose disk is gone.
 pub async fn elect_unclean_in(client: &mut ClusterClient, topic: TopicName, index: i32) {
+    let candidates = client.brokers.clone();
+    excuse(client, &topic, index, |it| it.excuse_election(&candidates));
     let partitions = TopicPartitions::default().with_topic(topic).with_partitions(vec![index]);
     request_unclean_election(client, Some(vec![partitions])).await;
 }
@@ -94,6 +100,7 @@ pub async fn delete_records(
     index: i32,
     before: Offset,
 ) -> Option<Offset> {
+    excuse(client, &topic, index, |it| it.excuse_start(before));
     let partition =
         DeleteRecordsPartition::default().with_partition_index(index).with_offset(before);
     let topic = DeleteRecordsTopic::default().with_name(topic).with_partitions(vec![partition]);
@@ -125,4 +132,63 @@ pub async fn reassign(
     let response = client.request(Destination::AnyBroker, &request, 1, error_code).await?;
     assert!(REASSIGNMENT_CODES.contains(&error_code(&response)), "{request:?}: {response:?}");
     Some(())
+}
+
+fn excuse(
+    client: &ClusterClient,
+    topic: &str,
+    index: i32,
+    grant: impl FnOnce(&mut PartitionModel),
+) {
+    let records = &mut client.observer.lock().records;
+    if let Some(key) = records.keys_of(topic).get(index as usize) {
+        grant(&mut records[*key]);
+    }
+}
+
+/// Moves the broker's replicas of `topic`.
+pub async fn move_to_directory(
+    client: &mut ClusterClient,
+    broker: NodeId,
+    topic: &'static str,
+    dir: &'static str,
+) -> Option<()> {
+    tracing::info!(broker, topic, dir, "move");
+    let indexes = client.observer.lock().records.keys_of(topic).iter().map(|it| it.index).collect();
+    let topic = AlterReplicaLogDirTopic::default()
+        .with_name(TopicName(topic.into()))
+        .with_partitions(indexes);
+    let dir = AlterReplicaLogDir::default().with_path(dir.into()).with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    client.call_broker(broker, &request, 2).await.map(drop)
+}
+
+/// Does what `transactions abort` does, for each open transaction of the partition.
+pub async fn abort_hanging_transactions(client: &mut ClusterClient, key: PartitionKey) {
+    let image = client.observer.lock().newest_image();
+    let Some(topic) = image.topics().by_id(TopicId(key.topic_id)) else { return };
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(TopicName(topic.name.to_string().into()))
+        .with_partition_indexes(vec![key.index]);
+    let Some(leader) = client.observer.lock().records[key].leader() else { return };
+    let Some(replica) = client.observer.lock().records.replica(leader, key) else { return };
+    let markers = replica.peek_log(|log| {
+        let open = log.producers().iter().filter(|(_, it)| it.txn_first_offset.is_some());
+        Vec::from_iter(open.map(|(id, producer)| {
+            WritableTxnMarker::default()
+                .with_producer_id(id.0.into())
+                .with_producer_epoch(producer.epoch.0)
+                .with_coordinator_epoch(producer.coordinator_epoch)
+                .with_topics(vec![topic.clone()])
+        }))
+    });
+    for marker in markers.unwrap_or_default() {
+        tracing::info!(?marker, "abort a hanging transaction");
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        client
+            .request(key.leader(), &request, 1, |it| {
+                it.markers[0].topics[0].partitions[0].error_code
+            })
+            .await;
+    }
 }

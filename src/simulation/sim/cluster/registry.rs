@@ -7,16 +7,15 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinHandle;
 
 use super::client::ClusterClient;
-use super::faults;
 use super::hosts::SimCluster;
 use super::topology::{Topology, ip};
 use ottla_base::common::lock;
-use ottla_base::env::{Random, seeds};
+use ottla_metadata::SCHEMAS_TOPIC;
 
-const SEED_COUNT: u64 = 22;
-const SETTINGS: [(&str, &str); 2] =
+pub const SETTINGS: [(&str, &str); 2] =
     [("ottla.registry", "true"), ("ottla.registry.host", "0.0.0.0")];
 const PATIENCE: Duration = Duration::from_secs(6);
 
@@ -63,7 +62,8 @@ impl RegistryUser {
     async fn read_back(&self, id: i64) -> Option<()> {
         let (text, is_deleted) = lock(&self.model).get(&id)?.clone();
         let answer = self.call(&format!("GET /schemas/ids/{id}"), "").await?;
-        let is_gone = is_deleted && answer["error_code"] == 40403;
+        let has_lost = self.client.observer.lock().records.has_topic_lost(SCHEMAS_TOPIC);
+        let is_gone = (is_deleted || has_lost) && answer["error_code"] == 40403;
         assert!(is_gone || answer["schema"] == text, "the registry has lost the id {id}: {answer}");
         Some(())
     }
@@ -77,56 +77,57 @@ impl RegistryUser {
     }
 }
 
-fn run_registry(seed: u64, topology: Topology, disturb: impl AsyncFnOnce(&mut SimCluster)) {
-    SimCluster::run(seed, Topology { settings: SETTINGS.to_vec(), ..topology }, async |cluster| {
-        cluster.start_complete().await;
-        let model = RegistryModel::default();
-        let user = || RegistryUser { client: cluster.client(), model: model.clone() };
-        let (verifier, users) =
-            (user(), [(); 3].map(|()| cluster.client_env.tasks.spawn_data(user().run())));
-        cluster.clock.sleep(Duration::from_secs(seed % 3)).await;
-        disturb(cluster).await;
-        cluster.heal().await;
-        cluster.verify_recovery().await;
-        cluster.model().is_workload_over = true;
-        for user in users {
-            user.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+#[derive(Default)]
+pub struct Registry {
+    model: RegistryModel,
+    users: Vec<JoinHandle<()>>,
+}
+
+impl Registry {
+    fn user(&self, cluster: &SimCluster) -> RegistryUser {
+        RegistryUser { client: cluster.client(), model: self.model.clone() }
+    }
+
+    pub fn start(&mut self, cluster: &SimCluster) {
+        self.users =
+            (0..2).map(|_| cluster.client_env.tasks.spawn_data(self.user(cluster).run())).collect();
+    }
+
+    /// Asserts that a cluster without faults has all schemas, once the workload is over.
+    pub async fn verify(&mut self, cluster: &SimCluster) {
+        for user in self.users.drain(..) {
+            user.await.expect("finished");
         }
+        let verifier = self.user(cluster);
         verifier.register().await.expect("a healed cluster registers");
-        let ids = Vec::from_iter(lock(&model).keys().copied());
+        let ids = Vec::from_iter(lock(&self.model).keys().copied());
         for id in ids {
             verifier.read_back(id).await.expect("a healed cluster answers");
         }
-    });
-}
-
-fn run_seed(seed: u64) {
-    let random = Random::seeded(seed);
-    let topology = Topology::pick(&random);
-    run_registry(random.next_u64(), topology, async |cluster| {
-        _ = faults::inject_series(cluster).await
-    });
+        if cluster.observer().records.has_topic_lost(SCHEMAS_TOPIC) {
+            lock(&self.model).values_mut().for_each(|(_, is_deleted)| *is_deleted = true);
+        }
+    }
 }
 
 #[test]
 #[should_panic(expected = "the registry has lost the id")]
 fn a_planted_loss_of_schemas_is_found() {
-    run_registry(2, Topology::new(&[1], &[2]), async |cluster| {
-        cluster.excuse_lost_records();
-        cluster.kill(&[2]).await;
-        let segment = format!("{}/_schemas-0/00000000000000000000.log", super::super::DATA_DIR);
-        let files = ottla_base::env::Files::Sim(cluster.disk(2).clone());
-        files.write(segment.as_ref(), &[]).expect("emptied");
-    });
-}
-
-#[test]
-fn a_registry_keeps_its_ids_through_faults() {
-    seeds::run_each(0..SEED_COUNT / u64::from(seeds::stride()), run_seed).for_each(drop);
-}
-
-#[test]
-#[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
-fn simulation_of_many_registries() {
-    seeds::run_each(seeds::from_env(), run_seed).for_each(drop);
+    SimCluster::run(
+        2,
+        Topology { settings: SETTINGS.to_vec(), ..Topology::new(&[1], &[2]) },
+        async |cluster| {
+            cluster.start_complete().await;
+            let mut registry = Registry::default();
+            registry.verify(cluster).await;
+            registry.verify(cluster).await;
+            cluster.excuse_replaced_logs();
+            cluster.kill(&[2]).await;
+            let segment = format!("{}/_schemas-0/00000000000000000000.log", super::super::DATA_DIR);
+            let files = ottla_base::env::Files::Sim(cluster.disk(2).clone());
+            files.write(segment.as_ref(), &[]).expect("emptied");
+            cluster.start_complete().await;
+            registry.verify(cluster).await;
+        },
+    );
 }

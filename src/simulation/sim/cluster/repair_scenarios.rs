@@ -31,9 +31,7 @@ fn two_replicas_that_rot_in_different_places_heal_each_other_under_writes_in_the
         let mut end = 0;
         for (node, batch) in [2, 3].into_iter().zip(batches(&intact.clone().into())) {
             end += batch.expect("a batch").1.len();
-            let mut bytes = read_segment(cluster, node);
-            bytes[end - 1] ^= 1;
-            Files::Sim(cluster.disk(node).clone()).write(&segment_path(), &bytes).expect("written");
+            cluster.damage_segment(node, |bytes| bytes[end - 1] ^= 1);
         }
         assert_ne!(read_segment(cluster, 3), intact);
 
@@ -62,7 +60,6 @@ fn removed_first_segments_return_as_far_as_a_replica_that_comes_late_has_them() 
             }
             cluster.clock.sleep(10 * SECOND).await;
             cluster.kill(&[2, 3]).await;
-            cluster.excuse_lost_records();
             let (segments, intact) = (cluster.segments(3, "kept-0"), cluster.back_up(3).files);
             segments[..2].iter().for_each(|path| cluster.remove_file(2, path));
             if first_on_other == 1 {

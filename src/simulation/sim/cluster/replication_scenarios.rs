@@ -11,6 +11,7 @@ use super::super::client::topic_name;
 use super::super::{DATA_DIR, SHUTDOWN_GRACE};
 use super::client::{ClusterClient, Destination};
 use super::hosts::{NodeStatus, SimCluster};
+use super::model::{Cause, Extent};
 use super::offsets::OffsetCommitter;
 use super::scenarios::{SECOND, run};
 use super::tiering::GENERATION_KEY;
@@ -56,7 +57,7 @@ impl SimCluster {
     }
 
     fn replica(&self, node: NodeId, topic_id: Uuid) -> Arc<Partition> {
-        self.observer().partitions.replica(node, TopicId(topic_id), 0).expect("a running replica")
+        self.observer().replica(node, TopicId(topic_id), 0).expect("a running replica")
     }
 
     pub fn offsets(&self, node: NodeId, topic_id: Uuid) -> ReplicaSnapshot {
@@ -79,7 +80,14 @@ impl SimCluster {
         assert_ne!(self.leader(), old);
     }
 
-    pub fn edit_segment(&self, node: NodeId, edit: impl FnOnce(&mut Vec<u8>)) {
+    /// Like [`Self::edit_segment`], and excuses what that destroys.
+    pub fn damage_segment(&self, node: NodeId, edit: impl FnOnce(&mut Vec<u8>)) {
+        let before = self.inventory(node);
+        self.edit_segment(node, edit);
+        self.excuse_difference(node, &before, Cause::FileDamage);
+    }
+
+    fn edit_segment(&self, node: NodeId, edit: impl FnOnce(&mut Vec<u8>)) {
         let files = Files::Sim(self.disk(node).clone());
         let mut bytes = files.read(&segment_path()).expect("read");
         edit(&mut bytes);
@@ -259,7 +267,7 @@ fn a_pause_of_all_nodes_moves_no_leader_and_shrinks_no_isr() {
 fn a_rolling_restart_under_load_leaves_no_partition_without_a_leader() {
     for topology in [Topology::combined().replicated(3, 2), three_brokers(3, 2)] {
         run(topology, async |cluster| {
-            let workload = Workload::start(cluster);
+            let workload = Workload::start(cluster).await;
             cluster.clock.sleep(3 * SECOND).await;
             let before = cluster.image();
             for node in cluster.topology.brokers.clone() {
@@ -279,7 +287,7 @@ fn a_rolling_restart_under_load_leaves_no_partition_without_a_leader() {
 fn replicas_that_are_all_stopped_at_once_under_load_exit_cleanly() {
     for topology in [Topology::combined().replicated(3, 2), three_brokers(3, 2)] {
         run(topology, async |cluster| {
-            let workload = Workload::start(cluster);
+            let workload = Workload::start(cluster).await;
             cluster.clock.sleep(3 * SECOND).await;
             let start = cluster.clock.now();
             cluster.stop(&cluster.topology.nodes()).await;
@@ -340,7 +348,7 @@ fn a_truncated_file_of_the_last_leader_makes_no_other_replica_cut_its_own() {
         for node in brokers_except(leader).into_iter().chain([leader]) {
             cluster.stop(&[node]).await;
         }
-        cluster.edit_segment(leader, |bytes| bytes.truncate(bytes.len() / 2));
+        cluster.damage_segment(leader, |bytes| bytes.truncate(bytes.len() / 2));
         cluster.start_and_wait(leader).await;
         cluster.clock.sleep(SECOND).await;
         assert_eq!(watched_partition(&cluster.image()).leader, None);
@@ -411,7 +419,7 @@ fn run_with_planted_fault(plant: impl AsyncFnOnce(&mut SimCluster, Uuid)) {
 fn the_checks_catch_a_second_leader() {
     run_with_planted_fault(async |cluster, topic_id| {
         let (leading, follower) = (cluster.replica(cluster.leader(), topic_id), cluster.follower());
-        cluster.observer().partitions.check_replica(follower, &leading);
+        cluster.observer().records.check_replica(follower, &leading, Extent::WholeLog);
     });
 }
 
@@ -425,12 +433,12 @@ fn the_checks_catch_a_cut_below_the_high_watermark() {
             log.prepare_truncation(0);
             log.truncate_to(0, now_ms).expect("cut");
         });
-        cluster.observer().partitions.check_replica(leader, &replica);
+        cluster.observer().records.check_replica(leader, &replica, Extent::WholeLog);
     });
 }
 
 #[test]
-#[should_panic(expected = "is in the ISR and lacks committed records")]
+#[should_panic(expected = "has cut its log below its high watermark")]
 fn the_checks_catch_the_loss_of_all_unflushed_copies() {
     run_with_planted_fault(async |cluster, _| {
         cluster.kill(&BROKERS).await;

@@ -15,24 +15,26 @@ use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, ShareFetchRequest, ShareFetchResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::super::client::topic_name;
 use super::client::{ClusterClient, Destination};
 use super::hosts::SimCluster;
+use super::model::PartitionKey;
 use super::offsets::group_id;
+use super::topics;
 use super::topology::Topology;
-use super::{faults, topics};
 use ottla_base::common::{Offset, lock};
-use ottla_base::env::{Instant, Random, seeds};
+use ottla_base::env::Instant;
+use ottla_metadata::SHARE_TOPIC;
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
-const SEED_COUNT: u64 = 22;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
-const SETTINGS: [(&str, &str); 7] = [
+pub const SETTINGS: [(&str, &str); 7] = [
     ("group.share.delivery.count.limit", "10"),
     ("group.share.record.lock.duration.ms", "2000"),
     ("group.share.min.record.lock.duration.ms", "2000"),
@@ -158,68 +160,88 @@ async fn produce(mut client: ClusterClient, topic_id: Uuid) -> BTreeSet<Offset> 
     offsets
 }
 
-/// Has a producer and three workers run before, during and after `disturb`.
-fn run_queue(seed: u64, disturb: impl AsyncFnOnce(&mut SimCluster)) -> Violations {
-    let random = Random::seeded(seed);
-    let topology = Topology { settings: SETTINGS.to_vec(), ..Topology::pick(&random) };
-    SimCluster::run(random.next_u64(), topology, async |cluster| {
-        cluster.start_complete().await;
-        let mut client = cluster.client();
-        client.insist();
-        let topic_id = topics::create_unmodelled(&mut client, TOPIC, 1, &[]).await;
-        set_start_offset(cluster, 0).await;
-        let (tasks, model) =
-            (cluster.client_env.tasks.clone(), Arc::<Mutex<QueueModel>>::default());
-        let producer = tasks.spawn_data(produce(cluster.client(), topic_id));
-        for member_id in ["a", "b", "c"] {
-            let (client, model, verdicts) = (cluster.client(), model.clone(), BTreeMap::new());
-            tasks.spawn_data(
-                Worker { client, member_id, topic_id, model, session_epoch: 0, verdicts }.run(),
-            );
-        }
-        cluster.clock.sleep(Duration::from_secs(2)).await;
-        disturb(cluster).await;
-        cluster.heal().await;
-        cluster.start_complete().await;
-        cluster.clock.sleep(Duration::from_secs(3)).await;
-        cluster.model().is_workload_over = true;
-        let written = producer.await.expect("finished");
-        let deadline = cluster.clock.deadline_in(DRAIN_TIME);
-        while !written.is_subset(&lock(&model).processed) && cluster.clock.now() < deadline {
-            cluster.clock.sleep(Duration::from_millis(500)).await;
-        }
-        let model = lock(&model);
-        assert!(!model.finished.is_empty(), "no record was finished");
-        Violations { lost: &written - &model.processed, returned: model.returned.clone() }
-    })
+/// A producer and three workers, on a topic of their own.
+pub struct Queue {
+    topic_id: Uuid,
+    model: Arc<Mutex<QueueModel>>,
+    producer: JoinHandle<BTreeSet<Offset>>,
+    workers: [JoinHandle<()>; 3],
 }
 
-fn run_seed(seed: u64) {
-    let violations = run_queue(seed, async |cluster| _ = faults::inject_series(cluster).await);
-    assert_eq!(violations, Violations::default());
+impl Queue {
+    pub async fn start(cluster: &SimCluster) -> Self {
+        let configs = [("internal.segment.bytes", "1000")];
+        let topic_id =
+            topics::create_unmodelled(&mut cluster.insisting_client(), TOPIC, 1, &configs).await;
+        set_start_offset(cluster, 0).await;
+        let tasks = &cluster.client_env.tasks;
+        let model = Arc::<Mutex<QueueModel>>::default();
+        let workers = ["a", "b", "c"].map(|member_id| {
+            let worker = Worker {
+                client: cluster.client(),
+                member_id,
+                topic_id,
+                model: model.clone(),
+                session_epoch: 0,
+                verdicts: BTreeMap::new(),
+            };
+            tasks.spawn_data(worker.run())
+        });
+        Self {
+            topic_id,
+            model,
+            workers,
+            producer: tasks.spawn_data(produce(cluster.client(), topic_id)),
+        }
+    }
+
+    async fn drain(self, cluster: &SimCluster) -> Violations {
+        let written = self.producer.await.expect("finished");
+        cluster.holds_within(DRAIN_TIME, |_| written.is_subset(&lock(&self.model).processed)).await;
+        self.workers.iter().for_each(JoinHandle::abort);
+        let model = lock(&self.model);
+        Violations { lost: &written - &model.processed, returned: model.returned.clone() }
+    }
+
+    /// Asserts that a cluster without faults delivers the rest, once the workload is over.
+    pub async fn verify(self, cluster: &SimCluster) {
+        let topic_id = self.topic_id;
+        let mut violations = self.drain(cluster).await;
+        let key = PartitionKey { topic_id, index: 0 };
+        if let Some(from) = cluster.observer().records[key].losses.iter().map(|it| it.from).min() {
+            violations.lost.split_off(&from);
+            violations.returned.split_off(&from);
+        }
+        let has_lost_state = cluster.observer().records.has_topic_lost(SHARE_TOPIC);
+        assert!(
+            has_lost_state || violations == Violations::default(),
+            "a queue has lost or repeated records\n  {violations:?}"
+        );
+        topics::delete(&mut cluster.insisting_client(), Destination::AnyBroker, topic_id).await;
+    }
 }
 
 /// Moves the stored start behind the model's back, and has the leader load it.
 fn plant_start_offset(offset: Offset) -> Violations {
-    run_queue(0, async |cluster| {
-        set_start_offset(cluster, offset).await;
-        cluster.kill(&cluster.topology.brokers.clone()).await;
-    })
+    SimCluster::run(
+        0,
+        Topology { settings: SETTINGS.to_vec(), ..Topology::new(&[1], &[2]) },
+        async |cluster| {
+            cluster.start_complete().await;
+            let queue = Queue::start(cluster).await;
+            cluster.clock.sleep(Duration::from_secs(3)).await;
+            set_start_offset(cluster, offset).await;
+            cluster.kill(&cluster.topology.brokers.clone()).await;
+            cluster.start_complete().await;
+            cluster.clock.sleep(Duration::from_secs(3)).await;
+            cluster.model().is_workload_over = true;
+            queue.drain(cluster).await
+        },
+    )
 }
 
 #[test]
 fn a_planted_redelivery_and_a_planted_loss_are_found() {
     assert!(!plant_start_offset(0).returned.is_empty());
     assert!(!plant_start_offset(1_000).lost.is_empty());
-}
-
-#[test]
-fn a_queue_keeps_its_records_and_its_progress_through_faults() {
-    seeds::run_each(0..SEED_COUNT / u64::from(seeds::stride()), run_seed).for_each(drop);
-}
-
-#[test]
-#[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
-fn simulation_of_many_queues() {
-    seeds::run_each(seeds::from_env(), run_seed).for_each(drop);
 }

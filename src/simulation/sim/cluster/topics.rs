@@ -20,8 +20,9 @@ use uuid::Uuid;
 use super::super::client::{topic_name, visit_records};
 use super::super::model::RecordValue;
 use super::client::{ClusterClient, Destination};
+use super::model::PartitionKey;
 use super::{LEDGER_PARTITION_COUNT, LEDGER_TOPIC};
-use ottla_base::common::{Offset, TopicId};
+use ottla_base::common::Offset;
 use ottla_protocol::batch::BatchBuilder;
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
@@ -39,7 +40,6 @@ pub struct TopicsModel {
     pub existing: BTreeMap<Uuid, Vec<BTreeMap<Offset, RecordValue>>>,
     /// The topics whose deletion was acknowledged.
     deleted: BTreeSet<Uuid>,
-    pub acknowledged_batches: u64,
 }
 
 impl TopicsModel {
@@ -170,7 +170,6 @@ pub fn produce_request(topic: TopicProduceData, index: i32, batch: Bytes) -> Pro
 pub async fn produce(client: &mut ClusterClient, topic_id: Uuid, index: i32) -> Option<()> {
     let written = write_values(client, topic_id, index).await?;
     let topics = &mut client.model().topics;
-    topics.acknowledged_batches += 1;
     for (offset, value) in written {
         topics.observe_record(topic_id, index, offset, value);
     }
@@ -186,7 +185,7 @@ pub async fn write_values(
     let values: Vec<_> = (0..=client.below(3)).map(|_| client.model().next_value()).collect();
     let mut batch = BatchBuilder::new(0);
     for value in &values {
-        batch.push(client.env.clock.wall_ms(), None, Some(&value.to_be_bytes()), &[]);
+        batch.push(client.env.clock.wall_ms(), Some(b"key"), Some(&value.to_be_bytes()), &[]);
     }
     let topic = TopicProduceData::default().with_topic_id(topic_id);
     let request = produce_request(topic, index, batch.build());
@@ -196,6 +195,11 @@ pub async fn write_values(
     });
     let result = response.await?.responses.remove(0).partition_responses.remove(0);
     assert_eq!(result.error_code, 0, "produce to {topic_id}-{index}");
+    if let Some(partition) =
+        client.observer.lock().records.get_mut(PartitionKey { topic_id, index })
+    {
+        partition.check_acknowledgement(result.base_offset, values[0]);
+    }
     Some((result.base_offset..).zip(values).collect())
 }
 
@@ -228,7 +232,8 @@ pub async fn fetch(
 ) -> Option<PartitionData> {
     let request = fetch_request(topic_id, index, 0, isolation_level);
     let leader = Destination::Leader { topic_id, index };
-    let committed_end = client.observer.lock().partitions.committed_end(TopicId(topic_id), index);
+    let committed_end =
+        client.observer.lock().records.committed_end(PartitionKey { topic_id, index });
     let response = client.request(leader, &request, 13, |response| {
         let partition = &response.responses[0].partitions[0];
         match partition.error_code {
@@ -261,9 +266,20 @@ pub async fn verify_all(client: &mut ClusterClient) {
     for (topic_id, index) in existing_partitions(client) {
         verify_records(client, topic_id, index).await;
     }
+    verify_topics(client).await;
+}
+
+/// Asserts that a cluster without faults has the topics that were created, and none that was deleted.
+pub async fn verify_topics(client: &mut ClusterClient) {
     // Another broker may have deleted a topic only a moment ago.
     client.env.clock.sleep(std::time::Duration::from_millis(500)).await;
     let metadata = client.metadata(client.last_broker).await.expect("a response");
+    for topic_id in client.model().topics.existing.keys() {
+        assert!(
+            metadata.topics.iter().any(|it| it.topic_id == *topic_id),
+            "a topic is gone\n  {topic_id}"
+        );
+    }
     for topic in metadata.topics {
         assert!(!client.model().topics.deleted.contains(&topic.topic_id), "{topic:?} is back");
     }
@@ -320,8 +336,7 @@ impl TopicOwner {
         let (topic_id, index) = partitions[client.below(partitions.len())];
         match client.below(8) {
             0 => allocate_producer_id(client).await,
-            1 | 2 => verify_records(client, topic_id, index).await,
-            _ => produce(client, topic_id, index).await,
+            _ => write_values(client, topic_id, index).await.map(drop),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The nodes of a simulated cluster: their roles, addresses and settings.
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use super::super::{DATA_DIR, empty_disk, node_options};
@@ -13,8 +14,6 @@ pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 /// Kafka's default.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
-/// Most seeds use this one, since a run costs in proportion to its virtual time.
-const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Clone)]
 pub struct Topology {
@@ -22,6 +21,8 @@ pub struct Topology {
     pub brokers: Vec<NodeId>,
     /// The nodes name the controllers as bootstrap servers instead of as static voters.
     pub uses_bootstrap_servers: bool,
+    /// The nodes know each other by names, which they have to look up.
+    pub uses_names: bool,
     pub session_timeout: Duration,
     pub replication: ReplicationSettings,
     /// The file system lets files reserve space.
@@ -56,11 +57,12 @@ impl ReplicationSettings {
     };
 
     pub fn pick(random: &Random, broker_count: usize) -> Self {
-        let factor = [1_usize, 2, 2, 3, 3, 3][random.below(6) as usize].min(broker_count) as i16;
+        let factor =
+            [1_usize, 2, 2, 2, 2, 3, 3, 3][random.below(8) as usize].min(broker_count) as i16;
         Self {
             factor,
-            min_isr: factor.min(1 + random.below(2) as i16),
-            flushes_every_append: factor == 1 || random.below(2) == 0,
+            min_isr: factor.min(1 + i16::from(random.below(factor as u64 + 1) > 1)),
+            flushes_every_append: random.below(3) == 0,
             lag_max: Duration::from_millis(1_500 + random.below(2_000)),
             // Each fetch that ends without records costs a round trip.
             fetch_wait_max: Duration::from_secs(1),
@@ -73,12 +75,17 @@ pub fn ip(node: NodeId) -> IpAddr {
     [10, 0, 0, node as u8].into()
 }
 
+pub fn host_name(node: NodeId) -> String {
+    format!("node-{node}")
+}
+
 impl Topology {
     pub fn new(controllers: &[NodeId], brokers: &[NodeId]) -> Self {
         Self {
             controllers: controllers.to_vec(),
             brokers: brokers.to_vec(),
             uses_bootstrap_servers: false,
+            uses_names: false,
             session_timeout: SESSION_TIMEOUT,
             replication: ReplicationSettings::SINGLE,
             has_preallocation: false,
@@ -108,27 +115,18 @@ impl Topology {
         Self::new(&[1, 2, 3], &[4, 5])
     }
 
-    pub fn pick(random: &Random) -> Self {
-        let mut topology = match random.below(16) {
-            0..6 => Self::combined(),
-            6..9 => Self::separate(),
-            9 => Self::new(&[1, 2, 3, 4, 5], &[4, 5]),
-            10 => Self::new(&[1], &[2, 3]),
-            11 | 12 => Self::new(&[1], &[2, 3, 4, 5]),
-            13 => Self::new(&[1, 2, 3], &[1, 2, 3, 4]),
-            _ => Self::new(&[1], &[1, 2, 3]),
-        };
-        topology.replication = ReplicationSettings::pick(random, topology.brokers.len());
-        topology.uses_bootstrap_servers = random.below(4) == 0;
-        if random.below(8) > 0 {
-            topology.session_timeout = SHORT_SESSION_TIMEOUT;
-        }
-        topology
-    }
-
     pub fn nodes(&self) -> Vec<NodeId> {
         let only_brokers = self.brokers.iter().filter(|id| !self.controllers.contains(id));
         self.controllers.iter().chain(only_brokers).copied().collect()
+    }
+
+    fn host(&self, node: NodeId) -> String {
+        if self.uses_names { host_name(node) } else { ip(node).to_string() }
+    }
+
+    pub fn log_dirs(&self) -> impl Iterator<Item = &'static Path> {
+        let setting = self.settings.iter().find(|it| it.0 == "log.dirs");
+        setting.map_or(DATA_DIR, |it| it.1).split(',').map(Path::new)
     }
 
     pub fn has_balancer(&self) -> bool {
@@ -161,16 +159,16 @@ impl Topology {
         let (mut roles, mut listeners) = (Vec::new(), Vec::new());
         if self.brokers.contains(&node) {
             roles.push("broker");
-            listeners.push(format!("PLAINTEXT://{}:{BROKER_PORT}", ip(node)));
+            listeners.push(format!("PLAINTEXT://{}:{BROKER_PORT}", self.host(node)));
         }
         let is_controller = self.controllers.contains(&node);
         if is_controller {
             roles.push("controller");
-            listeners.push(format!("CONTROLLER://{}:{CONTROLLER_PORT}", ip(node)));
+            listeners.push(format!("CONTROLLER://{}:{CONTROLLER_PORT}", self.host(node)));
         }
         let contact = |id: &NodeId| match self.uses_bootstrap_servers {
-            true => format!("{}:{CONTROLLER_PORT}", ip(*id)),
-            false => format!("{id}@{}:{CONTROLLER_PORT}", ip(*id)),
+            true => format!("{}:{CONTROLLER_PORT}", self.host(*id)),
+            false => format!("{id}@{}:{CONTROLLER_PORT}", self.host(*id)),
         };
         let contacts: Vec<_> = self.controllers.iter().map(contact).collect();
         let contacts_key = match self.uses_bootstrap_servers {

@@ -11,7 +11,7 @@ mod read;
 mod verify;
 
 pub use client::SimTxnProducer;
-pub use model::{TxnModel, TxnNumber};
+pub use model::TxnModel;
 pub use read::{READ_COMMITTED, visit_committed, visit_committed_records};
 pub use verify::{end_all_and_verify, verify_committed};
 

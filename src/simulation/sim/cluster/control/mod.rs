@@ -1,19 +1,20 @@
 //! Reset, snapshot and restore on a cluster under `--test`.
 //!
 //! `model.rs` says what must be readable after each call, and `actions.rs` has the clients'
-//! requests. `seeds.rs` mixes the calls with the faults of `../faults.rs`. `scenarios.rs` has
+//! requests. `calls.rs` makes random calls for the search. `scenarios.rs` has
 //! particular cases, and `forks.rs` those of `--from`.
 
 mod actions;
+mod calls;
 mod forks;
 mod model;
 mod scenarios;
-mod seeds;
 
 use std::sync::Arc;
 
 use super::super::{DATA_DIR, node_options};
 use super::hosts::SimCluster;
+pub use calls::TestCalls;
 use ottla_base::env::{Env, Files};
 use ottla_node::{NodeError, ResetParams, SnapshotParams, TestControl, TestError};
 
@@ -24,7 +25,7 @@ fn named(name: &str) -> SnapshotParams {
 impl SimCluster {
     /// Starts the nodes as one process would. The snapshots are on the first node's disk, so that
     /// node links their files and the others copy them.
-    async fn start_under_test(&mut self) {
+    pub async fn start_under_test(&mut self) {
         let started = self.start_with_control(self.files(1), &[("log.dirs", DATA_DIR)]).await;
         started.expect("prepared");
     }
@@ -36,11 +37,11 @@ impl SimCluster {
     ) -> Result<(), NodeError> {
         let count = self.topology.brokers.len().to_string();
         let own = [("ottla.test", "true"), ("ottla.brokers", &count)];
-        let config = node_options(&[&own, settings].concat()).config;
+        let config = node_options(&[&own, settings, &self.topology.settings].concat()).config;
         self.test_control =
             TestControl::open(&config, &mut Vec::new(), &Env { files, ..self.client_env.clone() })?;
         self.start_complete().await;
-        self.excuse_lost_records();
+        self.excuse_replaced_logs();
         self.control().prepare().await?;
         self.start_complete().await;
         Ok(())
@@ -51,13 +52,25 @@ impl SimCluster {
     }
 
     async fn reset(&self, keep: &[&str]) -> Result<(), TestError> {
+        let image = self.image();
+        let emptied =
+            image.topics().iter().filter(|it| !it.is_internal() && !keep.contains(&&*it.name));
+        let keys = Vec::from_iter(emptied.flat_map(|it| self.observer().records.keys_of(&it.name)));
         let keep = keep.iter().map(ToString::to_string).collect();
-        self.control().reset(ResetParams { keep }).await
+        let set_resetting = |is_resetting| {
+            for key in &keys {
+                self.observer().records[*key].is_resetting = is_resetting;
+            }
+        };
+        set_resetting(true);
+        let result = self.control().reset(ResetParams { keep }).await;
+        set_resetting(false);
+        result
     }
 
     /// The partitions' invariants begin anew afterwards, so all replicas must agree.
     async fn restore_snapshot(&mut self, name: &str) -> Result<(), TestError> {
-        self.excuse_lost_records();
+        self.excuse_replaced_logs();
         self.control().restore(named(name)).await?;
         self.start_complete().await;
         Ok(())

@@ -6,7 +6,12 @@ use uuid::Uuid;
 
 use super::super::super::model::RecordValue;
 use super::super::hosts::SimCluster;
+use super::super::model::PartitionKey;
+use super::super::operator::abort_hanging_transactions;
+use super::actions::GROUP;
+use super::calls::TOPICS;
 use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_metadata::GROUP_TOPIC;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicModel {
@@ -49,10 +54,10 @@ impl ControlModel {
     /// Asserts that a complete cluster has the live contents, and that no identity has gone back.
     pub async fn verify(&mut self, cluster: &SimCluster) {
         let (image, mut actor) = (cluster.image(), cluster.actor());
-        let topics = image.topics().iter().filter(|topic| !topic.is_internal());
+        let topics = image.topics().iter().filter(|topic| TOPICS.contains(&&*topic.name));
         let names = Vec::from_iter(topics.map(|topic| &*topic.name));
         assert_eq!(names, Vec::from_iter(self.live.keys().copied()));
-        for (name, expected) in &self.live {
+        for (name, expected) in &mut self.live {
             let topic = image.topic(name).expect("a topic");
             assert_eq!(*self.ids.entry(name).or_insert(topic.id.0), topic.id.0, "the id of {name}");
             let mut found = TopicModel::default();
@@ -60,9 +65,22 @@ impl ControlModel {
                 let now = (partition.leader_epoch, false);
                 let seen = self.epochs.insert((topic.id.0, *index), now);
                 assert!(seen <= Some(now), "{name}-{index} has {now:?} after {seen:?}");
+                let key = PartitionKey { topic_id: topic.id.0, index: *index };
+                if cluster.observer().records.has_lost(key) {
+                    abort_hanging_transactions(&mut cluster.insisting_client(), key).await;
+                }
                 found.partitions.push(actor.read(name, *index).await);
             }
             found.committed = actor.committed(name).await;
+            let records = &cluster.observer().records;
+            for (index, key) in records.keys_of(name).into_iter().enumerate() {
+                if records.has_lost(key) {
+                    expected.partitions[index] = found.partitions[index].clone();
+                }
+            }
+            if records.has_coordinator_lost(GROUP_TOPIC, GROUP) {
+                expected.committed = found.committed;
+            }
             assert_eq!(found, *expected, "topic {name}");
         }
     }

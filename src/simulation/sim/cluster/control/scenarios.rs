@@ -333,7 +333,7 @@ fn a_reset_knows_a_topic_that_only_a_killed_node_has_applied() {
         cluster.actor().ask(via, &request, 7, |it| it.topics[0].error_code).await;
         cluster.kill(&[leader]).await;
         let id = cluster.image().topics().id("new").expect("created");
-        assert!((1..=3).all(|node| cluster.observer().partitions.replica(node, id, 0).is_none()));
+        assert!((1..=3).all(|node| cluster.observer().replica(node, id, 0).is_none()));
         cluster.reset(&["new"]).await.expect("reset");
     });
 }

@@ -11,15 +11,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::TopicProduceData;
+use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::client::{ClusterClient, Destination};
 use super::hosts::SimCluster;
-use super::topology::{ReplicationSettings, Topology, ip};
-use super::{RECOVERY_TIME, faults, operator, topics};
+use super::model::PartitionKey;
+use super::topology::{Topology, ip};
+use super::{RECOVERY_TIME, operator, pick, tiering, topics};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId, lock};
-use ottla_base::env::{Env, LinkState, Random, seeds};
-use ottla_metadata::{Image, PartitionRegistration};
+use ottla_base::env::{Env, LinkState};
+use ottla_metadata::PartitionRegistration;
 use ottla_protocol::batch::{BatchProducer, HEADER_BYTES, batches, records};
 use ottla_protocol::messages::ottla_mirror::MirrorAppend;
 use ottla_protocol::messages::ottla_mirror::MirrorOperation::{self, *};
@@ -29,7 +31,7 @@ use source::{Batch, FOREIGN_ID, SHARED_IDS, Source, random_batch};
 const TOPIC: &str = "copy";
 const TOPIC_ID: Uuid = Uuid::from_u128(7 << 64);
 const LEADER: Destination = Destination::Leader { topic_id: TOPIC_ID, index: 0 };
-const SEED_COUNT: u64 = 33;
+const KEY: PartitionKey = PartitionKey { topic_id: TOPIC_ID, index: 0 };
 const FREQUENT_RETENTION: [(&str, &str); 2] =
     [("log.initial.task.delay.ms", "0"), ("log.retention.check.interval.ms", "2000")];
 
@@ -46,7 +48,10 @@ async fn produce(client: &mut ClusterClient, batch: Bytes) -> Offset {
             .request(LEADER, &request, 13, |it| it.responses[0].partition_responses[0].error_code);
         let Some(response) = response.await else { continue };
         let result = &response.responses[0].partition_responses[0];
-        assert_eq!(result.error_code, 0, "{result:?}");
+        assert!(
+            result.error_code == 0 || client.observer.lock().records.has_lost(KEY),
+            "a copy refuses a record\n  {result:?}"
+        );
         assert!(!registration(client).is_closed(), "a closed topic has taken a record");
         return result.base_offset;
     }
@@ -69,7 +74,7 @@ async fn change_source_and_open(
     source: Arc<Mutex<Source>>,
     opening: MirrorOperation,
 ) {
-    let has_cuts = client.observer.lock().partitions.expects_cuts;
+    let has_cuts = client.below(3) > 0;
     for _ in 0..client.below(30) {
         client.think().await;
         (0..client.below(8)).for_each(|_| lock(&source).change(&client.env, has_cuts));
@@ -88,43 +93,87 @@ async fn open(client: ClusterClient, source: Arc<Mutex<Source>>, opening: Mirror
     tool::change_topic(&client, opening, 0).await;
 }
 
-async fn run_round(cluster: &mut SimCluster, source: &Arc<Mutex<Source>>) {
-    let (tasks, random) = (cluster.client_env.tasks.clone(), cluster.random.clone());
-    let opening = faults::pick(&random, &[CutOver, FailOver]);
-    let start_tool = |_| tasks.spawn_data(tool::follow(cluster.client(), source.clone()));
-    let mut helpers = Vec::from_iter((0..=random.below(2)).map(start_tool));
-    if random.below(2) == 0 {
-        helpers.push(tasks.spawn_data(operator::run(cluster.client())));
-    }
-    let early = random.below(2) as usize;
-    let writer = tasks.spawn_data(write_own(cluster.client(), SHARED_IDS[early], 12));
-    let opener =
-        tasks.spawn_data(change_source_and_open(cluster.client(), source.clone(), opening));
-    for _ in 0..2 {
-        faults::inject_series(cluster).await;
-    }
-    cluster.heal().await;
-    let is_done = |_: &SimCluster| opener.is_finished() && writer.is_finished();
-    cluster.wait_until(Duration::from_secs(60), "the topic takes writes", is_done).await;
-    helpers.iter().for_each(|task| task.abort());
-    let mut written = writer.await.expect("finished");
+/// The source, and the tasks of one round.
+#[derive(Default)]
+pub struct Mirror {
+    source: Arc<Mutex<Source>>,
+    round: Option<Round>,
+}
 
-    // The other producers first meet a leader that has read their state from its disk.
-    match random.below(2) {
-        0 => cluster.kill(&[1, 2, 3]).await,
-        _ => cluster.stop(&[1, 2, 3]).await,
+struct Round {
+    opening: MirrorOperation,
+    /// The index of the shared id whose producer already waits while the topic is closed.
+    early: usize,
+    tools: Vec<JoinHandle<()>>,
+    opener: JoinHandle<()>,
+    writer: JoinHandle<Vec<(Offset, Bytes)>>,
+}
+
+impl Mirror {
+    /// Declares the topic, or closes it again.
+    pub async fn start(&mut self, cluster: &SimCluster) {
+        let SimCluster { random, client_env: Env { tasks, .. }, .. } = cluster;
+        topics::allocate_producer_id(&mut cluster.insisting_client()).await;
+        let operation = if cluster.image().topic(TOPIC).is_some() { Close } else { Declare };
+        let epoch = lock(&self.source).epoch;
+        tool::change_topic(&cluster.client(), operation, epoch).await;
+        cluster.wait_until_complete(RECOVERY_TIME).await;
+        let opening = pick(random, &[CutOver, FailOver]);
+        let early = random.below(2) as usize;
+        let start_tool = |_| tasks.spawn_data(tool::follow(cluster.client(), self.source.clone()));
+        self.round = Some(Round {
+            opening,
+            early,
+            tools: (0..=random.below(2)).map(start_tool).collect(),
+            opener: tasks.spawn_data(change_source_and_open(
+                cluster.client(),
+                self.source.clone(),
+                opening,
+            )),
+            writer: tasks.spawn_data(write_own(cluster.client(), SHARED_IDS[early], 12)),
+        });
     }
+
+    /// Compares the opened topic with its source. Returns `None` if a fault has cost it records.
+    pub async fn verify(mut self, cluster: &mut SimCluster) -> Option<Self> {
+        let Round { opening, early, tools, opener, writer } = self.round.take().expect("started");
+        let is_done = |_: &SimCluster| opener.is_finished() && writer.is_finished();
+        cluster.wait_until(Duration::from_secs(60), "the copy takes writes", is_done).await;
+        tools.iter().for_each(JoinHandle::abort);
+        let mut written = writer.await.expect("finished");
+        if cluster.observer().records.has_lost(KEY) {
+            return None;
+        }
+        // The other producers first meet a leader that has read their state from its disk.
+        let brokers = cluster.topology.brokers.clone();
+        match cluster.random.below(2) {
+            0 => cluster.kill(&brokers).await,
+            _ => cluster.stop(&brokers).await,
+        }
+        cluster.start_complete().await;
+        written.extend(write_own(cluster.client(), SHARED_IDS[1 - early], 2).await);
+        let last = lock(&self.source).last_batch_of(FOREIGN_ID).cloned();
+        if opening == FailOver {
+            written.extend(write_own(cluster.client(), FOREIGN_ID, 2).await);
+        } else if let Some((header, batch)) =
+            last.filter(|it| it.0.base_offset >= lock(&self.source).start)
+        {
+            let offset =
+                produce(&mut cluster.client(), [&[0; 8], &batch[8..]].concat().into()).await;
+            assert_eq!(offset, header.base_offset, "a retry is stored twice");
+        }
+        settle(cluster).await;
+        verify(cluster, &mut lock(&self.source), opening, &written);
+        Some(self)
+    }
+}
+
+async fn settle(cluster: &mut SimCluster) {
+    cluster.heal().await;
     cluster.start_complete().await;
-    written.extend(write_own(cluster.client(), SHARED_IDS[1 - early], 2).await);
-    let last = lock(source).last_batch_of(FOREIGN_ID).cloned();
-    if opening == FailOver {
-        written.extend(write_own(cluster.client(), FOREIGN_ID, 2).await);
-    } else if let Some((header, batch)) = last.filter(|it| it.0.base_offset >= lock(source).start) {
-        let offset = produce(&mut cluster.client(), [&[0; 8], &batch[8..]].concat().into()).await;
-        assert_eq!(offset, header.base_offset, "a retry is stored twice");
-    }
-    faults::settle_with_second_copies(cluster).await;
-    verify(cluster, &mut lock(source), opening, &written);
+    // A leader may still be asking to shrink its ISR because of an earlier fault.
+    cluster.clock.sleep(Duration::from_secs(1)).await;
+    cluster.start_complete().await;
 }
 
 fn read_log(log: &Log, mut offset: Offset) -> Vec<Batch> {
@@ -140,7 +189,7 @@ fn read_log(log: &Log, mut offset: Offset) -> Vec<Batch> {
 /// Asserts that the replicas are equal, and returns the start and the batches that all of them have.
 fn read_replicas(cluster: &SimCluster) -> (Offset, Vec<Batch>) {
     let partition = registration(&cluster.client());
-    let replica = |id| cluster.observer().partitions.replica(id, TopicId(TOPIC_ID), 0).unwrap();
+    let replica = |id| cluster.observer().replica(id, TopicId(TOPIC_ID), 0).unwrap();
     let replicas = || partition.replicas.iter().map(|id| replica(id.0));
     let start = replicas().map(|it| it.with_log(Log::start_offset).unwrap()).max().unwrap();
     let mut logs =
@@ -190,37 +239,6 @@ fn verify(
     source.history.extend(log.into_iter().map(|it| it.1));
 }
 
-fn run_seed(seed: u64) {
-    let random = Random::seeded(seed);
-    let mut topology = Topology::combined();
-    topology.replication =
-        ReplicationSettings { factor: 3, ..ReplicationSettings::pick(&random, 3) };
-    topology.session_timeout = Duration::from_secs(4);
-    topology.settings = vec![("default.replication.factor", "3"), ("log.roll.ms", "3000")];
-    topology.settings.extend(FREQUENT_RETENTION);
-    SimCluster::run(random.next_u64(), topology, async |cluster| {
-        cluster.start_complete().await;
-        while topics::allocate_producer_id(&mut cluster.client()).await.is_none() {}
-        let source = Arc::new(Mutex::new(Source::default()));
-        for operation in [Declare, Close].into_iter().take(faults::pick(&random, &[1, 1, 2])) {
-            cluster.observer().partitions.expects_cuts = operation == Close || random.below(3) > 0;
-            let epoch = lock(&source).epoch;
-            tool::change_topic(&cluster.client(), operation, epoch).await;
-            cluster.start_complete().await;
-            run_round(cluster, &source).await;
-        }
-        let images = cluster.observer().images_since(&Image::default());
-        let epochs =
-            images.iter().filter_map(|it| Some(it.topic(TOPIC)?.partition(0)?.leader_epoch));
-        assert!(epochs.is_sorted(), "a leader epoch has fallen");
-    });
-}
-
-#[test]
-fn a_copy_keeps_its_records_through_faults_and_openings() {
-    seeds::run_each(0..SEED_COUNT / u64::from(seeds::stride()), run_seed).for_each(drop);
-}
-
 enum Sequel {
     LeaderDies,
     LinkReturns,
@@ -232,7 +250,6 @@ fn cut_over_unheard(batch_count: usize, sequel: Sequel, change: fn(&mut Source, 
     topology.settings.push(("default.replication.factor", "2"));
     SimCluster::run(0, topology, async |cluster| {
         let (env, source) = (cluster.client_env.clone(), Arc::new(Mutex::new(Source::default())));
-        cluster.observer().partitions.expects_cuts = true;
         cluster.start_complete().await;
         tool::change_topic(&cluster.client(), Declare, 0).await;
         (0..batch_count).for_each(|_| lock(&source).write(&env));
@@ -248,7 +265,7 @@ fn cut_over_unheard(batch_count: usize, sequel: Sequel, change: fn(&mut Source, 
             Sequel::LinkReturns => cluster.heal().await,
         }
         let written = write_own(cluster.client(), 2, 1).await;
-        faults::settle_with_second_copies(cluster).await;
+        settle(cluster).await;
         verify(cluster, &mut lock(&source), CutOver, &written);
     });
 }
@@ -279,7 +296,6 @@ fn a_leader_that_skipped_offsets_alone_gets_what_its_successor_wrote_there() {
     let mut topology = Topology::new(&[1], &[2, 3]);
     topology.settings.push(("default.replication.factor", "2"));
     SimCluster::run(0, topology, async |cluster| {
-        cluster.observer().partitions.expects_cuts = true;
         cluster.start_complete().await;
         let client = cluster.client();
         tool::change_topic(&client, Declare, 0).await;
@@ -291,13 +307,35 @@ fn a_leader_that_skipped_offsets_alone_gets_what_its_successor_wrote_there() {
         cluster.kill(&[leader]).await;
         tool::change_topic(&client, FailOver, 0).await;
         let written = write_own(client, 2, 4).await;
-        faults::settle_with_second_copies(cluster).await;
+        settle(cluster).await;
         verify(cluster, &mut Source::default(), FailOver, &written);
     });
 }
 
 #[test]
-#[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
-fn simulation_of_many_mirrors() {
-    seeds::run_each(seeds::from_env(), run_seed).for_each(drop);
+fn the_backup_of_a_copy_with_gaps_drops_the_records_that_were_cut() {
+    let mut topology = Topology::new(&[1], &[1]);
+    topology.settings =
+        [&tiering::STORE_SETTINGS[..], &[tiering::BACKUP, ("log.roll.ms", "1")]].concat();
+    SimCluster::run(0, topology, async |cluster| {
+        tiering::add_store(cluster);
+        cluster.start_complete().await;
+        let source = Arc::new(Mutex::new(Source::default()));
+        for operation in [Declare, Close] {
+            for gap in [0, 0, 0, 0, 3] {
+                lock(&source).write_after_gap(&cluster.client_env, &[gap]);
+                cluster.clock.sleep(Duration::from_millis(10)).await;
+            }
+            tool::change_topic(&cluster.client(), operation, 0).await;
+            // The first upload finds a record of the new epoch in the log.
+            tiering::set_outage(cluster, true);
+            let tool =
+                cluster.client_env.tasks.spawn_data(tool::follow(cluster.client(), source.clone()));
+            open(cluster.client(), source.clone(), CutOver).await;
+            tool.abort();
+            write_own(cluster.client(), 2, 3).await;
+            tiering::set_outage(cluster, false);
+            tiering::wait_for_uploads(cluster, &[KEY]).await;
+        }
+    });
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::super::faults::pick;
+use super::super::pick;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Env;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, BatchProducer};

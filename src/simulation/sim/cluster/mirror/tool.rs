@@ -7,9 +7,10 @@ use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
 
 use super::super::client::{ClusterClient, REQUEST_TIMEOUT};
+use super::super::model::{Cause, Loss};
 use super::super::topology::{BROKER_PORT, NodeId, ip};
 use super::source::Source;
-use super::{TOPIC, TOPIC_ID, registration};
+use super::{KEY, TOPIC, TOPIC_ID, registration};
 use crate::sim::connection::read_frame;
 use ottla_base::common::lock;
 use ottla_controller::needs_higher_epoch;
@@ -49,16 +50,35 @@ pub async fn change_topic(client: &ClusterClient, operation: MirrorOperation, le
     }
 }
 
+/// The copy may give up what the request tells it to.
+fn excuse(client: &ClusterClient, append: &MirrorAppend) {
+    let partition = &mut client.observer.lock().records[KEY];
+    partition.excuse_start(append.source_start.max(append.restart_offset));
+    if append.cut_offset >= 0 {
+        let kept = partition.history.range(0..append.cut_offset).iter().map(|it| it.batch.header);
+        let mut kept = kept.filter(|it| it.next_offset() <= append.cut_offset);
+        let last = kept.rfind(|it| append.cut_epoch < 0 || it.leader_epoch.0 <= append.cut_epoch);
+        // A copy with gaps may have been compacted, and is then copied anew as a whole.
+        let has_gaps = partition.history.has_gaps() || !partition.losses.is_empty();
+        let from = if has_gaps { 0 } else { last.map_or(0, |it| it.next_offset()) };
+        partition.excuse_loss(Loss { cause: Cause::SourceCut, from });
+    }
+}
+
 pub async fn append(
     client: &ClusterClient,
     broker: NodeId,
     append: MirrorAppend,
 ) -> Option<MirrorResult> {
+    excuse(client, &append);
     let appends = vec![append.clone().with_topic_id(TOPIC_ID)];
     let result =
         call(client, broker, MirrorOperation::Append.request().with_appends(appends)).await?;
     tracing::debug!(broker, append.end_offset, append.cut_offset, append.restart_offset, ?result);
-    assert!(APPEND_CODES.contains(&result.error_code), "{result:?}");
+    assert!(
+        APPEND_CODES.contains(&result.error_code) || client.is_retriable(result.error_code),
+        "a mirror's append fails\n  {result:?}"
+    );
     (result.error_code == 0).then_some(result)
 }
 

@@ -1,202 +1,226 @@
-//! A tiered or backed-up partition with tiny segments, among the faults of the cluster and of its store.
+//! The bucket of a simulated cluster, and what its uploads must achieve. `../model/bucket.rs` judges
+//! its content.
 //!
-//! - `model.rs`: the audit of the bucket and the replicas, which runs beside every test.
-//! - `keys.rs`: a compacted topic beside it. `restore.rs`: the loss of all disks.
-//! - `clients.rs`: producers, and consumers of the history.
-//! - `seeds.rs`: random runs. `scenarios.rs`: owners of the bucket, outages and elections.
-//!   `restore_scenarios.rs`: restores and `--open`.
+//! - `scenarios.rs`: owners of the bucket, outages and elections.
+//! - `restore_scenarios.rs`: restores and `--open`.
 
-mod clients;
-mod keys;
-mod model;
-mod restore;
 mod restore_scenarios;
 mod scenarios;
-mod seeds;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::client::topic_name;
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+
+use super::RECOVERY_TIME;
 use super::client::{ClusterClient, Destination};
-use super::hosts::{NodeStatus, SimCluster};
-use super::replication_scenarios::watched_partition;
+use super::hosts::SimCluster;
+use super::model::{BucketCopy, PartitionKey};
 use super::scenarios::SECOND;
-use super::topology::{NodeId, Topology};
-use super::{RECOVERY_TIME, operator, topics};
-use keys::{KEYS_CONFIGS, KEYS_TOPIC};
-pub use model::TieringModel;
-use ottla_base::common::{BrokerId, Offset, TopicId};
+use ottla_base::common::{Offset, TopicId};
 use ottla_base::env::Random;
-use ottla_remote::{SimStore, StoreFaults};
-use ottla_replica::Partition;
+use ottla_metadata::ConfigResourceType;
+use ottla_remote::{Bucket, Manifest, SimStore, SnapshotFolder, StoreFaults};
 use ottla_storage::Log;
-pub use restore::GENERATION_KEY;
 
-const TOPIC: &str = "t";
-const SWITCH: &str = "remote.storage.enable";
-const BACKUP: (&str, &str) = ("ottla.remote.backup", "true");
+pub const SWITCH: &str = "remote.storage.enable";
+pub const BACKUP: (&str, &str) = ("ottla.remote.backup", "true");
+pub const GENERATION_KEY: &str = "ottla.remote.restore.generation";
 const URL: (&str, &str) = ("ottla.remote.url", "file:///bucket");
+pub const STORE_SETTINGS: [(&str, &str); 4] = [
+    URL,
+    ("ottla.remote.upload.interval.ms", "1000"),
+    ("remote.log.manager.task.interval.ms", "400"),
+    ("remote.log.manager.task.retry.backoff.max.ms", "1000"),
+];
+const UPLOAD_INTERVAL: Duration = SECOND;
 
-fn add_store(cluster: &mut SimCluster) {
+/// The nodes also need the [`STORE_SETTINGS`].
+pub fn add_store(cluster: &mut SimCluster) {
     let random = Random::seeded(cluster.random.next_u64());
     cluster.store = Some(SimStore::new(cluster.clock.clone(), random));
+    cluster.observer().records.watch_bucket(cluster.store.clone());
     cluster.expects_storage_errors = true;
-    cluster.topology.session_timeout = 4 * SECOND;
-    cluster.topology.settings.extend([
-        URL,
-        ("ottla.remote.upload.interval.ms", "1000"),
-        ("remote.log.manager.task.interval.ms", "400"),
-        ("remote.log.manager.task.retry.backoff.max.ms", "1000"),
-        ("log.cleaner.backoff.ms", "500"),
-        ("log.cleaner.dedupe.buffer.size", "2097152"),
-        ("log.initial.task.delay.ms", "0"),
-        ("log.retention.check.interval.ms", "2000"),
-        ("log.segment.delete.delay.ms", "1000"),
-    ]);
-}
-
-/// Runs `test` under the audit, on a complete cluster whose topic has these further `configs`.
-fn run<T>(
-    seed: u64,
-    topology: Topology,
-    configs: &[(&'static str, &'static str)],
-    test: impl AsyncFnOnce(&mut SimCluster) -> T,
-) -> T {
-    SimCluster::run(seed, topology, async |cluster| {
-        add_store(cluster);
-        cluster.start_complete().await;
-        let mut all = vec![("remote.log.delete.on.disable", "true")];
-        all.extend([("internal.segment.bytes", "500")].iter().chain(configs));
-        let id = topics::create_unmodelled(&mut cluster.insisting_client(), TOPIC, 1, &all).await;
-        cluster.model().tiering.topic_id = TopicId(id);
-        if cluster.topology.settings.contains(&BACKUP) {
-            let mut client = cluster.insisting_client();
-            let id = topics::create_unmodelled(&mut client, KEYS_TOPIC, 1, &KEYS_CONFIGS).await;
-            cluster.model().tiering.keys.topic_id = Some(TopicId(id));
-        }
-        audited(cluster, test).await
-    })
-}
-
-async fn audited<T>(cluster: &mut SimCluster, test: impl AsyncFnOnce(&mut SimCluster) -> T) -> T {
-    tokio::select! {
-        biased;
-        () = model::audit(cluster.client(), store(cluster)) => unreachable!(),
-        output = Box::pin(test(cluster)) => output,
-    }
 }
 
 fn store(cluster: &SimCluster) -> SimStore {
     cluster.store.clone().expect("a store")
 }
 
-fn leader(client: &ClusterClient) -> Destination {
-    Destination::Leader { topic_id: client.model().tiering.topic_id.0, index: 0 }
+pub fn set_outage(cluster: &SimCluster, is_down: bool) {
+    store(cluster).set_faults(StoreFaults { is_down, ..StoreFaults::default() });
 }
 
-fn replicas(client: &ClusterClient) -> Vec<(NodeId, Arc<Partition>)> {
-    let (topic_id, observer) = (client.model().tiering.topic_id, client.observer.lock());
-    client
-        .brokers
-        .iter()
-        .filter_map(|it| Some((*it, observer.replica(*it, topic_id, 0)?)))
-        .collect()
+/// Also asserts that the objects that it names are intact.
+fn manifest(cluster: &SimCluster, key: PartitionKey) -> Manifest {
+    BucketCopy::read(&store(cluster), key, &BucketCopy::default()).manifest
 }
 
-fn leader_of(cluster: &SimCluster, topic: &str) -> Option<Arc<Partition>> {
-    let topic = cluster.image().topic(topic)?.clone();
-    cluster.observer().replica(topic.partition(0)?.leader?.0, topic.id, 0)
-}
-
-fn leading_replica(cluster: &SimCluster) -> Arc<Partition> {
-    leader_of(cluster, TOPIC).expect("a running leader")
-}
-
-async fn write(cluster: &SimCluster, batch_count: usize) {
-    let (mut client, topic_id) = (cluster.insisting_client(), cluster.model().tiering.topic_id);
-    for _ in 0..batch_count {
-        let records = topics::write_values(&mut client, topic_id.0, 0).await.expect("served");
-        records.into_iter().for_each(|it| cluster.model().tiering.observe_record(it.0, it.1));
+pub async fn set_tiering(
+    client: &mut ClusterClient,
+    topic: &'static str,
+    value: &'static str,
+) -> Option<()> {
+    tracing::info!(value, "set tiering");
+    if value == "false" {
+        let records = &mut client.observer.lock().records;
+        records.check_uploads();
+        records.keys_of(topic).into_iter().for_each(|key| records[key].excuse_leaving_bucket());
     }
-}
-
-/// Starts `heir`, and has it elected whatever it lacks.
-async fn elect(cluster: &mut SimCluster, heir: NodeId) {
-    cluster.excuse_lost_records();
-    cluster.model().tiering.excuse_loss();
-    cluster.start_and_wait(heir).await;
-    let mut client = cluster.client();
-    client.brokers = vec![heir];
-    let deadline = cluster.clock.deadline_in(2 * RECOVERY_TIME);
-    while watched_partition(&cluster.image()).leader != Some(BrokerId(heir)) {
-        assert!(cluster.clock.now() < deadline, "broker {heir} is not elected");
-        cluster.clock.sleep(SECOND).await;
-        operator::elect_unclean_in(&mut client, topic_name(TOPIC), 0).await;
-    }
-    if cluster.topology.settings.contains(&BACKUP) {
-        operator::elect_unclean_in(&mut client, topic_name(KEYS_TOPIC), 0).await;
-    }
+    let edit = AlterableConfig::default().with_name(SWITCH.into()).with_value(Some(value.into()));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(ConfigResourceType::Topic as i8)
+        .with_resource_name(topic.into())
+        .with_configs(vec![edit]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response =
+        client.request(Destination::AnyBroker, &request, 1, |it| it.responses[0].error_code);
+    assert_eq!(response.await?.responses[0].error_code, 0, "set tiering");
+    Some(())
 }
 
 /// Describes a replica whose uploads, evictions or deletions are not done.
-fn find_backlog(client: &ClusterClient) -> Option<String> {
-    let manifest = client.model().tiering.manifest.clone();
-    replicas(client).into_iter().find_map(|(node, replica)| {
-        let (config, snapshot) = (replica.config(), replica.snapshot()?);
-        let segments = replica.with_log(Log::segments).ok()?;
+fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
+    let manifest = manifest(cluster, key);
+    cluster.topology.brokers.iter().find_map(|node| {
+        let replica = cluster.observer().records.replica(*node, key)?;
+        let config = replica.config();
+        let snapshot = replica.snapshot()?;
         let slack = |limit: i64| (limit as u64).saturating_add(config.segment_size_bytes() as u64);
-        // A follower may have applied a deletion that the leader has missed, as a deposed leader or by
-        // its own retention. The audit bounds its start.
-        let has_own_start = !snapshot.is_leader;
-        let is_done = if config.is_in_bucket() {
-            manifest.end_offset.max(snapshot.start_offset) == snapshot.end_offset
-                && (manifest.is_empty()
-                    || has_own_start
-                    || manifest.start_offset >= snapshot.start_offset)
-                && manifest.size_bytes() <= slack(config.retention_bytes)
-                && (config.is_backed_up()
-                    || replica.with_log(Log::size_bytes).ok()?
-                        <= slack(config.local_retention_bytes))
+        let task = if !config.is_in_bucket() {
+            (!manifest.is_empty()).then_some("deletions")?
+        } else if manifest.end_offset.max(snapshot.start_offset) != snapshot.end_offset {
+            "uploads"
+        } else if snapshot.is_leader
+            && !manifest.is_empty()
+            && manifest.start_offset < snapshot.start_offset
+            || manifest.size_bytes() > slack(config.retention_bytes)
+        {
+            "deletions"
+        } else if !config.is_backed_up()
+            && replica.peek_log(Log::size_bytes)? > slack(config.local_retention_bytes)
+        {
+            "evictions"
         } else {
-            manifest.is_empty()
+            return None;
         };
-        (!is_done).then(|| format!("broker {node}: {snapshot:?}\n{segments:?}\n{manifest:?}"))
+        Some(format!(
+            "the {task} of broker {node} do not catch up\n{}",
+            cluster.observer().records[key]
+        ))
     })
 }
 
-/// Asserts that uploads and evictions catch up, and that everything reads back.
-async fn verify(cluster: &SimCluster) {
-    let (client, deadline) = (cluster.client(), cluster.clock.deadline_in(2 * RECOVERY_TIME));
-    while let Some(backlog) = find_backlog(&client) {
-        assert!(cluster.clock.now() < deadline, "the work does not catch up on {backlog}");
-        cluster.clock.sleep(SECOND / 5).await;
-    }
-    verify_records(cluster).await;
-    if cluster.topology.settings.contains(&BACKUP) {
-        keys::verify_keys(cluster).await;
-    }
-}
-
-async fn verify_records(cluster: &SimCluster) {
-    let (mut client, deadline) = (cluster.client(), cluster.clock.deadline_in(2 * RECOVERY_TIME));
-    let log = leading_replica(cluster).snapshot().expect("a log");
-    assert_eq!(cluster.model().tiering.visible.range(log.end_offset..).next(), None, "lost");
-    let mut offset = log.start_offset;
-    while offset < log.end_offset {
-        assert!(cluster.clock.now() < deadline, "offset {offset} is not served: {log:?}");
-        match clients::fetch(&mut client, offset).await {
-            Some(next) => offset = next,
-            None => cluster.clock.sleep(SECOND / 5).await,
+/// Asserts that uploads, evictions and deletions catch up.
+pub async fn wait_for_uploads(cluster: &SimCluster, keys: &[PartitionKey]) {
+    let deadline = cluster.clock.deadline_in(2 * RECOVERY_TIME);
+    for key in keys {
+        while let Some(backlog) = find_backlog(cluster, *key) {
+            assert!(cluster.clock.now() < deadline, "{backlog}");
+            cluster.clock.sleep(SECOND / 2).await;
         }
     }
+    cluster.observer().records.check_uploads();
 }
 
-async fn wait_for_sweep(cluster: &SimCluster) {
-    let (client, deadline) = (cluster.client(), cluster.clock.deadline_in(RECOVERY_TIME));
-    while let count @ 1.. = model::count_orphans(&client, &store(cluster).objects()).await {
-        let objects = store(cluster).objects();
-        assert!(cluster.clock.now() < deadline, "{count} orphans stay among {:?}", objects.keys());
+/// Asserts that the bucket gets all stable records within two intervals. A compacted log may also wait
+/// for the cleaner, and for the transactions that are open meanwhile.
+pub async fn verify_upload_interval(cluster: &SimCluster, keys: &[PartitionKey]) {
+    let stable = Vec::from_iter(
+        keys.iter().map(|key| cluster.observer().records[*key].history.stable_offset()),
+    );
+    cluster.clock.sleep(2 * UPLOAD_INTERVAL).await;
+    for (key, offset) in keys.iter().zip(stable) {
+        let is_uploaded = |cluster: &SimCluster| {
+            let records = &mut cluster.observer().records;
+            records.check_uploads();
+            !records[*key].is_in_bucket()
+                || records[*key].backed_up_end().max(records[*key].start_max) >= offset
+        };
+        let grace = if cluster.observer().records[*key].is_compacted() {
+            2 * RECOVERY_TIME
+        } else {
+            Duration::ZERO
+        };
+        let is_timely = cluster.holds_within(grace, is_uploaded).await;
+        assert!(
+            is_timely,
+            "more than an upload interval would be lost, after {grace:?} more\n{}",
+            cluster.observer().records[*key]
+        );
+    }
+}
+
+/// Counts the objects that nothing names, apart from those of other partitions than `keys`.
+async fn count_orphans(cluster: &SimCluster, keys: &[PartitionKey]) -> usize {
+    let mut objects = store(cluster).objects();
+    let all = cluster.observer().records.keys();
+    for other in all.iter().filter(|key| !keys.contains(key)) {
+        let folder = format!("topics/{}/{}/", other.topic_id.simple(), other.index);
+        objects.retain(|name, _| !name.starts_with(&folder));
+    }
+    let copy = SimStore::new(cluster.clock.clone(), Random::seeded(0));
+    copy.with_objects(|it| it.clone_from(&objects));
+    let bucket = Bucket(Arc::new(copy.clone()));
+    let owner = bucket.owner().await.expect("intact").0.expect("an owner");
+    for folder in [SnapshotFolder::Metadata, SnapshotFolder::Secrets] {
+        bucket.read_snapshot(&owner.snapshot, folder).await.expect("intact");
+    }
+    let mut absent_manifests = 0;
+    for key in keys {
+        let folder = bucket.partition(TopicId(key.topic_id), key.index);
+        let manifest = folder.manifest().await.expect("intact");
+        absent_manifests += usize::from(manifest.version == 0);
+        let mut offset = 0;
+        while let Some(chunk) =
+            folder.find_chunk(&manifest, offset, i64::MIN).await.expect("intact")
+        {
+            folder.read(&manifest, &chunk).await.expect("intact");
+            offset = chunk.end_offset;
+        }
+    }
+    // Each named object has been read once.
+    objects.len() + absent_manifests - copy.counts().gets as usize
+}
+
+/// A fault that interrupts a founding or a restore may leave a probe, which the operator deletes.
+pub fn delete_probes(cluster: &SimCluster) {
+    if let Some(store) = &cluster.store {
+        store.with_objects(|objects| objects.retain(|name, _| !name.starts_with("probe-")));
+    }
+}
+
+pub async fn wait_for_sweep(cluster: &SimCluster, keys: &[PartitionKey]) {
+    let deadline = cluster.clock.deadline_in(RECOVERY_TIME);
+    while let count @ 1.. = count_orphans(cluster, keys).await {
+        let names = Vec::from_iter(store(cluster).objects().into_keys());
+        let probe_count = names.iter().filter(|it| it.starts_with("probe-")).count();
+        assert!(
+            cluster.clock.now() < deadline,
+            "{} orphans and {probe_count} probes stay in the bucket\n  {names:?}",
+            count - probe_count
+        );
         cluster.clock.sleep(SECOND).await;
     }
+}
+
+fn set_generation(cluster: &mut SimCluster, generation: i64) {
+    cluster.topology.settings.retain(|it| it.0 != GENERATION_KEY);
+    cluster.topology.settings.push((GENERATION_KEY, ["1", "2"][generation as usize - 1]));
+}
+
+pub fn restored_end(cluster: &SimCluster, topic: &str) -> Option<Offset> {
+    Some(cluster.image().topic(topic)?.partition(0)?.restore_point.as_ref()?.end_offset)
+}
+
+/// The next start restores the cluster. Returns the generation that it had.
+pub async fn lose_all_disks(cluster: &mut SimCluster) -> i64 {
+    let generation = cluster.image().remote().generation;
+    tracing::info!(generation, "lose all disks");
+    cluster.replace_all_hosts().await;
+    set_generation(cluster, generation);
+    generation
 }

@@ -1,15 +1,47 @@
 //! Particular restores, a node that only reads the bucket, and that their checks can fail.
 
-use super::clients::{commit_position, end_clients, group_offset, start_clients};
-use super::restore::{lose_all_disks, restored_end, set_generation, verify_upload_interval};
-use super::scenarios::{assert_refusal, run_with_history, set_outage, single};
+use super::super::offsets::{GROUP, commit_offset, fetch_offset_in};
+use super::super::replication_scenarios::watched_partition;
+use super::super::topology::Topology;
+use super::super::workload::{ClientKind, Consumer, Workload};
+use super::super::{operator, topics};
+use super::scenarios::*;
 use super::*;
+use crate::sim::client::topic_name;
+use ottla_base::common::BrokerId;
 use ottla_metadata::GROUP_TOPIC;
+
+fn start_clients(cluster: &SimCluster) -> Workload {
+    cluster.observer().records.renew_expectations();
+    Workload::start_on(
+        cluster,
+        &[TOPIC, KEYS_TOPIC],
+        &[ClientKind::Idempotent, ClientKind::Processor],
+    )
+}
+
+async fn group_offset(cluster: &SimCluster) -> Offset {
+    fetch_offset_in(&mut cluster.insisting_client(), GROUP, TOPIC).await.expect("served")
+}
+
+/// Reads as far as `reader` has the topics, and compares that with the histories of `live`.
+async fn read_through(reader: &SimCluster, live: &SimCluster) {
+    reader.clock.sleep(SECOND).await;
+    let mut client = live.client();
+    client.env = reader.client_env.clone();
+    for key in keys(live) {
+        let end = reader.offsets(1, key.topic_id).end_offset;
+        assert!(end > 0);
+        Consumer::of_leader(&mut client, key).read_all(0..end).await;
+    }
+}
 
 async fn work(cluster: &SimCluster) {
     let clients = start_clients(cluster);
     cluster.clock.sleep(4 * SECOND).await;
-    end_clients(cluster, clients).await;
+    clients.verify(cluster).await;
+    let end = leading_replica(cluster).high_watermark();
+    commit_offset(&mut cluster.insisting_client(), GROUP, TOPIC, end).await;
     cluster.clock.sleep(2 * SECOND).await;
     verify(cluster).await;
 }
@@ -28,19 +60,21 @@ fn the_checks_catch_a_late_upload() {
     run_with_history(single(), async |cluster| {
         set_outage(cluster, true);
         write(cluster, 1).await;
-        verify_upload_interval(cluster).await;
+        verify_upload_interval(cluster, &keys(cluster)).await;
     });
 }
 
 #[test]
-#[should_panic(expected = "a key has vanished or returned")]
+#[should_panic(expected = "the bucket has only")]
 fn the_checks_catch_a_restore_that_loses_keys() {
     run_with_backup(single(), async |cluster| {
         lose_all_disks(cluster).await;
         cluster.start_complete().await;
-        let replica = leader_of(cluster, KEYS_TOPIC).expect("a leader");
+        let key = keys(cluster)[1];
+        let replica = cluster.observer().records.replica(1, key).expect("a leader");
         replica.with_log_mut(|log| log.advance_start_offset(log.end_offset())).expect("raised");
         cluster.clock.sleep(RECOVERY_TIME).await;
+        cluster.observer().records.check_uploads();
     });
 }
 
@@ -48,21 +82,20 @@ fn the_checks_catch_a_restore_that_loses_keys() {
 fn a_cluster_that_runs_on_during_its_restore_cannot_write_afterwards() {
     run_with_history(single(), async |old| {
         let mut new = old.neighbour();
-        new.model().tiering = old.model().tiering.clone();
+        old.observer().records.watch_bucket(None);
+        new.observer().records.watch_bucket(new.store.clone());
+        new.excuse_replaced_logs();
+        new.expects_storage_errors = true;
         new.model().last_value = 1_000;
         set_generation(&mut new, 1);
         store(old).set_faults(StoreFaults { latency_max: SECOND / 20, ..Default::default() });
         let clients = start_clients(old);
         old.clock.sleep(2 * SECOND).await;
-        clients.last().expect("the consumer").abort();
-        audited(&mut new, async |new| {
-            new.start_complete().await;
-            write(new, 10).await;
-            verify(new).await;
-            new.stop(&[1]).await;
-        })
-        .await;
-        end_clients(old, clients).await;
+        new.start_complete().await;
+        write(&new, 10).await;
+        verify(&new).await;
+        new.stop(&[1]).await;
+        clients.verify(old).await;
         let objects = store(old).objects();
         // The old log is now the longer one, so it has something to add.
         write(old, 40).await;
@@ -85,6 +118,7 @@ fn a_restore_that_another_has_overtaken_does_not_lock_that_one_out() {
         let (mut rival, old_owner) = (cluster.neighbour(), owner(cluster));
         store(cluster).set_faults(StoreFaults { latency_max: SECOND, ..Default::default() });
         rival.excuse_exit(1);
+        rival.excuse_replaced_logs();
         rival.start(1).await;
         cluster.wait_until(3 * RECOVERY_TIME, "the takeover", |it| owner(it) != old_owner).await;
         rival.set_paused(&[1], true);
@@ -124,6 +158,7 @@ fn a_cluster_from_older_disks_regains_its_bucket() {
             work(cluster).await;
             let (offset, topic_count) =
                 (group_offset(cluster).await, cluster.image().topics().len());
+            let old = cluster.observer().records.clone();
             lose_all_disks(cluster).await;
             cluster.excuse_lost_metadata();
             for (node, backup) in nodes.iter().zip(&backups) {
@@ -131,9 +166,28 @@ fn a_cluster_from_older_disks_regains_its_bucket() {
             }
             cluster.start_complete().await;
             verify(cluster).await;
+            for key in keys(cluster) {
+                let history = &cluster.observer().records[key].history;
+                let copy = Vec::from_iter(history.entries().iter().map(|it| it.batch.clone()));
+                let flaws = old[key].history.find_key_flaws(
+                    &copy,
+                    0..Offset::MAX,
+                    Offset::MAX,
+                    &Default::default(),
+                );
+                assert!(flaws.is_empty() && history.end() == old[key].history.end(), "{flaws:?}");
+            }
             assert_eq!(cluster.image().topics().len(), topic_count);
             assert_eq!(group_offset(cluster).await, offset);
-            work(cluster).await;
+            // The transactions' log has gone back in time, so the old ids would get epochs that they have used.
+            let clients = Workload::start_on(
+                cluster,
+                &[TOPIC, KEYS_TOPIC],
+                &[ClientKind::Idempotent, ClientKind::Sink],
+            );
+            cluster.clock.sleep(4 * SECOND).await;
+            clients.verify(cluster).await;
+            verify(cluster).await;
         });
     }
 }
@@ -169,7 +223,11 @@ fn the_offsets_of_a_single_node_reach_three_brokers_although_their_download_wait
         let is_restored = |it: &SimCluster| it.image().remote().generation == 2;
         cluster.wait_until(RECOVERY_TIME, "the metadata is restored", is_restored).await;
         set_outage(cluster, true);
-        cluster.start_all().await;
+        // The topic grows in one step only if its leader starts last.
+        for node in [2, 3, 1] {
+            cluster.start(node).await;
+            cluster.clock.sleep(3 * SECOND).await;
+        }
         let has_grown = |it: &SimCluster| {
             let topic = it.image().topic(GROUP_TOPIC).cloned().expect("restored");
             topic.partitions.values().all(|it| it.replicas.len() == 3)
@@ -191,25 +249,22 @@ fn a_read_only_node_follows_replaced_chunks_and_never_writes() {
         reader.topology.settings.push(("ottla.remote.read.only", "true"));
         // The simulated store stands in for this directory, which a reader requires.
         reader.files(1).create_dir_all("/bucket".as_ref()).expect("created");
-        reader.model().tiering = live.model().tiering.clone();
+
         // It drops its log to go on at the end of one that was compacted.
-        reader.observer().partitions.expects_cuts = true;
-        reader.start_complete().await;
+        reader.excuse_replaced_logs();
+        reader.start_and_wait(1).await;
         assert_eq!(group_offset(&reader).await, group_offset(live).await);
         let old_objects = store(live).objects();
         work(live).await;
         live.stop(&[1]).await;
         let (objects, before) = (store(live).objects(), store(live).counts());
         assert!(old_objects.keys().any(|it| it.ends_with(".chunk") && !objects.contains_key(it)));
-        verify_records(&reader).await;
-        keys::read_keys(&reader).await;
+        read_through(&reader, live).await;
 
         reader.stop(&[1]).await;
-        reader.model().tiering = live.model().tiering.clone();
-        reader.start_complete().await;
-        commit_position(&mut reader.insisting_client()).await;
-        verify_records(&reader).await;
-        keys::verify_keys(&reader).await;
+        reader.start_and_wait(1).await;
+        commit_offset(&mut reader.insisting_client(), GROUP, TOPIC, 1).await;
+        read_through(&reader, live).await;
         reader.clock.sleep(RECOVERY_TIME).await;
         reader.stop(&[1]).await;
         let after = store(live).counts();

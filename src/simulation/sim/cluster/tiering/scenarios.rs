@@ -1,7 +1,98 @@
 //! Who may use a bucket, what goes on without it, and that the audit can fail.
 
-use super::super::replication_scenarios::three_brokers;
+use super::super::hosts::NodeStatus;
+use super::super::replication_scenarios::{three_brokers, watched_partition};
+use super::super::topology::{NodeId, Topology};
+use super::super::workload::Consumer;
+use super::super::{operator, topics};
 use super::*;
+use crate::sim::client::topic_name;
+use ottla_base::common::BrokerId;
+use ottla_replica::Partition;
+
+pub const TOPIC: &str = "t";
+pub const KEYS_TOPIC: &str = "keys";
+const KEYS_CONFIGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("delete.retention.ms", "1000"),
+    ("internal.segment.bytes", "500"),
+    ("min.cleanable.dirty.ratio", "0.1"),
+];
+
+fn prepare(cluster: &mut SimCluster) {
+    add_store(cluster);
+    cluster.topology.session_timeout = 4 * SECOND;
+    cluster.topology.settings.extend(STORE_SETTINGS);
+    cluster.topology.settings.extend([
+        ("log.cleaner.backoff.ms", "500"),
+        ("log.initial.task.delay.ms", "0"),
+        ("log.retention.check.interval.ms", "2000"),
+        ("log.segment.delete.delay.ms", "1000"),
+    ]);
+}
+
+/// Runs `test` on a complete cluster whose topic has these further `configs`.
+fn run(
+    topology: Topology,
+    configs: &[(&'static str, &'static str)],
+    test: impl AsyncFnOnce(&mut SimCluster),
+) {
+    SimCluster::run(0, topology, async |cluster| {
+        prepare(cluster);
+        cluster.start_complete().await;
+        let usual = [("remote.log.delete.on.disable", "true"), ("internal.segment.bytes", "500")];
+        let mut client = cluster.insisting_client();
+        topics::create_unmodelled(&mut client, TOPIC, 1, &[&usual, configs].concat()).await;
+        if cluster.topology.settings.contains(&BACKUP) {
+            topics::create_unmodelled(&mut client, KEYS_TOPIC, 1, &KEYS_CONFIGS).await;
+        }
+        Box::pin(test(cluster)).await;
+    })
+}
+
+pub fn key(cluster: &SimCluster) -> PartitionKey {
+    keys(cluster)[0]
+}
+
+pub fn keys(cluster: &SimCluster) -> Vec<PartitionKey> {
+    [TOPIC, KEYS_TOPIC].map(|it| cluster.observer().records.keys_of(it)).concat()
+}
+
+pub fn leading_replica(cluster: &SimCluster) -> Arc<Partition> {
+    let leader = cluster.leader();
+    let key = key(cluster);
+    cluster.observer().records.replica(leader, key).expect("a running leader")
+}
+
+pub async fn write(cluster: &SimCluster, batch_count: usize) {
+    let mut client = cluster.insisting_client();
+    for _ in 0..batch_count {
+        topics::write_values(&mut client, key(cluster).topic_id, 0).await;
+    }
+}
+
+/// Starts `heir`, and has it elected whatever it lacks.
+pub async fn elect(cluster: &mut SimCluster, heir: NodeId) {
+    cluster.start_and_wait(heir).await;
+    let mut client = cluster.client();
+    client.brokers = vec![heir];
+    let deadline = cluster.clock.deadline_in(2 * RECOVERY_TIME);
+    while watched_partition(&cluster.image()).leader != Some(BrokerId(heir)) {
+        assert!(cluster.clock.now() < deadline, "broker {heir} is not elected");
+        cluster.clock.sleep(SECOND).await;
+        operator::elect_unclean_in(&mut client, topic_name(TOPIC), 0).await;
+    }
+}
+
+/// Asserts that uploads and evictions catch up, and that everything reads back.
+pub async fn verify(cluster: &SimCluster) {
+    wait_for_uploads(cluster, &keys(cluster)).await;
+    cluster.observer().records.check_whole_logs();
+    for key in keys(cluster) {
+        let end = cluster.observer().records.committed_end(key);
+        Consumer::of_leader(&mut cluster.client(), key).read_all(0..end).await;
+    }
+}
 
 pub fn single() -> Topology {
     Topology::new(&[1], &[1])
@@ -9,21 +100,16 @@ pub fn single() -> Topology {
 
 /// Runs `scenario` after the first records have been evicted.
 pub fn run_with_history(topology: Topology, scenario: impl AsyncFnOnce(&mut SimCluster)) {
-    run(0, topology, &[(SWITCH, "true"), ("local.retention.bytes", "1")], async |cluster| {
+    run(topology, &[(SWITCH, "true"), ("local.retention.bytes", "1")], async |cluster| {
         write(cluster, 20).await;
         verify(cluster).await;
         scenario(cluster).await;
     });
 }
 
-pub fn set_outage(cluster: &SimCluster, is_down: bool) {
-    store(cluster).set_faults(StoreFaults { is_down, ..StoreFaults::default() });
-}
-
 async fn disable(cluster: &SimCluster) {
-    cluster.model().tiering.allow_disabling();
-    seeds::set_tiering(&mut cluster.insisting_client(), "false").await;
-    let is_emptied = |it: &SimCluster| it.model().tiering.manifest.is_empty();
+    set_tiering(&mut cluster.insisting_client(), TOPIC, "false").await;
+    let is_emptied = |it: &SimCluster| manifest(it, key(it)).is_empty();
     cluster.wait_until(RECOVERY_TIME, "the manifest is emptied", is_emptied).await;
 }
 
@@ -43,7 +129,7 @@ fn the_checks_catch_an_early_eviction() {
         write(cluster, 20).await;
         let evict = |log: &mut Log| log.flush().and_then(|()| log.evict(|_, _| true));
         drop(leading_replica(cluster).with_log_mut(evict).expect("evicted"));
-        cluster.clock.sleep(SECOND).await;
+        cluster.observer().records.check_whole_logs();
     });
 }
 
@@ -53,10 +139,11 @@ fn only_one_of_two_copies_of_a_cluster_writes() {
         cluster.stop(&[1]).await;
         let mut copy = cluster.neighbour();
         copy.restore(1, &cluster.back_up(1)).await;
-        copy.model().tiering.topic_id = cluster.model().tiering.topic_id;
+        cluster.observer().records.watch_bucket(None);
+        copy.observer().records = cluster.observer().records.clone();
         copy.model().last_value = 1_000;
         tokio::join!(biased; cluster.start_complete(), copy.start_complete());
-        let old_end = cluster.model().tiering.manifest.end_offset;
+        let old_end = manifest(cluster, key(cluster)).end_offset;
         tokio::join!(biased; write(cluster, 20), write(&copy, 20));
         cluster.clock.sleep(RECOVERY_TIME).await;
         let local_start = |it| leading_replica(it).with_log(Log::local_start_offset).unwrap();
@@ -68,7 +155,7 @@ fn only_one_of_two_copies_of_a_cluster_writes() {
         // The loser's log is now the longer one, so it has something to add.
         write(loser, 60).await;
         cluster.clock.sleep(RECOVERY_TIME).await;
-        copy.model().tiering.manifest = cluster.model().tiering.manifest.clone();
+
         verify(winner).await;
         copy.kill(&[1]).await;
     });
@@ -87,7 +174,7 @@ fn a_second_new_cluster_is_refused() {
 #[test]
 fn a_store_without_conditional_puts_is_refused() {
     SimCluster::run(0, single(), async |cluster| {
-        add_store(cluster);
+        prepare(cluster);
         store(cluster)
             .set_faults(StoreFaults { ignores_preconditions: true, ..Default::default() });
         assert_refusal(cluster, 1, "ignores conditional puts").await;
@@ -119,10 +206,10 @@ fn restarts_writes_local_reads_and_new_replicas_need_no_store() {
         cluster.wipe(cluster.leader()).await;
         cluster.start_complete().await;
         let (mut client, bucket_end) =
-            (cluster.client(), cluster.model().tiering.manifest.end_offset);
-        assert!(clients::fetch(&mut client, bucket_end).await.is_some());
+            (cluster.client(), manifest(cluster, key(cluster)).end_offset);
+        assert!(Consumer::of_leader(&mut client, key(cluster)).fetch(bucket_end).await.is_some());
         for _ in 0..10 {
-            assert_eq!(clients::fetch(&mut client, 0).await, None);
+            assert_eq!(Consumer::of_leader(&mut client, key(cluster)).fetch(0).await, None);
         }
         set_outage(cluster, false);
         verify(cluster).await;
@@ -133,13 +220,13 @@ fn restarts_writes_local_reads_and_new_replicas_need_no_store() {
 fn a_leader_removes_the_orphans_of_its_failed_uploads() {
     run_with_history(single(), async |cluster| {
         store(cluster).set_faults(StoreFaults { lost_reply_percent: 30, ..Default::default() });
-        while cluster.model().tiering.orphan_count < 10 {
+        while count_orphans(cluster, &keys(cluster)).await < 10 {
             write(cluster, 5).await;
             cluster.clock.sleep(SECOND).await;
         }
         set_outage(cluster, false);
         verify(cluster).await;
-        wait_for_sweep(cluster).await;
+        wait_for_sweep(cluster, &keys(cluster)).await;
     });
 }
 
@@ -151,7 +238,7 @@ fn disabling_leaves_no_chunk_although_the_leader_dies_before_it_deletes() {
         disable(cluster).await;
         cluster.kill(&[1]).await;
         cluster.start_complete().await;
-        wait_for_sweep(cluster).await;
+        wait_for_sweep(cluster, &keys(cluster)).await;
     });
 }
 
@@ -159,7 +246,7 @@ fn disabling_leaves_no_chunk_although_the_leader_dies_before_it_deletes() {
 fn uploads_go_on_under_a_leader_that_has_missed_a_disabling() {
     let mut topology = three_brokers(2, 1);
     topology.settings.push(("follower.fetch.last.tiered.offset.enable", "true"));
-    run(0, topology, &[(SWITCH, "true"), ("local.retention.bytes", "1500")], async |cluster| {
+    run(topology, &[(SWITCH, "true"), ("local.retention.bytes", "1500")], async |cluster| {
         write(cluster, 30).await;
         let (old, heir) = (cluster.leader(), cluster.follower());
         cluster.clock.sleep(4 * SECOND).await;
@@ -169,7 +256,7 @@ fn uploads_go_on_under_a_leader_that_has_missed_a_disabling() {
         cluster.stop(&[heir]).await;
         disable(cluster).await;
         set_outage(cluster, true);
-        seeds::set_tiering(&mut cluster.insisting_client(), "true").await;
+        set_tiering(&mut cluster.insisting_client(), TOPIC, "true").await;
         cluster.start_complete().await;
         cluster.stop(&[old]).await;
         set_outage(cluster, false);
@@ -181,7 +268,7 @@ fn uploads_go_on_under_a_leader_that_has_missed_a_disabling() {
 #[test]
 fn a_topic_that_was_deleted_in_an_outage_is_purged_and_foreign_objects_stay() {
     run_with_history(single(), async |cluster| {
-        let id = cluster.model().tiering.topic_id.0;
+        let id = key(cluster).topic_id;
         let foreign =
             [format!("topics/{:032}/0/manifest", 7), format!("topics/{}/0/notes", id.simple())];
         store(cluster).with_objects(|it| it.extend(foreign.clone().map(|key| (key, "x".into()))));
@@ -210,7 +297,7 @@ fn an_unclean_leader_waits_for_the_store_and_then_has_the_records_of_the_bucket(
         cluster.kill(&[old]).await;
         elect(cluster, heir).await;
         cluster.clock.sleep(RECOVERY_TIME).await;
-        let id = cluster.model().tiering.topic_id.0;
+        let id = key(cluster).topic_id;
         assert_eq!(topics::write_values(&mut cluster.client(), id, 0).await, None);
         set_outage(cluster, false);
         write(cluster, 1).await;

@@ -1,60 +1,48 @@
-//! Random runs in which resets, snapshots and restores take turns with clients' work and with faults.
+//! Random resets, snapshots and restores, which take turns with a test's work on topics of its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::super::client::Destination;
-use super::super::faults::{self, pick};
 use super::super::hosts::SimCluster;
+use super::super::pick;
 use super::super::topics;
-use super::super::topology::{ReplicationSettings, Topology};
 use super::actions::Actor;
 use super::model::{ControlModel, TopicModel};
 use super::named;
-use ottla_base::env::{Random, seeds};
+use ottla_base::env::Random;
 use ottla_node::TestError;
 
-const TOPICS: [&str; 3] = ["a", "b", "c"];
+pub const TOPICS: [&str; 3] = ["a", "b", "c"];
 const SNAPSHOTS: [&str; 2] = ["first", "second"];
-const ROUND_COUNT: usize = 6;
-const SEED_COUNT: u64 = 11;
+const ROUND_COUNT: usize = 3;
 
 struct Run<'a> {
     cluster: &'a mut SimCluster,
     random: Random,
-    model: ControlModel,
+    model: &'a mut ControlModel,
 }
 
-fn run_seed(seed: u64) {
-    let random = Random::seeded(seed);
-    let (controllers, brokers): (&[i32], &[i32]) = match random.below(6) {
-        0 => (&[1], &[1]),
-        1 => (&[1], &[1, 2]),
-        2 => (&[1, 2, 3], &[1, 2, 3, 4]),
-        _ => (&[1, 2, 3], &[1, 2, 3]),
-    };
-    let topology = Topology {
-        replication: ReplicationSettings::pick(&random, brokers.len()),
-        session_timeout: std::time::Duration::from_secs(4),
-        ..Topology::new(controllers, brokers)
-    };
-    SimCluster::run(random.next_u64(), topology, async |cluster| {
-        cluster.start_under_test().await;
-        let mut run = Run { cluster, random: random.clone(), model: ControlModel::default() };
-        run.model.snapshots.insert("start", Default::default());
-        for round in 0..ROUND_COUNT {
+#[derive(Default)]
+pub struct TestCalls(ControlModel);
+
+impl TestCalls {
+    pub async fn run(&mut self, cluster: &mut SimCluster) {
+        self.0.snapshots.insert("start", Default::default());
+        let mut run = Run { random: cluster.random.clone(), cluster, model: &mut self.0 };
+        for _ in 0..ROUND_COUNT {
+            run.model.verify(run.cluster).await;
             run.work().await;
             run.control().await;
-            // Faults strike at once, before any checkpoint or flush could hide what a call has left.
-            if random.below(3) == 0 || round == ROUND_COUNT - 1 {
-                faults::inject_series(run.cluster).await;
-                run.cluster.heal().await;
-            }
             run.cluster.start_complete().await;
-            run.model.verify(run.cluster).await;
         }
-    });
+    }
+
+    /// Asserts that the faults since the calls have changed nothing but what they were excused for.
+    pub async fn verify(&mut self, cluster: &SimCluster) {
+        self.0.verify(cluster).await;
+    }
 }
 
 impl Run<'_> {
@@ -99,7 +87,9 @@ impl Run<'_> {
             let producer = actor.init_producer(true).await;
             txn = Some((name, producer, actor.write_as(name, producer).await));
         }
-        let has_aborted = match self.random.below(7) {
+        // A cluster with a bucket refuses snapshots.
+        let call_count = if self.cluster.store.is_some() { 2 } else { 7 };
+        let has_aborted = match self.random.below(call_count) {
             0 => self.reset_under_writes().await,
             1 => self.call_without_a_node().await,
             2 | 3 => self.snapshot().await.map(|()| false).expect("a snapshot"),
@@ -168,7 +158,7 @@ impl Run<'_> {
         }
         let node = pick(&self.random, &others);
         self.cluster.kill(&[node]).await;
-        let is_reset = self.random.below(2) == 0;
+        let is_reset = self.random.below(2) == 0 || self.cluster.store.is_some();
         let result = if is_reset { self.reset().await } else { self.snapshot().await };
         match &result {
             Ok(()) => {}
@@ -178,15 +168,4 @@ impl Run<'_> {
         self.cluster.start_complete().await;
         is_reset && result.is_ok()
     }
-}
-
-#[test]
-fn resets_snapshots_and_restores_among_faults_leave_what_the_model_has() {
-    seeds::run_each(0..SEED_COUNT / u64::from(seeds::stride()), run_seed).for_each(drop);
-}
-
-#[test]
-#[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
-fn simulation_of_many_restores() {
-    seeds::run_each(seeds::from_env(), run_seed).for_each(drop);
 }

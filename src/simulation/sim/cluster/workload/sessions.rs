@@ -7,8 +7,8 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use uuid::Uuid;
 
-use super::client::ClusterClient;
-use super::topics::fetch_request;
+use super::super::client::ClusterClient;
+use super::super::topics::fetch_request;
 use ottla_base::common::Offset;
 
 type Positions = BTreeMap<(Uuid, i32), Offset>;

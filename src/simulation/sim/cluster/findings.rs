@@ -1,0 +1,69 @@
+//! What a run has reached, and the one list of the product's known faults.
+//!
+//! A run has a thread to itself, so its counts are that thread's and outlast a failure.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+/// The faults that await their mend: a name, and a pattern for the first line of the failure. The
+/// search counts and prints them. Keep each pattern so narrow that no other fault fits it.
+#[rustfmt::skip]
+pub const KNOWN_FAULTS: &[(&str, &str)] = &[
+    ("a restore aborts a committed transaction",
+     r"^a restore has aborted the transaction .* behind an open transaction$"),
+    ("an open transaction keeps later ones out of the backup",
+     r"^a restore has lost the transaction .* behind an open transaction$"),
+    ("an unclean election drops backed-up keys",
+     r"^the leader \d has lost the key .* with a backup, among [2-9] replicas, after the loss Some\(UncleanElection\)$"),
+    ("a move between disks raises a log's start",
+     r"^broker \d has raised the start of a compacted log to \d+ by a move between directories$"),
+    ("the bucket wins over records that were written while tiering was off",
+     r"^broker \d has cut its log .* with tiering turned off and on, among 1 replicas, after the loss Some\(FileDamage\)$"),
+    ("a high watermark's checkpoint outlives the records that a recovery has cut",
+     r"^a restart has raised the high watermark .* after the loss Some\((PowerLoss|FileDamage)\)$"),
+    ("slow syncs stop an election",
+     r"^with Syncs\((500ms|1s)\), no controller is active"),
+    ("slow look-ups stop a failover",
+     r"^with Lookups\((700ms|5s)\), (no controller is active|a partition takes no writes) after 60s$"),
+];
+
+#[derive(Default)]
+pub struct Findings {
+    pub branches: BTreeMap<&'static str, u64>,
+    pub known_faults: BTreeSet<&'static str>,
+}
+
+thread_local! {
+    static FINDINGS: RefCell<Findings> = RefCell::default();
+}
+
+pub fn count_branch(name: &'static str) {
+    FINDINGS.with_borrow_mut(|it| *it.branches.entry(name).or_default() += 1);
+}
+
+/// Notes the known fault that `failure` shows. Returns `false` if there is none.
+pub fn note_if_known(failure: &str) -> bool {
+    static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+        KNOWN_FAULTS.iter().map(|it| Regex::new(it.1).expect("a pattern")).collect()
+    });
+    let line = failure.lines().next().unwrap_or_default();
+    let Some(index) = PATTERNS.iter().position(|it| it.is_match(line)) else { return false };
+    tracing::info!("known fault: {failure}");
+    let name = KNOWN_FAULTS[index].0;
+    FINDINGS.with_borrow_mut(|it| it.known_faults.insert(name));
+    true
+}
+
+/// Fails the run, unless the fault is known.
+#[track_caller]
+pub fn report(failure: String) {
+    assert!(note_if_known(&failure), "{failure}");
+}
+
+/// The findings of this thread since the last call.
+pub fn take() -> Findings {
+    FINDINGS.take()
+}

@@ -1,0 +1,100 @@
+//! Batches as the checks see them. They come from the files, past the log engine and the disk's faults.
+
+use std::ops::Range;
+use std::path::Path;
+
+use bytes::Bytes;
+
+use crate::sim::model::RecordValue;
+use ottla_base::common::Offset;
+use ottla_base::env::SimFiles;
+use ottla_protocol::batch::{BatchHeader, EndTxnMarker, Record, batches, compute_crc, records};
+use ottla_storage::Log;
+
+#[derive(Clone)]
+pub struct Batch {
+    pub header: BatchHeader,
+    pub bytes: Bytes,
+}
+
+impl Batch {
+    /// The batches that begin in `bytes`, up to the first that is not whole.
+    pub fn split(bytes: &Bytes) -> Vec<Self> {
+        batches(bytes).map_while(Result::ok).map(|(header, bytes)| Self { header, bytes }).collect()
+    }
+
+    /// All batches with a valid CRC, wherever in `content` they are.
+    pub fn salvage(content: &[u8]) -> Vec<Self> {
+        let mut rest = Bytes::copy_from_slice(content);
+        let mut found = Vec::new();
+        while !rest.is_empty() {
+            let first = batches(&rest).next().and_then(Result::ok);
+            let batch = first.map(|(header, bytes)| Self { header, bytes }).filter(Self::is_intact);
+            rest = rest.slice(batch.as_ref().map_or(1, |it| it.bytes.len())..);
+            found.extend(batch);
+        }
+        found
+    }
+
+    pub fn is_intact(&self) -> bool {
+        self.header.crc == compute_crc(&self.bytes)
+    }
+
+    pub fn offsets(&self) -> Range<Offset> {
+        self.header.base_offset..self.header.next_offset()
+    }
+
+    pub fn records(&self) -> Vec<Record> {
+        records(&self.bytes).map(|record| record.expect("a valid record")).collect()
+    }
+
+    /// The first value, by which the workload knows its batches.
+    pub fn number(&self) -> Option<RecordValue> {
+        let value = records(&self.bytes).next()?.ok()?.value?;
+        Some(RecordValue::from_be_bytes(value[..].try_into().ok()?))
+    }
+
+    pub fn marker(&self) -> Option<EndTxnMarker> {
+        if !self.header.is_control() {
+            return None;
+        }
+        let record = records(&self.bytes).next()?.ok()?;
+        EndTxnMarker::parse(&record.key?, &record.value?)
+    }
+
+    /// Whether compaction can have made this batch of `original`.
+    pub fn is_part_of(&self, original: &Self) -> bool {
+        let identity = |Self { header, .. }: &Self| {
+            let producer = (header.producer_id, header.producer_epoch, header.base_sequence);
+            (header.base_offset, header.last_offset_delta, header.leader_epoch, producer)
+        };
+        if identity(self) != identity(original) || !self.is_intact() {
+            return false;
+        }
+        let records = original.records();
+        self.records().iter().all(|record| records.contains(record))
+    }
+}
+
+/// The batches of the log's segments that overlap `offsets`.
+pub fn read_log(disk: &SimFiles, log: &Log, offsets: Range<Offset>) -> Vec<Batch> {
+    let overlaps = |own: Range<Offset>| own.start < offsets.end && own.end > offsets.start;
+    let mut found = Vec::new();
+    if offsets.is_empty() {
+        return found;
+    }
+    let dir = log.dir_path();
+    for segment in log.segments().iter().filter(|it| overlaps(it.base_offset..it.next_base_offset))
+    {
+        let path = dir.join(format!("{:020}.log", segment.base_offset));
+        let mut bytes = disk.peek(&path, Bytes::copy_from_slice).unwrap_or_default();
+        bytes.truncate(segment.size_bytes as usize);
+        found.extend(Batch::split(&bytes).into_iter().filter(|it| overlaps(it.offsets())));
+    }
+    found
+}
+
+/// The base offset of the segment at `path`, if that is one.
+pub fn segment_base(path: &Path) -> Option<Offset> {
+    path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()
+}

@@ -1,0 +1,124 @@
+//! The bucket's copy of a partition. It has only committed records, keeps them, and is whole by
+//! itself: each key has the value that it had where the copy ends.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use super::PartitionKey;
+use super::batch::Batch;
+use super::history::Outcome;
+use super::partition::PartitionModel;
+use ottla_base::common::{Offset, TopicId};
+use ottla_metadata::SHARE_TOPIC;
+use ottla_remote::{Bucket, Entry, Manifest, SimStore};
+
+#[derive(Clone, Default)]
+pub struct BucketCopy {
+    pub manifest: Manifest,
+    /// A mirror was cut below its end, so the next upload begins anew.
+    pub(super) is_outdated: bool,
+    chunks: Vec<(Entry, Arc<[Batch]>)>,
+}
+
+/// The result of a call to a store's view.
+fn ready<T>(call: impl Future<Output = T>) -> T {
+    match pin!(call).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("a view answers at once"),
+    }
+}
+
+/// The partition whose manifest has the name `key`.
+pub(super) fn partition_of_manifest(key: &str) -> Option<PartitionKey> {
+    let (id, index) = key.strip_prefix("topics/")?.strip_suffix("/manifest")?.split_once('/')?;
+    Some(PartitionKey { topic_id: id.parse().ok()?, index: index.parse().ok()? })
+}
+
+impl BucketCopy {
+    /// Reads the partition's objects, except for the chunks that `known` has.
+    pub fn read(store: &SimStore, key: PartitionKey, known: &Self) -> Self {
+        let folder = Bucket(Arc::new(store.view())).partition(TopicId(key.topic_id), key.index);
+        let manifest = ready(folder.manifest()).expect("an intact manifest");
+        let mut chunks = Vec::new();
+        let mut offset = 0;
+        while let Some(entry) =
+            ready(folder.find_chunk(&manifest, offset, i64::MIN)).expect("an intact page")
+        {
+            chunks.push(known.chunks.iter().find(|it| it.0 == entry).cloned().unwrap_or_else(
+                || {
+                    let chunk = ready(folder.read(&manifest, &entry)).expect("an intact chunk");
+                    (entry, Batch::split(&chunk.batches).into())
+                },
+            ));
+            offset = entry.end_offset;
+        }
+        Self { manifest, chunks, is_outdated: false }
+    }
+
+    pub fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.chunks.iter().flat_map(|(_, batches)| batches.iter())
+    }
+}
+
+impl PartitionModel {
+    /// The end of what the bucket gives back after a loss.
+    pub fn backed_up_end(&self) -> Offset {
+        match &self.bucket {
+            Some(bucket)
+                if self.is_in_bucket() && !self.registration.is_closed() && !bucket.is_outdated =>
+            {
+                bucket.manifest.end_offset
+            }
+            _ => 0,
+        }
+    }
+
+    /// The bucket has all records below this, with their markers.
+    pub(super) fn backed_up_stable_offset(&self) -> Offset {
+        let end = self.backed_up_end();
+        let open = self.history.range(0..end).iter().find(|it| match it.outcome {
+            Outcome::Committed { marker } => marker >= end,
+            outcome => outcome == Outcome::Open,
+        });
+        open.map_or(end, |it| it.batch.header.base_offset)
+    }
+
+    pub(super) fn check_bucket(&mut self, copy: BucketCopy, wall_ms: i64) {
+        let Manifest { start_offset, end_offset, version, stamp, .. } = copy.manifest;
+        let before = self.bucket.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
+        assert!(version >= before.version && stamp >= before.stamp, "a manifest went back\n{self}");
+        if self.may_leave_bucket {
+            self.excuse_start(end_offset.max(before.end_offset));
+        }
+        if self.name.starts_with(SHARE_TOPIC) || self.has_expired(start_offset, 0, wall_ms) {
+            self.excuse_start(start_offset);
+        }
+        let is_cut = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
+        if is_cut && end_offset == before.end_offset {
+            return;
+        }
+        assert!(
+            start_offset <= self.start_max
+                && (end_offset.max(self.start_max) >= before.end_offset || is_cut),
+            "the bucket has only {start_offset}..{end_offset}\n{self}"
+        );
+        let offsets = start_offset..end_offset;
+        let batches =
+            Vec::from_iter(copy.batches().filter(|it| it.offsets().end > offsets.start).cloned());
+        // The bucket wins after a loss. It then has abort markers of its own, or an old leader's records.
+        let own = batches.iter().position(|it| !self.history.contains(it, self.is_compacted()));
+        if let Some(first) = own {
+            assert!(!is_cut, "the bucket keeps records that were cut from a mirror\n{self}");
+            self.fork(batches[first].header.base_offset, "the bucket");
+            batches[first..].iter().for_each(|it| self.commit(it.clone()));
+        }
+        self.bucket = Some(copy);
+        let flaws = match self.is_compacted() {
+            true => self.history.find_key_flaws(&batches, offsets, end_offset, &self.excused_keys),
+            false => Vec::from_iter(self.history.find_flaw(&batches, offsets, false)),
+        };
+
+        self.report_flaws("the bucket", flaws);
+    }
+}

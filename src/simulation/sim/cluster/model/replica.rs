@@ -1,0 +1,436 @@
+//! The checks of a replica that a step has changed:
+//!
+//! - A leader epoch has one leader, which has all that was committed. Only leaders commit.
+//! - Below its high watermark, a replica has the batches of the history, or each key's last value.
+//! - It keeps what it has had of those, also through a restart.
+//! - Its start rises only as far as was asked for, and it evicts only what the bucket has.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use super::super::findings::report;
+use super::super::topology::NodeId;
+use super::batch::{Batch, read_log};
+use super::excuses::{Cause, Damage};
+use super::history::Flaw;
+use super::partition::PartitionModel;
+use ottla_base::common::{BrokerId, Offset};
+use ottla_base::env::SimFiles;
+use ottla_metadata::SHARE_TOPIC;
+use ottla_replica::{Partition, ReplicaSnapshot};
+use ottla_storage::Log;
+
+/// A replica on one disk, through all the lives of its node.
+#[derive(Clone, Default)]
+pub struct ReplicaModel {
+    /// Present while its process runs.
+    pub(super) view: Option<ReplicaView>,
+    /// It has had all committed records below this.
+    pub held_end: Offset,
+    /// From here on, it may still have records that the history has lost.
+    pub stale_from: Option<Offset>,
+    /// A restart must not raise this.
+    pub last_high_watermark: Option<Offset>,
+    pub damage: Option<Damage>,
+    /// A reassignment has taken the replica away, so its log may begin anew.
+    pub(super) was_unassigned: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct ReplicaView {
+    pub partition: Weak<Partition>,
+    snapshot: ReplicaSnapshot,
+    /// The log directory, whose change shows a move.
+    dir: std::path::PathBuf,
+}
+
+impl ReplicaModel {
+    pub fn snapshot(&self) -> Option<ReplicaSnapshot> {
+        self.view.as_ref().map(|view| view.snapshot)
+    }
+}
+
+impl fmt::Display for ReplicaModel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { held_end, stale_from, damage, .. } = self;
+        write!(f, "held {held_end}, stale {stale_from:?}, {damage:?}, {:?}", self.snapshot())
+    }
+}
+
+/// How much of a replica's log is compared.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extent {
+    NewRecords,
+    WholeLog,
+}
+
+/// A running replica, as it is now.
+pub(super) struct Sighting<'a> {
+    pub node: NodeId,
+    pub partition: &'a Arc<Partition>,
+    pub snapshot: ReplicaSnapshot,
+    pub log: &'a Log,
+    pub disk: &'a SimFiles,
+    /// The latest time that any node's clock has shown.
+    pub wall_ms: i64,
+}
+
+impl Sighting<'_> {
+    /// The part of `offsets` that the replica has neither deleted nor evicted.
+    fn local(&self, offsets: Range<Offset>) -> Range<Offset> {
+        offsets.start.max(self.log.local_start_offset())..offsets.end.min(self.log.end_offset())
+    }
+
+    fn read(&self, offsets: Range<Offset>) -> Vec<Batch> {
+        read_log(self.disk, self.log, self.local(offsets))
+    }
+}
+
+impl PartitionModel {
+    fn replica_mut(&mut self, node: NodeId) -> &mut ReplicaModel {
+        self.replicas.entry(node).or_default()
+    }
+
+    pub(super) fn check_replica(&mut self, seen: &Sighting<'_>, extent: Extent) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let dir = seen.log.dir_path();
+        let view = ReplicaView { partition: Arc::downgrade(seen.partition), snapshot: now, dir };
+        let replica = self.replica_mut(node);
+        let earlier = replica.view.replace(view);
+        let earlier = earlier.filter(|it| it.partition.as_ptr() == Arc::as_ptr(seen.partition));
+        if earlier.is_none() && replica.was_unassigned {
+            replica.held_end = 0;
+        }
+        let known = replica.last_high_watermark.replace(now.high_watermark);
+        if let Some(known) = known
+            && earlier.is_none()
+        {
+            self.check_restart(seen, known);
+        }
+        let has_moved = earlier.as_ref().is_some_and(|it| it.dir != seen.log.dir_path());
+        let before = earlier.map(|it| it.snapshot);
+        let is_within_log = now.high_watermark <= now.end_offset;
+        assert!(is_within_log, "the high watermark of broker {node} is beyond its log\n{self}");
+        if before.is_some() {
+            self.check_purges(seen);
+        }
+        self.purged_below = self.purged_below.max(seen.log.purged_below());
+        let has_only_grown = before.is_some_and(|it| {
+            it.end_offset <= now.end_offset
+                && it.is_leader == now.is_leader
+                && it.leader_epoch == now.leader_epoch
+        });
+        if now.is_leader {
+            self.check_leader(seen, has_only_grown);
+        }
+        self.check_start(seen, has_moved);
+        self.check_end(seen, before.map_or(0, |it| it.start_offset));
+        let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
+        let may_be_repaired = has_new_isr && self.replicas[&node].damage.is_some();
+        let is_refreshed = self.end_staleness(seen);
+        match before {
+            Some(before)
+                if extent == Extent::NewRecords
+                    && has_only_grown
+                    && !may_be_repaired
+                    && !is_refreshed =>
+            {
+                self.check_batches(seen, before.high_watermark);
+            }
+            _ => self.check_whole_log(seen),
+        }
+        self.check_isr_is_complete();
+    }
+
+    /// After a loss, a checkpoint from before it would pass new records off as committed.
+    fn check_restart(&self, seen: &Sighting<'_>, known_high_watermark: Offset) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let replica = &self.replicas[&node];
+        if self.losses.is_empty()
+            || now.is_leader
+            || replica.was_unassigned
+            || replica.damage.is_some()
+        {
+            return;
+        }
+        if now.high_watermark > known_high_watermark.max(seen.log.local_start_offset()) {
+            report(format!(
+                "a restart has raised the high watermark of broker {node}, {}\n{self}",
+                self.circumstances()
+            ));
+        }
+    }
+
+    /// A sole replica refills its log from the bucket, where a key would outlive its tombstone.
+    fn check_purges(&self, seen: &Sighting<'_>) {
+        let purged_below = seen.log.purged_below();
+        let is_sole =
+            self.registration.replicas == [BrokerId(seen.node)] && self.replicas.len() == 1;
+        if is_sole
+            && self.bucket.is_some()
+            && self.is_in_bucket()
+            && purged_below > self.purged_below
+            && seen.snapshot.is_leader
+        {
+            assert!(
+                purged_below <= self.backed_up_end(),
+                "a sole replica has purged tombstones below {purged_below} that its backup lacks\n{self}"
+            );
+        }
+    }
+
+    fn is_in_newest_epoch(&self, snapshot: ReplicaSnapshot) -> bool {
+        self.leader_by_epoch.keys().next_back() <= Some(&snapshot.leader_epoch)
+    }
+
+    fn check_leader(&mut self, seen: &Sighting<'_>, has_only_grown: bool) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let first = *self.leader_by_epoch.entry(now.leader_epoch).or_insert(node);
+        assert_eq!(first, node, "an epoch has two leaders\n{self}");
+        if !has_only_grown && self.is_in_newest_epoch(now) {
+            let shared_end = self.find_shared_end(seen);
+            // After an unclean election, the old leader may go on committing by itself.
+            if shared_end < self.history.end()
+                || self.granted_loss.is_some_and(|it| it.cause == Cause::UncleanElection)
+            {
+                self.fork(shared_end, &format!("the leader {node}"));
+            }
+            self.replica_mut(node).stale_from = None;
+        }
+        self.learn_commits(seen);
+    }
+
+    pub(super) fn learn_commits(&mut self, seen: &Sighting<'_>) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        match self.replicas[&node].stale_from {
+            Some(from) => {
+                seen.read(from..now.high_watermark).into_iter().for_each(|it| self.discard(it))
+            }
+            None => {
+                // Retention may have passed batches in the step that committed them.
+                let batches = read_log(seen.disk, seen.log, self.history.end()..now.high_watermark);
+                let is_committed =
+                    |it: &Batch| it.offsets().end <= now.high_watermark && it.is_intact();
+                batches.into_iter().filter(is_committed).for_each(|it| self.commit(it));
+            }
+        }
+    }
+
+    /// Up to where a leader's log is the history. What a fault has changed says nothing about that.
+    fn find_shared_end(&self, seen: &Sighting<'_>) -> Offset {
+        let damage = self.replicas[&seen.node].damage.as_ref();
+        let is_stale = self.replicas[&seen.node].stale_from.is_some();
+        let mut shared_end = seen.log.local_start_offset();
+        for batch in seen.read(0..self.history.end()) {
+            let is_same_batch =
+                |it: &super::history::Entry| it.batch.header.crc == batch.header.crc;
+            if self.history.contains(&batch, self.is_compacted()) {
+                shared_end = batch.offsets().end;
+            } else if damage.is_none()
+                || batch.is_intact() && !self.history.entries().iter().any(is_same_batch)
+            {
+                let has_gaps = is_stale || self.registration.mirror.is_some();
+                return if has_gaps {
+                    shared_end.min(batch.header.base_offset)
+                } else {
+                    batch.header.base_offset
+                };
+            }
+        }
+        self.history.end().min(seen.snapshot.end_offset)
+    }
+
+    /// A second election can bring lost batches back, which the leader may have compacted since.
+    pub(super) fn commit(&mut self, batch: Batch) {
+        let base_offset = batch.header.base_offset;
+        while self.history.end() < base_offset && self.registration.mirror.is_none() {
+            let is_earlier = |it: &&Batch| {
+                it.header.leader_epoch <= batch.header.leader_epoch
+                    && it.offsets().end <= base_offset
+            };
+            let Some(earlier) = self.discarded_at(self.history.end()).rfind(is_earlier).cloned()
+            else {
+                break;
+            };
+            self.history.push(earlier);
+        }
+        let original = self.discarded_at(base_offset).find(|it| batch.is_part_of(it)).cloned();
+        self.history.push(original.unwrap_or(batch));
+    }
+
+    /// Whether retention may delete all below `start`, if `pending_bytes` follow the history.
+    pub(super) fn has_expired(&self, start: Offset, pending_bytes: usize, wall_ms: i64) -> bool {
+        let Some(config) = self.config.as_ref().filter(|it| it.cleanup_policy.delete) else {
+            return false;
+        };
+        let kept = self.history.range(start..Offset::MAX).iter().map(|it| it.batch.bytes.len());
+        let kept_bytes = (kept.sum::<usize>() + pending_bytes) as i64;
+        let mut deleted = self.history.range(self.start_max..start).iter();
+        let is_old = |timestamp| (0..wall_ms - timestamp).contains(&config.retention_ms);
+        (0..=kept_bytes).contains(&config.retention_bytes)
+            || deleted.all(|it| is_old(it.batch.header.max_timestamp))
+    }
+
+    fn check_start(&mut self, seen: &Sighting<'_>, has_moved: bool) {
+        let Sighting { node, log, .. } = *seen;
+        let start = log.start_offset();
+        let replica = &self.replicas[&node];
+        // Retention may have gone on in the part of the history that was lost.
+        if replica.stale_from.is_some_and(|from| from < start) {
+            return;
+        }
+        let damage = replica.damage.as_ref().filter(|it| it.cause == Cause::FileDamage);
+        if damage.is_some_and(|it| start <= it.offsets.end) {
+            if seen.snapshot.is_leader && self.permitted_loss().is_some_and(|it| it.from < start) {
+                self.excuse_start(start);
+            }
+            return;
+        }
+        if start > self.start_max {
+            let pending = seen.read(replica.stale_from.unwrap_or(self.history.end())..Offset::MAX);
+            let pending_bytes = pending.iter().map(|it| it.bytes.len()).sum();
+            // The share coordinator deletes what it no longer needs, and its workers judge that.
+            let is_pruned = self.name.starts_with(SHARE_TOPIC);
+            if !is_pruned
+                && !self.is_resetting
+                && !self.has_expired(start, pending_bytes, seen.wall_ms)
+            {
+                let kind = if self.is_compacted() { "compacted" } else { "plain" };
+                let occasion = if has_moved { "by a move between directories" } else { "unasked" };
+                report(format!(
+                    "broker {node} has raised the start of a {kind} log to {start} {occasion}\n{self}"
+                ));
+            }
+            self.start_max = start;
+        }
+        if let Some(bucket) = &self.bucket {
+            assert!(
+                log.local_start_offset() <= bucket.manifest.end_offset.max(self.start_max),
+                "broker {node} has evicted records that the bucket lacks\n{self}"
+            );
+        }
+    }
+
+    /// Whether the replica may give up committed records that it has, to get them anew.
+    fn may_start_over(&self, node: NodeId) -> bool {
+        let replica = &self.replicas[&node];
+        let is_behind = !self.registration.isr.contains(&BrokerId(node));
+        let follows_loss = replica.stale_from.is_some()
+            || self.permitted_loss().is_some()
+            || (is_behind && !self.losses.is_empty());
+        // A leader cannot continue a log that ends among evicted or purged records.
+        let is_outrun = replica.held_end <= self.purged_below.max(self.backed_up_end());
+        let may_have_gaps = self.is_compacted() || self.registration.mirror.is_some();
+        (is_outrun && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
+    }
+
+    fn check_end(&mut self, seen: &Sighting<'_>, old_start: Offset) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let replica = &self.replicas[&node];
+        let is_cut =
+            now.end_offset < replica.held_end && old_start.max(self.start_max) < replica.held_end;
+        assert!(
+            !is_cut || self.may_start_over(node),
+            "broker {node} has cut its log below its high watermark, {}\n{self}",
+            self.circumstances()
+        );
+        let committed_end = self.history.end();
+        assert!(
+            now.high_watermark <= committed_end.max(self.start_max) || replica.stale_from.is_some(),
+            "broker {node} takes records for committed that no leader has committed\n{self}"
+        );
+        let damaged_from = replica.damage.as_ref().map(|it| it.refetch_from);
+        let limits = [replica.stale_from, damaged_from, Some(committed_end), Some(now.end_offset)];
+        let held_end = replica.held_end.max(now.high_watermark);
+        self.replica_mut(node).held_end = limits.into_iter().flatten().fold(held_end, Offset::min);
+    }
+
+    /// Returns whether the replica has just got rid of the records that the history has lost.
+    fn end_staleness(&mut self, seen: &Sighting<'_>) -> bool {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let Some(from) = self.replicas[&node].stale_from else { return false };
+        let is_lost = |batch: &Batch| {
+            !self.history.contains(batch, self.is_compacted())
+                && self.discarded_at(batch.header.base_offset).any(|it| batch.is_part_of(it))
+        };
+        let is_fresh = !now.is_leader
+            && self.is_in_newest_epoch(now)
+            && now.high_watermark <= self.history.end().max(self.start_max)
+            && !seen.read(from..Offset::MAX).iter().any(is_lost);
+        if is_fresh {
+            self.replica_mut(node).stale_from = None;
+        }
+        is_fresh
+    }
+
+    /// Compares the committed batches from `from` on, except those that a fault has touched.
+    fn check_batches(&self, seen: &Sighting<'_>, from: Offset) {
+        let replica = &self.replicas[&seen.node];
+        let end = seen.snapshot.high_watermark.min(replica.stale_from.unwrap_or(Offset::MAX));
+        let hole = replica.damage.as_ref().map_or(end..end, |it| it.refetch_from..it.offsets.end);
+        for offsets in [from..hole.start.min(end), hole.end.max(from)..end] {
+            let offsets = seen.local(offsets.start.max(self.start_max)..offsets.end);
+            let copy = seen.read(offsets.clone());
+            if let Some(flaw) = self.history.find_flaw(&copy, offsets, self.is_compacted()) {
+                panic!("broker {} {flaw}\n{self}", seen.node);
+            }
+        }
+    }
+
+    fn check_whole_log(&mut self, seen: &Sighting<'_>) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let replica = &self.replicas[&node];
+        let is_in_sync = self.registration.isr.contains(&BrokerId(node))
+            && self.leader_by_epoch.contains_key(&self.registration.leader_epoch)
+            && now.leader_epoch == self.registration.leader_epoch
+            && now.end_offset >= self.history.end();
+        // A replica that has noticed a fault serves nobody, and is judged when it does again.
+        if !is_in_sync
+            || (now.is_damaged && (replica.damage.is_some() || !self.losses.is_empty()))
+            || replica.stale_from.is_some()
+        {
+            return self.check_batches(seen, 0);
+        }
+        let offsets = seen.local(
+            replica
+                .damage
+                .as_ref()
+                .map_or(self.start_max, |it| it.offsets.start.min(self.start_max))
+                ..self.history.end(),
+        );
+        let copy = seen.read(offsets.clone());
+        let mut flaws =
+            Vec::from_iter(self.history.find_flaw(&copy, offsets.clone(), self.is_compacted()));
+        let is_unreadable = !flaws.is_empty();
+        if self.is_compacted() && !is_unreadable {
+            flaws = self.history.find_key_flaws(&copy, offsets, Offset::MAX, &self.excused_keys);
+        }
+
+        // Corruption shows only when it is read, and is then repaired in place.
+        let awaits_repair = replica.damage.as_ref().is_some_and(|it| it.cause == Cause::FileDamage);
+        if awaits_repair
+            && (is_unreadable
+                || now.start_offset > self.start_max
+                || !flaws.is_empty() && self.permitted_loss().is_none())
+        {
+            return self.check_batches(seen, 0);
+        }
+        let role = if now.is_leader { "leader" } else { "follower" };
+        self.report_flaws(&format!("the {role} {node}"), flaws);
+        let replica = self.replica_mut(node);
+        replica.damage = None;
+        replica.was_unassigned = false;
+    }
+
+    /// After a known fault the run goes on, without the keys that it has cost.
+    pub(super) fn report_flaws(&mut self, holder: &str, flaws: Vec<Flaw>) {
+        let Some(first) = flaws.first() else { return };
+        report(format!("{holder} {first}, {}\n{self}", self.circumstances()));
+        for flaw in flaws {
+            if let Flaw::LostKey { key, offset } | Flaw::RevivedKey { key, offset } = flaw {
+                self.excused_keys.entry(key).or_default().push(0..offset + 1);
+            }
+        }
+    }
+}

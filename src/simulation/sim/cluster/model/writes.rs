@@ -1,0 +1,178 @@
+//! What the producers have sent, and whether the histories agree with what they were told: no batch is
+//! stored twice or out of order, and a transaction ends the same way everywhere.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::super::findings::report;
+use super::history::{Entry, Outcome};
+use super::{PartitionKey, RecordModel};
+use crate::sim::model::RecordValue;
+use ottla_base::common::Offset;
+use ottla_metadata::TXN_TOPIC;
+use ottla_storage::Log;
+
+/// What a producer knows of its transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decision {
+    /// It has not asked for a commit, so the transaction must not be committed.
+    None,
+    CommitRequested,
+    Committed,
+}
+
+#[derive(Debug, Clone)]
+pub struct Transaction {
+    /// The transactional id, and also the group whose offset it may commit.
+    pub id: &'static str,
+    pub decision: Decision,
+    pub batches: Vec<(PartitionKey, RecordValue)>,
+    pub group_offset: Option<Offset>,
+}
+
+/// The writes since the last verification.
+#[derive(Clone, Default)]
+pub struct Writes {
+    /// The batches of each partition that must be stored at most once.
+    pub unique: BTreeMap<PartitionKey, Vec<RecordValue>>,
+    pub transactions: Vec<Transaction>,
+}
+
+impl RecordModel {
+    fn entries_by_number(&self, key: PartitionKey) -> HashMap<RecordValue, Vec<&Entry>> {
+        let mut entries = HashMap::<_, Vec<_>>::new();
+        for entry in self[key].history.entries().iter().filter(|it| it.outcome != Outcome::Marker) {
+            entries.entry(entry.batch.number().unwrap_or(0)).or_default().push(entry);
+        }
+        entries
+    }
+
+    /// The outcome of each batch that was committed to its partition.
+    fn outcomes(&self) -> HashMap<RecordValue, Outcome> {
+        let entries = self.writes.unique.keys().flat_map(|key| self[*key].history.entries());
+        entries.filter_map(|it| Some((it.batch.number()?, it.outcome))).collect()
+    }
+
+    /// Whether all transactions of the partition have ended. Compaction may have taken all of a torn one.
+    pub fn is_stable(&self, key: PartitionKey) -> bool {
+        let partition = &self[key];
+        let is_ended = |Entry { batch, .. }: &Entry| {
+            batch.offsets().end <= partition.start_max
+                || partition.losses.iter().any(|it| batch.offsets().end <= it.from)
+        };
+        let leader = partition.leader().and_then(|node| self.replica(node, key));
+        let has_none =
+            |log: &Log| log.producers().iter().all(|(_, it)| it.txn_first_offset.is_none());
+        partition.history.open_txns().all(is_ended)
+            && leader.and_then(|it| it.peek_log(has_none)) == Some(true)
+    }
+
+    pub fn verify_unique_batches(&self) {
+        for (key, numbers) in &self.writes.unique {
+            let partition = &self[*key];
+            let entries = self.entries_by_number(*key);
+            let mut last_offsets = HashMap::new();
+            for copies in numbers.iter().filter_map(|number| entries.get(number)) {
+                let header = copies[0].batch.header;
+                let offset = header.base_offset;
+                let producer = (header.producer_id, header.producer_epoch);
+                let previous = last_offsets.insert(producer, offset);
+                // A log forgets the producers of the records that it has deleted, skipped or lost.
+                let is_remembered = |first: Offset, second: Offset| {
+                    first >= partition.start_max
+                        && !partition.losses.iter().any(|it| (first..=second).contains(&it.from))
+                };
+                if let [_, second, ..] = copies[..] {
+                    let second = second.batch.header.base_offset;
+                    let is_excused = header.has_producer_id() && !is_remembered(offset, second);
+                    assert!(
+                        is_excused,
+                        "a batch is stored twice, at {offset} and {second}\n{partition}"
+                    );
+                }
+                if let Some(previous) =
+                    previous.filter(|it| *it > offset && header.has_producer_id())
+                {
+                    assert!(
+                        !is_remembered(offset, previous),
+                        "the batch at {offset} has overtaken that at {previous}\n{partition}"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Asserts that the transactions, which must all have ended, were atomic. Returns the offset that
+    /// each group must have.
+    pub fn verify_transactions(&self) -> BTreeMap<&'static str, Option<Offset>> {
+        let outcomes = self.outcomes();
+        let mut group_offsets = BTreeMap::new();
+        for txn in &self.writes.transactions {
+            let batches =
+                txn.batches.iter().filter(|(key, it)| !self[*key].torn_batches.contains(it));
+            let found = Vec::from_iter(batches.map(|(_, number)| outcomes.get(number)));
+            let is_committed =
+                |it: &&Option<&Outcome>| matches!(it, Some(Outcome::Committed { .. }));
+            let count = found.iter().filter(is_committed).count();
+            let is_right = match txn.decision {
+                Decision::None => count == 0,
+                Decision::CommitRequested => count == 0 || count == found.len(),
+                Decision::Committed => count == found.len(),
+            };
+            let is_forgotten = self.has_coordinator_lost(TXN_TOPIC, txn.id);
+            assert!(
+                is_right || is_forgotten,
+                "a transaction is not atomic\n  {txn:?} has {found:?}"
+            );
+            if is_forgotten || found.is_empty() && txn.decision != Decision::None {
+                group_offsets.insert(txn.id, None);
+            } else if count > 0 && txn.group_offset.is_some() {
+                group_offsets.insert(txn.id, txn.group_offset);
+            }
+        }
+        group_offsets
+    }
+
+    /// The batches of committed transactions that a restore must bring back, if uploads keep up.
+    pub fn committed_txn_batches(&self) -> Vec<CommittedBatch> {
+        let outcomes = self.outcomes();
+        let mut batches = Vec::new();
+        for (key, number) in self.writes.transactions.iter().flat_map(|it| it.batches.clone()) {
+            let partition = &self[key];
+            if let Some(&Outcome::Committed { marker }) = outcomes.get(&number)
+                && partition.is_in_bucket()
+            {
+                let is_behind_open_txn = partition.history.stable_offset() <= marker;
+                batches.push(CommittedBatch { key, number, marker, is_behind_open_txn });
+            }
+        }
+        batches
+    }
+
+    pub fn verify_restored(&self, batches: &[CommittedBatch]) {
+        let outcomes = self.outcomes();
+        for CommittedBatch { key, number, marker, is_behind_open_txn } in batches {
+            let partition = &self[*key];
+            let verb = match outcomes.get(number) {
+                Some(Outcome::Committed { .. }) => continue,
+                _ if *marker < partition.start_max => continue,
+                Some(_) => "aborted",
+                None => "lost",
+            };
+            let place = match (is_behind_open_txn, partition.is_compacted()) {
+                (true, _) => "behind an open transaction",
+                (false, true) => "in a compacted log",
+                (false, false) => "in a plain log",
+            };
+            report(format!(
+                "a restore has {verb} the transaction that was committed at {marker} {place}\n{partition}"
+            ));
+        }
+    }
+}
+
+pub struct CommittedBatch {
+    key: PartitionKey,
+    number: RecordValue,
+    marker: Offset,
+    is_behind_open_txn: bool,
+}

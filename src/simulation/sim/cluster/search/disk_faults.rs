@@ -1,0 +1,271 @@
+//! What happens to the disks of a complete cluster, while its clients work.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::super::client::Destination;
+use super::super::findings::report;
+use super::super::model::{Batch, PartitionKey, PartitionModel, segment_base};
+use super::super::topology::NodeId;
+use super::super::{pick, topics};
+use super::faults::Fault;
+use super::plan::{Feature, KEYS_TOPIC};
+use super::remains::{Demand, Remains};
+use super::run::Run;
+use crate::sim::DATA_DIR;
+
+/// No CRC covers the leader epoch of a batch, so nothing can notice a change there.
+const EPOCH_BYTES: std::ops::Range<usize> = 12..16;
+/// The header up to here tells where the next batch is.
+const FRAMING_BYTES: usize = 17;
+
+impl Run<'_> {
+    /// Stops the nodes in order, or kills them.
+    pub async fn end(&mut self, nodes: &[NodeId]) {
+        self.burst().await;
+        match self.random.below(2) {
+            0 => self.cluster.stop(nodes).await,
+            _ => self.cluster.kill(nodes).await,
+        }
+    }
+
+    /// A log that has lost its state once can no longer tell that it was never compacted.
+    fn may_have_gaps(&self, partition: &PartitionModel) -> bool {
+        partition.is_compacted() || self.stateless_logs.contains(&partition.name)
+    }
+
+    /// After a kill, a startup can tell neither a damaged end from a torn one, nor a missing segment from
+    /// the gaps of compaction. So the logs that rely on that are damaged only after a clean shutdown.
+    async fn end_before_damage(&mut self, partition: &PartitionModel, nodes: &[NodeId]) {
+        let is_sole_witness = nodes.len() == partition.registration.replicas.len()
+            && (partition.is_in_bucket() || self.cluster.topology.replication.flushes_every_append);
+        if self.may_have_gaps(partition) || is_sole_witness {
+            self.burst().await;
+            self.cluster.stop(nodes).await;
+        } else {
+            self.end(nodes).await;
+        }
+    }
+
+    /// Compacted logs have the most to lose.
+    pub fn pick_partition(&self) -> Option<PartitionKey> {
+        let compacted = self.cluster.observer().records.keys_of(KEYS_TOPIC);
+        self.pick_any([self.keys(), compacted.repeat(2)].concat())
+    }
+
+    /// Starts the nodes in any order, and asserts that the cluster keeps what the disks hold now.
+    pub async fn restart(&mut self, demand: Demand) {
+        let remains = Remains::find(self.cluster, &self.keys());
+        let mut nodes = self.cluster.topology.nodes();
+        nodes.sort_by_cached_key(|_| self.random.next_u64());
+        for node in &nodes {
+            self.cluster.start(*node).await;
+            self.pause(&[0, 0, 0, 500, 3_000]).await;
+        }
+        // Any step of a repair may be its last.
+        if self.random.below(4) == 0 {
+            self.pause(&[50, 500, 2_000]).await;
+            self.expect_failovers();
+            self.cluster.kill(&[pick(&self.random, &nodes)]).await;
+        }
+        self.settle().await;
+        remains.verify(self.cluster, demand);
+    }
+
+    pub async fn black_out(&mut self) {
+        self.settle().await;
+        self.burst().await;
+        let mut nodes = self.cluster.topology.nodes();
+        self.cluster.kill(&nodes).await;
+        nodes.retain(|_| self.random.below(4) > 0);
+        self.cluster.cut_power(&nodes).await;
+        self.restart(Demand::ServedOrKeptAside).await;
+    }
+
+    pub async fn wipe(&mut self) -> Option<()> {
+        let victim = self.pick_spare(self.cluster.topology.nodes())?;
+        self.settle().await;
+        self.burst().await;
+        self.cluster.wipe(victim).await;
+        self.restart(Demand::Served).await;
+        Some(())
+    }
+
+    pub async fn put_old_disk_back(&mut self) -> Option<()> {
+        let victim = self.pick_spare(self.cluster.topology.nodes())?;
+        self.settle().await;
+        if self.random.below(3) == 0 {
+            self.cluster.stop(&[victim]).await;
+        }
+        let backup = self.cluster.back_up(victim);
+        self.recover().await;
+        self.pause(&[500, 3_000, 8_000]).await;
+        self.settle().await;
+        self.end(&[victim]).await;
+        self.cluster.restore(victim, &backup).await;
+        self.restart(Demand::Served).await;
+        Some(())
+    }
+
+    pub async fn unmount_one(&mut self) -> Option<()> {
+        let victim = self.pick_spare(self.cluster.topology.nodes())?;
+        self.settle().await;
+        if self.random.below(2) == 0 {
+            // This can leave the victim as the only replica in sync.
+            self.cluster.stop(&[pick(&self.random, &self.cluster.topology.brokers)]).await;
+            self.pause(&[2_000]).await;
+        }
+        self.end(&[victim]).await;
+        let remains = Remains::find(self.cluster, &self.keys());
+        let volume = self.cluster.unmount(victim).await;
+        self.cluster.start_all().await;
+        self.pause(&[300, 3_000, 8_000]).await;
+        self.end(&[victim]).await;
+        self.cluster.mount(victim, volume).await;
+        self.settle().await;
+        remains.verify(self.cluster, Demand::Served);
+        Some(())
+    }
+
+    pub async fn fill_disks(&mut self) {
+        self.settle().await;
+        self.expect_failovers();
+        let nodes = self.cluster.topology.nodes();
+        let spare = self.pick_spare(nodes.clone());
+        let victims = pick(&self.random, &[spare, None]).map_or(nodes.clone(), |node| vec![node]);
+        tracing::info!(?victims);
+        let mut client = self.cluster.insisting_client();
+        let topic_id = topics::create_unmodelled(&mut client, "spare", 1, &[]).await;
+        victims.iter().for_each(|node| self.cluster.fill_disk(*node));
+        self.burst().await;
+        if victims != nodes {
+            client.brokers.retain(|broker| !victims.contains(broker));
+        }
+        // Deleting a topic is how an operator makes room.
+        if victims != nodes || self.cluster.topology.has_preallocation {
+            client.insist_until(self.cluster.clock.deadline_in(self.recovery_time()));
+            topics::delete(&mut client, Destination::AnyBroker, topic_id).await;
+        }
+        // A leader hands over only to two others.
+        let has_two_heirs =
+            self.cluster.topology.replication.factor > 2 && !self.plan.has(Feature::Reassignments);
+        if victims != nodes
+            && has_two_heirs
+            && let Some(refusal) = self.find_refusal(&victims, self.recovery_time()).await
+        {
+            report(format!("with one full disk, {refusal}"));
+        }
+        self.pause(&[1_000, 6_000]).await;
+        victims.iter().for_each(|node| self.cluster.free_disk(*node));
+        // A cut that the full disk has interrupted takes its directory offline.
+        self.end_nodes_with_failed_dirs(&victims).await;
+        self.settle().await;
+    }
+
+    /// Now and then the metadata log of a stopped controller that the quorum can do without.
+    async fn pick_metadata_log(&mut self) -> Option<(NodeId, PathBuf)> {
+        let node = self.pick_spare(self.cluster.topology.controllers.clone())?;
+        if self.random.below(6) > 0 {
+            return None;
+        }
+        self.end(&[node]).await;
+        let dir = Path::new(DATA_DIR).join(ottla_config::METADATA_DIR_NAME);
+        Some((node, dir.join(ottla_quorum::LOG_FILE_NAME)))
+    }
+
+    /// Flips a byte in one replica, or in another batch on each replica of a log that is not compacted.
+    pub async fn flip_bytes(&mut self) -> Option<()> {
+        self.settle().await;
+        if let Some((node, path)) = self.pick_metadata_log().await {
+            let size = self.cluster.files(node).file_size(&path).expect("a metadata log");
+            self.cluster.flip_byte(node, &path, self.random.below(size) as usize);
+            self.restart(Demand::Served).await;
+            return Some(());
+        }
+        let key = self.pick_partition()?;
+        let partition = self.cluster.observer().records[key].clone();
+        let mut victims = Vec::from_iter(partition.registration.replicas.iter().map(|id| id.0));
+        if self.may_have_gaps(&partition) || self.random.below(3) > 0 {
+            victims = vec![pick(&self.random, &victims)];
+        }
+        self.end_before_damage(&partition, &victims).await;
+        let mut flipped = Vec::new();
+        for node in &victims {
+            let path = self.pick_any(self.cluster.segments(*node, &partition.name))?;
+            let batches =
+                Batch::split(&Bytes::from(self.cluster.files(*node).read(&path).expect("read")));
+            let intact = (0..batches.len()).filter(|it| !flipped.contains(&batches[*it].offsets()));
+            let Some(index) = self.pick_any(intact.collect()) else { continue };
+            let first = if victims.len() > 1 { FRAMING_BYTES } else { 0 };
+            let bytes = (first..batches[index].bytes.len()).filter(|it| !EPOCH_BYTES.contains(it));
+            let start: usize = batches[..index].iter().map(|it| it.bytes.len()).sum();
+            self.cluster.flip_byte(*node, &path, start + self.pick_any(bytes.collect())?);
+            flipped.push(batches[index].offsets());
+        }
+        self.restart(Demand::ServedOrKeptAside).await;
+        Some(())
+    }
+
+    pub async fn remove_files(&mut self) -> Option<()> {
+        self.settle().await;
+        if let Some((node, path)) = self.pick_metadata_log().await {
+            self.cluster.observer().forget_disk(node);
+            self.cluster.remove_file(node, &path);
+            self.restart(Demand::Served).await;
+            return Some(());
+        }
+        if self.plan.has_bucket() && self.random.below(2) == 0 {
+            self.disturb_store(Fault::StoreOutage);
+            self.burst().await;
+            self.pause(&[1_000]).await;
+            self.wait_for_pass().await;
+        }
+        let key = self.pick_partition()?;
+        let partition = self.cluster.observer().records[key].clone();
+        let mut victims = Vec::from_iter(partition.registration.replicas.iter().map(|id| id.0));
+        if self.may_have_gaps(&partition) || self.random.below(4) > 0 {
+            victims = vec![pick(&self.random, &victims)];
+        }
+        self.end_before_damage(&partition, &victims).await;
+        let is_last_copy = victims.len() == partition.registration.replicas.len();
+        for node in victims {
+            let mut segments = self.cluster.segments(node, &partition.name);
+            let dir = segments.first()?.parent()?.to_owned();
+            let paths = match self.random.below(4) {
+                0 => {
+                    let mut others = self.cluster.disk(node).peek_dir(&dir);
+                    // The absence of a transaction index means that nothing was aborted.
+                    others.retain(|it| {
+                        segment_base(it).is_none() && it.extension() != Some("txnindex".as_ref())
+                    });
+                    let root = self.cluster.disk(node).peek_dir(dir.parent()?);
+                    others.extend(
+                        root.into_iter()
+                            .filter(|it| it.to_string_lossy().ends_with("offset-checkpoint")),
+                    );
+                    Vec::from_iter(self.pick_any(others))
+                }
+                1 if is_last_copy && self.may_have_gaps(&partition) => {
+                    // A hole in the last copy of a compacted log stays, unless the bucket fills it.
+                    let uploaded = segments
+                        .windows(2)
+                        .filter(|it| segment_base(&it[1]) <= Some(partition.backed_up_end()));
+                    Vec::from_iter(self.pick_any(uploaded.map(|it| it[0].clone()).collect()))
+                }
+                1 => Vec::from_iter(self.pick_any(segments)),
+                _ => {
+                    segments.split_off(segments.len().saturating_sub(
+                        1 + self.random.below(pick(&self.random, &[3, 8])) as usize,
+                    ))
+                }
+            };
+            if paths.iter().any(|it| it.ends_with("partition.metadata")) {
+                self.stateless_logs.insert(partition.name.clone());
+            }
+            paths.iter().for_each(|path| self.cluster.remove_file(node, path));
+        }
+        self.restart(Demand::ServedOrKeptAside).await;
+        Some(())
+    }
+}

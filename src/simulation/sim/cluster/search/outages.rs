@@ -1,0 +1,209 @@
+//! Long outages and a slow world. Once a majority is sound, the cluster must serve within a bound.
+
+use std::time::Duration;
+
+use super::super::findings::report;
+use super::super::hosts::SimCluster;
+use super::super::model::PartitionKey;
+use super::super::scenarios::SECOND;
+use super::super::topology::{NodeId, ip};
+use super::super::{RECOVERY_TIME, balancer, pick, topics};
+use super::faults::Fault;
+use super::plan::Feature;
+use super::run::Run;
+use ottla_base::common::BrokerId;
+use ottla_base::env::LinkState;
+
+/// How long a failover may take in a slow world.
+const SLOW_RECOVERY_TIME: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy)]
+enum Slowness {
+    Syncs(Duration),
+    Lookups(Duration),
+    Links(Duration),
+}
+
+impl Run<'_> {
+    /// A node without which the quorum has a majority.
+    pub fn pick_spare(&self, mut nodes: Vec<NodeId>) -> Option<NodeId> {
+        nodes.retain(|node| self.cluster.topology.controllers != [*node]);
+        self.pick_any(nodes)
+    }
+
+    /// Says what the cluster does not do within `limit`, although it can do that without `absent`.
+    pub async fn find_refusal(&self, absent: &[NodeId], limit: Duration) -> Option<String> {
+        let cluster = &*self.cluster;
+        let deadline = cluster.clock.deadline_in(limit);
+        let is_present = |node: &NodeId| !absent.contains(node);
+        if !cluster.holds_within(limit, |it| it.observer().active_controller().is_some()).await {
+            return Some(format!("no controller is active after {limit:?}"));
+        }
+        let mut client = cluster.client();
+        client.brokers.retain(is_present);
+        client.request_timeout = limit / 6;
+        for key in self.keys() {
+            let can_serve = || {
+                let partition = &cluster.observer().records[key];
+                let registration = &partition.registration;
+                let stays = |id: &&BrokerId| {
+                    is_present(&id.0) && !registration.adding_replicas.contains(id)
+                };
+                registration.replicas.iter().filter(stays).count() >= partition.min_isr()
+            };
+            while can_serve()
+                && topics::write_values(&mut client, key.topic_id, key.index).await.is_none()
+            {
+                if cluster.clock.now() > deadline {
+                    return Some(format!(
+                        "a partition takes no writes after {limit:?}\n{}",
+                        cluster.observer().records[key]
+                    ));
+                }
+            }
+        }
+        None
+    }
+
+    pub async fn lose_minority(&mut self) -> Option<()> {
+        let victim = self.pick_spare(self.cluster.topology.nodes())?;
+        self.settle().await;
+        self.expect_failovers();
+        self.burst().await;
+        tracing::info!(victim);
+        match self.random.below(3) {
+            0 => self.cluster.kill(&[victim]).await,
+            1 => self.cluster.set_paused(&[victim], true),
+            _ => self.cluster.network.set_unplugged(ip(victim), true),
+        }
+        if let Some(refusal) = self.find_refusal(&[victim], self.recovery_time()).await {
+            report(format!("without node {victim}, {refusal}"));
+        }
+        if self.plan.has(Feature::Balancer)
+            && !self.plan.has(Feature::Reassignments)
+            && !self.injected.contains(&Fault::FullDisk)
+        {
+            balancer::verify_replacement(self.cluster, victim).await;
+        }
+        // This is long enough for a tombstone to be written, to expire and to be removed.
+        self.pause(&[0, 10_000]).await;
+        self.cluster.network.set_unplugged(ip(victim), false);
+        self.cluster.heal().await;
+        Some(())
+    }
+
+    /// A broker falls behind, and the others that have its partitions fail.
+    pub async fn elect_uncleanly(&mut self) -> Option<()> {
+        self.recover().await;
+        let key = self.pick_partition()?;
+        let registration = self.cluster.observer().records[key].registration.clone();
+        let mut others = Vec::from_iter(registration.replicas.iter().map(|id| id.0));
+        let heir = others.remove(self.random.below(others.len() as u64) as usize);
+        let controllers = &self.cluster.topology.controllers;
+        if 2 * others.iter().filter(|it| controllers.contains(it)).count() > controllers.len()
+            || *controllers == [heir]
+        {
+            return None;
+        }
+        tracing::info!(heir, ?others);
+        self.expect_failovers();
+        self.cluster.stop(&[heir]).await;
+        let is_copying = self.random.below(2) == 0;
+        if is_copying {
+            self.burst().await;
+            self.cluster.clock.sleep(2 * SECOND).await;
+        }
+        if self.plan.has_bucket() && self.random.below(4) > 0 {
+            self.disturb_store(Fault::StoreOutage);
+        }
+        for _ in 0..pick(&self.random, if is_copying { &[3, 6] } else { &[0, 1] }) {
+            self.burst().await;
+            self.pause(&[1_000]).await;
+        }
+        self.wait_for_pass().await;
+        if is_copying {
+            self.begin_catching_up(heir, key).await;
+        }
+        match self.random.below(4) {
+            0 => self.cluster.set_paused(&others, true),
+            _ => self.cluster.kill(&others).await,
+        }
+        self.cluster.start(heir).await;
+        let deadline = self.cluster.clock.deadline_in(self.recovery_time());
+        while self.cluster.observer().records[key].leader() != Some(heir)
+            && self.cluster.clock.now() < deadline
+        {
+            self.cluster.clock.sleep(SECOND / 2).await;
+            self.request_elections(self.keys()).await;
+        }
+        self.burst().await;
+        self.pause(&[100, 2_000]).await;
+        if self.random.below(2) == 0 {
+            self.ambush(&["cut of committed records"]).await;
+        }
+        self.recover().await;
+        Some(())
+    }
+
+    /// Gives a cleaner the time to rely on what is about to be lost.
+    pub async fn wait_for_pass(&self) {
+        let pass = self.cluster.observer().await_branch(&["pass"]);
+        let clock = &self.cluster.clock;
+        clock.timeout_at(clock.deadline_in(2 * SECOND), pass).await;
+        self.pause(&[100]).await;
+    }
+
+    /// Starts `node` behind slow links, and returns when it has fetched its first records.
+    async fn begin_catching_up(&mut self, node: NodeId, key: PartitionKey) {
+        let held_end =
+            |it: &SimCluster| it.observer().records[key].replicas.get(&node).map(|it| it.held_end);
+        let before = held_end(self.cluster);
+        self.cluster.set_links_from(node, LinkState::Slow(SECOND / 10));
+        self.cluster.start(node).await;
+        self.cluster.holds_within(2 * SECOND, |it| held_end(it) > before).await;
+        self.pause(&[0, 300]).await;
+    }
+
+    /// Sets the durations that the world has between its faults.
+    pub fn set_usual_speed(&self) {
+        let unit = Duration::from_millis(self.plan.has(Feature::SlowWorld).into());
+        self.set_speed(Slowness::Syncs(2 * unit));
+        self.set_speed(Slowness::Lookups(40 * unit));
+        self.set_speed(Slowness::Links(self.link_delay_max + 15 * unit));
+    }
+
+    fn set_speed(&self, slowness: Slowness) {
+        let cluster = &*self.cluster;
+        match slowness {
+            Slowness::Syncs(time) => cluster
+                .topology
+                .nodes()
+                .iter()
+                .for_each(|it| cluster.disk(*it).set_sync_duration(time)),
+            Slowness::Lookups(time) => cluster.network.set_lookup_duration(time),
+            Slowness::Links(time) => cluster.network.set_delay_max(time),
+        }
+    }
+
+    /// The active controller's node crashes while one thing is slow everywhere.
+    pub async fn slow_down(&mut self, fault: Fault) {
+        self.settle().await;
+        self.expect_failovers();
+        let time = |choices_ms: &[u64]| Duration::from_millis(pick(&self.random, choices_ms));
+        let slowness = match fault {
+            Fault::SlowSyncs => Slowness::Syncs(time(&[20, 50, 500, 1_000])),
+            Fault::SlowLookups => Slowness::Lookups(time(&[50, 100, 700, 5_000])),
+            _ => Slowness::Links(time(&[20, 50, 150])),
+        };
+        tracing::info!(?slowness);
+        let victims = Vec::from_iter(self.pick_spare(vec![self.cluster.active_controller()]));
+        self.set_speed(slowness);
+        self.cluster.kill(&victims).await;
+        if let Some(refusal) = self.find_refusal(&victims, SLOW_RECOVERY_TIME).await {
+            report(format!("with {slowness:?}, {refusal}"));
+        }
+        self.set_usual_speed();
+        // A call that has begun takes its whole time.
+        self.cluster.clock.sleep(RECOVERY_TIME).await;
+    }
+}

@@ -1,0 +1,102 @@
+//! While any disk holds a committed record, it is served, or kept aside and named in the log.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::super::disks::dir_name;
+use super::super::hosts::SimCluster;
+use super::super::model::{Batch, PartitionKey};
+use super::super::topology::NodeId;
+use ottla_base::common::Offset;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Demand {
+    Served,
+    ServedOrKeptAside,
+}
+
+/// The committed batches that the replicas' disks hold after a fault, in the logs that are not compacted.
+pub struct Remains(Vec<HeldLog>);
+
+struct HeldLog {
+    key: PartitionKey,
+    name: String,
+    batches: BTreeMap<Offset, Batch>,
+}
+
+impl Remains {
+    pub fn find(cluster: &SimCluster, keys: &[PartitionKey]) -> Self {
+        let observer = cluster.observer();
+        let mut logs = Vec::new();
+        for &key in keys.iter().filter(|key| !observer.records[**key].is_compacted()) {
+            let partition = &observer.records[key];
+            let mut batches = BTreeMap::new();
+            for id in &partition.registration.replicas {
+                for path in cluster.segments(id.0, &partition.name) {
+                    let mut found =
+                        cluster.disk(id.0).peek(&path, Batch::salvage).expect("a segment");
+                    found.retain(|it| {
+                        it.header.base_offset >= partition.start_max
+                            && partition.history.contains(it, false)
+                    });
+                    batches.extend(found.into_iter().map(|it| (it.header.base_offset, it)));
+                }
+            }
+            logs.push(HeldLog { key, name: partition.name.clone(), batches });
+        }
+        Self(logs)
+    }
+
+    pub fn verify(self, cluster: &SimCluster, demand: Demand) {
+        for HeldLog { key, name, mut batches } in self.0 {
+            if let Some(partition) = cluster.observer().records.get_mut(key) {
+                batches.retain(|offset, it| {
+                    *offset >= partition.start_max && !partition.history.contains(it, false)
+                });
+            }
+            let Some(first) = batches.keys().next() else { continue };
+            assert!(demand != Demand::Served, "a record is not served\n  offset {first} of {name}");
+            let files = files_of(cluster, &name);
+            for (offset, batch) in batches {
+                let copies = Vec::from_iter(
+                    files.iter().filter(|it| it.batches.iter().any(|it| it.bytes == batch.bytes)),
+                );
+                assert!(
+                    !copies.is_empty(),
+                    "a record is neither served nor kept aside\n  offset {offset} of {name}"
+                );
+                let KeptFile { node, path, .. } = copies[0];
+                assert!(
+                    copies.iter().any(|it| it.is_named),
+                    "no warning names a file that is kept aside\n  {path:?} of node {node}"
+                );
+            }
+        }
+    }
+}
+
+struct KeptFile {
+    node: NodeId,
+    path: PathBuf,
+    batches: Vec<Batch>,
+    /// A warning leads an operator to the file.
+    is_named: bool,
+}
+
+fn files_of(cluster: &SimCluster, partition: &str) -> Vec<KeptFile> {
+    let mut files = Vec::new();
+    for node in cluster.topology.nodes() {
+        let mut warnings = cluster.warnings.of(node);
+        warnings.retain(|line| line.contains(partition));
+        for (path, content) in cluster.back_up(node).files {
+            if dir_name(&path).starts_with(partition) {
+                let marks = Vec::from_iter(
+                    [".cut", "stray"].into_iter().filter(|it| path.to_string_lossy().contains(it)),
+                );
+                let is_named = warnings.iter().any(|line| marks.iter().all(|it| line.contains(it)));
+                files.push(KeptFile { node, path, batches: Batch::salvage(&content), is_named });
+            }
+        }
+    }
+    files
+}

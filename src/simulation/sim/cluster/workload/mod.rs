@@ -1,0 +1,161 @@
+//! The clients that work while faults are injected. `../model/` judges what they are told.
+//!
+//! - `producer.rs`, `transactions.rs`, `consumer.rs`: writing and reading.
+//! - `sessions.rs`: a consumer that notices a lost wakeup.
+
+mod consumer;
+mod producer;
+mod sessions;
+mod transactions;
+
+use tokio::task::JoinHandle;
+
+use super::hosts::SimCluster;
+use super::model::PartitionKey;
+use super::offsets::{OffsetCommitter, fetch_offset_in};
+use super::topics::TopicOwner;
+use super::{LEDGER_TOPIC, RECOVERY_TIME, operator, topics};
+pub use consumer::Consumer;
+use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
+use producer::{Delivery, Producer};
+use transactions::TxnProducer;
+
+/// A partition that the clients use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Target {
+    pub topic: &'static str,
+    pub key: PartitionKey,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientKind {
+    Idempotent,
+    /// A producer that never retries.
+    AtMostOnce {
+        acks: i16,
+    },
+    Processor,
+    Sink,
+    Browser,
+    Session,
+    Committer,
+    /// It creates and deletes the topic of this name.
+    TopicOwner(&'static str),
+}
+
+pub struct Workload {
+    targets: Vec<Target>,
+    tasks: Vec<JoinHandle<()>>,
+    committer: Option<JoinHandle<OffsetCommitter>>,
+    transactional_ids: Vec<&'static str>,
+}
+
+impl Workload {
+    /// A usual mix of clients, on the ledger.
+    pub async fn start(cluster: &SimCluster) -> Self {
+        use ClientKind::*;
+        topics::create_ledger(&mut cluster.insisting_client()).await;
+        Self::start_on(
+            cluster,
+            &[LEDGER_TOPIC],
+            &[Idempotent, Processor, Session, Committer, TopicOwner("left")],
+        )
+    }
+
+    /// The groups commit their offsets for the first of the `topics`.
+    pub fn start_on(cluster: &SimCluster, topics: &[&'static str], kinds: &[ClientKind]) -> Self {
+        cluster.model().is_workload_over = false;
+        let mut targets = Vec::new();
+        for topic in topics {
+            let keys = cluster.observer().records.keys_of(topic);
+            targets.extend(keys.into_iter().map(|key| Target { topic, key }));
+        }
+        let mut workload =
+            Self { targets, tasks: Vec::new(), committer: None, transactional_ids: Vec::new() };
+        kinds.iter().for_each(|kind| workload.start_client(cluster, *kind));
+        workload
+    }
+
+    fn start_client(&mut self, cluster: &SimCluster, kind: ClientKind) {
+        let tasks = &cluster.client_env.tasks;
+        let client = cluster.client();
+        let targets = self.targets.clone();
+        let mut txn_producer = |id| {
+            self.transactional_ids.push(id);
+            TxnProducer::new(cluster.client(), id, self.targets.clone())
+        };
+        let task = match kind {
+            ClientKind::Idempotent => {
+                tasks.spawn_data(Producer::new(client, Delivery::Idempotent).run(targets))
+            }
+            ClientKind::AtMostOnce { acks } => {
+                tasks.spawn_data(Producer::new(client, Delivery::AtMostOnce { acks }).run(targets))
+            }
+            ClientKind::Processor => {
+                tasks.spawn_data(transactions::process(txn_producer("processor")))
+            }
+            ClientKind::Sink => {
+                tasks.spawn_data(transactions::sink(txn_producer("sink-0"), txn_producer("sink-1")))
+            }
+            ClientKind::Browser => tasks.spawn_data(consumer::browse(client, targets)),
+            ClientKind::Session => tasks.spawn_data(sessions::consume(client)),
+            ClientKind::TopicOwner(name) => tasks.spawn_data(TopicOwner::new(client, name).run()),
+            ClientKind::Committer => {
+                let committer = OffsetCommitter::for_topic(client, targets[0].topic);
+                return self.committer = Some(tasks.spawn_data(committer.run()));
+            }
+        };
+        self.tasks.push(task);
+    }
+
+    /// Ends the clients in the middle of their work.
+    pub fn abort(&mut self) {
+        self.tasks.drain(..).for_each(|task| task.abort());
+        self.committer.take().inspect(|task| task.abort());
+    }
+
+    /// Ends the work, and asserts that a cluster without faults has kept all of it.
+    pub async fn verify(mut self, cluster: &SimCluster) {
+        cluster.model().is_workload_over = true;
+        for task in self.tasks.drain(..) {
+            task.await.expect("finished");
+        }
+        self.end_transactions(cluster).await;
+        if let Some(committer) = self.committer {
+            committer.await.expect("finished").verify().await;
+        }
+        cluster.observer().records.verify_unique_batches();
+        let group_offsets = cluster.observer().records.verify_transactions();
+        for (group, expected) in group_offsets {
+            if expected.is_some()
+                && !cluster.observer().records.has_coordinator_lost(GROUP_TOPIC, group)
+            {
+                let offset =
+                    fetch_offset_in(&mut cluster.insisting_client(), group, self.targets[0].topic)
+                        .await;
+                assert_eq!(offset, expected, "the offset of {group} is not its last transaction's");
+            }
+        }
+        topics::verify_topics(&mut cluster.client()).await;
+    }
+
+    /// Fences the producers. An operator aborts what a loss has left hanging, and nothing else may hang.
+    async fn end_transactions(&self, cluster: &SimCluster) {
+        for id in &self.transactional_ids {
+            let mut producer =
+                Producer::new(cluster.insisting_client(), Delivery::Transactional(id));
+            producer.init().await.expect("a new instance fences the old one");
+        }
+        let mut keys = cluster.observer().records.keys_of(GROUP_TOPIC);
+        keys.extend(self.targets.iter().map(|it| it.key));
+        for key in keys {
+            let is_stable = |cluster: &SimCluster| cluster.observer().records.is_stable(key);
+            let has_lost = cluster.observer().records.has_lost(key);
+            if has_lost || cluster.observer().records.has_topic_lost(TXN_TOPIC) {
+                operator::abort_hanging_transactions(&mut cluster.insisting_client(), key).await;
+            }
+            let is_stable = cluster.holds_within(RECOVERY_TIME, is_stable).await;
+            assert!(is_stable, "a transaction hangs\n{}", cluster.observer().records[key]);
+        }
+    }
+}
