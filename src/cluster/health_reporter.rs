@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::{BrokerLifecycle, ReplicaFetchers};
-use ottla_base::common::{BrokerId, lock};
+use ottla_base::common::{BrokerId, CompactSort, lock};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 use ottla_controller::{DiskReport, ReportHealthParams, ReportHealthResult};
@@ -135,7 +135,7 @@ impl HealthReporter {
         });
         let mut logs =
             Vec::from_iter(dirs.iter().flat_map(|it| &it.logs).filter(|it| !it.is_future));
-        logs.sort_by_key(|it| Reverse(it.size_bytes));
+        logs.compact_sort_by_key(|it| Reverse(it.size_bytes));
         let image = self.committed_metadata.image();
         let largest = logs.iter().take(DiskReport::LOGS_MAX).filter_map(|it| {
             Some(((image.topics().id(&it.partition.topic)?, it.partition.partition), it.size_bytes))

@@ -13,7 +13,7 @@ use crate::keys::subscription;
 use crate::keys::table::RawConfig;
 use crate::keys::topic::TopicConfig;
 use crate::static_config::ConfigOrigin;
-use ottla_base::common::{hide_in_value, java_hash, sort_in_hash_order};
+use ottla_base::common::{CompactSort, hide_in_value, java_hash, sort_in_hash_order};
 
 /// Where a value comes from. The discriminant is `config_source` on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +93,7 @@ fn in_order<'a>(
     buckets: usize,
 ) -> impl Iterator<Item = &'a ConfigKey> {
     let mut keys: Vec<_> = keys.collect();
-    keys.sort_by_cached_key(|key| position(key.name, !key.is_internal, buckets));
+    keys.compact_sort_by_key(|key| position(key.name, !key.is_internal, buckets));
     keys.into_iter()
 }
 
@@ -193,7 +193,7 @@ impl BrokerConfig {
             .chain(layers.statics.iter().map(|(name, _, _)| name))
             .filter(|name| names.is_empty() || names.contains(name))
             .collect();
-        visible.sort_by_cached_key(|name| {
+        visible.compact_sort_by_key(|name| {
             let key = known::described_key(name).filter(|key| key.name == *name);
             position(name, key.is_some_and(is_public), BROKER_BUCKETS)
         });

@@ -12,7 +12,7 @@ use crate::text::{NumberText, wire};
 use crate::topics::{setting_meaning, source_name};
 use crate::visit::Visit;
 use crate::{PageError, Params};
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, CompactSort};
 use ottla_metadata::ConfigResourceType;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_security::{AclOperation, Resource};
@@ -125,7 +125,7 @@ fn show(visit: &Visit) -> PageResult {
     let mut settings = visit.ask(id, &SettingsQuery)?;
     let is_wanted = params.name_filter();
     settings.retain(|it| is_wanted(&it.name));
-    settings.sort_by(|a, b| a.source.cmp(&b.source).then_with(|| a.name.cmp(&b.name)));
+    settings.compact_sort_by(|a, b| a.source.cmp(&b.source).then_with(|| a.name.cmp(&b.name)));
     let pager = params.paginate(&mut settings);
     visit.page(
         &format!("Settings of broker {id}"),

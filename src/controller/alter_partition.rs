@@ -9,7 +9,7 @@ use super::health::others_in_sync;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{AlterPartitionParams, AlteredPartition, IsrChange};
-use ottla_base::common::{BrokerId, LeaderEpoch};
+use ottla_base::common::{BrokerId, IntoBTree, LeaderEpoch};
 use ottla_metadata::{Image, PartitionRegistration};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -75,7 +75,7 @@ impl AlterPartitionParams {
         let isr: Vec<BrokerId> = requested.isr.iter().map(|(id, _)| *id).collect();
         let is_valid = !isr.is_empty()
             && isr.iter().all(|id| partition.replicas.contains(id))
-            && BTreeSet::from_iter(&isr).len() == isr.len()
+            && isr.iter().into_btree_set().len() == isr.len()
             && (!requested.is_recovering || (partition.is_recovering && isr.len() == 1));
         if !is_valid {
             return Err(ErrorCode::InvalidRequest);

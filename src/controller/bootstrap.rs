@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::request::RegisterBrokerParams;
 use super::security::security_feature_record;
-use ottla_base::common::Offset;
+use ottla_base::common::{IntoBTree, Offset};
 use ottla_base::machine::{AppendMode, JournalBatch, Record};
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
@@ -83,7 +83,7 @@ pub type FeatureLevels = BTreeMap<&'static str, i16>;
 
 /// The levels of a new cluster whose storage was not formatted with others.
 pub fn default_feature_levels() -> FeatureLevels {
-    FEATURES.iter().map(|feature| (feature.name, feature.default_level)).collect()
+    FEATURES.iter().map(|feature| (feature.name, feature.default_level)).into_btree_map()
 }
 
 /// Returns the first records of a new cluster, starting at offset 0.

@@ -1,11 +1,10 @@
 //! Implements [`ConfigRules`] with the key tables of the `config` crate.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use super::config::{ConfigRules, ProposedConfigs};
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
-use ottla_base::common::{BrokerId, lock};
+use ottla_base::common::{BrokerId, IntoBTree, lock};
 use ottla_config::{
     BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
     broker_key, topic, validate_group_setting,
@@ -169,7 +168,7 @@ impl ConfigRules for KafkaConfigRules {
         proposed: &ProposedConfigs<'_>,
     ) -> Result<(), ControllerError> {
         // A request may have 100 000 keys. Searching their list for each would take minutes.
-        let set_keys: BTreeSet<_> = proposed.set_keys.iter().collect();
+        let set_keys = proposed.set_keys.iter().into_btree_set();
         let defaults = &self.static_config.topic_defaults;
         let dialect = defaults.dialect;
         // An invalid setting written by another version must not block unrelated changes.
@@ -178,7 +177,7 @@ impl ConfigRules for KafkaConfigRules {
         };
         let settings = proposed.settings.iter().filter(is_checked);
         let settings: ConfigMap =
-            settings.map(|(name, value)| (name.clone(), value.clone())).collect();
+            settings.map(|(name, value)| (name.clone(), value.clone())).into_btree_map();
         match resource.kind {
             ConfigResourceType::Topic => self
                 .validate_topic(proposed.image, &resource.name, &settings)

@@ -16,7 +16,7 @@ use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{ReportHealthParams, ReportHealthResult};
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, IntoBTree};
 use ottla_base::env::Instant;
 use ottla_metadata::{Image, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -60,7 +60,7 @@ impl HealthReports {
         let previous = self.by_broker.remove(&report.broker);
         let since = |dir: &Uuid| previous.as_ref()?.proven_since.get(dir).copied();
         let proven_since =
-            report.proven_dirs.iter().map(|dir| (*dir, since(dir).unwrap_or(now))).collect();
+            report.proven_dirs.iter().map(|dir| (*dir, since(dir).unwrap_or(now))).into_btree_map();
         let is_behind = !report.stalled_dirs.is_empty()
             && self
                 .by_broker
@@ -102,7 +102,7 @@ impl HealthReports {
     pub fn disk_reports(&self) -> DiskReports {
         let sound =
             self.by_broker.values().map(|it| &it.report).filter(|it| !it.has_disk_trouble());
-        sound.filter_map(|it| Some((it.broker, it.disks.clone()?))).collect()
+        sound.filter_map(|it| Some((it.broker, it.disks.clone()?))).into_btree_map()
     }
 
     pub fn has_trouble(&self) -> bool {

@@ -2,7 +2,7 @@
 //! changes may have made untrue.
 
 use super::log_reports::EPOCH_MARGIN;
-use ottla_base::common::{BrokerId, LeaderEpoch};
+use ottla_base::common::{BrokerId, CompactSort, LeaderEpoch};
 use ottla_metadata::{Image, PartitionRegistration};
 use ottla_protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};
 
@@ -30,7 +30,9 @@ pub fn recovery_records(image: &Image, survivor: BrokerId, now_ms: i64) -> Vec<M
     for (topic, index, partition) in image.topics().partitions() {
         if partition.replicas.len() > 1 {
             let mut replicas = partition.replicas.clone();
-            replicas.sort_by_key(|id| (Some(*id) != partition.leader, !partition.isr.contains(id)));
+            replicas.compact_sort_by_key(|id| {
+                (Some(*id) != partition.leader, !partition.isr.contains(id))
+            });
             let waiting = PartitionRegistration {
                 leader: None,
                 leader_epoch: LeaderEpoch(partition.leader_epoch.0 + EPOCH_MARGIN),

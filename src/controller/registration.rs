@@ -15,7 +15,7 @@ use super::request::{
     UnregisterControllerParams,
 };
 use super::update_features::enable_replication;
-use ottla_base::common::{BrokerId, TopicId, TopicPartition, format_uuid};
+use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicPartition, format_uuid};
 use ottla_metadata::{
     AUTOMATIC_FEATURES, BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image,
 };
@@ -222,7 +222,7 @@ impl RegisterBrokerParams {
         if self.log_dirs.is_empty() {
             return Err(RegistrationError::NoDirectories);
         }
-        let dirs: BTreeSet<Uuid> = self.log_dirs.iter().copied().collect();
+        let dirs: BTreeSet<Uuid> = self.log_dirs.iter().copied().into_btree_set();
         // Kafka's `DirectoryId` reserves the first hundred ids for special meanings.
         if dirs.iter().any(|dir| dir.as_u128() < 100) {
             return Err(RegistrationError::ReservedDirectory);

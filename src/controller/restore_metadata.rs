@@ -1,12 +1,11 @@
 //! Writes the metadata of a restore from the bucket. That takes many batches, and may be repeated.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
 
 use super::brokers::ControllerSoftState;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement::is_active;
-use ottla_base::common::{BrokerId, TopicId};
+use ottla_base::common::{BrokerId, IntoBTree, TopicId};
 use ottla_metadata::Image;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord};
 
@@ -28,7 +27,7 @@ impl ControllerRequest for RestoreMetadataParams<'_> {
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<usize> {
-        let acls = LazyCell::new(|| BTreeSet::from_iter(image.acls().iter().map(|(id, _)| id)));
+        let acls = LazyCell::new(|| image.acls().iter().map(|(id, _)| id).into_btree_set());
         let (mut plan, mut after) =
             (ControllerResult::without_records(self.records.len()), image.clone());
         let mut indexes = Vec::new();

@@ -10,7 +10,7 @@ use super::brokers::ControllerSoftState;
 use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement;
-use ottla_base::common::{LeaderEpoch, TopicId, TopicName, lock};
+use ottla_base::common::{IntoBTree, LeaderEpoch, TopicId, TopicName, lock};
 use ottla_base::env::Random;
 use ottla_metadata::{ConfigResourceType, Configs, Image, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::{
@@ -172,7 +172,7 @@ impl RestoredTopic {
 
     fn add_config_records(&self, image: &Image, records: &mut Vec<MetadataRecord>) {
         let live = image.topic_configs(&self.name).cloned().unwrap_or_default();
-        let keys = BTreeSet::from_iter(live.keys().chain(self.configs.keys()));
+        let keys = live.keys().chain(self.configs.keys()).into_btree_set();
         let changed = keys.into_iter().filter(|key| live.get(*key) != self.configs.get(*key));
         records.extend(changed.map(|key| {
             MetadataRecord::from(ConfigRecord {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::TopicNameError;
-use ottla_base::common::{TOPIC_NAME_BYTES_MAX, TopicName};
+use ottla_base::common::{IntoBTree, TOPIC_NAME_BYTES_MAX, TopicName};
 use ottla_base::env::platform::IS_PORTABLE;
 use ottla_metadata::TopicsImage;
 
@@ -45,7 +45,7 @@ impl Collisions {
         if requested.is_empty() {
             return found;
         }
-        let lengths: BTreeSet<_> = requested.iter().map(String::len).collect();
+        let lengths = requested.iter().map(String::len).into_btree_set();
         for name in topics.names().filter(|name| lengths.contains(&name.len())) {
             let key = topic_collision_key(name);
             if requested.contains(&key) {

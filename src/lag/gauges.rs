@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 
 use crate::arrivals::Arrivals;
 use crate::{Lag, LogReports, LogsAnswer, LogsQuery, TopicLag, count_items};
+use ottla_base::common::CompactSort;
 use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 use ottla_broker::{Broker, QueryMessage};
 use ottla_cluster::BrokerPeers;
@@ -146,7 +147,7 @@ fn put_gauges(
         pairs().filter(|(group, topic)| !topic.is_partial && group.id.len() <= LABEL_BYTES_MAX);
     let mut series =
         Vec::from_iter(whole.filter_map(|(group, topic)| Some((group, &topic.name, topic.lag?))));
-    series.sort_by_key(|(group, _, lag)| (group.members.is_empty(), -lag.records));
+    series.compact_sort_by_key(|(group, _, lag)| (group.members.is_empty(), -lag.records));
     series.truncate(SERIES_MAX);
     page.put(ScrapedMetric::GroupLagsOmitted, pair_count - series.len());
     for (group, topic, lag) in series {

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::arrivals::{Arrivals, Timeline};
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{CompactSort, Offset, lock};
 use ottla_broker::Broker;
 use ottla_coordinator::group::GroupOverview;
 use ottla_metadata::TXN_TOPIC;
@@ -93,7 +93,7 @@ impl LogReports {
         }
         for reports in topics.values_mut() {
             // While a partition changes its leader, two may answer.
-            reports.sort_by_key(|it| (it.log.index, -it.log.end_offset));
+            reports.compact_sort_by_key(|it| (it.log.index, -it.log.end_offset));
             reports.dedup_by_key(|it| it.log.index);
         }
         Self { topics }

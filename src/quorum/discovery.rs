@@ -18,7 +18,7 @@ use super::message::{HelloResponse, Message, Refusal, Request, Response, Sender}
 use super::peers::{CallError, CallOutcome, CallTarget, Peers};
 use super::storage::QuorumStorage;
 use super::types::ReplicaKey;
-use ottla_base::common::{RetryBackoff, lock};
+use ottla_base::common::{IntoBTree, RetryBackoff, lock};
 use ottla_base::env::Env;
 
 const HELLO_INTERVAL_MAX: Duration = Duration::from_millis(250);
@@ -114,7 +114,7 @@ pub(super) async fn find_cluster(
     let mut founders = Founders::new(config, env);
     let contacts = founders.contacts.iter().chain(config.voters.contacts());
     let others = contacts.filter(|contact| !contact.is_local(config));
-    let targets: BTreeSet<_> = others.map(|other| CallTarget::anybody_at(&other.address)).collect();
+    let targets = others.map(|other| CallTarget::anybody_at(&other.address)).into_btree_set();
     let mut backoff = RetryBackoff::default();
     let mut report_at = env.clock.deadline_in(FIRST_REPORT_DELAY);
     loop {

@@ -27,7 +27,7 @@ use super::history::RECOVERY_ADVICE;
 use super::message::HelloResponse;
 use super::peers::CallError;
 use super::types::ReplicaKey;
-use ottla_base::common::{HostAndPort, format_uuid, lock};
+use ottla_base::common::{HostAndPort, IntoBTree, format_uuid, lock};
 use ottla_base::env::{Env, Instant, Net};
 
 /// How long a majority waits for the other voters.
@@ -259,8 +259,8 @@ impl<'a> Founders<'a> {
         let doubter = present.iter().find(|(_, peer)| !peer.hello.has_identity).map(|(id, _)| *id);
         let is_unanimous = absent.is_empty() && doubter.is_none();
         let backers = present.values().filter(|peer| is_unanimous || peer.hello.knows_caller);
-        let mut cofounders: BTreeMap<_, _> =
-            backers.map(|peer| (peer.sender.key, peer.sender.address.clone())).collect();
+        let mut cofounders =
+            backers.map(|peer| (peer.sender.key, peer.sender.address.clone())).into_btree_map();
         if !is_unanimous {
             if !self.has_waited_enough() || !self.is_majority_with(cofounders.len()) {
                 return Err(doubter.map_or_else(|| attendance.obstacles.join("; "), not_ready));
@@ -293,7 +293,7 @@ impl<'a> Founders<'a> {
         let others = attendance.present.iter().map(|(id, peer)| (*id, &peer.sender.cluster_id));
         let all = others.chain([(self.config.key.node_id, &self.config.cluster_id)]);
         let formatted: BTreeMap<i32, &String> =
-            all.filter_map(|(node_id, id)| Some((node_id, id.as_ref()?))).collect();
+            all.filter_map(|(node_id, id)| Some((node_id, id.as_ref()?))).into_btree_map();
         let first = formatted.values().next().copied();
         if formatted.values().all(|id| Some(*id) == first) {
             return Ok(first.cloned());

@@ -19,7 +19,7 @@ use super::monitor::RaftStatus;
 use super::node::Quorum;
 use super::peers::{CallTarget, is_usable_address};
 use super::types::{Membership, ReplicaKey, is_majority, is_voter};
-use ottla_base::common::lock;
+use ottla_base::common::{IntoBTree, lock};
 use ottla_base::env::Instant;
 use ottla_base::machine::Leadership;
 
@@ -205,7 +205,7 @@ fn list_voters(membership: &Membership) -> String {
 fn nodes(
     members: impl IntoIterator<Item = (ReplicaKey, String)>,
 ) -> BTreeMap<ReplicaKey, BasicNode> {
-    members.into_iter().map(|(key, addr)| (key, BasicNode { addr })).collect()
+    members.into_iter().map(|(key, addr)| (key, BasicNode { addr })).into_btree_map()
 }
 
 impl Member {

@@ -10,7 +10,7 @@ use super::state_machine::restore_latest_snapshot;
 use super::storage::lock_dir;
 use super::types::{LogId, ReplicaKey, term_to_epoch};
 use super::wal;
-use ottla_base::common::Offset;
+use ottla_base::common::{IntoBTree, Offset};
 use ottla_base::env::{FileLock, Files};
 use ottla_base::machine::CommitSink;
 
@@ -64,7 +64,10 @@ impl StoredLog {
             owner: wal.member,
             position: last_applied.map(LogPosition),
             voters: membership.voter_ids().collect(),
-            members: membership.nodes().map(|(key, node)| (*key, node.addr.clone())).collect(),
+            members: membership
+                .nodes()
+                .map(|(key, node)| (*key, node.addr.clone()))
+                .into_btree_map(),
             log: wal.log,
             end_offset: state.high_watermark(),
             _lock,

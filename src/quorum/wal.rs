@@ -14,6 +14,7 @@ use super::origin::Origin;
 use super::types::{
     LogId, Membership, Proposal, RaftEntry, ReplicaKey, SnapshotMeta, Vote, log_id,
 };
+use ottla_base::common::IntoBTree;
 use ottla_base::env::{Files, OpenMode};
 
 /// The name of the WAL file, which holds the entries, the vote and a pointer to the latest
@@ -328,8 +329,7 @@ pub(super) fn found(
         origin,
         ..RaftLog::default()
     };
-    let nodes: BTreeMap<_, _> =
-        voters.into_iter().map(|(key, addr)| (key, BasicNode { addr })).collect();
+    let nodes = voters.into_iter().map(|(key, addr)| (key, BasicNode { addr })).into_btree_map();
     log.push(RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(nodes.into()) });
     log.push(RaftEntry { log_id: log_id(FIRST_TERM, 1), payload: EntryPayload::Blank });
     if !bootstrap_batches.is_empty() {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use uuid::Uuid;
 
 use crate::size::{MAP_BYTES, TEXT_BYTES, json_bytes};
+use ottla_base::common::IntoBTree;
 use ottla_schema::SchemaType;
 
 /// The property that makes a new version of an unchanged text.
@@ -108,7 +109,7 @@ impl Scalar {
 
 fn texts<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, String>, D::Error> {
     let scalars: BTreeMap<String, Scalar> = null_as_empty(input)?;
-    Ok(scalars.into_iter().map(|(name, value)| (name, value.into_text())).collect())
+    Ok(scalars.into_iter().map(|(name, value)| (name, value.into_text())).into_btree_map())
 }
 
 fn number<'de, D: Deserializer<'de>>(input: D) -> Result<i32, D::Error> {

@@ -1,12 +1,12 @@
 //! The records that keep compaction from changing what other writers' records have come to mean.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::api::Limits;
 use crate::record::{Key, RegistryRecord, Value};
 use crate::state::{Deleted, State};
 use crate::subject::context_of;
+use ottla_base::common::IntoBTree;
 
 /// What must be written ahead of `planned`.
 pub fn repairs(state: &State, limits: &Limits, planned: &[RegistryRecord]) -> Vec<RegistryRecord> {
@@ -27,7 +27,7 @@ pub fn repairs(state: &State, limits: &Limits, planned: &[RegistryRecord]) -> Ve
         .filter_map(|it| if let Key::Schema(key) = &it.key { Some(key) } else { None });
     let moved =
         changed.chain(state.skipped.keys()).filter_map(|key| state.version(key, Deleted::Include));
-    let moved_ids = BTreeSet::from_iter(moved.map(|it| (it.context(), it.id)));
+    let moved_ids = moved.map(|it| (it.context(), it.id)).into_btree_set();
     for (skipped, id) in &state.skipped {
         let key = Key::Schema(skipped.clone());
         match state.version(skipped, Deleted::Include) {

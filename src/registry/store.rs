@@ -11,7 +11,7 @@ use crate::record::{RegistryRecord, Value};
 use crate::repairs::repairs;
 use crate::state::{HighestIds, State};
 use crate::{ApiError, Code, RegistryRequest};
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{IntoBTree, Offset, lock};
 use ottla_base::env::{Env, Tasks};
 use ottla_base::machine::{
     Decision, Journal, JournalBatch, Leadership, NotReadyError, Runtime, SubmitError,
@@ -255,12 +255,12 @@ impl Store {
         let saved_id = &self.evaluator.limits.saved_highest_id;
         let is_unsaved = |(context, id): &(Arc<str>, i32)| *id > saved_id(context);
         let error = match self.visible_state(None).await {
-            Ok(state) => return Ok(state.highest_ids().filter(is_unsaved).collect()),
+            Ok(state) => return Ok(state.highest_ids().filter(is_unsaved).into_btree_map()),
             Err(error) => error,
         };
         let runtime = lock(&self.runtime).clone();
         match runtime.read_last_committed(|it| it.load.clone(), |_| false).await {
-            Ok(Load::TooLarge(ids)) => Ok(ids.into_iter().filter(is_unsaved).collect()),
+            Ok(Load::TooLarge(ids)) => Ok(ids.into_iter().filter(is_unsaved).into_btree_map()),
             _ => Err(error),
         }
     }

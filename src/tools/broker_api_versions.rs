@@ -10,6 +10,7 @@ use super::admin::{Admin, Bootstrap, Node, RequestTarget};
 use super::client::properties::ClientProperties;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Options};
 use super::{Output, ToolError, ToolResult, java};
+use ottla_base::common::IntoBTree;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 
@@ -59,7 +60,7 @@ fn format_apis(apis: &[ApiVersion]) -> String {
     let client_apis = ApiKey::ALL.iter().filter(|key| client_versions(**key).is_some());
     let mut lines: BTreeMap<i16, String> = client_apis
         .map(|&key| (key as i16, format!("{}({}): UNSUPPORTED", key.name(), key as i16)))
-        .collect();
+        .into_btree_map();
     lines.extend(apis.iter().map(|api| (api.api_key, format_api(api))));
     java::join(lines.values(), ",\n\t")
 }

@@ -6,6 +6,7 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use super::admin::{Admin, Bootstrap, RequestTarget};
 use super::columns::{Columns, width};
 use super::{Exception, Output, ToolError, ToolResult, argparse, broker_api_versions};
+use ottla_base::common::CompactSort;
 use ottla_protocol::error::ErrorCode;
 
 /// Shows the id and the nodes of a cluster, and unregisters nodes.
@@ -85,7 +86,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         Command::ApiVersions(connection) => {
             let admin = &mut connection.admin(out)?;
             let mut nodes = admin.cluster()?.nodes;
-            nodes.sort_by_key(|node| node.id);
+            nodes.compact_sort_by_key(|node| node.id);
             broker_api_versions::print(admin, nodes, out)
         }
         Command::Unregister(UnregisterArgs { connection, id }) => {

@@ -12,6 +12,7 @@ use super::feature_levels::{
     self, FEATURES, METADATA_VERSION, MetadataVersion, parse_metadata_version, parse_name_and_level,
 };
 use super::{Exception, Output, ToolError, ToolResult, ensure, java};
+use ottla_base::common::CompactSort;
 
 /// Shows and changes the levels of a cluster's features.
 #[derive(Parser)]
@@ -116,7 +117,7 @@ fn describe(admin: &mut Admin, node_id: Option<i32>, out: &mut Output) -> ToolRe
     }
     let mut response =
         admin.api_versions(node_id.map_or(RequestTarget::Any, RequestTarget::Node))?;
-    response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    response.supported_features.compact_sort_by(|a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
     for feature in &response.supported_features {

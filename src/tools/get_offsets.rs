@@ -6,7 +6,7 @@ use super::admin::{Admin, Bootstrap, EARLIEST, LATEST, partitions_in};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::topic_filter::TopicFilter;
 use super::{Output, ToolError, ToolResult, ensure, java};
-use ottla_base::common::{NO_OFFSET, TopicPartition};
+use ottla_base::common::{CompactSort, NO_OFFSET, TopicPartition};
 
 const ABOUT: &str = "Prints TOPIC:PARTITION:OFFSET for the start or end of partitions, or a time.";
 
@@ -61,7 +61,7 @@ fn print_offsets(options: &Options, brokers: &str, out: &mut Output) -> ToolResu
     let message = "Could not match any topic-partitions with the specified filters";
     ensure(!partitions.is_empty(), message)?;
     // Kafka sorts by the text, so partition 10 comes before partition 2.
-    partitions.sort_by_cached_key(TopicPartition::to_string);
+    partitions.compact_sort_by_key(TopicPartition::to_string);
     let offsets = admin.list_offsets(&partitions, timestamp);
     for partition in &partitions {
         match &offsets[partition] {

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Output, ToolError, ToolResult, argparse};
+use ottla_base::common::IntoBTree;
 use ottla_base::env::platform::IS_PORTABLE;
 use ottla_storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
@@ -68,7 +69,7 @@ fn parse_signal(name: &str) -> ToolResult<Signal> {
 impl StopArgs {
     /// Returns the process ids of the selected brokers.
     fn find_brokers(&self, proc: &Path, out: &mut Output) -> ToolResult<BTreeSet<i32>> {
-        let is_single_role = self.process_role.iter().collect::<BTreeSet<_>>().len() == 1;
+        let is_single_role = self.process_role.iter().into_btree_set().len() == 1;
         let mut brokers = BTreeSet::new();
         for entry in
             fs::read_dir(proc).map_err(|error| ToolError::from_file_error(proc, &error))?.flatten()

@@ -1,6 +1,8 @@
 //! Java's string hash, the order of its hash tables, and its producer's hash of keys. Clients see
 //! that order in Kafka's responses and in the output of its tools.
 
+use super::CompactSort;
+
 /// Java's `String.hashCode()`, computed over UTF-16 units with wrapping arithmetic.
 pub fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
@@ -14,7 +16,7 @@ pub fn sort_in_hash_order<T>(items: &mut [T], hash: impl Fn(&T) -> i32) {
 /// Like [`sort_in_hash_order`], for a `new HashMap<>(capacity)`.
 pub fn sort_in_sized_hash_order<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
     let buckets = capacity.max((items.len() * 4).div_ceil(3)).next_power_of_two();
-    items.sort_by_cached_key(|item| java_bucket(hash(item), buckets));
+    items.compact_sort_by_key(|item| java_bucket(hash(item), buckets));
 }
 
 /// The bucket of `hash` in a `HashMap` with that many `buckets`, which is a power of two.

@@ -8,6 +8,7 @@
 //! - `java_hash`: the order of Java's hash tables, and the partition of a key.
 //! - `lock`: a mutex without poisoning.
 //! - `millis`: a duration from Kafka's milliseconds.
+//! - `ordering`: sorting and collecting that are cheap to compile.
 //! - `secret`: values that must not be printed. `redaction`: secrets within other text.
 //! - `sharded`: counters and references that threads write without disturbing each other.
 //! - `text`: a client's text in the log.
@@ -25,6 +26,7 @@ mod invariant;
 mod java_hash;
 mod lock;
 mod millis;
+mod ordering;
 mod redaction;
 mod secret;
 mod sharded;
@@ -48,6 +50,7 @@ pub use java_hash::{
 };
 pub use lock::lock;
 pub use millis::{millis, parse_duration_ms};
+pub use ordering::{CompactSort, IntoBTree};
 pub use redaction::{hide_after_name, hide_argument, hide_in_value, hide_secrets};
 pub use secret::{Secret, is_same_secret};
 pub(crate) use sharded::SHARDS;

@@ -13,7 +13,7 @@ use crate::convert::{arc_str, optional_arc_str, optional_wire_str, wire_str};
 use crate::envelope::failure_outcome;
 use crate::error_mapping::Outcome;
 use crate::forwarding::ForwardedHandler;
-use ottla_base::common::{java_hash, sort_in_hash_order, sort_in_sized_hash_order};
+use ottla_base::common::{IntoBTree, java_hash, sort_in_hash_order, sort_in_sized_hash_order};
 use ottla_base::env::Env;
 use ottla_controller::security::{AlterQuotasParams, QuotaAlteration, RawQuotaEntity};
 use ottla_protocol::error::ErrorCode;
@@ -69,7 +69,9 @@ async fn find_unknown_hosts(env: &Env, alterations: &[QuotaAlteration]) -> BTree
 /// As in Kafka, the last of several parts with the same type counts.
 fn to_entity(entry: &request::EntryData) -> RawQuotaEntity {
     let parts = entry.entity.iter();
-    parts.map(|it| (arc_str(&it.entity_type), optional_arc_str(it.entity_name.as_ref()))).collect()
+    parts
+        .map(|it| (arc_str(&it.entity_type), optional_arc_str(it.entity_name.as_ref())))
+        .into_btree_map()
 }
 
 /// `ClientQuotaEntity.hashCode()`.

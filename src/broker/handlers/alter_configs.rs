@@ -6,6 +6,7 @@ use crate::convert::wire_str;
 use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::{Broker, ControllerApis, error_mapping};
+use ottla_base::common::CompactSort;
 use ottla_controller::{
     AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, ConfigOperation,
 };
@@ -64,7 +65,7 @@ impl ForwardedHandler for AlterConfigsRequest {
             ResourceOrder::new(resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
         response
             .responses
-            .sort_by_cached_key(|it| order.position(it.resource_type, &it.resource_name));
+            .compact_sort_by_key(|it| order.position(it.resource_type, &it.resource_name));
         response
     }
 }

@@ -8,6 +8,7 @@ use crate::Broker;
 use crate::duplicates::merge_topics;
 use crate::group_errors::{ErrorFields, default_error, group_error};
 use crate::share_state::state_error;
+use ottla_base::common::CompactSort;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::alter_share_group_offsets::{
@@ -65,7 +66,7 @@ async fn alter_offsets(
     }));
     // As in Kafka, unknown topics come first, and only with partitions.
     topics.retain(|topic| !(topic.topic_id.is_nil() && topic.partitions.is_empty()));
-    topics.sort_by_key(|topic| !topic.topic_id.is_nil());
+    topics.compact_sort_by_key(|topic| !topic.topic_id.is_nil());
     Ok(merge_topics(topics, |topic| topic.topic_name.clone(), |topic| &mut topic.partitions))
 }
 

@@ -8,7 +8,7 @@ use super::{Call, Handler};
 use crate::ControllerApis;
 use crate::convert::arc_str;
 use crate::error_mapping::node_result;
-use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
+use ottla_base::common::{BrokerId, IntoBTree, LeaderEpoch, TopicId};
 use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, DiskReport,
     FailDirectoriesParams, RaiseSchemaIdsParams, ReportHealthParams, ReportLogsParams,
@@ -56,7 +56,7 @@ async fn heartbeat(
     }
     if !request.highest_schema_ids.is_empty() {
         let ids = request.highest_schema_ids.iter().map(|it| (arc_str(&it.context), it.id));
-        let params = RaiseSchemaIdsParams { broker, broker_epoch, ids: ids.collect() };
+        let params = RaiseSchemaIdsParams { broker, broker_epoch, ids: ids.into_btree_map() };
         node_result(controller.submit(params).await)?;
     }
     for logs in request.replica_logs.chunks(ReportLogsParams::LOGS_MAX) {
@@ -115,7 +115,7 @@ fn to_disk_report(disks: &BrokerDisks) -> DiskReport {
         room_bytes: bytes(disks.room_bytes),
         log_bytes: logs
             .map(|it| ((TopicId(it.topic_id), it.partition_index), bytes(it.size_bytes)))
-            .collect(),
+            .into_btree_map(),
         other_log_bytes: bytes(disks.other_log_bytes),
     }
 }

@@ -11,6 +11,7 @@ use crate::partition_memory::PartitionMemoryError;
 use crate::throttling::throttle_time_ms;
 use crate::{Broker, ControllerApis};
 use ottla_base::common;
+use ottla_base::common::CompactSort;
 use ottla_config::ConfigEntry;
 use ottla_controller::{
     ControllerError, CreateTopicResult, CreateTopicsParams, CreatedTopic, InvalidRequestError,
@@ -40,7 +41,7 @@ impl Handler<ControllerApis> for CreateTopicsRequest {
         let has_work = any_occurs_once(names.filter(|name| *name != METADATA_TOPIC));
         match controller.submit_within(params, has_work.then_some(request.timeout_ms)).await {
             Ok(mut results) => {
-                results.sort_by_key(rank);
+                results.compact_sort_by_key(rank);
                 CreateTopicsResponse::default()
                     .with_throttle_time_ms(throttle_time_ms(quota.throttle_time()))
                     .with_topics(results.into_iter().map(topic_result).collect())

@@ -6,6 +6,7 @@ use indexmap::IndexSet;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::group_errors::{ErrorFields, default_error, group_error};
+use ottla_base::common::CompactSort;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as TopicResult;
 use ottla_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
@@ -43,6 +44,6 @@ async fn delete_offsets(
         result.with_error_code(code).with_error_message(message)
     }));
     // As in Kafka, failures come last.
-    results.sort_by_key(|result| result.error_code);
+    results.compact_sort_by_key(|result| result.error_code);
     Ok(results)
 }

@@ -9,7 +9,7 @@ use crate::convert::optional_arc_str;
 use crate::group_errors::{ErrorFields, default_error, group_error};
 use crate::repeats::RepeatBudget;
 use crate::share_state::{list_end_offsets, state_error};
-use ottla_base::common::{NO_OFFSET, Offset, TopicId, TopicPartition};
+use ottla_base::common::{CompactSort, IntoBTree, NO_OFFSET, Offset, TopicId, TopicPartition};
 use ottla_coordinator::group::GroupId;
 use ottla_coordinator::group::consumer::AssignedTopic;
 use ottla_coordinator::share::{
@@ -69,7 +69,7 @@ async fn describe_group(
         })),
     };
     // As in Kafka, unknown topics come last.
-    topics.sort_by_key(|topic| topic.id == TopicId::NONE);
+    topics.compact_sort_by_key(|topic| topic.id == TopicId::NONE);
     let summaries = read_summaries(broker, id, &topics).await;
     let end_offsets = list_end_offsets(broker, summaries.keys().cloned().collect()).await;
     Ok(Vec::from_iter(topics.into_iter().map(|topic| {
@@ -101,7 +101,7 @@ async fn read_summaries(
     }
     let (names, operations): (Vec<_>, Vec<_>) = reads.into_iter().unzip();
     let results = (*broker.share_persister).clone().call_all(operations).await;
-    names.into_iter().zip(results).collect()
+    names.into_iter().zip(results).into_btree_map()
 }
 
 fn describe_partition(

@@ -7,7 +7,7 @@ use crate::convert::wire_str;
 use crate::error_mapping::Outcome;
 use crate::forwarding::{ForwardedHandler, forward};
 use crate::{Broker, ControllerApis, error_mapping, loggers};
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, CompactSort};
 use ottla_base::telemetry::loggers::global;
 use ottla_config::BrokerConfig;
 use ottla_controller::{
@@ -151,7 +151,7 @@ fn in_request_order(
 ) -> IncrementalAlterConfigsResponse {
     let resources = request.resources.iter();
     let order = ResourceOrder::new(resources.map(|it| (it.resource_type, &*it.resource_name)));
-    responses.sort_by_cached_key(|it| order.position(it.resource_type, &it.resource_name));
+    responses.compact_sort_by_key(|it| order.position(it.resource_type, &it.resource_name));
     IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
 

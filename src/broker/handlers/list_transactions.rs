@@ -7,7 +7,7 @@ use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::wire_str;
 use crate::error_mapping;
-use ottla_base::common::ProducerId;
+use ottla_base::common::{IntoBTree, ProducerId};
 use ottla_coordinator::txn::{TxnFilter, TxnListing, TxnState};
 use ottla_protocol::StrBytes;
 use ottla_protocol::error::ErrorCode;
@@ -32,8 +32,13 @@ impl Handler for ListTransactionsRequest {
         let unknown = names.iter().filter(|name| !is_known_state(name) && seen.insert(&***name));
         let response = response.with_unknown_state_filters(unknown.cloned().collect());
         let filter = TxnFilter {
-            states: (!names.is_empty()).then(|| names.iter().filter_map(parse_state).collect()),
-            producer_ids: request.producer_id_filters.iter().map(|id| ProducerId(**id)).collect(),
+            states: (!names.is_empty())
+                .then(|| names.iter().filter_map(parse_state).into_btree_set()),
+            producer_ids: request
+                .producer_id_filters
+                .iter()
+                .map(|id| ProducerId(**id))
+                .into_btree_set(),
             longer_than_ms: request.duration_filter,
             pattern,
         };

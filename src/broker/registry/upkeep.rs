@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::{CONTROLLER_WAIT_MAX, TIMEOUT};
 use crate::Broker;
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{IntoBTree, Offset, lock};
 use ottla_controller::RaiseSchemaIdsParams;
 use ottla_registry::{ApiError, Code};
 
@@ -104,7 +104,7 @@ impl Broker {
         let broker_epoch = self.image().broker(self.id).map_or(-1, |it| it.epoch);
         let deadline = self.env.clock.deadline_in(CONTROLLER_WAIT_MAX);
         for ids in Vec::from_iter(ids).chunks(CONTEXTS_PER_REPORT) {
-            let ids = ids.iter().cloned().collect();
+            let ids = ids.iter().cloned().into_btree_map();
             let report = RaiseSchemaIdsParams { broker: self.id, broker_epoch, ids };
             let result = self.controller.submit(report, deadline).await;
             result.map_err(|error| {

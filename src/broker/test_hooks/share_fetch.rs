@@ -1,14 +1,12 @@
 //! What a ShareFetch needs under `--test`: it has a session, and it both changes state and waits.
 
-use std::collections::BTreeSet;
-
 use super::TestHooks;
 use super::observed::ObservedCall;
 use crate::Broker;
 use crate::handlers::Serving;
 use crate::items::Item;
 use crate::share_delivery::{forgotten_partitions, session_key};
-use ottla_base::common::TopicId;
+use ottla_base::common::{IntoBTree, TopicId};
 use ottla_net::{IncomingRequest, RequestProgress};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::ShareFetchRequest;
@@ -23,7 +21,7 @@ impl ObservedCall {
         let Some(key) = session_key(fetch.group_id.as_ref(), fetch.member_id.as_ref()) else {
             return;
         };
-        let mut excluded: BTreeSet<_> = forgotten_partitions(&fetch).collect();
+        let mut excluded = forgotten_partitions(&fetch).into_btree_set();
         for topic in &fetch.topics {
             let to_id = |index| TopicIdPartition { topic_id: TopicId(topic.topic_id), index };
             excluded.extend(topic.partitions.iter().map(|it| to_id(it.partition_index)));

@@ -15,7 +15,7 @@ use crate::per_listener::listener_key;
 use crate::startup::sources::StartupSources;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::listeners::Listeners;
-use ottla_base::common::Secret;
+use ottla_base::common::{IntoBTree, Secret};
 use ottla_base::env::Files;
 
 const CONFIG_DIRS: [&str; 3] =
@@ -62,7 +62,7 @@ impl BitnamiVariables {
             Some((name, (Secret::new(value), origin)))
         };
         let mounted_dir = sources.mounted_config_dir().map(str::to_owned);
-        Self { values: names.into_iter().filter_map(take).collect(), mounted_dir }
+        Self { values: names.into_iter().filter_map(take).into_btree_map(), mounted_dir }
     }
 
     /// Adds the settings for the secured listeners among those of `statics`.

@@ -5,6 +5,7 @@ use super::sources::StartupSources;
 use super::variables::strip_quotes;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::{ConfigMap, encoding, properties};
+use ottla_base::common::IntoBTree;
 
 /// The variables whose words reach Kafka's JVM as options. A later one overrides an earlier one.
 pub(crate) const VARIABLES: [&str; 11] = [
@@ -32,7 +33,10 @@ impl StartupSources {
     pub fn java_properties(&self) -> ConfigMap {
         let mut statics = StaticConfig::default();
         apply(&mut statics, self);
-        statics.java_properties().map(|(name, value, _)| (name.into(), value.into())).collect()
+        statics
+            .java_properties()
+            .map(|(name, value, _)| (name.into(), value.into()))
+            .into_btree_map()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::page::PageResult;
 use crate::query::Query;
 use crate::text::link;
 use crate::visit::Visit;
-use ottla_base::common::{BrokerId, quoted};
+use ottla_base::common::{BrokerId, CompactSort, IntoBTree, quoted};
 use ottla_broker::activity::{
     ActivityReport, Address, Cause, ClientKey, ClientReport, Failure, Subject,
 };
@@ -75,7 +75,7 @@ impl Query for ActivityQuery {
                 .advertised_for(&own.name, own.port, "")
                 .is_some_and(|it| it.1 != own.port)
         });
-        let mapped_ports = mapped.map(|own| (own.name.clone(), own.port)).collect();
+        let mapped_ports = mapped.map(|own| (own.name.clone(), own.port)).into_btree_map();
         Ok(NodeActivity { report, host_name: broker.env.net.host_name(), mapped_ports })
     }
 }
@@ -149,8 +149,7 @@ impl Census {
     pub fn take(visit: &Visit, watched_id: Option<&str>) -> PageResult<Self> {
         visit.require(AclOperation::Describe, Resource::Cluster)?;
         let answers = visit.ask_all(&ActivityQuery { watched_id: watched_id.map(str::to_owned) });
-        let mut nodes =
-            BTreeMap::from_iter(answers.by_node.into_iter().map(|(id, node)| (id.0, node)));
+        let mut nodes = answers.by_node.into_iter().map(|(id, node)| (id.0, node)).into_btree_map();
         let mut sightings = BTreeMap::<_, Vec<_>>::new();
         for (&node_id, node) in &mut nodes {
             let now_ms = node.report.now_ms;
@@ -161,7 +160,7 @@ impl Census {
         let mut clients =
             Vec::from_iter(sightings.into_iter().map(|(key, all)| Client::join(visit, key, all)));
         note_connections(&mut clients);
-        clients.sort_by_key(|it| if it.open_connections > 0 { -1 } else { it.age_ms });
+        clients.compact_sort_by_key(|it| if it.open_connections > 0 { -1 } else { it.age_ms });
         let mut routes = BTreeMap::<_, BTreeSet<_>>::new();
         for client in &clients {
             let reached = client.addresses.iter().filter(|it| client.has_worked_at(it.node_id));
@@ -186,13 +185,13 @@ impl Sighting {
 impl Client {
     fn join(visit: &Visit, key: ClientKey, mut sightings: Vec<Sighting>) -> Self {
         let age_ms = |it: &Sighting| it.now_ms - it.report.last_ms;
-        sightings.sort_by_key(age_ms);
+        sightings.compact_sort_by_key(age_ms);
         let reports = || sightings.iter().map(|it| &it.report);
         Self {
             open_connections: reports().map(|it| u64::from(it.open_connections)).sum(),
             total_connections: reports().map(|it| it.total_connections).sum(),
             age_ms: sightings.first().map_or(0, age_ms),
-            subjects: reports().flat_map(|it| &it.subjects).cloned().collect(),
+            subjects: reports().flat_map(|it| &it.subjects).cloned().into_btree_set(),
             addresses: reports()
                 .map(|it| &it.addresses)
                 .find(|it| !it.is_empty())

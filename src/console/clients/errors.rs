@@ -8,7 +8,7 @@ use crate::survey::GroupSurvey;
 use crate::text::NumberText;
 use crate::topics::Example;
 use crate::visit::Visit;
-use ottla_base::common::quoted;
+use ottla_base::common::{CompactSort, quoted};
 use ottla_broker::activity::{
     Cause, ClientKey, ErrorClass, ErrorEntry, Failure, FailureKind, SecurityFault, Subject, shorten,
 };
@@ -60,7 +60,7 @@ impl ClientError {
         let entries =
             sightings.iter().flat_map(|it| it.report.errors.iter().map(|entry| (it.now_ms, entry)));
         let mut entries = Vec::from_iter(entries);
-        entries.sort_by_key(|(now_ms, entry)| now_ms - entry.last_ms);
+        entries.compact_sort_by_key(|(now_ms, entry)| now_ms - entry.last_ms);
         let mut subjects = sightings.iter().flat_map(|it| &it.report.subjects);
         let is_only_member = subjects.any(|it| matches!(it, Subject::Group(_)))
             && !sightings.iter().any(|it| it.has_used(PRODUCER_KEYS));

@@ -19,6 +19,7 @@ use crate::survey::{GroupSurvey, Survey};
 use crate::text::NumberText;
 use crate::visit::Visit;
 use census::{ActivityQuery, Census, Client};
+use ottla_base::common::CompactSort;
 use ottla_broker::activity::{FailureKind, RECENT_MS, SecurityFault, Subject, shorten};
 
 const FINDINGS_MAX: usize = 4;
@@ -134,7 +135,7 @@ fn recent_findings<'a>(
 
 /// Keeps the gravest few, and one of those that have the same remedy.
 fn summarize(mut findings: Vec<(Trouble<'_>, Finding)>) -> Vec<Finding> {
-    findings.sort_by_key(|(_, it)| it.severity);
+    findings.compact_sort_by_key(|(_, it)| it.severity);
     let mut troubles = Vec::new();
     let mut shown: Vec<Finding> = Vec::new();
     let mut other_links = BTreeSet::new();

@@ -13,6 +13,7 @@ use crate::params::Pager;
 use crate::parts::{Finding, Severity};
 use crate::text::{NumberText, link};
 use crate::visit::Visit;
+use ottla_base::common::{CompactSort, IntoBTree};
 use ottla_broker::activity::{RequestEntry, Subject, shorten};
 use ottla_protocol::api::ApiKey;
 
@@ -62,7 +63,7 @@ pub fn list(visit: &Visit) -> PageResult {
             || subjects.iter().any(|it| matches(it.resource().name()))
     });
     let mut rows = Vec::from_iter(clients.map(|client| ClientRow::new(census, client)));
-    rows.sort_by_key(|row| row.trouble.is_empty());
+    rows.compact_sort_by_key(|row| row.trouble.is_empty());
     let pager = params.paginate(&mut rows);
     let mut findings = super::problems_in(census);
     findings.retain(|it| it.severity != Severity::Note && !params.has("q"));
@@ -139,7 +140,7 @@ pub fn show(visit: &Visit) -> PageResult {
         clients.iter().filter_map(|it| super::address_finding(census, it)).collect(),
     );
     let mut errors = Vec::from_iter(clients.iter().copied().flat_map(|it| &it.errors));
-    errors.sort_by_key(|it| (it.is_routine, it.age_ms));
+    errors.compact_sort_by_key(|it| (it.is_routine, it.age_ms));
     let (routine_errors, errors) = errors.into_iter().take(ROWS_MAX).partition(|it| it.is_routine);
     let requests = clients.iter().copied().flat_map(|it| &it.sightings).flat_map(|it| {
         it.report.requests.iter().map(move |entry| RequestRow {
@@ -149,10 +150,11 @@ pub fn show(visit: &Visit) -> PageResult {
         })
     });
     let mut requests = Vec::from_iter(requests);
-    requests.sort_by_key(|it| it.age_ms);
+    requests.compact_sort_by_key(|it| it.age_ms);
     requests.truncate(ROWS_MAX);
     let pager = visit.params.paginate(&mut clients);
-    let subjects = clients.iter().flat_map(|it| &it.subjects).take(ROWS_MAX).cloned().collect();
+    let subjects =
+        clients.iter().flat_map(|it| &it.subjects).take(ROWS_MAX).cloned().into_btree_set();
     let name = if id.is_empty() { "(no client id)" } else { id.as_str() };
     visit.live_page(
         name,

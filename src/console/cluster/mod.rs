@@ -19,6 +19,7 @@ use crate::query::QueryRoute;
 use crate::text::NumberText;
 use crate::visit::Visit;
 use nodes::Node;
+use ottla_base::common::CompactSort;
 use ottla_security::{AclOperation, Resource};
 use quorum::Quorum;
 
@@ -45,7 +46,7 @@ fn show(visit: &Visit) -> PageResult {
     let mut nodes = nodes::list(visit, &quorum);
     nodes::count_replicas(&mut nodes, &visit.image());
     let mut findings = Vec::from_iter(node_problems(&quorum, &nodes).chain(other_problems(visit)));
-    findings.sort_by_key(|it| it.severity);
+    findings.compact_sort_by_key(|it| it.severity);
     let page = ClusterPage {
         frame: &visit.frame,
         cluster_id: &visit.broker().cluster_id,

@@ -1,13 +1,11 @@
 //! Each node's roles and state, from the metadata, the quorum, its own answer and `--brokers`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::quorum::Quorum;
 use super::report::{Report, ReportQuery};
 use crate::LocalNode;
 use crate::parts::{Finding, FindingKind, Severity};
 use crate::visit::Visit;
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, IntoBTree};
 use ottla_metadata::{Endpoint, Image};
 
 pub struct Node<'a> {
@@ -59,8 +57,8 @@ impl<'a> NodeState<'a> {
 /// All nodes by ascending id.
 pub fn list<'a>(visit: &'a Visit, quorum: &Quorum) -> Vec<Node<'a>> {
     let (image, own, locals) = (visit.image(), visit.broker(), &visit.frame.local_nodes);
-    let mut reports = BTreeMap::from_iter(visit.ask_all(&ReportQuery).by_node);
-    let mut controllers = BTreeSet::from_iter(image.controllers().map(|it| it.id));
+    let mut reports = visit.ask_all(&ReportQuery).by_node.into_btree_map();
+    let mut controllers = image.controllers().map(|it| it.id).into_btree_set();
     controllers.extend(quorum.members.iter().filter(|it| it.is_voter).map(|it| BrokerId(it.id)));
     controllers.extend(own.local_controller.as_ref().map(|it| it.id));
     let mut ids = controllers.clone();

@@ -15,7 +15,7 @@ use crate::survey::{GroupPhase, GroupSurvey, Survey, TypedGroup, ask_leaders, co
 use crate::text::{LagText, NumberText};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply, clients};
-use ottla_base::common::{BrokerId, quoted};
+use ottla_base::common::{BrokerId, CompactSort, quoted};
 use ottla_coordinator::group::{GroupOverview, MemberOverview, Rebalance};
 use ottla_lag::{Lag, LogsQuery, PartitionLag};
 use ottla_security::{AclOperation, Resource};
@@ -73,7 +73,7 @@ pub fn show(visit: &Visit) -> PageResult {
     if has_all_topics {
         findings.extend(member_findings::notes(&group, now_ms));
     }
-    findings.sort_by_key(|it| it.severity);
+    findings.compact_sort_by_key(|it| it.severity);
     findings.truncate(FINDINGS_MAX);
     let chart = Chart::of(group.topics.iter().map(|it| &it.history), "Lag");
     let mut partitions = Vec::from_iter(
@@ -83,7 +83,7 @@ pub fn show(visit: &Visit) -> PageResult {
             .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it))),
     );
     if params.get("sort") == "lag" {
-        partitions.sort_by_key(|it| it.1.lag.map_or(1, |lag| -lag.records));
+        partitions.compact_sort_by_key(|it| it.1.lag.map_or(1, |lag| -lag.records));
     }
     let page = GroupPage {
         params,

@@ -12,7 +12,7 @@ use crate::query::Query;
 use crate::survey::{GroupSurvey, TypedGroup};
 use crate::text::{LagText, NumberText, link};
 use crate::visit::Visit;
-use ottla_base::common::{ProducerId, quoted};
+use ottla_base::common::{IntoBTree, ProducerId, quoted};
 use ottla_coordinator::group::{GroupOverview, RebalanceReason};
 use ottla_coordinator::txn::TxnFilter;
 use ottla_lag::{PartitionLag, RetentionLimit, TopicLag};
@@ -64,11 +64,11 @@ pub struct TransactionNames(BTreeSet<i64>);
 impl TransactionNames {
     pub fn of(visit: &Visit, group: &GroupSurvey) -> BTreeMap<i64, String> {
         let held = group.topics.iter().flat_map(|it| &it.partitions).filter(|it| is_held(it));
-        let query = Self(held.filter_map(|it| it.log?.open_producer).collect());
+        let query = Self(held.filter_map(|it| it.log?.open_producer).into_btree_set());
         if query.0.is_empty() {
             return BTreeMap::new();
         }
-        visit.ask_all(&query).by_node.into_iter().flat_map(|it| it.1).collect()
+        visit.ask_all(&query).by_node.into_iter().flat_map(|it| it.1).into_btree_map()
     }
 }
 
@@ -77,7 +77,7 @@ impl Query for TransactionNames {
     type Answer = Vec<(i64, String)>;
 
     fn answer(&self, visit: &Visit) -> PageResult<Self::Answer> {
-        let producer_ids = self.0.iter().copied().map(ProducerId).collect();
+        let producer_ids = self.0.iter().copied().map(ProducerId).into_btree_set();
         let filter = TxnFilter { producer_ids, longer_than_ms: -1, ..Default::default() };
         let mut listings =
             visit.wait(|broker| async move { broker.txns.list(filter).await })?.unwrap_or_default();
@@ -258,7 +258,7 @@ fn stalled(group: &GroupOverview, topic: &TopicLag, now_ms: i64) -> Option<Findi
             && wait_ms(it) >= STALL_MS
     };
     let busy_members =
-        BTreeSet::from_iter(topic.partitions.iter().filter(has_worked).map(|it| it.position.owner));
+        topic.partitions.iter().filter(has_worked).map(|it| it.position.owner).into_btree_set();
     let (first, place) = select(topic, |it| {
         is_readable(it)
             && wait_ms(it).min(silence_ms(group, it, now_ms)) >= STALL_MS
@@ -340,7 +340,7 @@ pub fn remedy(topic: &TopicLag, now_ms: i64) -> Remedy {
     let mean_rate = |all: &[&PartitionLag]| {
         all.iter().filter_map(|it| it.log).map(|log| log.rate).sum::<f64>() / all.len() as f64
     };
-    let late_owners = BTreeSet::from_iter(late.iter().map(|it| it.position.owner));
+    let late_owners = late.iter().map(|it| it.position.owner).into_btree_set();
     if late_owners.len() < late.len() {
         Remedy::MoreMembers
     } else if others.is_empty() {

@@ -14,6 +14,7 @@ use crate::text::{LagText, NumberText};
 use crate::topics::{find_topic, may_change};
 use crate::visit::Visit;
 use crate::{Params, clients};
+use ottla_base::common::CompactSort;
 use ottla_broker::activity::shorten;
 use ottla_coordinator::group::GroupOverview;
 use ottla_lag::{Lag, TopicLag};
@@ -73,13 +74,13 @@ fn list(visit: &Visit, title: &str, topic: &str) -> PageResult {
         may_see_members(visit, &group.overview).then_some(group.overview.members.len())
     };
     match params.get("sort") {
-        "state" => groups.sort_by_cached_key(|&group| {
+        "state" => groups.compact_sort_by_key(|&group| {
             let worst = trouble(group).map(|it| it.severity);
             (worst.is_none(), worst, &group.overview.state)
         }),
-        "members" => groups.sort_by_cached_key(|it| Reverse(member_count(it))),
-        "lag" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.records))),
-        "time" => groups.sort_by_cached_key(|it| Reverse(lag(it).map(|lag| lag.time_ms))),
+        "members" => groups.compact_sort_by_key(|it| Reverse(member_count(it))),
+        "lag" => groups.compact_sort_by_key(|it| Reverse(lag(it).map(|lag| lag.records))),
+        "time" => groups.compact_sort_by_key(|it| Reverse(lag(it).map(|lag| lag.time_ms))),
         _ => {}
     }
     let pager = params.paginate(&mut groups);

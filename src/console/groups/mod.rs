@@ -21,7 +21,7 @@ use crate::survey::{GroupSurvey, GroupsQuery, Survey, TypedGroup};
 use crate::text::{NumberText, link};
 use crate::visit::Visit;
 use lag_findings::{TransactionNames, Transactions};
-use ottla_base::common::{BrokerId, quoted};
+use ottla_base::common::{BrokerId, CompactSort, quoted};
 use ottla_coordinator::group::GroupOverview;
 use ottla_metadata::GROUP_TOPIC;
 use ottla_security::{AclOperation, Resource};
@@ -53,7 +53,7 @@ pub fn problems(visit: &Visit) -> Vec<Finding> {
     let mut troubled = Vec::from_iter(
         survey.groups.iter().filter(|it| it.trouble.is_some() && may_see_group(visit, it)),
     );
-    troubled.sort_by_key(|it| (it.overview.members.is_empty(), it.trouble));
+    troubled.compact_sort_by_key(|it| (it.overview.members.is_empty(), it.trouble));
     let transactions = Transactions::of(visit, troubled.iter().copied());
     let mut findings = troubled.into_iter().filter_map(|group| {
         let (finding, id) = (visible_trouble(visit, group, &transactions)?, &group.overview.id);
@@ -88,7 +88,7 @@ fn troubles(group: &GroupSurvey, transactions: &Transactions, now_ms: i64) -> Ve
         findings.retain(|it| it.kind != FindingKind::Stall);
         findings.push(finding);
     }
-    findings.sort_by_key(|it| it.severity);
+    findings.compact_sort_by_key(|it| it.severity);
     findings
 }
 

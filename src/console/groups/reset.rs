@@ -12,7 +12,7 @@ use crate::survey::{TypedGroup, ask_leaders};
 use crate::text::{NumberText, TIME_FORMS, link, parse_time_ms};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
-use ottla_base::common::{BrokerId, Offset, quoted};
+use ottla_base::common::{BrokerId, CompactSort, IntoBTree, Offset, quoted};
 use ottla_coordinator::group::GroupOverview;
 use ottla_lag::{LogsQuery, PartitionSurvey};
 use ottla_security::{AclOperation, Resource};
@@ -157,14 +157,14 @@ fn plan(visit: &Visit, group: &GroupOverview) -> PageResult<Vec<OffsetChange>> {
             visit.require(AclOperation::Describe, Resource::Topic(name)).map(|()| vec![name])?
         }
     };
-    let topics = names.iter().map(|name| (name.to_string(), Default::default())).collect();
+    let topics = names.iter().map(|name| (name.to_string(), Default::default())).into_btree_map();
     let (logs, _) = ask_leaders(visit, &LogsQuery { wants_all: false, topics });
     let image = visit.image();
     let offsets = group
         .topics
         .iter()
         .flat_map(|topic| topic.1.iter().map(|it| ((topic.0.as_str(), it.index), it.offset)));
-    let (offsets, mut by_leader) = (BTreeMap::from_iter(offsets), BTreeMap::<_, Vec<_>>::new());
+    let (offsets, mut by_leader) = (offsets.into_btree_map(), BTreeMap::<_, Vec<_>>::new());
     for name in names {
         let topic = image.topic(name).ok_or_else(|| {
             PageError::not_found(format!("There is no topic {}. Check its name.", quoted(name)))
@@ -195,7 +195,7 @@ fn plan(visit: &Visit, group: &GroupOverview) -> PageResult<Vec<OffsetChange>> {
             .try_for_each(|(leader, changes)| look_up_time(visit, *leader, changes, time_ms))?;
     }
     let mut changes = Vec::from_iter(by_leader.into_values().flatten());
-    changes.sort_by(|a, b| (&a.topic, a.log.index).cmp(&(&b.topic, b.log.index)));
+    changes.compact_sort_by(|a, b| (&a.topic, a.log.index).cmp(&(&b.topic, b.log.index)));
     Ok(changes)
 }
 

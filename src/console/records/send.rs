@@ -21,7 +21,7 @@ use crate::text::link;
 use crate::topics::{find_topic, may_change, refuse_internal};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
-use ottla_base::common::{key_partition, quoted};
+use ottla_base::common::{CompactSort, key_partition, quoted};
 use ottla_metadata::TopicImage;
 use ottla_protocol::batch::{Record, RecordHeader};
 use ottla_registry::{SchemaId, Side};
@@ -126,7 +126,7 @@ fn subjects(visit: &Visit, topic: &str) -> Vec<String> {
         visit.has_registry().then(|| visit.read_registry("/subjects", None).ok()).flatten();
     let mut subjects: Vec<String> =
         subjects.and_then(|it| serde_json::from_value(it).ok()).unwrap_or_default();
-    subjects.sort_by_key(|subject| subject.rsplit_once('-').is_none_or(|it| it.0 != topic));
+    subjects.compact_sort_by_key(|subject| subject.rsplit_once('-').is_none_or(|it| it.0 != topic));
     subjects.truncate(CHOICES_MAX);
     subjects
 }

@@ -12,7 +12,7 @@ use crate::PageError;
 use crate::page::PageResult;
 use crate::text::wire;
 use crate::visit::Visit;
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
 use ottla_base::env::{Instant, Shortage};
 use ottla_protocol::batch::{self, BatchError, EndTxnMarker};
 use ottla_protocol::error::ErrorCode;
@@ -335,7 +335,7 @@ fn label_batches(
 ) -> Result<Vec<Batch>, BatchError> {
     let Some(ResponseRecords::InMemory(bytes)) = data.records else { return Ok(Vec::new()) };
     let mut coming = data.aborted_transactions.unwrap_or_default();
-    coming.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
+    coming.compact_sort_by_key(|it| std::cmp::Reverse(it.first_offset));
     let mut aborting = HashSet::new();
     let labelled = batch::batches(&bytes).map(|batch| {
         let (header, bytes) = batch?;

@@ -16,7 +16,7 @@ use super::source::{EARLIEST, LATEST, LocalTopic};
 use crate::page::PageResult;
 use crate::query::Query;
 use crate::visit::Visit;
-use ottla_base::common::{BrokerId, Offset};
+use ottla_base::common::{BrokerId, IntoBTree, Offset};
 
 /// Well below the time for which a page waits for other nodes.
 const STEP_TIME: Duration = Duration::from_millis(700);
@@ -127,7 +127,7 @@ impl StepQuery {
     }
 
     fn gather(&self, visit: &Visit, query: &impl Query<Answer = Step>) -> Step {
-        let mut leaders = BTreeSet::from_iter(self.spans.iter().map(|it| BrokerId(it.leader)));
+        let mut leaders = self.spans.iter().map(|it| BrokerId(it.leader)).into_btree_set();
         let answers = match leaders.first() {
             None => Vec::new(),
             Some(&id) if leaders.len() == 1 => {

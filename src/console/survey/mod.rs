@@ -15,7 +15,7 @@ use crate::parts::Chart;
 use crate::query::{Query, QueryRoute};
 use crate::text::NumberText;
 use crate::visit::Visit;
-use ottla_base::common::{BrokerId, TopicId};
+use ottla_base::common::{BrokerId, CompactSort, TopicId};
 use ottla_base::env::Instant;
 use ottla_lag::{History, Lag, LogReports, LogsAnswer, LogsQuery, PartitionSurvey, count_items};
 use ottla_metadata::GROUP_TOPIC;
@@ -103,7 +103,7 @@ impl Survey {
             .is_some_and(|topic| topic.partitions.values().any(|it| it.leader.is_none()));
         let lacks_groups = has_offline_shard || answers.by_node.iter().any(|it| !it.1.is_complete);
         let mut overviews = Vec::from_iter(answers.by_node.into_iter().flat_map(|it| it.1.groups));
-        overviews.sort_by(|a, b| a.id.cmp(&b.id));
+        overviews.compact_sort_by(|a, b| a.id.cmp(&b.id));
         overviews.dedup_by(|a, b| a.id == b.id);
         let (query, time) =
             (LogsQuery { wants_all: true, ..LogsQuery::of(&overviews) }, clock.now());
@@ -141,7 +141,7 @@ impl Survey {
             }
             group.trouble = crate::groups::worst_trouble(group, now_ms);
         }
-        topics.values_mut().for_each(|topic| topic.readers.sort_by_key(|it| -it.1.records));
+        topics.values_mut().for_each(|topic| topic.readers.compact_sort_by_key(|it| -it.1.records));
         let mut silent_nodes = [answers.silent_nodes, silent_leaders].concat();
         silent_nodes.sort();
         silent_nodes.dedup();

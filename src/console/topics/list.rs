@@ -13,7 +13,7 @@ use crate::survey::{Survey, TopicSurvey};
 use crate::text::{LagText, NumberText};
 use crate::visit::Visit;
 use crate::{Params, clients, cluster, groups, transactions};
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, CompactSort};
 use ottla_lag::Lag;
 use ottla_security::{AclOperation, Resource};
 
@@ -73,7 +73,7 @@ pub fn show(visit: &Visit) -> PageResult {
     let (params, survey, image) = (&visit.params, Survey::of(visit), visit.image());
     let screens = [cluster::problems, transactions::problems, groups::problems, clients::problems];
     let mut findings = Vec::from_iter(screens.iter().flat_map(|problems| problems(visit)));
-    findings.sort_by_key(|it| it.severity);
+    findings.compact_sort_by_key(|it| it.severity);
     findings.truncate(FINDINGS_MAX);
     let (findings, folded_findings) = findings.split_at(findings.len().min(OPEN_FINDINGS_MAX));
 
@@ -84,7 +84,7 @@ pub fn show(visit: &Visit) -> PageResult {
             && visit.allows(AclOperation::Describe, Resource::Topic(name))
     }));
     let order = params.get("sort");
-    names.sort_by_cached_key(|name| {
+    names.compact_sort_by_key(|name| {
         Reverse(match order {
             "partitions" => image.topic(name).map(|it| it.partition_count().into()),
             "size" => survey.topic(name).map(|it| it.size_bytes as i64),

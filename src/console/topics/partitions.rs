@@ -13,7 +13,7 @@ use crate::parts::Finding;
 use crate::survey::{Survey, TopicSurvey};
 use crate::text::NumberText;
 use crate::visit::Visit;
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, CompactSort};
 use ottla_lag::PartitionSurvey;
 use ottla_metadata::{PartitionRegistration, TopicImage};
 use ottla_security::AclOperation;
@@ -56,8 +56,8 @@ pub fn show(visit: &Visit) -> PageResult {
         }
     }));
     match params.get("sort") {
-        "state" => rows.sort_by_key(|row| row.health),
-        "size" => rows.sort_by_key(|row| Reverse(row.survey.map(|it| it.size_bytes))),
+        "state" => rows.compact_sort_by_key(|row| row.health),
+        "size" => rows.compact_sort_by_key(|row| Reverse(row.survey.map(|it| it.size_bytes))),
         _ => {}
     }
     let page = PartitionsPage {

@@ -7,6 +7,7 @@ use crate::Params;
 use crate::page::PageResult;
 use crate::text::NumberText;
 use crate::visit::Visit;
+use ottla_base::common::CompactSort;
 use ottla_config::{ConfigEntry, ConfigSource};
 use ottla_security::{AclOperation, Resource};
 
@@ -91,7 +92,7 @@ pub fn show(visit: &Visit) -> PageResult {
     let mut entries = visit.broker().config.load().describe_topic(&overrides, &[]);
     let is_wanted = params.name_filter();
     entries.retain(|it| refusal.is_none() && is_wanted(&it.name));
-    entries.sort_by_cached_key(|it| {
+    entries.compact_sort_by_key(|it| {
         (it.source as i8, !COMMON_KEYS.contains(&&*it.name), it.name.clone())
     });
     let page = SettingsPage {

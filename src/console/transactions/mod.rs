@@ -18,7 +18,7 @@ use crate::text::NumberText;
 use crate::topics::find_topic;
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};
-use ottla_base::common::{BrokerId, quoted};
+use ottla_base::common::{BrokerId, IntoBTree, quoted};
 use ottla_security::{AclOperation, Resource};
 use overview::{Overview, list_holds};
 use queries::{AbortQuery, Hold, HoldsQuery, ShardsQuery, Transaction};
@@ -96,7 +96,7 @@ pub fn problems_by_place(visit: &Visit) -> BTreeMap<(String, i32, i64), Finding>
             Some(((it.topic.clone(), it.index, it.first_offset?), problem.clone()?))
         })
     });
-    hanging.chain(long).map(|(place, it)| (place, it.at("transactions"))).collect()
+    hanging.chain(long).map(|(place, it)| (place, it.at("transactions"))).into_btree_map()
 }
 
 impl Hold {

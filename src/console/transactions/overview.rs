@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use super::queries::{Hold, HoldsQuery, ShardsQuery, Transaction};
 use crate::visit::Visit;
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, CompactSort};
 use ottla_metadata::TXN_TOPIC;
 
 pub struct Overview {
@@ -41,7 +41,7 @@ impl Overview {
             }
         }
         is_complete &= shard_count == topic.map_or(0, |it| it.partition_count());
-        transactions.sort_by_key(|it| (Reverse(it.age_ms), it.producer_id));
+        transactions.compact_sort_by_key(|it| (Reverse(it.age_ms), it.producer_id));
         let orphans = match_holds(&mut transactions, holds, || list_holds(visit));
         Self { transactions, orphans, is_complete, silent_nodes: answers.silent_nodes }
     }
@@ -62,7 +62,7 @@ fn match_holds(
     }
     let mut orphans = if unclaimed.is_empty() { Vec::new() } else { list_again() };
     orphans.retain(|it| unclaimed.get(&it.key()) == Some(&it.first_offset));
-    orphans.sort_by_key(|it| Reverse(it.idle_ms));
+    orphans.compact_sort_by_key(|it| Reverse(it.idle_ms));
     orphans
 }
 

@@ -9,6 +9,7 @@ use crate::page::PageResult;
 use crate::query::{Change, Query};
 use crate::visit::Visit;
 use crate::{PageError, Target};
+use ottla_base::common::CompactSort;
 use ottla_coordinator::txn::TxnDescription;
 use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::messages::WriteTxnMarkersRequest;
@@ -77,7 +78,7 @@ impl Query for HoldsQuery {
                 holds.extend(open);
             }
         }
-        holds.sort_by_key(|it| std::cmp::Reverse(it.idle_ms));
+        holds.compact_sort_by_key(|it| std::cmp::Reverse(it.idle_ms));
         holds.truncate(HOLDS_MAX);
         Ok(holds)
     }

@@ -10,7 +10,7 @@ use super::plan::{PlanBroker, PlanPartition, PlanScope, plan_replicas};
 use super::requests::{AlterMovesParams, DiskReports, Move};
 use crate::partition_change::target_of;
 use crate::placement::is_active;
-use ottla_base::common::{BrokerId, TopicId, millis};
+use ottla_base::common::{BrokerId, IntoBTree, TopicId, millis};
 use ottla_base::env::Instant;
 use ottla_config::ReplicationKeys;
 use ottla_metadata::{BrokerRegistration, Image, PartitionRegistration};
@@ -160,7 +160,7 @@ impl BalancerInput<'_> {
 
     /// The brokers without a rack would count as one, and get a replica of every partition.
     fn has_mixed_racks(&self) -> bool {
-        BTreeSet::from_iter(self.active_brokers().map(|it| it.rack.is_some())).len() > 1
+        self.active_brokers().map(|it| it.rack.is_some()).into_btree_set().len() > 1
     }
 
     fn min_isr_of(&self, topic: &str) -> usize {
@@ -305,7 +305,7 @@ impl Balancer {
             .reports
             .iter()
             .map(|(id, it)| (*id, Capacity { room_bytes: it.room_bytes, copy_count: 0 }));
-        let mut capacities = Capacities(rooms.collect());
+        let mut capacities = Capacities(rooms.into_btree_map());
         for (_, PlannedMove { from, to, size_bytes, .. }) in &self.ended_moves {
             for id in to.iter().filter(|id| !from.contains(id)) {
                 capacities.take_room(*id, *size_bytes);
@@ -334,7 +334,7 @@ impl Balancer {
         used.extend(image.topics().partitions().flat_map(|it| it.2.replicas.iter().copied()));
         let down = used.iter().filter(|id| !is_active(image, **id) && !marks.is_retired(**id));
         self.down_since =
-            down.map(|id| (*id, self.down_since.get(id).copied().unwrap_or(now))).collect();
+            down.map(|id| (*id, self.down_since.get(id).copied().unwrap_or(now))).into_btree_map();
         let state_of = |id| match self.down_since.get(&id) {
             _ if marks.is_retired(id) => BrokerState::Leaving,
             _ if marks.is_in_maintenance(id) => BrokerState::Away,
@@ -346,7 +346,7 @@ impl Balancer {
             None => BrokerState::Open,
         };
         let ids = input.active_brokers().map(|it| it.id).chain(used.iter().copied());
-        let states = BTreeMap::from_iter(ids.map(|id| (id, state_of(id))));
+        let states = ids.map(|id| (id, state_of(id))).into_btree_map();
         if states != self.states {
             self.states = states;
             self.calm_since = now;

@@ -1,11 +1,9 @@
 //! The planner. Its goals, in this order, are that a partition spans as many racks as possible, that
 //! each topic is spread evenly, that all replicas are, and that few of them move.
 
-use std::collections::BTreeMap;
-
 use super::leaders::spread_leaders;
 use super::replicas::spread_replicas;
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, IntoBTree};
 
 /// A broker that may have replicas. All others are emptied.
 #[derive(Debug, Clone)]
@@ -66,7 +64,7 @@ pub fn plan_replicas(
     scope: PlanScope,
 ) -> Vec<Vec<BrokerId>> {
     let mut ids = Vec::from_iter(brokers.iter().map(|it| it.id));
-    let mut indexes = BTreeMap::from_iter(ids.iter().copied().zip(0..));
+    let mut indexes = ids.iter().copied().zip(0..).into_btree_map();
     let mut index_of = |id: &BrokerId| {
         *indexes.entry(*id).or_insert_with(|| {
             ids.push(*id);

@@ -11,6 +11,7 @@ use super::share::Share;
 use super::state::OffsetKey;
 use super::timers::GroupTimer;
 use super::types::{ClassicGroupState, GroupId};
+use ottla_base::common::IntoBTree;
 
 /// Deletes an empty group: first its offsets, then the group itself. Each decision writes one
 /// batch, so the caller resubmits this until the response is [`DeletionProgress::Done`]. For a
@@ -40,7 +41,7 @@ impl GroupRequest for DeleteGroup {
         }
         let committed = decider.state.group_offsets(group_id).map(|(key, _)| key);
         let keys: BTreeSet<&OffsetKey> =
-            committed.chain(decider.state.pending_offset_keys(group_id)).collect();
+            committed.chain(decider.state.pending_offset_keys(group_id)).into_btree_set();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
         let group = decider.group_tombstones(group_id);
         let progress = decider.add_records_that_fit(tombstones.chain(group))?;

@@ -14,7 +14,7 @@ use super::share::Share;
 use super::state::{GroupMachine, StoredGroup};
 use super::streams::{Streams, TaskRole};
 use super::types::{CLASSIC_TYPE, ClassicGroupState, GroupId};
-use ottla_base::common::{Offset, TopicName};
+use ottla_base::common::{IntoBTree, Offset, TopicName};
 use ottla_base::machine::{NotReadyError, SubmitError};
 use ottla_metadata::Image;
 use ottla_protocol::records::consumer_protocol::ConsumerProtocolAssignment;
@@ -240,7 +240,7 @@ fn list_partitions(
     for name in members.iter().flat_map(|it| &it.topics).map(String::as_str).chain(shared) {
         topics.entry(name).or_insert_with(|| {
             let count = image.topic(name).map_or(0, |topic| topic.partition_count());
-            (0..count).map(|index| (index, GroupPartition::default())).collect()
+            (0..count).map(|index| (index, GroupPartition::default())).into_btree_map()
         });
     }
     for (key, commit) in machine.group_offsets(id).filter(|it| it.1.offset >= 0) {

@@ -13,7 +13,7 @@ use super::{founding_mark, import, membership};
 use crate::directories::exists;
 use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
-use ottla_base::common::BrokerId;
+use ottla_base::common::{BrokerId, CompactSort};
 use ottla_base::env::{Env, Files};
 use ottla_cluster::StartMode;
 use ottla_config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
@@ -260,7 +260,7 @@ impl LockedDirs {
         let parent = metadata_parent.as_deref();
         let mut opened = Vec::with_capacity(dirs.len());
         let mut in_order: Vec<_> = dirs.into_iter().enumerate().collect();
-        in_order.sort_by_key(|(_, dir)| Some(dir.path()) != parent);
+        in_order.compact_sort_by_key(|(_, dir)| Some(dir.path()) != parent);
         for (index, dir) in in_order {
             let path = dir.path().to_owned();
             match dir.open(&env.random, &identity, options) {
@@ -274,7 +274,7 @@ impl LockedDirs {
                 Err(error) => return Err(error.into()),
             }
         }
-        opened.sort_by_key(|(index, _)| *index);
+        opened.compact_sort_by_key(|(index, _)| *index);
         let mut offline_paths = Vec::with_capacity(offline.len());
         for (path, error) in &offline {
             let absolute = env.files.absolute(path).unwrap_or(path.clone()).display().to_string();

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::NodeContext;
 use crate::error::NodeError;
-use ottla_base::common::lock;
+use ottla_base::common::{CompactSort, lock};
 use ottla_base::env::{BoundSocket, Env};
 use ottla_config::{BrokerConfig, EndPoint};
 use ottla_metadata::Endpoint;
@@ -158,7 +158,7 @@ fn resolve(host: &str, port: u16, env: &Env) -> Result<Vec<SocketAddr>, NodeErro
     let resolved = env.net.resolve(host, port);
     let mut addresses = resolved
         .map_err(|source| NodeError::Resolve { address: format!("{host}:{port}"), source })?;
-    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.compact_sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup();
     Ok(addresses)
 }

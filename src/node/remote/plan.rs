@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::BucketError;
 use crate::settings;
-use ottla_base::common::{BrokerId, TopicId, TopicName};
+use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicName};
 use ottla_config::BrokerConfig;
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
@@ -267,7 +267,7 @@ impl RestorePlan<'_> {
             let id = id.saturating_add(SCHEMA_ID_GAP).max(self.current.highest_schema_id(&context));
             (context, id)
         };
-        ids.map(skip).collect()
+        ids.map(skip).into_btree_map()
     }
 
     fn claim(&self, owner: &Owner) -> RemoteStateRecord {

@@ -15,7 +15,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::plan::{RestoreKind, RestorePlan, check_authorizer};
 use super::{BucketError, RETRY_PAUSE};
-use ottla_base::common::{LeaderEpoch, TopicName};
+use ottla_base::common::{CompactSort, LeaderEpoch, TopicName};
 use ottla_base::machine::JournalRecord;
 use ottla_broker::ControllerApis;
 use ottla_controller::{EPOCH_MARGIN, PARTITIONS_MAX, ReadImageParams, RestoreMetadataParams};
@@ -296,7 +296,7 @@ impl Restore<'_> {
 
 fn replay_chunk(chunk: Chunk, rewind: &mut PositionRewind<'_>) {
     let mut aborts = chunk.aborted_txns;
-    aborts.sort_by_key(|it| (it.producer_id, it.marker_offset));
+    aborts.compact_sort_by_key(|it| (it.producer_id, it.marker_offset));
     for (header, batch) in batches(&chunk.batches).flatten() {
         let (id, offset) = (header.producer_id.0, header.base_offset);
         let next_abort = aborts

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use serde_json::{Value, json};
 
 use crate::error::NodeError;
-use ottla_base::common::Secret;
+use ottla_base::common::{IntoBTree, Secret};
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, ClientAuth, format_property};
 use ottla_security::sasl::{
@@ -128,7 +128,7 @@ pub fn with_static_users(
     let users = config.scram_accounts().into_iter().map(|account| {
         (account.name, StaticUser { password: account.password, credentials: Default::default() })
     });
-    let users: BTreeMap<_, _> = users.collect();
+    let users = users.into_btree_map();
     if users.is_empty() { stored } else { Arc::new(StaticUsers { users, stored }) }
 }
 

@@ -1,6 +1,7 @@
 //! `--as-kafka`: the release that the setting names, and the feature levels that go with it.
 
 use super::TestError;
+use ottla_base::common::IntoBTree;
 use ottla_config::BrokerConfig;
 use ottla_controller::security::TOKENS_METADATA_VERSION;
 use ottla_controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
@@ -19,7 +20,7 @@ pub(super) fn configured_release(config: &BrokerConfig) -> Result<Option<KafkaRe
 /// The levels that the release gives a new cluster, or `None` without `--as-kafka`.
 pub(crate) fn release_feature_levels(config: &BrokerConfig) -> Option<FeatureLevels> {
     let release = configured_release(config).ok()??;
-    Some(FEATURES.iter().map(|it| (it.name, founding_level(release, it.name))).collect())
+    Some(FEATURES.iter().map(|it| (it.name, founding_level(release, it.name))).into_btree_map())
 }
 
 /// With ZooKeeper, all releases had SCRAM users and tokens. ApiVersions shows the release's own level.

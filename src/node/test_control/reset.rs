@@ -1,12 +1,11 @@
 //! `reset`: empties the topics and groups. Offsets only go forward, so every client copes (D32).
 
-use std::collections::BTreeMap;
-
 use serde::Deserialize;
 
 use super::brokers::RunningBrokers;
 use super::hold::ReplicaScope;
 use super::{PauseParams, TestControl, TestError};
+use ottla_base::common::IntoBTree;
 use ottla_coordinator::group::GroupOffset;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -50,7 +49,7 @@ async fn discard_records_and_offsets(
     partitions.retain(|it| !keep.iter().any(|name| **name == *it.leader.topic));
     // The mirror tool would go on at the end, and never copy the deleted records again.
     partitions.retain(|it| image.topic(&it.leader.topic).is_none_or(|topic| !topic.is_closed()));
-    let ends = BTreeMap::from_iter(partitions.iter().map(|it| (it.leader.name(), it.end_offset)));
+    let ends = partitions.iter().map(|it| (it.leader.name(), it.end_offset)).into_btree_map();
     // Followers would learn the new start with their next fetch, but one may lead before that.
     let discarding = running.on_each_disk(|broker| {
         let in_sync = ends.iter().filter_map(|(name, end_offset)| {

@@ -3,7 +3,7 @@
 //! Records and offsets may go back, but identities never do: topic ids, leader epochs, producer ids
 //! and members (D32). That is what lets clients stay connected.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::share_groups::GroupShare;
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
 use super::{START_SNAPSHOT, TestControl, TestError};
-use ottla_base::common::{LeaderEpoch, TopicPartition};
+use ottla_base::common::{IntoBTree, LeaderEpoch, TopicPartition};
 use ottla_base::env::Env;
 use ottla_broker::Broker;
 use ottla_controller::security::{CopyRecordsParams, SecurityChange};
@@ -305,7 +305,7 @@ fn shares_at_end(
     logs: &RestoredLogs,
 ) -> Vec<GroupShare> {
     let started = restored.iter().filter(|share| share.state.start_offset >= 0);
-    let started = BTreeSet::from_iter(started.map(|share| (&share.group_id, &share.partition)));
+    let started = started.map(|share| (&share.group_id, &share.partition)).into_btree_set();
     Vec::from_iter(live.into_iter().filter_map(|(mut share, has_members)| {
         let is_reading = has_members && share.state.start_offset >= 0;
         let end_offset = logs.get(&share.partition)?.0.restored_end_offset();

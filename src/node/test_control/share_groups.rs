@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::brokers::RunningBrokers;
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_broker::Broker;
 use ottla_coordinator::group::{GroupId, GroupOffset};
 use ottla_metadata::{GROUP_TOPIC, SHARE_TOPIC};
@@ -44,7 +44,7 @@ impl RunningBrokers<'_> {
             broker.groups.list_share_groups(shard).await.map_err(|error| error.to_string())
         };
         let lists = self.retry(|| self.ask_shards(GROUP_TOPIC, list)).await?;
-        Ok(lists.into_iter().flatten().collect())
+        Ok(lists.into_iter().flatten().into_btree_map())
     }
 
     /// Has the leaders forget their share partitions, so that they write nothing more.
@@ -70,7 +70,7 @@ impl RunningBrokers<'_> {
         let others = self.list_share_groups().await?.into_keys();
         let others = others.filter(|id| !wanted.contains_key(id)).map(|id| (id, BTreeMap::new()));
         // An id may be needed for a group of another type, so those that go do that first.
-        self.replace_shares(Arc::new(others.collect())).await?;
+        self.replace_shares(Arc::new(others.into_btree_map())).await?;
         self.replace_offsets(offsets).await?;
         self.replace_shares(Arc::new(wanted)).await
     }

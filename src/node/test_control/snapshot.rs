@@ -14,7 +14,7 @@ use super::setup::setup_records;
 use super::snapshot_store::{
     self, FORMAT, Manifest, OffsetEntry, PartitionEntry, ShareEntry, Snapshot, TopicEntry,
 };
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_base::env::Env;
 use ottla_broker::{Broker, GateHold};
 use ottla_config::BrokerConfig;
@@ -99,7 +99,7 @@ impl TestControl {
         let linking = running.on_each_disk(|broker| link_logs(broker, &partitions, &logs));
         let linked = linking.await.map_err(Failure)?;
         drop(hold);
-        let mut entries = BTreeMap::from_iter(linked.into_iter().flatten());
+        let mut entries = linked.into_iter().flatten().into_btree_map();
         for (share, _) in shares {
             if let Some(entry) = entries.get_mut(&share.partition) {
                 entry.shares.insert(share.group_id.to_string(), ShareEntry::new(&share.state));

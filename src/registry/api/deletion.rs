@@ -7,6 +7,7 @@ use crate::record::{Key, Value, VersionKey};
 use crate::state::{Deleted, Version};
 use crate::subject::{context_name, context_named};
 use crate::{ApiError, Code};
+use ottla_base::common::IntoBTree;
 
 const NOT_DELETED: &str = "was not deleted first before being permanently deleted";
 const DELETED: &str = "was soft deleted. Set permanent=true to delete permanently";
@@ -18,7 +19,7 @@ impl Plan<'_> {
         versions: &[&Version],
         is_permanent: bool,
     ) -> Result<(), ApiError> {
-        let keys = BTreeSet::from_iter(versions.iter().map(|it| &it.key));
+        let keys = versions.iter().map(|it| &it.key).into_btree_set();
         for key @ VersionKey { subject, version } in keys.iter().copied() {
             let mut others = self.state.referrers(key).filter(|it| !keys.contains(&it.key));
             if let Some(Version { key: other, .. }) =

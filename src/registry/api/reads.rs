@@ -13,6 +13,7 @@ use crate::record::to_json;
 use crate::state::{Deleted, Version};
 use crate::subject::{ANY_CONTEXT, context_name, context_of, has_prefix};
 use crate::{ApiError, Code};
+use ottla_base::common::IntoBTree;
 
 /// A version as responses show it. Each route leaves out other members.
 #[derive(Serialize)]
@@ -172,7 +173,7 @@ pub(super) fn schema_by_guid(plan: &mut Plan<'_>) -> Answer {
 }
 
 pub(super) fn ids_of_guid(plan: &mut Plan<'_>) -> Answer {
-    let ids = BTreeSet::from_iter(plan.versions_with_guid().map(|it| (it.context(), it.id)));
+    let ids = plan.versions_with_guid().map(|it| (it.context(), it.id)).into_btree_set();
     ids.first().ok_or_else(|| plan.no_such_schema())?;
     plan.list(ids.iter().map(|(context, id)| json!({ "context": context_name(context), "id": id })))
 }

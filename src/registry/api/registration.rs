@@ -16,7 +16,7 @@ use crate::record::{Key, Value, VersionKey};
 use crate::state::{Deleted, Version};
 use crate::subject::{check_subject, context_of};
 use crate::{ApiError, Code};
-use ottla_base::common::quoted;
+use ottla_base::common::{CompactSort, quoted};
 use ottla_schema::{Origin, Policy, Schema, SchemaType};
 
 #[derive(Deserialize)]
@@ -125,7 +125,7 @@ impl Candidate {
         if normalize {
             content
                 .references
-                .sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
+                .compact_sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
             content.references.dedup();
         }
         let (schema, defect) = match plan.parse(&content, context, Origin::New) {

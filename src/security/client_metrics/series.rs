@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_base::common::truncate_chars;
+use ottla_base::common::{CompactSort, truncate_chars};
 use ottla_base::env::Instant;
 use ottla_base::telemetry::push_label;
 
@@ -115,7 +115,7 @@ impl InstanceSeries {
     ) -> usize {
         self.client_labels = client_labels;
         // At the limit, a new series must not take the place of one that goes on.
-        points.sort_by_cached_key(|point| !self.values.contains_key(&point.key));
+        points.compact_sort_by_key(|point| !self.values.contains_key(&point.key));
         // A missing delta is zero. A missing gauge is gone, like the lag of a revoked partition.
         self.values.retain(|_, series| series.is_sum_of_deltas);
         let mut dropped_count = 0;

@@ -7,7 +7,7 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
 use super::{
@@ -65,7 +65,10 @@ impl Admin {
         partitions: Option<&[TopicPartition]>,
     ) -> Result<Positions, AttemptError> {
         let commits = self.query_commits_with_metadata(group, partitions)?;
-        Ok(commits.into_iter().map(|(partition, commit)| (partition, commit.position)).collect())
+        Ok(commits
+            .into_iter()
+            .map(|(partition, commit)| (partition, commit.position))
+            .into_btree_map())
     }
 
     fn query_commits_with_metadata(

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{CompactSort, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::peer::PeerRequest;
 use ottla_protocol::schema::HasMessageSchema;
@@ -393,7 +393,7 @@ impl Admin {
 
     /// A node that hangs would cost another timeout if the next attempt asked it for the cluster.
     pub fn ask_last(&mut self, address: &str) {
-        self.bootstrap.sort_by_key(|other| other == address);
+        self.bootstrap.compact_sort_by_key(|other| other == address);
     }
 
     /// Lends a connection to a caller that talks to several nodes at once.

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, Metadat
 
 use super::{Admin, AttemptError, RequestTarget, check_attempt, check_retriable, topic_name};
 use crate::Exception;
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{CompactSort, IntoBTree, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
 /// Topics by name, each with its partitions in ascending order.
@@ -74,10 +74,10 @@ impl Admin {
             .with_allow_auto_topic_creation(allows_creation);
         let topics =
             self.send(RequestTarget::Any, &request)?.topics.into_iter().filter_map(|mut topic| {
-                topic.partitions.sort_by_key(|partition| partition.partition_index);
+                topic.partitions.compact_sort_by_key(|partition| partition.partition_index);
                 Some((topic.name.as_ref()?.to_string(), topic))
             });
-        Ok(topics.collect())
+        Ok(topics.into_btree_map())
     }
 }
 

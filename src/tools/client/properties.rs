@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::ClientError;
 use crate::input::{Notes, nearest, suggestion};
 use crate::output::warn;
-use ottla_base::common::hide_after_name;
+use ottla_base::common::{CompactSort, hide_after_name};
 
 /// Keeps a wrong path from exhausting memory. Real config files and key stores are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -56,7 +56,7 @@ impl ClientProperties {
 
     fn note_unknown_keys(&self, owner: &str, known: &[&str], notes: &mut Notes) {
         let mut unknown = Vec::from_iter(self.iter().filter(|(key, _)| !known.contains(key)));
-        unknown.sort_by_key(|(key, _)| self.line_numbers.get(*key));
+        unknown.compact_sort_by_key(|(key, _)| self.line_numbers.get(*key));
         for (key, value) in unknown {
             let nearest = nearest(key, known);
             let (name, hint) = (shown_key(key, value), suggestion(nearest));

@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::common::CompactSort;
 use ottla_security::tls::server_name;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt;
@@ -111,7 +112,7 @@ impl Connector {
         let candidates = address.to_socket_addrs()?.filter(self.tuning.address_filter);
         let mut candidates: Vec<SocketAddr> = candidates.collect();
         // Java prefers IPv4, so that is where brokers are known to be reachable.
-        candidates.sort_by_key(SocketAddr::is_ipv6);
+        candidates.compact_sort_by_key(SocketAddr::is_ipv6);
         let attempt_timeout = (timeout / candidates.len().max(1) as u32).max(TIMEOUT_MIN);
         let mut first_error = None;
         for candidate in &candidates {

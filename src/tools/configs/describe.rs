@@ -6,6 +6,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
 use super::ConfigEntity;
 use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, check_topic_name};
 use crate::{Exception, Output, ToolResult, groups, java};
+use ottla_base::common::CompactSort;
 
 pub(super) fn describe(
     entity: &ConfigEntity<'_>,
@@ -40,7 +41,7 @@ pub(super) fn describe(
         let mut entries = entries?;
         let own_source = own_source(entity.resource, name);
         entries.retain(|entry| with_defaults || source_name(entry.config_source) == own_source);
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.compact_sort_by(|a, b| a.name.cmp(&b.name));
         entries.iter().try_for_each(|entry| print_entry(entry, out))?;
     }
     Ok(())

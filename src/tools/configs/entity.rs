@@ -7,6 +7,7 @@ use crate::admin::ResourceType;
 use crate::options::Options;
 use crate::output::warn;
 use crate::{ToolError, ToolResult, java};
+use ottla_base::common::CompactSort;
 use ottla_security::quota;
 
 const NAME_OR_DEFAULT_MISSING: &str = "An entity-name or default entity must be specified with \
@@ -79,7 +80,7 @@ impl<'a> Selection<'a> {
             }
         }
         // Kafka's tool reports on the first entity in this order, whatever the command line's is.
-        shorthands.sort_by_key(|(index, name)| (name.is_none(), *index));
+        shorthands.compact_sort_by_key(|(index, name)| (name.is_none(), *index));
         types.extend(shorthands.iter().map(|(index, _)| TYPES[*index].name));
         names.extend(shorthands.iter().map(|(_, name)| name.unwrap_or_default()));
         let types = find_types(&types)?;

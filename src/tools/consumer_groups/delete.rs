@@ -15,7 +15,7 @@ use crate::admin::{Admin, RequestTarget, by_topic, single_result, str_bytes};
 use crate::columns::Columns;
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult, java};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{CompactSort, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
 type DeletionResults = BTreeMap<TopicPartition, Result<(), Exception>>;
@@ -132,7 +132,7 @@ pub fn offsets(
         }
     }
     let mut rows = Vec::from_iter(rows);
-    rows.sort_by_cached_key(|(it, _)| format!("{}{}", it.topic, it.partition));
+    rows.compact_sort_by_key(|(it, _)| format!("{}{}", it.topic, it.partition));
     let mut columns = Columns::new(&rows);
     columns.add_growing("TOPIC", WIDTH, |(it, _)| &it.topic);
     columns.add_fixed("PARTITION", 10, |(it, _)| or_dash(u32::try_from(it.partition).ok()));

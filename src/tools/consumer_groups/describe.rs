@@ -10,14 +10,14 @@ use crate::admin::{Admin, LATEST, Node, RequestTarget, by_topic};
 use crate::columns::Columns;
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult, java};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{CompactSort, IntoBTree, Offset, TopicPartition};
 
 pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Output) -> ToolResult {
     let groups = ids
         .iter()
         .map(|id| group::describe(admin, id).map_err(Exception::into_execution_exception));
     let mut groups = groups.collect::<Result<Vec<GroupDetails>, _>>()?;
-    groups.sort_by(|a, b| a.id.encode_utf16().cmp(b.id.encode_utf16()));
+    groups.compact_sort_by(|a, b| a.id.encode_utf16().cmp(b.id.encode_utf16()));
     let is_verbose = options.has("verbose");
     for group in &groups {
         let id = &group.id;
@@ -67,7 +67,7 @@ fn fetch_positions<'a>(
         log_end: None,
     };
     let mut members: Vec<&MemberDetails> = group.members.iter().collect();
-    members.sort_by_key(|member| Reverse(member.assignment.len()));
+    members.compact_sort_by_key(|member| Reverse(member.assignment.len()));
     let mut positions = Vec::new();
     for &member in &members {
         positions.extend(member.assignment.iter().map(|it| position(it, Some(member))));
@@ -129,7 +129,7 @@ fn print_members(group: &GroupDetails, is_verbose: bool, out: &mut Output) -> To
             .add_growing("CURRENT-ASSIGNMENT", 20, |it| or_dash(assignment_text(&it.assignment)));
         columns.add_fixed("TARGET-EPOCH", WIDTH, |_| or_dash(group.target_epoch));
         columns.add_growing("TARGET-ASSIGNMENT", 20, |it| or_dash(assignment_text(&it.target)));
-        let protocols: BTreeSet<_> = group.members.iter().filter_map(|it| it.is_upgraded).collect();
+        let protocols = group.members.iter().filter_map(|it| it.is_upgraded).into_btree_set();
         if protocols.len() > 1 {
             columns.add_fixed("UPGRADED", 0, |it| or_dash(it.is_upgraded));
         }

@@ -7,7 +7,7 @@ use super::partitions::Offsets;
 use super::{group, share_offsets, share_views, streams_topics, unchecked_call};
 use crate::admin::{Admin, Position, str_bytes};
 use crate::{Exception, groups};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum GroupKind {
@@ -81,10 +81,13 @@ impl GroupKind {
     pub fn fetch_offsets(self, admin: &mut Admin, id: &str) -> Result<Offsets, Exception> {
         if self == Self::Share {
             let rows = share_offsets::fetch(admin, id).map_err(unchecked_call)?.into_iter();
-            return Ok(rows.filter_map(|(it, row)| Some((it, row?.start_offset))).collect());
+            return Ok(rows.filter_map(|(it, row)| Some((it, row?.start_offset))).into_btree_map());
         }
         let commits = admin.fetch_commits(id).map_err(unchecked_call)?;
-        Ok(commits.into_iter().map(|(partition, commit)| (partition, commit.offset)).collect())
+        Ok(commits
+            .into_iter()
+            .map(|(partition, commit)| (partition, commit.offset))
+            .into_btree_map())
     }
 
     pub fn commit(self, admin: &mut Admin, id: &str, offsets: &Offsets) -> Result<(), Exception> {
@@ -93,6 +96,6 @@ impl GroupKind {
         }
         let positions =
             offsets.iter().map(|(partition, it)| (partition.clone(), Position::from(*it)));
-        admin.commit(id, &positions.collect())
+        admin.commit(id, &positions.into_btree_map())
     }
 }

@@ -7,7 +7,7 @@ use crate::admin::{Admin, partitions_in};
 use crate::input::warn_of_failed_topics;
 use crate::options::Options;
 use crate::{Exception, ToolResult, java};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 
 pub type Offsets = BTreeMap<TopicPartition, Offset>;
 
@@ -55,7 +55,7 @@ pub fn fetch_leaders<'a>(
     warn_of_failed_topics(&topics);
     topics.values().try_for_each(|topic| Exception::check(topic.error_code, None))?;
     let leaders = partitions_in(&topics).map(|(partition, it)| (partition, it.leader_id.0));
-    Ok(leaders.map(|(partition, id)| (partition, (id >= 0).then_some(id))).collect())
+    Ok(leaders.map(|(partition, id)| (partition, (id >= 0).then_some(id))).into_btree_map())
 }
 
 /// Looks up the offset at `timestamp` in every partition, and fails if any lookup does.

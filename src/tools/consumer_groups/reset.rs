@@ -12,7 +12,7 @@ use crate::columns::{Columns, width};
 use crate::input::{Notes, read_text};
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult, ensure, java};
-use ottla_base::common::{NO_OFFSET, Offset, TopicPartition};
+use ottla_base::common::{CompactSort, IntoBTree, NO_OFFSET, Offset, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
 /// How the new offsets are chosen.
@@ -194,7 +194,7 @@ impl GroupReset<'_> {
             Vec::from_iter(fetch_leaders(self.admin, whole_topics.clone())?.into_keys());
         let mut topics = whole_topics;
         java::sort_in_sized_hash_order(&mut topics, count, |topic| java::string_hash(topic));
-        expanded.sort_by_cached_key(|it| topics.iter().position(|topic| **topic == *it.topic));
+        expanded.compact_sort_by_key(|it| topics.iter().position(|topic| **topic == *it.topic));
         Ok(partitions.into_iter().chain(expanded).collect())
     }
 
@@ -234,7 +234,7 @@ impl GroupReset<'_> {
                 return Ok(offsets);
             }
             ResetScenario::Offset(offset) => {
-                partitions.iter().map(|it| (it.clone(), *offset)).collect()
+                partitions.iter().map(|it| (it.clone(), *offset)).into_btree_map()
             }
             ResetScenario::Shift(distance) => {
                 let current = self.kind.fetch_offsets(self.admin, self.id)?;
@@ -245,11 +245,11 @@ impl GroupReset<'_> {
                     )));
                 }
                 let shift = |it| current[it].saturating_add(*distance);
-                partitions.iter().map(|it| (it.clone(), shift(it))).collect()
+                partitions.iter().map(|it| (it.clone(), shift(it))).into_btree_map()
             }
             ResetScenario::Plan(rows) => {
                 let rows = rows.iter().filter(|row| row.group == self.id);
-                rows.map(|row| (row.partition.clone(), row.offset)).collect()
+                rows.map(|row| (row.partition.clone(), row.offset)).into_btree_map()
             }
         };
         Ok(self.clamp_to_log_range(targets)?)

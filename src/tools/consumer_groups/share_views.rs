@@ -9,6 +9,7 @@ use crate::admin::{Admin, Node, RequestTarget, single_result};
 use crate::columns::Columns;
 use crate::options::Options;
 use crate::{Exception, Output, ToolResult};
+use ottla_base::common::CompactSort;
 use ottla_protocol::messages::share_group_describe::{
     DescribedGroup, Member, ShareGroupDescribeRequest,
 };
@@ -24,7 +25,7 @@ pub fn describe(admin: &mut Admin, id: &str) -> Result<DescribedGroup, Exception
 pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Output) -> ToolResult {
     let groups = ids.iter().map(|id| describe(admin, id)).collect::<Result<Vec<_>, _>>();
     let mut groups = groups.map_err(Exception::into_execution_exception)?;
-    groups.sort_by(|a, b| a.group_id.encode_utf16().cmp(b.group_id.encode_utf16()));
+    groups.compact_sort_by(|a, b| a.group_id.encode_utf16().cmp(b.group_id.encode_utf16()));
     let is_verbose = options.has("verbose");
     for group in groups {
         let id = &group.group_id;
@@ -71,7 +72,7 @@ fn print_offsets(admin: &mut Admin, id: &str, is_verbose: bool, out: &mut Output
 }
 
 fn print_members(mut group: DescribedGroup, is_verbose: bool, out: &mut Output) -> ToolResult {
-    group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+    group.members.compact_sort_by(|a, b| a.member_id.cmp(&b.member_id));
     let partitions = |member: &Member| {
         let topics = member.assignment.topic_partitions.iter();
         BTreeSet::from_iter(topics.flat_map(|it| partitions_of(&it.topic_name, &it.partitions)))

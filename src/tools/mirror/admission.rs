@@ -12,7 +12,7 @@ use super::{acls, ensure_none, some_of};
 use crate::admin::Topics;
 use crate::options::Options;
 use crate::{Output, ToolResult};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_metadata::SCHEMAS_TOPIC;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::{
@@ -40,7 +40,7 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
     // In this order, a topic that another tool has just declared does not look open.
     let existing = link.target.list_topics()?;
     let overview = target::overview(&mut link.target)?;
-    let copies = Copies::from_iter(overview.topics.into_iter().map(|it| (it.name.clone(), it)));
+    let copies = overview.topics.into_iter().map(|it| (it.name.clone(), it)).into_btree_map();
     link.principal = overview.principal;
     if mode.is_sample() && !link.selection.names_schemas() {
         let is_unfinished =

@@ -23,7 +23,7 @@ use super::writer::{LogWriter, surprise};
 use super::{ensure_none, now_ms, some_of};
 use crate::admin::{EARLIEST, LATEST, RequestTarget, Topics, partitions_in, topic_name};
 use crate::{Exception, Output, ToolResult};
-use ottla_base::common::{Offset, TopicName, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicName, TopicPartition};
 use ottla_protocol::batch::{BatchHeader, Compression, batches};
 use ottla_protocol::error::ErrorCode;
 
@@ -327,6 +327,7 @@ impl WayBack {
             .ends
             .iter()
             .map(|(name, end)| (name.clone(), Bounds { offsets: 0..*end, epoch_max: -1 }));
-        groups::copy(&mut self.link.source, &mut self.link.target, &bounds.collect()).map(drop)
+        groups::copy(&mut self.link.source, &mut self.link.target, &bounds.into_btree_map())
+            .map(drop)
     }
 }

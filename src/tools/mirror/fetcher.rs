@@ -21,7 +21,7 @@ use crate::admin::{
     Admin, AttemptError, EARLIEST, LATEST, OffsetQuery, OffsetResults, RequestTarget, str_bytes,
     topic_name,
 };
-use ottla_base::common::{Quota, TokenBucket, TopicId, TopicName, lock};
+use ottla_base::common::{IntoBTree, Quota, TokenBucket, TopicId, TopicName, lock};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::fetch_session::{FetchSession, PartitionKey};
 use ottla_protocol::messages::fetch::{
@@ -127,9 +127,9 @@ impl Fetcher {
             target: link.target.duplicate(),
             traffic: traffic.clone(),
             notices: link.notices.clone(),
-            cursors: cursors.collect(),
-            ids: topics().map(|(id, name)| (name, id)).collect(),
-            names: topics().collect(),
+            cursors: cursors.into_btree_map(),
+            ids: topics().map(|(id, name)| (name, id)).into_btree_map(),
+            names: topics().into_btree_map(),
             session: FetchSession::default(),
             paused: BTreeMap::new(),
             appends: BTreeMap::new(),

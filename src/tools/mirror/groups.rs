@@ -14,7 +14,7 @@ use crate::Exception;
 use crate::admin::{Admin, Commit, Commits, Position};
 use crate::consumer_groups::share_offsets;
 use crate::groups::list;
-use ottla_base::common::{Offset, TopicPartition, quoted};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition, quoted};
 use ottla_protocol::error::ErrorCode;
 
 /// What the target has of a partition.
@@ -43,12 +43,15 @@ pub fn follow(
     target: &mut Admin,
     copies: &[Arc<PartitionCopy>],
 ) -> Result<(), Exception> {
-    let bounds = BTreeMap::from_iter(copies.iter().filter_map(|copy| {
-        let progress = copy.progress();
-        // Unless the source continues the copy, its offsets may mean other records.
-        let offsets = progress.copied.clone().filter(|_| progress.source_end.is_some())?;
-        Some((copy.name.clone(), Bounds { offsets, epoch_max: progress.source_epoch }))
-    }));
+    let bounds = copies
+        .iter()
+        .filter_map(|copy| {
+            let progress = copy.progress();
+            // Unless the source continues the copy, its offsets may mean other records.
+            let offsets = progress.copied.clone().filter(|_| progress.source_end.is_some())?;
+            Some((copy.name.clone(), Bounds { offsets, epoch_max: progress.source_epoch }))
+        })
+        .into_btree_map();
     copy(source, target, &bounds).map(drop)
 }
 
@@ -119,9 +122,12 @@ fn copy_group(
         return Ok(None);
     }
     let mut ours = read(target, group).map_err(about("on the target"))?;
-    let commits = Commits::from_iter(theirs.iter().filter_map(|(partition, commit)| {
-        Some((partition.clone(), bounds[partition].next_commit(commit, ours.get(partition))?))
-    }));
+    let commits = theirs
+        .iter()
+        .filter_map(|(partition, commit)| {
+            Some((partition.clone(), bounds[partition].next_commit(commit, ours.get(partition))?))
+        })
+        .into_btree_map();
     let is_active = active.contains(group.group_id.as_str());
     if !commits.is_empty() && !is_active {
         match write(target, group, &commits) {
@@ -151,7 +157,9 @@ fn read(admin: &mut Admin, group: &ListedGroup) -> Result<Commits, Exception> {
             let starts = rows
                 .into_iter()
                 .filter_map(|(partition, row)| Some((partition, row?.start_offset)));
-            starts.map(|(partition, offset)| (partition, Position::from(offset).into())).collect()
+            starts
+                .map(|(partition, offset)| (partition, Position::from(offset).into()))
+                .into_btree_map()
         }),
     };
     commits
@@ -164,7 +172,7 @@ fn write(admin: &mut Admin, group: &ListedGroup, commits: &Commits) -> Result<()
     }
     let starts =
         commits.iter().map(|(partition, commit)| (partition.clone(), commit.position.offset));
-    share_offsets::alter(admin, &group.group_id, &starts.collect())
+    share_offsets::alter(admin, &group.group_id, &starts.into_btree_map())
 }
 
 #[cfg(test)]

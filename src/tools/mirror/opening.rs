@@ -14,7 +14,7 @@ use super::verify::describe_late_start;
 use super::{count_of, ensure_none, groups, some_of, transactions};
 use crate::admin::{Admin, EARLIEST};
 use crate::{Exception, Output, ToolError, ToolResult, ensure};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 use ottla_protocol::messages::ottla_mirror::{MirrorOperation, SourceTopic};
 
 const QUIET_TIME: Duration = Duration::from_secs(2);
@@ -130,7 +130,7 @@ impl CutOver {
         if !obstacles.is_empty() {
             return Err(Obstacle::Wait(obstacles));
         }
-        let ends = self.ends.iter().map(|(name, (end, _))| (name.clone(), *end)).collect();
+        let ends = self.ends.iter().map(|(name, (end, _))| (name.clone(), *end)).into_btree_map();
         let differences = copy_groups(&mut self.copier, &ends)?;
         let adopted_count = transactions::adopt(&mut self.copier.link, &states)?;
         self.copier.compare()?;
@@ -197,7 +197,7 @@ fn copy_groups(copier: &mut Copier, ends: &Offsets) -> Result<Vec<String>, Excep
         let offsets = start..ends[&name];
         (name, Bounds { offsets, epoch_max })
     });
-    groups::copy(&mut link.source, &mut link.target, &bounds.collect())
+    groups::copy(&mut link.source, &mut link.target, &bounds.into_btree_map())
 }
 
 pub fn fail_over(
@@ -278,7 +278,7 @@ pub fn copy(
     }
     copier.copies.retain(|name, _| complete.contains(&TopicPartition::new(name.clone(), 0)));
     let copied = copier.partitions.values().filter(|it| copier.copies.contains_key(&it.name.topic));
-    let ends = copied.map(|it| (it.name.clone(), it.wanted.end)).collect();
+    let ends = copied.map(|it| (it.name.clone(), it.wanted.end)).into_btree_map();
     if let Err(cause) = copy_groups(&mut copier, &ends) {
         print_warning(cause.message);
     }

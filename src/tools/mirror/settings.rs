@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::link::{Link, Notices, about, is_transient};
 use crate::Exception;
 use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, delete_config, set_config};
-use ottla_base::common::TopicName;
+use ottla_base::common::{IntoBTree, TopicName};
 use ottla_protocol::error::ErrorCode;
 
 const TOPICS_PER_REQUEST: usize = 100;
@@ -66,10 +66,16 @@ fn has_prefix(key: &str, prefixes: &[&str]) -> bool {
 
 impl Settings {
     fn new(entries: Vec<ConfigEntry>) -> Self {
-        let mut settings = BTreeMap::from_iter(entries.into_iter().filter_map(|entry| {
-            let is_override = entry.config_source == TOPIC_OVERRIDE;
-            Some((entry.name.to_string(), Setting { value: entry.value?.to_string(), is_override }))
-        }));
+        let mut settings = entries
+            .into_iter()
+            .filter_map(|entry| {
+                let is_override = entry.config_source == TOPIC_OVERRIDE;
+                Some((
+                    entry.name.to_string(),
+                    Setting { value: entry.value?.to_string(), is_override },
+                ))
+            })
+            .into_btree_map();
         settings.retain(|key, _| !has_prefix(key, LOCAL_PREFIXES));
         Self(settings)
     }

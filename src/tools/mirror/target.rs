@@ -12,7 +12,7 @@ use super::link::Selection;
 use super::progress::print_warning;
 use crate::Exception;
 use crate::admin::{Admin, AttemptError, RequestTarget, single_result, topic_name};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::*;
@@ -78,7 +78,7 @@ pub fn overview(admin: &mut Admin) -> Result<OttlaMirrorResponse, Exception> {
 /// What the metadata says.
 pub fn list(admin: &mut Admin, selection: &Selection) -> Result<Copies, Exception> {
     let topics = overview(admin)?.topics.into_iter().filter(|it| selection.matches(&it.name));
-    Ok(topics.map(|topic| (topic.name.clone(), topic)).collect())
+    Ok(topics.map(|topic| (topic.name.clone(), topic)).into_btree_map())
 }
 
 /// Like [`list`], with what the leaders know. The numbers of a leader that does not answer stay unknown.

@@ -10,7 +10,7 @@ use crate::admin::Replica;
 use crate::input::json::{self, JsonPlan};
 use crate::input::{Notes, read_text};
 use crate::{ToolError, ToolResult, java};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 
 const ANY_DIRECTORY: &str = "any";
 
@@ -159,7 +159,7 @@ pub fn to_json(assignment: &Assignment, directories: &Directories) -> ToolResult
 /// The items that occur more than once.
 pub fn duplicates<T: Ord>(items: &[T]) -> BTreeSet<&T> {
     let mut seen = BTreeSet::new();
-    items.iter().filter(|item| !seen.insert(*item)).collect()
+    items.iter().filter(|item| !seen.insert(*item)).into_btree_set()
 }
 
 pub fn command_failure(message: impl Display) -> ToolError {

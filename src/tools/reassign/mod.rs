@@ -18,7 +18,7 @@ use super::admin::{Admin, Node, Replica, Topics, partitions_in};
 use super::options::{COMMAND_CONFIG, OptionSpec, Options, flag, optional, value};
 use super::rebalance::plan::Racks;
 use super::{Output, ToolError, ToolResult};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 
 /// The replicas of each partition. The first is the preferred leader.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
@@ -158,14 +158,16 @@ fn select_action(options: &Options) -> ToolResult<&'static Action> {
 pub fn assignment_of(topics: &Topics) -> Assignment {
     partitions_in(topics)
         .map(|(partition, it)| (partition, broker_ids(&it.replica_nodes)))
-        .collect()
+        .into_btree_map()
 }
 
 /// The racks of `nodes`, which must all have one or all have none.
 pub fn racks_of(nodes: &[Node], options: &Options) -> ToolResult<Racks> {
     let is_rack_aware = !options.has("disable-rack-aware");
-    let racks: Racks =
-        nodes.iter().map(|node| (node.id, node.rack.clone().filter(|_| is_rack_aware))).collect();
+    let racks: Racks = nodes
+        .iter()
+        .map(|node| (node.id, node.rack.clone().filter(|_| is_rack_aware)))
+        .into_btree_map();
     check_racks(racks.values().map(Option::as_deref))?;
     Ok(racks)
 }

@@ -14,7 +14,7 @@ use crate::reassign::directories::Locations;
 use crate::reassign::throttles::FOLLOWER_RATE;
 use crate::reassign::{Assignment, assignment_of};
 use crate::{Exception, ToolError, ToolResult, java};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_controller::ConfigOperation;
 use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY, parse_node_ids};
 
@@ -95,13 +95,13 @@ pub fn min_isrs<'a>(admin: &mut Admin, topics: &[&'a str]) -> ToolResult<BTreeMa
     let minimums = results.filter_map(|(topic, entries)| {
         Some((*topic, value_of(&entries.ok()?, "min.insync.replicas").parse().ok()?))
     });
-    Ok(minimums.collect())
+    Ok(minimums.into_btree_map())
 }
 
 /// A cluster that cannot list its fenced brokers gives the others.
 pub fn registered_brokers(admin: &mut Admin) -> ToolResult<super::plan::Racks> {
     if !admin.version::<DescribeClusterRequest>(RequestTarget::Any).is_ok_and(|it| it >= 2) {
-        return Ok(admin.cluster()?.nodes.into_iter().map(|it| (it.id, it.rack)).collect());
+        return Ok(admin.cluster()?.nodes.into_iter().map(|it| (it.id, it.rack)).into_btree_map());
     }
     let response = admin.call(
         RequestTarget::Any,
@@ -112,7 +112,7 @@ pub fn registered_brokers(admin: &mut Admin) -> ToolResult<super::plan::Racks> {
         .brokers
         .into_iter()
         .map(|it| (it.broker_id.0, it.rack.as_deref().map(str::to_owned)))
-        .collect())
+        .into_btree_map())
 }
 
 /// A topic with an error lists no partitions, so it would pass every check.

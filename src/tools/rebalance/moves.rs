@@ -11,7 +11,7 @@ use crate::columns::Columns;
 use crate::reassign::directories::Locations;
 use crate::reassign::{Assignment, Directories, assignment_of, check_racks, throttles};
 use crate::{Output, ToolError, ToolResult, ensure, java};
-use ottla_base::common::{BrokerId, TopicPartition};
+use ottla_base::common::{BrokerId, IntoBTree, TopicPartition};
 use ottla_controller::{PlanBroker, PlanPartition, PlanScope};
 use ottla_protocol::error::ErrorCode;
 
@@ -121,9 +121,11 @@ impl<'a> Plan<'a> {
 
     /// As in Kafka, the minimum is capped by the number of replicas, which a move raises.
     fn warn_of_pauses(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
-        let factors = BTreeMap::from_iter(
-            self.changes.keys().map(|it| (&*it.topic, self.layout.current[it].len())),
-        );
+        let factors = self
+            .changes
+            .keys()
+            .map(|it| (&*it.topic, self.layout.current[it].len()))
+            .into_btree_map();
         for (topic, min_isr) in min_isrs(admin, &Vec::from_iter(factors.keys().copied()))? {
             if factors[topic] < min_isr {
                 writeln!(

@@ -1,10 +1,10 @@
 //! Calls the controller's planner, and spreads a broker's replicas over its disks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::Exception;
 use crate::reassign::Assignment;
-use ottla_base::common::{BrokerId, TopicPartition};
+use ottla_base::common::{BrokerId, IntoBTree, TopicPartition};
 use ottla_controller::{PlanBroker, PlanPartition, PlanScope, plan_replicas};
 
 /// Brokers, each with its rack.
@@ -43,7 +43,7 @@ pub(super) fn plan_completely(
     partitions: &[PlanPartition<'_>],
     scope: PlanScope,
 ) -> Result<Assignment, Exception> {
-    let known = BTreeSet::from_iter(brokers.iter().map(|it| it.id));
+    let known = brokers.iter().map(|it| it.id).into_btree_set();
     let plans = current.keys().zip(partitions).zip(plan_replicas(brokers, partitions, scope));
     let rows = plans.map(|((name, partition), ids)| {
         let (factor, count) = (partition.factor, ids.iter().filter(|id| known.contains(id)).count());

@@ -12,6 +12,7 @@ use crate::metadata_quorum::{QuorumReport, leader_id, remove_voter};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::reassign::DISABLE_RACK_AWARE;
 use crate::{Exception, Output, ToolError, ToolResult, ensure, java};
+use ottla_base::common::CompactSort;
 use ottla_controller::{ConfigOperation, PlanScope};
 use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY};
 use ottla_protocol::error::ErrorCode;
@@ -198,7 +199,7 @@ impl Retirement<'_> {
     fn remove_votes(&mut self, out: &mut Output) -> ToolResult {
         let quorum = QuorumReport::describe(&mut self.admin)?;
         let mut voters = Vec::from_iter(quorum.voters().filter(|(id, _)| self.nodes.contains(id)));
-        voters.sort_by_key(|(id, _)| quorum.live_voter_ids().contains(id));
+        voters.compact_sort_by_key(|(id, _)| quorum.live_voter_ids().contains(id));
         for (id, directory_id) in voters {
             let result = remove_voter(&mut self.admin, id, directory_id);
             // A leader that removes itself may not get to respond.

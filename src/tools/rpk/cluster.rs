@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kafka_protocol::messages::DescribeClusterRequest;
+use ottla_base::common::CompactSort;
 use ottla_protocol::error::ErrorCode;
 
 use super::connection::Connection;
@@ -86,7 +87,7 @@ impl Health {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(knows_fenced);
         let mut cluster = admin.call(RequestTarget::Any, &request)?;
         Exception::check(cluster.error_code, cluster.error_message.as_deref())?;
-        cluster.brokers.sort_by_key(|broker| broker.broker_id);
+        cluster.brokers.compact_sort_by_key(|broker| broker.broker_id);
         let mut health = Self::default();
         for broker in cluster.brokers {
             health.nodes.push(broker.broker_id.0);
@@ -170,7 +171,7 @@ pub fn health(options: &HealthOptions, connection: &Connection, out: &mut Output
 pub fn info(options: &InfoOptions, connection: &Connection, out: &mut Output) -> ToolResult {
     let admin = &mut connection.probe()?;
     let mut cluster = admin.cluster()?;
-    cluster.nodes.sort_by_key(|node| node.id);
+    cluster.nodes.compact_sort_by_key(|node| node.id);
     let brokers = cluster.nodes.into_iter().map(|node| {
         let mark = if node.id == cluster.controller_id { "*" } else { "" };
         [format!("{}{mark}", node.id), node.host, node.port.to_string()]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_base::common::hide_after_name;
+use ottla_base::common::{IntoBTree, hide_after_name};
 
 use crate::admin::{Admin, Bootstrap};
 use crate::client::properties::ClientProperties;
@@ -40,7 +40,7 @@ impl Connection {
             let name = format!("RPK_{}", key.to_uppercase().replace('.', "_"));
             Some((*key, variable(&name).or_else(|| variable(old_name))?))
         });
-        let (mut connection, mut rest) = (Self(variables.collect()), Vec::new());
+        let (mut connection, mut rest) = (Self(variables.into_btree_map()), Vec::new());
         let mut words = arguments.iter().map(String::as_str);
         while let Some(word) = words.next() {
             let (name, attached) = match word.strip_prefix("-X").filter(|it| !it.is_empty()) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
 use jiff::{SignedDuration, Timestamp};
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 use regex::Regex;
 
 use super::connection::Connection;
@@ -189,7 +189,7 @@ fn prepare(options: &ConsumeOptions, connection: &Connection) -> ToolResult<Cons
             printing.end_offsets = Some(ends);
         }
         let starts = starts.into_iter().map(|(it, offset)| (it, Start::Position(offset.into())));
-        ConsumerSource::Partitions(starts.collect())
+        ConsumerSource::Partitions(starts.into_btree_map())
     };
     let client = Client::new(&connection.bootstrap(), &properties, settings.request_timeout)?;
     Ok(ConsumerOptions { source, settings, client, printing })

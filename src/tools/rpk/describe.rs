@@ -1,13 +1,11 @@
 //! `rpk topic describe`.
 
-use std::collections::BTreeSet;
-
 use clap::Parser;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 
 use super::connection::Connection;
 use super::{heading, lay_out, list, table, topic};
@@ -83,7 +81,7 @@ fn configs(admin: &mut Admin, name: &str) -> ToolResult<String> {
             if it.is_sensitive { "(sensitive)" } else { it.value.as_deref().unwrap_or_default() };
         [it.name.as_str(), value, source_name(it.config_source)].map(str::to_owned)
     });
-    Ok(table(["KEY", "VALUE", "SOURCE"], BTreeSet::from_iter(rows)))
+    Ok(table(["KEY", "VALUE", "SOURCE"], rows.into_btree_set()))
 }
 
 fn partitions(admin: &mut Admin, name: &str, partitions: &[MetadataResponsePartition]) -> String {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 
 use crate::Exception;
 use crate::admin::{Admin, EARLIEST, LATEST};
@@ -127,7 +127,7 @@ impl Bound {
             };
             (partition.clone(), offset.max(start).min(end))
         });
-        Ok(offsets.collect())
+        Ok(offsets.into_btree_map())
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
+use ottla_base::common::IntoBTree;
 use ottla_base::env::Files;
 use ottla_config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use ottla_quorum::KafkaCheckpoint;
@@ -33,7 +34,8 @@ impl Directory {
     pub fn all(config: &BrokerConfig) -> Vec<Self> {
         let log_dirs = config.log.directories();
         let metadata_dir = config.node.metadata_log_dir.as_ref().or(log_dirs.first());
-        let paths: BTreeSet<&Path> = log_dirs.iter().chain(metadata_dir).map(Path::new).collect();
+        let paths: BTreeSet<&Path> =
+            log_dirs.iter().chain(metadata_dir).map(Path::new).into_btree_set();
         let directory = |path: &Path| Self {
             path: path.to_owned(),
             has_metadata: Some(path) == metadata_dir.map(Path::new),

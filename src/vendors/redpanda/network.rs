@@ -5,7 +5,7 @@ use super::properties::Properties;
 use super::settings::Settings;
 use super::{RedpandaPorts, refusal};
 use crate::relay::Address;
-use ottla_base::common::Failure;
+use ottla_base::common::{CompactSort, Failure};
 use ottla_config::{ClientAuth, SslKeys, StartupSources, strip_quotes};
 
 const RPC_PORT: u16 = 33145;
@@ -102,7 +102,8 @@ impl Network<'_> {
         kafka: &mut Vec<Listener>,
         has_authorizer: bool,
     ) -> Result<(), Failure> {
-        registries.sort_by_key(|it| (it.address.is_loopback(), !it.address.host.is_empty()));
+        registries
+            .compact_sort_by_key(|it| (it.address.is_loopback(), !it.address.host.is_empty()));
         let Some(Listener { address, tls, .. }) = registries.first() else {
             self.settings.set(REGISTRY.path, "ottla.registry", false);
             return Ok(());

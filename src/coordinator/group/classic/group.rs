@@ -15,7 +15,7 @@ use crate::group::state::GroupMetadata;
 use crate::group::types::{
     ClassicGroupState, GroupId, InstanceId, JoinParams, JoinProtocol, JoinedMember, MemberId,
 };
-use ottla_base::common::{TopicName, java_bucket, java_hash};
+use ottla_base::common::{CompactSort, TopicName, java_bucket, java_hash};
 use ottla_protocol::records::group::MemberMetadata;
 
 /// The classic groups of a shard that are loaded into memory.
@@ -301,7 +301,7 @@ impl ClassicGroup {
                 None => votes.push((vote.clone(), 1)),
             }
         }
-        votes.sort_by_key(|(name, count)| {
+        votes.compact_sort_by_key(|(name, count)| {
             (std::cmp::Reverse(*count), java_bucket(java_hash(name), 16))
         });
         votes.into_iter().next().map(|(name, _)| name)

@@ -14,6 +14,7 @@ use crate::group::record::GroupRecord;
 use crate::group::state::GroupMachine;
 use crate::group::timers::GroupTimer;
 use crate::group::types::{ClassicGroupState, MemberId, SyncParams, SyncResult};
+use ottla_base::common::IntoBTree;
 use ottla_base::machine::{Decision, RequestHandler, Ticket};
 
 /// Identifies a SyncGroup that is waiting for its response.
@@ -95,7 +96,7 @@ impl GroupDecider<'_> {
         if !group.is_leader(&params.member_id) {
             return;
         }
-        let mut assignments: BTreeMap<MemberId, Bytes> = params.assignments.into_iter().collect();
+        let mut assignments: BTreeMap<MemberId, Bytes> = params.assignments.into_btree_map();
         for member in group.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }

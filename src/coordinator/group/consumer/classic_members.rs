@@ -23,7 +23,7 @@ use crate::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinResult, LeaveParams,
     LeavingMember, MemberId, MemberLeaveResult, SyncParams, SyncResult,
 };
-use ottla_base::common::format_uuid;
+use ottla_base::common::{IntoBTree, format_uuid};
 use ottla_base::env::Random;
 use ottla_config::MigrationPolicy;
 use ottla_metadata::Image;
@@ -356,7 +356,7 @@ pub fn resolve_topic_ids(topics: &[TopicPartition], image: &Image) -> Assignment
         let partitions = topic.partitions.iter().copied().collect();
         Some((image.topics().id(&topic.topic)?, partitions))
     });
-    topics.collect()
+    topics.into_btree_map()
 }
 
 /// Encodes an assignment for a classic member, in the version of its subscription `metadata`.

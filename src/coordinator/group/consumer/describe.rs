@@ -9,7 +9,7 @@ use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
 use crate::group::membership::{Assignment, without_epochs};
 use crate::group::types::{GroupId, MemberId};
-use ottla_base::common::{TopicId, TopicName};
+use ottla_base::common::{IntoBTree, TopicId, TopicName};
 use ottla_metadata::Image;
 
 /// The result of ConsumerGroupDescribe (key 69) for one group.
@@ -79,6 +79,6 @@ pub fn with_topic_names(assignment: &Assignment, image: &Image) -> Vec<AssignedT
         let partitions = partitions.iter().copied().collect();
         Some((topic.name.clone(), AssignedTopic { id: *id, name: topic.name.clone(), partitions }))
     });
-    let by_name: BTreeMap<TopicName, AssignedTopic> = topics.collect();
+    let by_name: BTreeMap<TopicName, AssignedTopic> = topics.into_btree_map();
     by_name.into_values().collect()
 }

@@ -22,6 +22,7 @@ use crate::group::membership::{
 };
 use crate::group::record::GroupRecord;
 use crate::group::types::{ClassicGroupState, GroupId, MemberId};
+use ottla_base::common::IntoBTree;
 use ottla_config::MigrationPolicy;
 use ottla_protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,
@@ -87,7 +88,7 @@ impl GroupDecider<'_> {
                 epoch,
                 previous_epoch: epoch,
                 state: MemberState::Stable,
-                assigned: assigned.iter().map(with_epoch).collect(),
+                assigned: assigned.iter().map(with_epoch).into_btree_map(),
                 ..CurrentAssignment::default()
             };
             draft.push(ConsumerChange::Current(id, Some(Arc::new(current))));

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use super::state::{Consumer, MemberSubscription, ResolvedRegex};
 use crate::group::membership::{
-    Assignment, CurrentAssignment, GroupChange, GroupEpoch, MemberState, OwnedPartitions,
-    TargetEpoch,
+    CurrentAssignment, GroupChange, GroupEpoch, MemberState, OwnedPartitions, TargetEpoch,
 };
 use crate::group::types::GroupId;
-use ottla_base::common::TopicId;
+use ottla_base::common::{IntoBTree, TopicId};
 use ottla_protocol::records::consumer_group::{self as stored, ConsumerGroupRecord};
 
 pub type ConsumerChange = GroupChange<Consumer>;
@@ -160,7 +159,7 @@ impl ConsumerChange {
                     let topics = value.topic_partitions.into_iter();
                     let topics =
                         topics.map(|t| (TopicId(t.topic_id), t.partitions.into_iter().collect()));
-                    Arc::new(topics.collect::<Assignment>())
+                    Arc::new(topics.into_btree_map())
                 });
                 (key.group_id, Self::Target(key.member_id, target))
             }
@@ -267,5 +266,5 @@ fn owned_from_stored(topics: Vec<stored::TopicPartitions>, epoch: i32) -> OwnedP
         let partitions: BTreeMap<i32, i32> = topic.partitions.into_iter().zip(epochs).collect();
         (TopicId(topic.topic_id), partitions)
     });
-    topics.collect()
+    topics.into_btree_map()
 }

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use super::{GroupChange, GroupKind, LEAVE_EPOCH, MemberMetadata};
 use crate::group::types::{InstanceId, MemberId};
-use ottla_base::common::TopicId;
+use ottla_base::common::{IntoBTree, TopicId};
 
 /// A set of partitions, grouped by [`GroupKind::Key`].
 pub type Assignment<Key = TopicId> = BTreeMap<Key, BTreeSet<i32>>;
@@ -15,7 +15,7 @@ pub type Assignment<Key = TopicId> = BTreeMap<Key, BTreeSet<i32>>;
 pub type OwnedPartitions<Key = TopicId> = BTreeMap<Key, BTreeMap<i32, i32>>;
 
 pub fn without_epochs<Key: Ord + Clone>(owned: &OwnedPartitions<Key>) -> Assignment<Key> {
-    owned.iter().map(|(key, it)| (key.clone(), it.keys().copied().collect())).collect()
+    owned.iter().map(|(key, it)| (key.clone(), it.keys().copied().collect())).into_btree_map()
 }
 
 /// A member's reconciliation state. The discriminants are the values in the records of consumer groups.

@@ -9,7 +9,7 @@ use crate::group::machine::GroupEffect;
 use crate::group::record::GroupRecord;
 use crate::group::state::OffsetKey;
 use crate::group::types::{ClassicGroupState, OffsetDeleteParams, OffsetTopicResult};
-use ottla_base::common::{TopicId, TopicName};
+use ottla_base::common::{IntoBTree, TopicId, TopicName};
 
 impl GroupRequest for OffsetDeleteParams {
     type Response = Result<Vec<OffsetTopicResult>, GroupError>;
@@ -83,8 +83,11 @@ impl GroupRequest for DeleteTopicOffsets {
 
     fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
         let topics: BTreeSet<TopicName> = self.topics.into_iter().collect();
-        let keys: BTreeSet<&OffsetKey> =
-            decider.state.all_offset_keys().filter(|key| topics.contains(&key.topic)).collect();
+        let keys: BTreeSet<&OffsetKey> = decider
+            .state
+            .all_offset_keys()
+            .filter(|key| topics.contains(&key.topic))
+            .into_btree_set();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
         // An offset whose tombstone is too large for any batch is left in place.
         decider.add_records_that_fit(tombstones).unwrap_or(DeletionProgress::Done)

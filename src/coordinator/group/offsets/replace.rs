@@ -1,6 +1,6 @@
 //! Lists and replaces all offsets of a shard, for a test's reset, snapshot and restore (D32).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::group::classic::ClassicGroups;
@@ -11,7 +11,7 @@ use crate::group::error::{GroupClientError, GroupError};
 use crate::group::record::{GroupRecord, NAME_BYTES_MAX};
 use crate::group::state::{CommittedOffset, OffsetKey};
 use crate::group::types::GroupId;
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 
 /// The offset that a group has committed for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl GroupRequest for ReplaceOffsets {
 
     fn handle(self, decider: &mut GroupDecider<'_>, groups: &mut ClassicGroups) -> Self::Response {
         let state = decider.state;
-        let wanted = BTreeMap::from_iter(self.0.iter().filter_map(|it| decider.to_commit(it)));
+        let wanted = self.0.iter().filter_map(|it| decider.to_commit(it)).into_btree_map();
         let wanted_groups = BTreeSet::from_iter(wanted.keys().map(|key| &key.group_id));
         let mut records = Vec::new();
         for (group_id, _) in state.groups_from(GroupId::default()) {

@@ -7,6 +7,7 @@ use crate::group::coordinator::{GroupCoordinator, to_group_error, validate_group
 use crate::group::error::GroupError;
 use crate::group::membership::{GroupKind, Member, without_epochs};
 use crate::group::types::{GroupId, MemberId};
+use ottla_base::common::IntoBTree;
 
 /// The result of ShareGroupDescribe (key 77) for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +61,8 @@ impl GroupCoordinator {
     pub async fn share_partitions(&self, id: &GroupId) -> Result<Vec<AssignedTopic>, GroupError> {
         let group = self.read_share_group(id).await?.unwrap_or_default();
         let topics = group.state_topics().iter().filter(|(_, it)| !it.initialized.is_empty());
-        let partitions = topics.map(|(id, topic)| (*id, topic.initialized.clone())).collect();
+        let partitions =
+            topics.map(|(id, topic)| (*id, topic.initialized.clone())).into_btree_map();
         Ok(with_topic_names(&partitions, &self.image()))
     }
 }

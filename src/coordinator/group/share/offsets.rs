@@ -8,7 +8,7 @@ use crate::group::error::{GroupClientError, GroupError};
 use crate::group::record::NAME_BYTES_MAX;
 use crate::group::types::GroupId;
 use crate::share::{ShareStateError, ShareStateParams, StateOperation};
-use ottla_base::common::{Offset, TopicId};
+use ottla_base::common::{IntoBTree, Offset, TopicId};
 use ottla_metadata::Image;
 use ottla_protocol::records::share_state::SharePartitionKey;
 
@@ -79,7 +79,7 @@ impl GroupCoordinator {
             .into_iter()
             .zip(results)
             .map(|(it, result)| (it.key, result.map(drop)))
-            .collect())
+            .into_btree_map())
     }
 
     /// Handles DeleteShareGroupOffsets. Returns the topics that had offsets before, or `None` if the

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::state::{Share, ShareSubscription, StateTopic, StateTopics};
 use crate::group::membership::{CurrentAssignment, GroupChange, GroupEpoch, TargetEpoch};
 use crate::group::types::GroupId;
-use ottla_base::common::TopicId;
+use ottla_base::common::{IntoBTree, TopicId};
 use ottla_protocol::records::share_group::{self as stored, ShareGroupRecord};
 
 pub type ShareChange = GroupChange<Share>;
@@ -124,7 +124,7 @@ impl ShareChange {
                     (TopicId(topic.topic_id), BTreeSet::from_iter(topic.partitions))
                 };
                 let target =
-                    value.map(|it| it.topic_partitions.into_iter().map(to_entry).collect());
+                    value.map(|it| it.topic_partitions.into_iter().map(to_entry).into_btree_map());
                 (key.group_id, Self::Target(key.member_id, target.map(Arc::new)))
             }
             ShareGroupRecord::CurrentMember(key, value) => {
@@ -134,7 +134,7 @@ impl ShareChange {
                 let current = value.map(|value| CurrentAssignment {
                     epoch: value.member_epoch,
                     previous_epoch: value.previous_member_epoch,
-                    assigned: value.assigned_partitions.into_iter().map(to_entry).collect(),
+                    assigned: value.assigned_partitions.into_iter().map(to_entry).into_btree_map(),
                     ..CurrentAssignment::default()
                 });
                 (key.group_id, Self::Current(key.member_id, current.map(Arc::new)))

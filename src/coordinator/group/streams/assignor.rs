@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::tasks::{SubtopologyId, TaskOffsets, TaskRole, Tasks};
+use ottla_base::common::CompactSort;
 
 pub const ASSIGNOR_NAME: &str = "sticky";
 
@@ -143,7 +144,7 @@ impl Placement {
     /// Gives out each task in `role` until `process_count` processes have it.
     fn place(&mut self, tasks: &mut [Task<'_>], role: TaskRole, process_count: usize) {
         // In this order a member that has too many keeps some tasks of each subtopology.
-        tasks.sort_by_key(|task| task.partition);
+        tasks.compact_sort_by_key(|task| task.partition);
         for is_owners_turn in [true, false] {
             for task in tasks.iter_mut() {
                 while task.processes.len() < process_count
@@ -155,7 +156,7 @@ impl Placement {
             }
         }
         // In this order each subtopology is spread over the members.
-        tasks.sort_by(|a, b| a.subtopology.id.cmp(&b.subtopology.id));
+        tasks.compact_sort_by(|a, b| a.subtopology.id.cmp(&b.subtopology.id));
         for task in tasks {
             while task.processes.len() < process_count
                 && let Some(load) = self.loads.iter().find(|it| self.may_hold(it.member, task))

@@ -12,7 +12,7 @@ use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
 use crate::group::membership::{GroupKind, MembershipError, unknown_member_error, without_epochs};
 use crate::group::types::{GroupId, MemberId};
-use ottla_base::common::TopicName;
+use ottla_base::common::{CompactSort, TopicName};
 use ottla_protocol::messages::streams_group_describe::{
     Assignment, Member, Subtopology, TaskOffset, TopicInfo, Topology, TopologyDescription,
 };
@@ -134,7 +134,7 @@ fn describe_topology(decider: &GroupDecider<'_>, group: &StreamsGroup) -> Topolo
     };
     let topics = |topics: &[TopicInfo]| {
         let mut topics = topics.to_vec();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
         for topic in topics.iter_mut().filter(|_| is_ready) {
             let existing = decider.image.topic(&topic.name);
             topic.partitions = existing.map_or(topic.partitions, |it| it.partition_count());

@@ -1,6 +1,5 @@
 //! Decides StreamsGroupHeartbeat. `handle_streams_heartbeat` is the outline of the whole protocol.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::record::StreamsChange;
@@ -16,6 +15,7 @@ use crate::group::decider::{GroupDecider, GroupRequest};
 use crate::group::error::GroupError;
 use crate::group::membership::{HeartbeatPace, JOIN_EPOCH, MembershipError, without_epochs};
 use crate::group::timers::GroupTimer;
+use ottla_base::common::IntoBTree;
 use ottla_protocol::messages::streams_group_heartbeat::Status;
 
 impl GroupCoordinator {
@@ -255,7 +255,7 @@ fn update_metadata(draft: &mut StreamsDraft, params: &StreamsHeartbeatParams) ->
 fn merge_metadata(previous: StreamsMetadata, params: &StreamsHeartbeatParams) -> StreamsMetadata {
     let endpoint = previous.user_endpoint.filter(|_| params.member_epoch != JOIN_EPOCH);
     let tags = params.client_tags.as_ref().map(|tags| {
-        BTreeMap::from_iter(tags.iter().map(|tag| (&tag.key, tag))).into_values().cloned().collect()
+        tags.iter().map(|tag| (&tag.key, tag)).into_btree_map().into_values().cloned().collect()
     });
     StreamsMetadata {
         instance_id: params.instance_id.clone().or(previous.instance_id),

@@ -9,6 +9,7 @@ use crate::group::membership::{
     CurrentAssignment, GroupChange, GroupEpoch, MemberState, OwnedPartitions, TargetEpoch,
 };
 use crate::group::types::GroupId;
+use ottla_base::common::CompactSort;
 use ottla_protocol::records::streams_group::{self as stored, StreamsGroupRecord, TasksWithEpochs};
 
 pub type StreamsChange = GroupChange<Streams>;
@@ -73,7 +74,9 @@ impl StreamsChange {
                 (key.group_id, Self::Epoch(value.map(epoch_from_stored)))
             }
             StreamsGroupRecord::MemberMetadata(key, mut value) => {
-                value.iter_mut().for_each(|it| it.client_tags.sort_by(|a, b| a.key.cmp(&b.key)));
+                value
+                    .iter_mut()
+                    .for_each(|it| it.client_tags.compact_sort_by(|a, b| a.key.cmp(&b.key)));
                 (key.group_id, Self::Member(key.member_id, value.map(Arc::new)))
             }
             StreamsGroupRecord::TargetMetadata(key, value) => {
@@ -115,7 +118,7 @@ fn epoch_to_stored(epoch: GroupEpoch<StreamsEpoch>) -> stored::StreamsGroupMetad
 fn epoch_from_stored(value: stored::StreamsGroupMetadataValue) -> GroupEpoch<StreamsEpoch> {
     let optional = |epoch| (epoch != NO_EPOCH).then_some(epoch);
     let mut assignment_configs = value.last_assignment_configs.unwrap_or_default();
-    assignment_configs.sort_by(|a, b| a.key.cmp(&b.key));
+    assignment_configs.compact_sort_by(|a, b| a.key.cmp(&b.key));
     let epochs = [value.stored_description_topology_epoch, value.failed_description_topology_epoch];
     let details = StreamsEpoch {
         validated_topology_epoch: optional(value.validated_topology_epoch),

@@ -8,7 +8,7 @@ use super::tasks::{SubtopologyId, Tasks};
 use super::topology::{TASK_ID_BYTES_MAX, TASKS_MAX, Topology, input_topics};
 use super::types::StatusCode;
 use crate::group::membership::MembershipError;
-use ottla_base::common::{Offset, TopicName, java_hash};
+use ottla_base::common::{CompactSort, IntoBTree, Offset, TopicName, java_hash};
 use ottla_metadata::Image;
 use ottla_protocol::messages::streams_group_heartbeat::{
     CopartitionGroup, Status, Subtopology, TopicInfo,
@@ -190,7 +190,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn counts(&self, topics: impl Iterator<Item = &'a TopicName>) -> PartitionCounts<'a> {
-        topics.filter_map(|name| Some((name, self.partition_count(name)?))).collect()
+        topics.filter_map(|name| Some((name, self.partition_count(name)?))).into_btree_map()
     }
 
     /// A subtopology has a task and a changelog partition for each partition of its largest input.
@@ -249,7 +249,7 @@ impl<'a> Resolver<'a> {
 fn in_kafkas_order(topology: &Topology) -> Vec<&Subtopology> {
     let mut all = Vec::from_iter(&topology.value.subtopologies);
     let bucket_count = (4 * all.len()).div_ceil(3).next_power_of_two().max(16);
-    all.sort_by_cached_key(|subtopology| {
+    all.compact_sort_by_key(|subtopology| {
         let hash = java_hash(&subtopology.subtopology_id) as u32;
         (hash ^ (hash >> 16)) as usize % bucket_count
     });

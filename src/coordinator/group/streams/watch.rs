@@ -12,6 +12,7 @@ use super::types::StreamsHeartbeatParams;
 use crate::group::decider::GroupDecider;
 use crate::group::membership::MembershipError;
 use crate::group::types::{GroupId, MemberId};
+use ottla_base::common::IntoBTree;
 use ottla_base::env::Instant;
 use ottla_metadata::Image;
 use ottla_protocol::messages::streams_group_describe::TopologyDescription;
@@ -122,7 +123,7 @@ impl OffsetReport {
                 let exists = (0..count).contains(&task.partition);
                 exists.then(|| ((id.clone(), task.partition), task.offset))
             });
-            Arc::new(TaskOffsets::from_iter(known.take(count_max)))
+            Arc::new(known.take(count_max).into_btree_map())
         };
         Self {
             offsets: params.task_offsets.as_deref().map_or(self.offsets, convert),

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 
 use crate::NodeError;
 use crate::ports::listeners::BoundPorts;
+use ottla_base::common::CompactSort;
 use ottla_base::env::Env;
 use ottla_base::env::platform::IS_PORTABLE;
 use ottla_config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
@@ -30,7 +31,7 @@ impl ReservedPorts {
         let (host, ports) = (&config.listeners.client[0].host, config.local_client_ports()?);
         // The configured ports come first, so that none of them is drawn as a free one.
         let mut by_port = Vec::from_iter(ports.into_iter().enumerate());
-        by_port.sort_by_key(|(_, port)| *port == 0);
+        by_port.compact_sort_by_key(|(_, port)| *port == 0);
         let bind = |(index, port)| Ok((index, reserved.sockets.bind(host, port, env)?));
         let addresses: Result<BTreeMap<_, _>, NodeError> = by_port.into_iter().map(bind).collect();
         reserved.client_addresses = addresses?.into_values().collect();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Header, Record, TestError};
-use ottla_base::common::{TopicPartition, key_partition, quoted};
+use ottla_base::common::{IntoBTree, TopicPartition, key_partition, quoted};
 use ottla_base::env::{Env, File, Files, OpenMode};
 use ottla_config::{BrokerConfig, CompressionType, TimestampType, TopicConfig};
 use ottla_controller::{check_topic_name, topic_collision_key};
@@ -89,7 +89,7 @@ impl Staging {
         let names = image.topics().names().map(|name| (topic_collision_key(name), name.clone()));
         let path = dir.join(format!("{}.spool", env.random.uuid()));
         Self {
-            names: names.collect(),
+            names: names.into_btree_map(),
             image,
             config,
             now_ms: env.clock.wall_ms(),
@@ -134,7 +134,7 @@ impl Staging {
         let topics = self.topics.into_iter().map(|(name, topic)| (name, topic.partition_count));
         Ok(StagedRecords {
             count: self.count,
-            topics: topics.collect(),
+            topics: topics.into_btree_map(),
             batches: self.store.batches,
         })
     }

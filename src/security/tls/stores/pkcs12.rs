@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::encryption::Password;
 use super::{KeyStore, StoreError, ber};
 use crate::tls::names::{CanonicalName, parse_certificate};
+use ottla_base::common::CompactSort;
 
 const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
 const ENCRYPTED_DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.6");
@@ -41,7 +42,8 @@ pub fn read(
         let certificates = trusted.map(read_certificate).collect::<Result<_, _>>()?;
         return Ok(KeyStore { key: None, certificates });
     };
-    certificates.sort_by_key(|bag| attribute(bag, LOCAL_KEY_ID) != attribute(key, LOCAL_KEY_ID));
+    certificates
+        .compact_sort_by_key(|bag| attribute(bag, LOCAL_KEY_ID) != attribute(key, LOCAL_KEY_ID));
     let certificates: Vec<_> =
         certificates.into_iter().map(read_certificate).collect::<Result<_, _>>()?;
     let key = read_key(key, key_password)?;

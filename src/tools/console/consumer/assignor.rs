@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{CompactSort, TopicPartition};
 
 use crate::client::ClientError;
 use crate::client::properties::ClientProperties;
@@ -159,7 +159,7 @@ fn balance(
     }
     loop {
         let mut givers = Vec::from_iter(0..members.len());
-        givers.sort_by_key(|it| Reverse(shares[*it].len()));
+        givers.compact_sort_by_key(|it| Reverse(shares[*it].len()));
         let transfer = givers.into_iter().find_map(|giver| {
             let evens = |it: &&_| shares[taker(it, shares)].len() + 1 < shares[giver].len();
             Some((giver, shares[giver].iter().rfind(evens)?.clone()))

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_response::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 use uuid::Uuid;
 
@@ -152,7 +152,7 @@ impl<'a> Member<'a> {
                 names.clone()
             }
             (ConsumerSource::Partitions(starts), None) => {
-                let last_by_topic = BTreeMap::from_iter(starts.keys().map(|it| (&*it.topic, it)));
+                let last_by_topic = starts.keys().map(|it| (&*it.topic, it)).into_btree_map();
                 for (name, last) in &last_by_topic {
                     let topic = self.client.describe_topic(name, settings.creates_topics)?;
                     if topic.partitions.len() <= last.partition as usize {
@@ -194,7 +194,7 @@ impl<'a> Member<'a> {
         let topics =
             self.client.admin.query_topics(Some(&list), self.consumer.settings.creates_topics)?;
         let count = |name: &String| topics.get(name).map_or(0, |topic| topic.partitions.len());
-        Ok(names.iter().map(|name| (name.clone(), count(name))).collect())
+        Ok(names.iter().map(|name| (name.clone(), count(name))).into_btree_map())
     }
 
     pub fn owned_partitions(&self) -> BTreeSet<TopicPartition> {
@@ -253,7 +253,7 @@ impl<'a> Member<'a> {
         let positions: Positions = (assignment.lock().claims.iter())
             .filter(|(_, claim)| filter(claim))
             .filter_map(|(partition, claim)| Some((partition.clone(), claim.printed?)))
-            .collect();
+            .into_btree_map();
         if positions.is_empty() || settings.commit_interval.is_none() {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     LeaveGroupRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Request;
-use ottla_base::common::{TopicPartition, format_uuid, millis};
+use ottla_base::common::{CompactSort, TopicPartition, format_uuid, millis};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::records::consumer_protocol::{
     self, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
@@ -148,7 +148,7 @@ impl Member<'_> {
     ) -> Result<Vec<SyncGroupRequestAssignment>, AttemptError> {
         // Static members come first, so that they keep their partitions when their ids change.
         let mut members = Vec::from_iter(&response.members);
-        members.sort_by_key(|it| {
+        members.compact_sort_by_key(|it| {
             (it.group_instance_id.is_none(), &it.group_instance_id, &it.member_id)
         });
         let subscriptions = members.iter().map(|member| parse_subscription(&member.metadata));

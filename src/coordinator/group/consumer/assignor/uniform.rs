@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, GroupSpec};
-use ottla_base::common::TopicId;
+use ottla_base::common::{CompactSort, TopicId};
 
 /// The maximum number of passes over all topics. Balancing one topic can unbalance another.
 const ROUNDS_MAX: usize = 16;
@@ -195,7 +195,7 @@ fn topics_by_load(group: &GroupSpec) -> Vec<(TopicId, Vec<usize>)> {
     let count = |topic: &TopicId| group.partition_counts.get(topic).copied().unwrap_or(0) as usize;
     let mut topics: Vec<_> = subscribers.into_iter().collect();
     // Cross-multiply to compare the ratios without division.
-    topics.sort_by(|(a, a_members), (b, b_members)| {
+    topics.compact_sort_by(|(a, a_members), (b, b_members)| {
         let by_load = (count(b) * a_members.len()).cmp(&(count(a) * b_members.len()));
         by_load.then(a_members.len().cmp(&b_members.len()))
     });

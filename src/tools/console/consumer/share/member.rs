@@ -7,7 +7,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ottla_base::common::{lock, millis};
+use ottla_base::common::{IntoBTree, lock, millis};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::share_group_heartbeat::{Assignment, ShareGroupHeartbeatRequest};
 
@@ -112,7 +112,7 @@ impl ShareMember<'_> {
         let topic = self.client.describe_topic(topic, settings.creates_topics)?;
         let topics = self.assignment.topic_partitions.iter();
         let topics = topics.filter(|it| it.topic_id == topic.topic_id);
-        let assigned = BTreeSet::from_iter(topics.flat_map(|it| &it.partitions));
+        let assigned = topics.flat_map(|it| &it.partitions).into_btree_set();
         let mut leaders = BTreeMap::<i32, LeaderPartitions>::new();
         for partition in topic.partitions.iter().filter(|it| assigned.contains(&it.partition_index))
         {
