@@ -4,6 +4,7 @@
 //! See "Protocol Primitive Types" in Kafka's protocol guide, and KIP-482 for compact lengths and
 //! tagged fields.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -31,6 +32,9 @@ pub(crate) struct WireFormat {
     /// Whether this version uses compact lengths and tagged fields.
     pub flexible: bool,
 }
+
+/// Has a function that gives the schema of each field of the struct `T`.
+pub(crate) struct FieldsOf<T>(PhantomData<T>);
 
 /// A value that can be read from and written to the wire.
 pub(crate) trait WireValue: Sized {
@@ -465,6 +469,19 @@ string! {
     Arc<str>: |text: StrBytes| Arc::from(text.as_str());
 }
 
+#[inline]
+fn read_array_length(bytes: &mut Bytes, format: WireFormat) -> Result<Option<usize>, DecodeError> {
+    let Some(length) = read_length(bytes, format)? else { return Ok(None) };
+    if length > ARRAY_ELEMENTS_MAX {
+        return Err(FieldError::TooManyElements.into());
+    }
+    // Every element takes at least one byte, so the input size bounds the array's allocation.
+    if length > bytes.len() {
+        return Err(FieldError::InvalidLength.into());
+    }
+    Ok(Some(length))
+}
+
 impl<T: WireValue> WireValue for Vec<T> {
     fn read(bytes: &mut Bytes, format: WireFormat) -> Result<Self, DecodeError> {
         Self::read_nullable(bytes, format)?.ok_or(FieldError::UnexpectedNull.into())
@@ -475,14 +492,7 @@ impl<T: WireValue> WireValue for Vec<T> {
     }
 
     fn read_nullable(bytes: &mut Bytes, format: WireFormat) -> Result<Option<Self>, DecodeError> {
-        let Some(length) = read_length(bytes, format)? else { return Ok(None) };
-        if length > ARRAY_ELEMENTS_MAX {
-            return Err(FieldError::TooManyElements.into());
-        }
-        // Every element takes at least one byte, so the input size bounds the allocation below.
-        if length > bytes.len() {
-            return Err(FieldError::InvalidLength.into());
-        }
+        let Some(length) = read_array_length(bytes, format)? else { return Ok(None) };
         let mut elements = Self::with_capacity(length);
         for _ in 0..length {
             elements.push(T::read(bytes, format)?);
@@ -496,7 +506,8 @@ impl<T: WireValue> WireValue for Vec<T> {
         format: WireFormat,
     ) -> Result<(), EncodeError> {
         write_length(value.map(Vec::len), out, format)?;
-        for element in value.into_iter().flatten() {
+        let Some(elements) = value else { return Ok(()) };
+        for element in elements {
             element.write(out, format)?;
         }
         Ok(())

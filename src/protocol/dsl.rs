@@ -85,6 +85,13 @@ macro_rules! define_struct {
             }
         }
 
+        // Each field's schema has the field's name, so that the codec need not expand it again.
+        impl $crate::codec::FieldsOf<$name> {
+            $(const fn $field() -> &'static $crate::schema::Field {
+                const { &$crate::dsl::field!($field: $kind, $versions $(, null $null)? $(, tag $tag)?) }
+            })*
+        }
+
         impl $crate::codec::WireValue for $name {
             #[inline]
             fn read(
@@ -95,23 +102,19 @@ macro_rules! define_struct {
                 let mut this = Self::default();
                 let _fields = &mut this; // unused if the struct has no fields
                 $({
-                    const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
-                        $field: $kind, $versions $(, null $null)? $(, tag $tag)?
-                    );
-                    if FIELD.is_untagged_in(format.version) {
-                        _fields.$field = codec::read_field(bytes, format, FIELD)?;
+                    let field = const { codec::FieldsOf::<$name>::$field() };
+                    if field.is_untagged_in(format.version) {
+                        _fields.$field = codec::read_field(bytes, format, field)?;
                     }
                 })*
                 if format.flexible {
                     codec::read_tagged_fields(bytes, |_tag, _value| {
-                        $({
-                            const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
-                                $field: $kind, $versions $(, null $null)? $(, tag $tag)?
-                            );
-                            if FIELD.is_tagged_as(_tag, format.version) {
-                                _fields.$field = codec::read_field(_value, format, FIELD)?;
+                        $($crate::dsl::if_tagged!($($tag)? {
+                            let field = const { codec::FieldsOf::<$name>::$field() };
+                            if field.is_tagged_as(_tag, format.version) {
+                                _fields.$field = codec::read_field(_value, format, field)?;
                             }
-                        })*
+                        });)*
                         Ok(())
                     })?;
                 }
@@ -126,17 +129,18 @@ macro_rules! define_struct {
                 use $crate::codec;
                 let mut _tagged = codec::TaggedFieldWriter::default();
                 $({
-                    const FIELD: &$crate::schema::Field = &$crate::dsl::field!(
-                        $field: $kind, $versions $(, null $null)? $(, tag $tag)?
-                    );
-                    if FIELD.is_untagged_in(format.version) {
-                        codec::write_field(&self.$field, out, format, FIELD)?;
-                    } else if FIELD.tag.is_some() && FIELD.versions.contains(format.version) {
-                        let default = $crate::dsl::default_value!(
-                            $(null $null)? $(= $default)?
-                        );
-                        _tagged.write(&self.$field, default, format, FIELD)?;
+                    let field = const { codec::FieldsOf::<$name>::$field() };
+                    if field.is_untagged_in(format.version) {
+                        codec::write_field(&self.$field, out, format, field)?;
                     }
+                    $crate::dsl::if_tagged!($($tag)? {
+                        if field.versions.contains(format.version) {
+                            let default = $crate::dsl::default_value!(
+                                $(null $null)? $(= $default)?
+                            );
+                            _tagged.write(&self.$field, default, format, field)?;
+                        }
+                    });
                 })*
                 if format.flexible {
                     _tagged.finish(out);
@@ -161,6 +165,15 @@ macro_rules! define_struct {
             }
         }
     };
+}
+
+/// Expands to the block if a tag precedes it. Few fields have one, and the compiler would check and
+/// instantiate the dead code of all others.
+macro_rules! if_tagged {
+    ($tag:literal $code:tt) => {
+        $code
+    };
+    ($code:tt) => {};
 }
 
 /// Implements the schema traits for a struct with our `own` codec, for a struct of the `library`,
@@ -203,11 +216,9 @@ macro_rules! describe {
         impl $crate::error_codes::ErrorCodes for $name {
             #[inline]
             fn error_codes(&self, _version: i16, _visit: &mut impl FnMut(i16)) {
-                $(if const { $crate::schema::Versions::parse($versions) }.contains(_version) {
-                    $crate::error_codes::visit_field_error_codes!(
-                        $field $kind, self.$field, _version, _visit
-                    );
-                })*
+                $($crate::error_codes::visit_field_error_codes!(
+                    $field $kind, $versions, self.$field, _version, _visit
+                );)*
             }
         }
     };
@@ -235,11 +246,15 @@ macro_rules! field {
                 $crate::dsl::or!("none" $(, $null)?)
             ),
             tag: $crate::dsl::or!(None $(, Some($tag))?),
-            is_copied: matches!(stringify!($kind).as_bytes(), b"text" | b"[text]"),
+            is_copied: $crate::dsl::is_text(stringify!($kind)),
             #[cfg(any(test, feature = "testing"))]
             default: $crate::dsl::or!("" $(, stringify!($default))?),
         }
     };
+}
+
+pub(crate) const fn is_text(kind: &str) -> bool {
+    matches!(kind.as_bytes(), b"text" | b"[text]")
 }
 
 /// Expands to the Rust type of a field, which is an `Option` if `null` follows the type.
@@ -338,6 +353,6 @@ macro_rules! or {
 }
 
 pub(crate) use {
-    default_value, define_struct, describe, field, kind, messages, or, rust_type, schemas,
-    throttle_field,
+    default_value, define_struct, describe, field, if_tagged, kind, messages, or, rust_type,
+    schemas, throttle_field,
 };

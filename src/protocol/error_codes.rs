@@ -23,11 +23,15 @@ impl<T: ErrorCodes> ErrorCodes for Option<T> {
 
 /// Visits a field if it is an error code, or recurses if it is an array of structs.
 macro_rules! visit_field_error_codes {
-    (error_code int16, $value:expr, $version:ident, $visit:ident) => {
-        $visit($value)
+    (error_code int16, $versions:literal, $value:expr, $version:ident, $visit:ident) => {
+        if const { $crate::schema::Versions::parse($versions) }.contains($version) {
+            $visit($value)
+        }
     };
-    (partition_error_code int16, $value:expr, $version:ident, $visit:ident) => {
-        $visit($value)
+    (partition_error_code int16, $versions:literal, $value:expr, $version:ident, $visit:ident) => {
+        if const { $crate::schema::Versions::parse($versions) }.contains($version) {
+            $visit($value)
+        }
     };
     ($field:ident [int8], $($rest:tt)*) => {};
     ($field:ident [int16], $($rest:tt)*) => {};
@@ -36,8 +40,10 @@ macro_rules! visit_field_error_codes {
     ($field:ident [uuid], $($rest:tt)*) => {};
     ($field:ident [string], $($rest:tt)*) => {};
     ($field:ident [text], $($rest:tt)*) => {};
-    ($field:ident [$element:ident], $value:expr, $version:ident, $visit:ident) => {
-        $crate::error_codes::ErrorCodes::error_codes(&$value, $version, $visit)
+    ($field:ident [$element:ident], $versions:literal, $value:expr, $version:ident, $visit:ident) => {
+        if const { $crate::schema::Versions::parse($versions) }.contains($version) {
+            $crate::error_codes::ErrorCodes::error_codes(&$value, $version, $visit)
+        }
     };
     ($($other:tt)*) => {};
 }
