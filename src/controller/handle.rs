@@ -17,6 +17,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::config::ControllerConfig;
 use super::machine::{Controller, ControllerRequest};
+use ottla_base::common::Offset;
 use ottla_base::env::{Clock, Env};
 use ottla_base::machine::{Journal, Runtime, SubmitError};
 use ottla_metadata::{Image, Publisher};
@@ -101,13 +102,18 @@ impl ControllerHandle {
                 decided
             };
             let (response, end_offset) = decided.await?;
-            let mut applied = self.publisher.applied_offset();
-            let reached = applied.wait_for(|offset| *offset >= end_offset).await;
-            reached.map_err(|_| SubmitError::Interrupted)?;
+            self.wait_until_applied(end_offset).await?;
             if !R::is_in_progress(&response) {
                 return Ok(response);
             }
         }
+    }
+
+    /// It is not generic, so that all requests share one copy.
+    async fn wait_until_applied(&self, end_offset: Offset) -> Result<(), SubmitError> {
+        let mut applied = self.publisher.applied_offset();
+        let reached = applied.wait_for(|offset| *offset >= end_offset).await;
+        reached.map(drop).map_err(|_| SubmitError::Interrupted)
     }
 
     /// A node waits for at most one client. A client is never handed the turn, because it could not

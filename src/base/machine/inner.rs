@@ -10,7 +10,7 @@ use super::request::{BoxedResponse, RequestId};
 use super::runtime::{RuntimeCore, RuntimeState, SubmitError};
 use super::{
     AppendMode, Context, Decision, JournalBatch, JournalError, JournalProducerError, Leadership,
-    Machine, Position, Record, ReplayEntry, Ticket,
+    Machine, Position, Record, ReplayEntry,
 };
 use crate::common::{NO_OFFSET, Offset};
 use crate::env::{Instant, Random};
@@ -98,8 +98,8 @@ impl<M: Machine> RuntimeInner<M> {
         }
     }
 
-    pub fn next_ticket<R>(&mut self) -> Ticket<R> {
-        self.last_request_id.next_ticket()
+    pub fn next_request_id(&mut self) -> RequestId {
+        self.last_request_id.advance()
     }
 
     pub fn next_seed(&self) -> u64 {

@@ -34,10 +34,14 @@ pub trait RequestHandler<R>: Machine {
 pub(super) struct RequestId(u64);
 
 impl RequestId {
-    /// Advances this counter and returns a ticket with the new id.
-    pub fn next_ticket<R>(&mut self) -> Ticket<R> {
+    /// Advances this counter and returns the new id.
+    pub fn advance(&mut self) -> Self {
         self.0 += 1;
-        Ticket { request_id: *self, response_type: PhantomData }
+        *self
+    }
+
+    pub fn ticket<R>(self) -> Ticket<R> {
+        Ticket { request_id: self, response_type: PhantomData }
     }
 }
 

@@ -12,7 +12,10 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use super::inner::{MachinePhase, RuntimeInner, SubmitResult};
 use super::request::RequestId;
-use super::{Journal, JournalProducerError, Machine, NotReadyError, RequestHandler, Ticket};
+use super::{
+    Context, Decision, Journal, JournalProducerError, Machine, NotReadyError, RequestHandler,
+    Ticket,
+};
 use crate::common::Offset;
 use crate::env::{Disk, Env, Random, lock_isolated, try_lock};
 
@@ -55,6 +58,17 @@ pub type EffectHandler<E> = Box<dyn Fn(E, i32) + Send + Sync>;
 
 /// Returns the state that a load starts from, and the first offset not included in that state.
 pub type SnapshotSource<M> = Box<dyn Fn() -> (M, Offset) + Send + Sync>;
+
+/// Decides a request. With its type erased, the runtime is compiled once for each machine.
+type BoxedRequest<'a, M> = Box<
+    dyn FnOnce(
+            &M,
+            &mut <M as Machine>::SoftState,
+            RequestId,
+            &Context<'_, <M as Machine>::Inputs>,
+        ) -> Decision<M>
+        + 'a,
+>;
 
 /// Runs one machine over one journal. Dropping the runtime stops it.
 pub struct Runtime<M: Machine> {
@@ -138,9 +152,15 @@ impl<M: Machine> Runtime<M> {
     where
         M: RequestHandler<R>,
     {
+        let (request_id, state) = self.submit_boxed(Box::new(|machine, soft, request_id, cx| {
+            machine.decide(request, soft, request_id.ticket(), cx)
+        }));
+        ResponseFuture { ticket: request_id.ticket(), state }
+    }
+
+    fn submit_boxed(&self, request: BoxedRequest<'_, M>) -> (RequestId, ResponseState<M>) {
         if let Err(error) = self.core.check_disk() {
-            let ticket = RequestId::default().next_ticket();
-            return ResponseFuture { ticket, state: ResponseState::Ready(Some(Err(error))) };
+            return (RequestId::default(), ResponseState::Ready(Some(Err(error))));
         }
         match self.core.journal.disk() {
             Some(disk) => disk.isolate(|| self.decide(request)),
@@ -148,25 +168,22 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    fn decide<R>(&self, request: R) -> ResponseFuture<M, M::Response>
-    where
-        M: RequestHandler<R>,
-    {
+    fn decide(&self, request: BoxedRequest<'_, M>) -> (RequestId, ResponseState<M>) {
         let inputs = self.core.inputs.load();
         let mut inner = self.core.lock();
-        let ticket = inner.next_ticket();
+        let request_id = inner.next_request_id();
         let decided = self.core.check_writable(&inner).and_then(|()| {
             self.core
                 .run_decision(&mut inner, &inputs, |machine, soft, cx| {
-                    machine.decide(request, soft, ticket, cx)
+                    request(machine, soft, request_id, cx)
                 })
                 .map_err(SubmitError::from)
         });
         let state = match decided {
-            Ok(()) => self.finish_submit(inner, ticket.request_id),
+            Ok(()) => self.finish_submit(inner, request_id),
             Err(error) => ResponseState::Ready(Some(Err(error))),
         };
-        ResponseFuture { ticket, state }
+        (request_id, state)
     }
 
     /// Takes the response to the request just decided, or registers a waiter for it. Then releases

@@ -38,7 +38,7 @@ pub struct Mailbox {
 
 impl Mailbox {
     pub fn new_ticket<R>(&mut self) -> Ticket<R> {
-        self.last_request_id.next_ticket()
+        self.last_request_id.advance().ticket()
     }
 
     /// Stores a decision's responses. Panics if a request already has one that was not taken.
