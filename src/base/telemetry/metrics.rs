@@ -17,17 +17,6 @@ use crate::common::{ShardedCounter, lock};
 pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
 impl Metrics {
-    /// Creates all metrics with the value zero.
-    pub fn new() -> Self {
-        Self::zeroed().unwrap_or_else(|error| {
-            crate::common::broken_invariant(
-                concat!(file!(), ":", line!()),
-                "the metric definitions are valid",
-                &error.to_string(),
-            )
-        })
-    }
-
     /// Registers a callback that runs on every [`Metrics::scrape`]. Use it for values that are
     /// cheaper to compute on demand than to maintain, such as log sizes and group counts.
     pub fn on_scrape(&self, callback: impl FnMut(&mut MetricsPage) + Send + 'static) {
@@ -79,6 +68,19 @@ pub(super) trait MetricHandle {
         Self: Sized;
 
     fn render_into(&self, section: &mut FamilySection);
+}
+
+/// It returns no error, because each `?` in [`Metrics::new`] would need code to drop all earlier
+/// fields.
+#[inline(never)]
+pub(super) fn new_handle<H: MetricHandle>() -> H {
+    H::zeroed().unwrap_or_else(|error| {
+        crate::common::broken_invariant(
+            concat!(file!(), ":", line!()),
+            "the metric definitions are valid",
+            &error.to_string(),
+        )
+    })
 }
 
 /// The `prometheus` crate requires a name for each handle, but the exposed names come from the

@@ -7,7 +7,7 @@
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::metrics::{LatencyHistogram, MetricHandle, ScrapeCallbacks, TopicCounter};
+use super::metrics::{LatencyHistogram, MetricHandle, ScrapeCallbacks, TopicCounter, new_handle};
 use super::page::{FamilySection, MetricFamily};
 use crate::common::ShardedCounter;
 
@@ -43,9 +43,10 @@ macro_rules! counted {
             pub(super) const FAMILIES: &[MetricFamily] =
                 &[$(family!($help $kind [$($label)?] $name $($alias_kind $alias)?)),+];
 
-            pub(super) fn zeroed() -> prometheus::Result<Self> {
+            /// Creates all metrics with the value zero.
+            pub fn new() -> Self {
                 let scrape_callbacks = ScrapeCallbacks::default();
-                Ok(Self { scrape_callbacks, $($field: MetricHandle::zeroed()?),+ })
+                Self { scrape_callbacks, $($field: new_handle()),+ }
             }
 
             pub(super) fn sections(&self) -> impl Iterator<Item = FamilySection> {
