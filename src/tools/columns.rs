@@ -32,9 +32,14 @@ impl<'a, Row> Columns<'a, Row> {
         width: usize,
         cell: impl Fn(&'a Row) -> T,
     ) {
+        self.add_fixed_texts(title, width, &|row| cell(row).to_string());
+    }
+
+    /// With the type of `cell` erased, all columns of a table share one copy.
+    fn add_fixed_texts(&mut self, title: &str, width: usize, cell: &dyn Fn(&'a Row) -> String) {
         self.lines[0].push(pad(title, width));
         for (line, row) in self.lines[1..].iter_mut().zip(self.rows) {
-            line.push(pad(&cell(row).to_string(), width));
+            line.push(pad(&cell(row), width));
         }
     }
 
@@ -45,8 +50,17 @@ impl<'a, Row> Columns<'a, Row> {
         min_width: usize,
         cell: impl Fn(&'a Row) -> T,
     ) {
-        let widths = self.rows.iter().map(|row| width(&cell(row).to_string()));
-        self.add_fixed(title, widths.fold(min_width, usize::max), cell);
+        self.add_growing_texts(title, min_width, &|row| cell(row).to_string());
+    }
+
+    fn add_growing_texts(
+        &mut self,
+        title: &str,
+        min_width: usize,
+        cell: &dyn Fn(&'a Row) -> String,
+    ) {
+        let widths = self.rows.iter().map(|row| width(&cell(row)));
+        self.add_fixed_texts(title, widths.fold(min_width, usize::max), cell);
     }
 
     /// Adds a column that is as wide as its title or its longest cell.

@@ -17,7 +17,12 @@ pub fn partition_hash(partition: &TopicPartition) -> i32 {
 
 /// `String.join`, for anything that can be displayed.
 pub fn join(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+    // `collect` would compile several more functions for each of the many callers.
+    let mut texts = Vec::new();
+    for item in items {
+        texts.push(item.to_string());
+    }
+    texts.join(separator)
 }
 
 /// `String.split`, which drops empty parts at the end.

@@ -238,6 +238,14 @@ impl NodeConnection {
             .and_then(|()| request.encode(&mut frame, version))
             .map_err(|error| encode_error(R::KEY, version, &error))?;
         self.write_frame(frame, R::KEY, version)?;
+        self.read_body(R::Response::header_version(version), keeps_waiting)
+    }
+
+    fn read_body(
+        &mut self,
+        header_version: i16,
+        keeps_waiting: Option<&dyn Fn() -> bool>,
+    ) -> Result<Bytes, AttemptError> {
         while let Some(keeps_waiting) = keeps_waiting
             && !is_readable(&self.transport.socket, PATIENCE_TICK)
         {
@@ -246,7 +254,7 @@ impl NodeConnection {
             }
         }
         let (mut response, _) = self.read_frame()?;
-        ResponseHeader::decode(&mut response, R::Response::header_version(version))
+        ResponseHeader::decode(&mut response, header_version)
             .map_err(|error| self.protocol_error(&error))?;
         Ok(response)
     }

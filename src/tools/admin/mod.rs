@@ -290,33 +290,46 @@ impl Admin {
         self.deadline = Some(Instant::now() + self.api_timeout);
         let mut backoff = BACKOFF_MIN;
         loop {
-            let message = match attempt(self) {
+            match attempt(self) {
                 Ok(value) => return Ok(value),
-                Err(AttemptError::Fatal(exception)) => return Err(exception),
-                Err(AttemptError::Retriable(cause)) => format!("Call {call} timed out: {cause}"),
-                Err(AttemptError::Network(cause)) if !self.reconnects => {
-                    return Err(Exception::from_code(ErrorCode::NetworkException, Some(&cause)));
-                }
-                Err(AttemptError::Network(cause)) => {
-                    if !self.has_timed_out && self.warnings.insert(cause.clone()) {
-                        let ms = self.api_timeout.as_millis();
-                        warn(format!("Warning: {cause}; trying again for up to {ms} ms."));
-                    }
-                    let (initial, rest) = call.split_at(1);
-                    let initial = initial.to_lowercase();
-                    format!("Timed out waiting for a node assignment. Call: {initial}{rest}")
-                }
-            };
-            self.forget_routes();
-            if !self.has_timed_out {
-                std::thread::sleep(backoff.min(self.remaining_time()));
-                self.has_timed_out = self.remaining_time().is_zero();
-            }
-            if self.has_timed_out {
-                return Err(Exception::from_code(ErrorCode::RequestTimedOut, Some(&message)));
+                Err(error) => self.prepare_retry(call, error, backoff)?,
             }
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
+    }
+
+    /// Pauses after a failed attempt, or gives up. It is not generic, so that all calls share it.
+    fn prepare_retry(
+        &mut self,
+        call: &str,
+        error: AttemptError,
+        backoff: Duration,
+    ) -> Result<(), Exception> {
+        let message = match error {
+            AttemptError::Fatal(exception) => return Err(exception),
+            AttemptError::Retriable(cause) => format!("Call {call} timed out: {cause}"),
+            AttemptError::Network(cause) if !self.reconnects => {
+                return Err(Exception::from_code(ErrorCode::NetworkException, Some(&cause)));
+            }
+            AttemptError::Network(cause) => {
+                if !self.has_timed_out && self.warnings.insert(cause.clone()) {
+                    let ms = self.api_timeout.as_millis();
+                    warn(format!("Warning: {cause}; trying again for up to {ms} ms."));
+                }
+                let (initial, rest) = call.split_at(1);
+                let initial = initial.to_lowercase();
+                format!("Timed out waiting for a node assignment. Call: {initial}{rest}")
+            }
+        };
+        self.forget_routes();
+        if !self.has_timed_out {
+            std::thread::sleep(backoff.min(self.remaining_time()));
+            self.has_timed_out = self.remaining_time().is_zero();
+        }
+        if self.has_timed_out {
+            return Err(Exception::from_code(ErrorCode::RequestTimedOut, Some(&message)));
+        }
+        Ok(())
     }
 
     fn remaining_time(&self) -> Duration {
