@@ -2,7 +2,7 @@
 //! Everything here blocks, and ends with an error when the node stops.
 
 use std::cell::{Cell, RefCell};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use askama::DynTemplate;
@@ -14,7 +14,7 @@ use crate::page::PageResult;
 use crate::query::{Query, QueryRoute};
 use crate::throttles::Throttle;
 use crate::{ConsoleNode, Frame, PageError, Params};
-use ottla_base::common::{BrokerId, quoted};
+use ottla_base::common::{BrokerId, handover, quoted};
 use ottla_base::env::{Instant, Reservation};
 use ottla_broker::{Broker, QueryMessage};
 use ottla_metadata::{Image, SCHEMAS_TOPIC};
@@ -155,10 +155,11 @@ impl Visit {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        let ((sender, receiver), work) = (mpsc::channel(), work(self.broker().clone()));
-        self.spawn_with_timeout(Box::pin(async move { drop(sender.send(work.await)) }));
+        let (send, receive) = handover();
+        let work = work(self.broker().clone());
+        self.spawn_with_timeout(Box::pin(async move { send(work.await) }));
         let reason = "The cluster did not answer in time, though a change may still happen. See Cluster for what is wrong.";
-        receiver.recv().map_err(|_| PageError::unavailable(reason))
+        receive().map_err(|_| PageError::unavailable(reason))
     }
 
     fn spawn_with_timeout(&self, work: futures_util::future::BoxFuture<'static, ()>) {

@@ -15,6 +15,7 @@ use std::sync::{Arc, mpsc};
 use tracing::Span;
 
 use crate::cli;
+use ottla_base::common::handover;
 use ottla_base::env::{Env, Files, Random, Tasks};
 use ottla_config::{self as config, ConfigMap, StartupSources};
 use ottla_node::{
@@ -410,9 +411,9 @@ fn block_on<T: Send + 'static>(
     tasks: &Tasks,
     action: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Error> {
-    let (sender, result) = mpsc::channel();
-    tasks.spawn_control(async move { _ = sender.send(action.await) });
-    result.recv().map_err(Error::new)
+    let (send, receive) = handover();
+    tasks.spawn_control(async move { send(action.await) });
+    receive().map_err(Error::new)
 }
 
 /// Runs `work` on a new control thread, and blocks until it sends the value that says it is ready.

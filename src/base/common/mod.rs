@@ -3,6 +3,7 @@
 //! - `address`: `host:port` as text.
 //! - `backoff`: growing pauses between retries.
 //! - `failure`: an error that ends the program.
+//! - `handover`: one value for a thread that blocks.
 //! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
 //! - `invariant`: the `invariant!` macro.
 //! - `java_hash`: the order of Java's hash tables, and the partition of a key.
@@ -21,6 +22,7 @@
 mod address;
 mod backoff;
 mod failure;
+mod handover;
 mod ids;
 mod invariant;
 mod java_hash;
@@ -39,6 +41,7 @@ mod verification_guard;
 pub use address::{HostAndPort, format_address};
 pub use backoff::RetryBackoff;
 pub use failure::Failure;
+pub use handover::handover;
 pub use ids::{
     BrokerId, LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId,
     TOPIC_NAME_BYTES_MAX, TopicId, TopicName, TopicPartition, TransactionalId, format_uuid,
