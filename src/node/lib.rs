@@ -298,7 +298,11 @@ impl Node {
     }
 
     /// Like [`Node::shut_down`], but without a handover, because all other nodes stop too.
-    pub async fn shut_down_with_cluster(mut self, grace: Duration) -> Result<(), NodeError> {
+    pub fn shut_down_with_cluster(self, grace: Duration) -> NodeFuture<()> {
+        Box::pin(self.run_shutdown(grace))
+    }
+
+    async fn run_shutdown(mut self, grace: Duration) -> Result<(), NodeError> {
         let env = &self.context.env;
         let deadline = env.clock.deadline_in(grace);
         if let Some(attachment) = &self.attachment {

@@ -4,12 +4,17 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::JoinHandle;
 
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::watch;
 use tracing::Span;
 
 use crate::NodeOptions;
 use crate::{Node, NodeError, Runtimes, SHUTDOWN_GRACE};
 use ottla_base::env::Env;
+
+/// With the type of their work erased, the code that runs the runtimes is compiled once.
+type BoxedWork = Box<dyn FnOnce(NodeOptions, Env, StopSignal) -> WorkFuture + Send>;
+type WorkFuture = LocalBoxFuture<'static, Result<(), NodeError>>;
 
 /// How a node is to end. A later variant overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +72,7 @@ impl ControlThread {
         work: impl AsyncFnOnce(NodeOptions, Env, StopSignal) -> Result<(), NodeError> + Send + 'static,
         on_exit: impl FnOnce(Option<&NodeError>) + Send + 'static,
     ) -> Result<Self, NodeError> {
+        let work: BoxedWork = Box::new(|options, env, stop| Box::pin(work(options, env, stop)));
         let (stop, requests) = watch::channel(None);
         let run = move || {
             let _entered = span.entered();
@@ -101,7 +107,7 @@ impl Drop for ControlThread {
 fn run_on_new_runtimes(
     options: NodeOptions,
     mut requests: watch::Receiver<Option<StopMode>>,
-    work: impl AsyncFnOnce(NodeOptions, Env, StopSignal) -> Result<(), NodeError>,
+    work: BoxedWork,
 ) -> Result<(), NodeError> {
     // Tokio panics when the system refuses one of its first threads.
     let runtimes = catch_unwind(|| Runtimes::new(&options.config))

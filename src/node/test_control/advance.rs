@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::brokers::RunningBrokers;
-use super::{TestControl, TestError};
+use super::{TestControl, TestError, TestFuture};
 use ottla_base::common::{TopicPartition, millis};
 use ottla_base::machine::SubmitError;
 use ottla_broker::Broker;
@@ -40,7 +40,11 @@ impl TestControl {
     ///
     /// # Errors
     /// The nodes have not settled after a stop, or a sweep could not write.
-    pub async fn advance(&self, params: AdvanceParams) -> Result<AdvanceResult, TestError> {
+    pub fn advance(&self, params: AdvanceParams) -> TestFuture<'_, AdvanceResult> {
+        Box::pin(self.run_advance(params))
+    }
+
+    async fn run_advance(&self, params: AdvanceParams) -> Result<AdvanceResult, TestError> {
         let running = self.running_brokers().await?;
         let ahead_ms = params.ms.min(AHEAD_MS_MAX) as i64;
         // A replica that stays behind only keeps the tombstones from being removed.

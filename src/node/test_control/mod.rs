@@ -50,6 +50,9 @@ pub(crate) use release::release_feature_levels;
 pub use reset::ResetParams;
 pub use snapshot::{SnapshotParams, SnapshotResult};
 
+/// A large call is boxed, so that the crate of the embedded broker does not compile it again.
+type TestFuture<'a, T> = futures_util::future::BoxFuture<'a, Result<T, TestError>>;
+
 /// Marks a data directory as made for tests, and holds the snapshots.
 const DIR_NAME: &str = ".ottla-test";
 /// The snapshot of what the first startup on a data directory has made.

@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::brokers::RunningBrokers;
 use super::hold::ReplicaScope;
-use super::{PauseParams, TestControl, TestError};
+use super::{PauseParams, TestControl, TestError, TestFuture};
 use ottla_base::common::IntoBTree;
 use ottla_coordinator::group::GroupOffset;
 
@@ -22,7 +22,11 @@ impl TestControl {
     ///
     /// # Errors
     /// A topic to keep does not exist, or a partition needs a node that is stopped.
-    pub async fn reset(&self, mut params: ResetParams) -> Result<(), TestError> {
+    pub fn reset(&self, params: ResetParams) -> TestFuture<'_, ()> {
+        Box::pin(self.run_reset(params))
+    }
+
+    async fn run_reset(&self, mut params: ResetParams) -> Result<(), TestError> {
         // A test that has failed during its outage must not fail the next one.
         self.resume(PauseParams::default())?;
         let running = self.running_brokers().await?;

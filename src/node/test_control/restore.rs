@@ -13,7 +13,7 @@ use super::setup::SetupRecord;
 use super::share_groups::GroupShare;
 use super::snapshot::SnapshotParams;
 use super::snapshot_store::{self, Snapshot, TopicEntry};
-use super::{START_SNAPSHOT, TestControl, TestError};
+use super::{START_SNAPSHOT, TestControl, TestError, TestFuture};
 use ottla_base::common::{IntoBTree, LeaderEpoch, TopicPartition};
 use ottla_base::env::Env;
 use ottla_broker::Broker;
@@ -39,7 +39,11 @@ impl TestControl {
     ///
     /// # Errors
     /// There is no such snapshot, a node is stopped, or a disk fails.
-    pub async fn restore(&self, params: SnapshotParams) -> Result<(), TestError> {
+    pub fn restore(&self, params: SnapshotParams) -> TestFuture<'_, ()> {
+        Box::pin(self.run_restore(params))
+    }
+
+    async fn run_restore(&self, params: SnapshotParams) -> Result<(), TestError> {
         let path = self.snapshot_path(&params.name)?;
         let running = self.running_brokers().await?;
         let (dir, defaults) = (self.dir.clone(), self.config.topic_defaults.clone());

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::TestControl;
 use super::TestError::{self, Failure};
 use super::brokers::RunningBrokers;
 use super::hold::{ReplicaScope, SettledPartition};
@@ -14,6 +13,7 @@ use super::setup::setup_records;
 use super::snapshot_store::{
     self, FORMAT, Manifest, OffsetEntry, PartitionEntry, ShareEntry, Snapshot, TopicEntry,
 };
+use super::{TestControl, TestFuture};
 use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_base::env::Env;
 use ottla_broker::{Broker, GateHold};
@@ -43,7 +43,11 @@ impl TestControl {
     ///
     /// # Errors
     /// The name is not valid, a partition needs a node that is stopped, or the disk fails.
-    pub async fn snapshot(&self, params: SnapshotParams) -> Result<SnapshotResult, TestError> {
+    pub fn snapshot(&self, params: SnapshotParams) -> TestFuture<'_, SnapshotResult> {
+        Box::pin(self.run_snapshot(params))
+    }
+
+    async fn run_snapshot(&self, params: SnapshotParams) -> Result<SnapshotResult, TestError> {
         let path = self.snapshot_path(&params.name)?;
         let running = self.running_brokers().await?;
         let hold = running.hold(ReplicaScope::Electable).await?;

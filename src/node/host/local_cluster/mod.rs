@@ -20,7 +20,7 @@ use crate::ports::http_port::HttpPort;
 use crate::ports::registry_port::RegistryPort;
 use crate::security::switches;
 use crate::startup::Servers;
-use crate::{HTTP_GRACE, MemoryBudget, NodeError, TestControl};
+use crate::{HTTP_GRACE, MemoryBudget, NodeError, NodeFuture, TestControl};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 
@@ -41,7 +41,11 @@ pub struct LocalCluster {
 impl LocalCluster {
     /// Starts all nodes, and returns when each of them knows all brokers and the initial topics.
     /// Dropping the future abandons the startup.
-    pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+    pub fn start(options: NodeOptions, env: Env) -> NodeFuture<Self> {
+        Box::pin(Self::run_startup(options, env))
+    }
+
+    async fn run_startup(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
         options.create_ephemeral_dir(&env.files)?;
         let env = options.adapt_env(env);
         let NodeOptions { config, mut topics, is_embedded, .. } = options;

@@ -16,7 +16,7 @@ use futures_util::{Stream, TryStreamExt, stream};
 use serde::Serialize;
 
 use super::snapshot_store::has_file;
-use super::{TestControl, TestError};
+use super::{TestControl, TestError, TestFuture};
 use lines::{LINE_BYTES_MAX, LineReader};
 use ottla_base::env::Env;
 use staging::{StagedRecords, Staging};
@@ -85,7 +85,11 @@ impl TestControl {
     ///
     /// # Errors
     /// [`TestError::Invalid`] names the first bad record, counting from 1.
-    pub async fn seed(&self, records: Vec<Record>) -> Result<SeedResult, TestError> {
+    pub fn seed(&self, records: Vec<Record>) -> TestFuture<'_, SeedResult> {
+        Box::pin(self.run_seed(records))
+    }
+
+    async fn run_seed(&self, records: Vec<Record>) -> Result<SeedResult, TestError> {
         let mut staging = self.begin_staging().await?;
         let staged = self.run_blocking(move |_| {
             for (number, record) in (1..).zip(records) {
