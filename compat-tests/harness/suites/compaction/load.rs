@@ -4,6 +4,8 @@
 use crate::support::client::Client;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,13 +34,8 @@ impl Record {
 
 /// Returns the workload's records in offset order.
 pub fn generate_records() -> Vec<Record> {
-    let mut state = 1_u64;
-    let mut next = move || {
-        // Knuth's linear congruential generator.
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state >> 33
-    };
+    let mut random = StdRng::seed_from_u64(1);
+    let mut next = move || random.gen_range(0..1_u64 << 31);
     let mut record = |index: usize| {
         let key = format!("key-{}", next() % 900);
         let args: Vec<String> = (0..60).map(|_| format!("{:08x}", next())).collect();

@@ -17,6 +17,8 @@ use crate::support::client::Client;
 use crate::support::ledger;
 use crate::support::load::Load;
 use crate::verdict::TestResult;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
 
@@ -54,15 +56,10 @@ impl FaultScenario<'_> {
         self.context.tier == Tier::Long
     }
 
-    /// Returns a seeded xorshift generator, which yields numbers below the bound it is called with.
+    /// Returns a seeded generator, which yields numbers below the bound it is called with.
     pub fn random(&self, salt: u64) -> impl FnMut(u64) -> u64 + use<> {
-        let mut state = self.context.seed ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-        move |bound| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % bound.max(1)
-        }
+        let mut random = StdRng::seed_from_u64(self.context.seed ^ (salt << 32));
+        move |bound| random.gen_range(0..bound.max(1))
     }
 
     fn run_kill_loop(&self) -> Result<ActivityCounts, String> {

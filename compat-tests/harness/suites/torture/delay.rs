@@ -2,9 +2,12 @@
 //! transactional requests after their transaction has ended.
 
 use crate::proxy::{read_frame, write_frame};
+use ottla_base::common::lock;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use std::net::{Shutdown, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const END_TXN: i16 = 26;
@@ -22,11 +25,10 @@ const REPLAY_ONE_IN: u64 = 10;
 const REPLAY_DELAY_MS_MAX: u64 = 3_000;
 
 /// The state and fault counters that all proxied connections share.
-#[derive(Default)]
 pub struct DelayingRelay {
     pub delayed_count: AtomicUsize,
     pub replayed_count: AtomicUsize,
-    random: AtomicU64,
+    random: Mutex<StdRng>,
     broker_port: u16,
     is_disabled: AtomicBool,
 }
@@ -34,9 +36,11 @@ pub struct DelayingRelay {
 impl DelayingRelay {
     pub fn new(broker_port: u16, seed: u64) -> Arc<DelayingRelay> {
         Arc::new(DelayingRelay {
+            delayed_count: AtomicUsize::new(0),
+            replayed_count: AtomicUsize::new(0),
+            random: Mutex::new(StdRng::seed_from_u64(seed)),
             broker_port,
-            random: AtomicU64::new(seed),
-            ..DelayingRelay::default()
+            is_disabled: AtomicBool::new(false),
         })
     }
 
@@ -108,10 +112,7 @@ impl DelayingRelay {
 
     /// The seed fixes the sequence of numbers, but timing decides which connection draws which.
     fn random_below(&self, bound: u64) -> u64 {
-        const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
-        let state = self.random.fetch_add(STEP, Ordering::Relaxed);
-        let mixed = (state ^ state >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        (mixed ^ mixed >> 27) % bound
+        lock(&self.random).gen_range(0..bound)
     }
 }
 
