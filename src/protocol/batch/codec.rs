@@ -91,16 +91,7 @@ impl Codec {
                 let encoder = XerialBlockWriter { out, encoder: snap::raw::Encoder::new() };
                 Ok(feed_encoder(encoder, write_input)?.out)
             }
-            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => {
-                compress_lz4_high(out, self.level, write_input)
-            }
-            Compression::Lz4 => {
-                let info = lz4_flex::frame::FrameInfo::new()
-                    .block_size(lz4_flex::frame::BlockSize::Max64KB)
-                    .block_mode(lz4_flex::frame::BlockMode::Independent);
-                let encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, out);
-                feed_encoder(encoder, write_input)?.finish().map_err(io::Error::other)
-            }
+            Compression::Lz4 => compress_lz4(out, self.level, write_input),
             Compression::Zstd => {
                 feed_encoder(zstd::Encoder::new(out, self.level)?, write_input)?.finish()
             }
@@ -115,13 +106,18 @@ fn feed_encoder<W: Write>(mut encoder: W, write_input: InputWriter<'_>) -> io::R
     write_input(&mut encoder).map(|()| encoder)
 }
 
-/// Uses lz4's high-compression mode, as Kafka does for every level other than the default.
-fn compress_lz4_high<W: Write>(out: W, level: i32, write_input: InputWriter<'_>) -> io::Result<W> {
-    let encoder = lz4::EncoderBuilder::new()
+/// As in Kafka, the default level selects the fast mode, and any other the high-compression mode.
+fn compress_lz4<W: Write>(out: W, level: i32, write_input: InputWriter<'_>) -> io::Result<W> {
+    let mut builder = lz4::EncoderBuilder::new();
+    if level == LZ4_DEFAULT_LEVEL {
+        builder.block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum);
+    } else {
+        builder.level(level.clamp(3, 12) as u32);
+    }
+    let encoder = builder
         .block_size(lz4::BlockSize::Max64KB)
         .block_mode(lz4::BlockMode::Independent)
         .checksum(lz4::ContentChecksum::NoChecksum)
-        .level(level.clamp(3, 12) as u32)
         .build(out)?;
     let (compressed, result) = feed_encoder(encoder, write_input)?.finish();
     result.map(|()| compressed)
