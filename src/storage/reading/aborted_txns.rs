@@ -10,10 +10,11 @@ use crate::error::{DiskError, StorageError};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{self, OffsetEntry};
 use crate::formats::txn_index::AbortedTxn;
+use crate::repair::gaps::GapMeaning;
 use crate::segments::batch_reader::HeaderReader;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::ActiveSegment;
-use crate::startup::reindex::rebuild_aborted_txns;
+use crate::startup::reindex::{find_txn_open_at_gap, rebuild_aborted_txns};
 use crate::writing::log::Log;
 use ottla_base::common::Offset;
 
@@ -66,7 +67,7 @@ impl ReadPlan {
     /// in Kafka, the list may include further transactions, up to the next indexed batch.
     ///
     /// # Errors
-    /// [`DiskError`] if a file operation fails.
+    /// [`DiskError`] if a file operation fails, or if the marker of such a transaction may be lost.
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut overlapping = Vec::new();
         let (Some(active), Some((first, end))) = (&self.active_aborted, slices.end) else {
@@ -82,12 +83,19 @@ impl ReadPlan {
         })?;
         let until = until.unwrap_or(segment.next_base_offset);
         for segment_index in first..self.view.segment_count() {
-            let txns = match self.view.segment(segment_index).sealed {
+            let sealed = self.view.segment(segment_index).sealed;
+            let txns = match sealed {
                 Some(sealed) => self.view.read(|| sealed.aborted_txns())?,
                 None => active.txns.clone(),
             };
             if !collect_overlapping(&txns, self.from, until, &mut overlapping) {
                 break;
+            }
+            if let Some(sealed) = sealed
+                && sealed.file.is_corrupt()
+                && self.view.gap_meaning == GapMeaning::Damage
+            {
+                self.view.read(|| sealed.check_txns_decided(until))?;
             }
         }
         Ok(overlapping)
@@ -116,6 +124,23 @@ impl SealedSegment {
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
         self.file.aborted_txns(|files| rebuild_aborted_txns(files, &self.file, self.size_bytes))
+    }
+
+    /// Fails if a transaction that begins below `until` is open at a gap after this segment. No
+    /// index may list it any more, so a consumer would take it for committed.
+    #[cold]
+    fn check_txns_decided(&self, until: Offset) -> Result<(), DiskError> {
+        let first_offset = match self.txn_open_at_gap.get() {
+            Some(cached) => *cached,
+            None => find_txn_open_at_gap(self)?,
+        };
+        match *self.txn_open_at_gap.get_or_init(|| first_offset) {
+            Some(offset) if offset < until => {
+                let reason = format!("the end of the transaction at offset {offset} is missing");
+                Err(DiskError::corrupt(&self.file.path(FileKind::Log), reason))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -177,6 +202,33 @@ mod tests {
         check(&log);
         disk.shut_down(dir, log);
         check(&disk.reopen(Some(7)).1);
+    }
+
+    #[test]
+    fn a_transaction_whose_marker_was_in_a_removed_segment_is_not_delivered() {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        append(&mut log, &producer_batch(1, 0, 0, 2, true)).unwrap();
+        log.append_marker(&marker(1, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+        fill(&mut log, 20);
+        let aborted_offset = append(&mut log, &producer_batch(2, 0, 0, 2, true)).unwrap();
+        fill(&mut log, 20);
+        log.append_marker(&marker(2, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
+        let removed = log.active().file.clone();
+        fill(&mut log, 20);
+        disk.shut_down(dir, log);
+        removed.remove().unwrap();
+
+        let (_dir, log) = disk.reopen(Some(7));
+        assert_eq!(log.find_cut_segment().unwrap(), None);
+        let look_up = |from| {
+            let plan = log.plan_read_committed(from, log.end_offset(), 1).unwrap();
+            plan.aborted_txns(&plan.locate(1, true).unwrap())
+        };
+        assert!(look_up(aborted_offset).unwrap_err().is_corruption());
+        assert!(look_up(0).unwrap().is_empty(), "the committed transaction stays readable");
+        assert!(look_up(log.end_offset() - 1).unwrap().is_empty());
     }
 
     /// Appends transactions with five open at a time. Returns the producer id, first offset and

@@ -17,11 +17,19 @@ pub(crate) struct SealedSegment {
     pub size_bytes: u32,
     pub next_base_offset: Offset,
     max_timestamp: OnceLock<MaxTimestamp>,
+    /// Caches where the oldest transaction begins whose marker may be lost after this segment.
+    pub txn_open_at_gap: OnceLock<Option<Offset>>,
 }
 
 impl SealedSegment {
     pub(crate) fn new(file: Arc<SegmentFiles>, size_bytes: u32, next_base_offset: Offset) -> Self {
-        Self { file, size_bytes, next_base_offset, max_timestamp: OnceLock::new() }
+        Self {
+            file,
+            size_bytes,
+            next_base_offset,
+            max_timestamp: OnceLock::new(),
+            txn_open_at_gap: OnceLock::new(),
+        }
     }
 
     pub(crate) fn with_max_timestamp(self, max_timestamp: MaxTimestamp) -> Self {

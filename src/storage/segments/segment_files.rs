@@ -24,7 +24,7 @@ use ottla_base::env::{Disk, File, Files, OpenMode, SliceSource, too_many_open_fi
 /// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
 /// deletes the segment or is renamed.
 pub struct SegmentFiles {
-    files: Files,
+    pub(crate) files: Files,
     location: Arc<LogLocation>,
     pub(crate) base_offset: Offset,
     cache: Arc<FdCache>,

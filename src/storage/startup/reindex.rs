@@ -10,10 +10,12 @@ use crate::formats::producer_snapshot;
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::optional_files::read_if_exists;
 use crate::segments::batch_reader::{for_each_header, read_batch};
+use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::parse_txn_marker;
 use crate::writing::producer_state::ProducerTable;
+use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_protocol::batch::BatchHeader;
 
@@ -80,6 +82,24 @@ pub(crate) fn rebuild_aborted_txns(
         Ok(())
     })?;
     Ok(aborted)
+}
+
+/// Returns the first offset of the oldest transaction that is open where a segment's batches end, if
+/// they end before the next segment begins.
+///
+/// # Errors
+/// [`DiskError`] if a file operation fails.
+pub(crate) fn find_txn_open_at_gap(segment: &SealedSegment) -> Result<Option<Offset>, DiskError> {
+    let file = &segment.file;
+    let mut producers = read_producers_at_base(&file.files, file)?;
+    let mut end_offset = file.base_offset;
+    for_each_header(file, segment.size_bytes, |position, header| {
+        replay_batch(&mut producers, file, position, header)?;
+        end_offset = header.next_offset();
+        Ok(())
+    })?;
+    let has_gap = end_offset < segment.next_base_offset;
+    Ok(producers.first_unstable_offset(Offset::MAX).filter(|_| has_gap))
 }
 
 /// Reads the producer snapshot at a segment's base offset. A missing or corrupt one counts as
