@@ -92,9 +92,12 @@ impl Job<'_> {
             return Ok(());
         }
         let start = self.storage.with_log(self.log, move |log, _| {
-            // In a copy, a lower epoch at the backup's end comes from the source, and not from a gap of compaction.
-            let own_epoch = log.epoch_for_offset(manifest.end_offset - 1);
-            let is_replaced = own_epoch.is_some() && own_epoch < manifest.last_epoch();
+            // A gap of compaction also gives the backup's end a lower epoch, but then the log knows the last one too.
+            let is_replaced = manifest.last_epoch().is_some_and(|last| {
+                let is_known = log.end_offset_for_epoch(last).is_some_and(|it| it.0 == last);
+                !is_known
+                    && log.epoch_for_offset(manifest.end_offset - 1).is_some_and(|own| own < last)
+            });
             Ok((is_replaced || !continues(log, &manifest)).then(|| log.start_offset()))
         });
         if let Some(start_offset) = start.await? {
