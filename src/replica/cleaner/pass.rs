@@ -10,7 +10,7 @@ use ottla_base::common::{BrokerId, lock, millis};
 use ottla_base::env::JobThread;
 use ottla_base::reached;
 use ottla_storage::{
-    CleanError, CleanLimits, CleanStats, CleanedSegment, CleanerHooks, DiskError, clean,
+    CleanError, CleanLimits, CleanStats, CleanView, CleanedSegment, CleanerHooks, DiskError, clean,
 };
 
 /// Throttle delays accumulate until they reach this length.
@@ -57,24 +57,14 @@ impl LogCleaner {
         let result = clean(&view, &context, &selected.cleanable, &limits, &mut pass);
         thread.give_way();
         partition.note_pass_range(selected.cleanable.end_offset);
-        reached!("pass aborted", matches!(result, Err(CleanError::Aborted)));
         match result {
             Ok(stats) => {
-                let topic = &*partition.topic;
-                let index = partition.index;
+                let (topic, index) = (&*partition.topic, partition.index);
                 tracing::debug!(topic, index, ?stats, "log compacted");
                 reached!("pass");
                 reached!(
                     "pass with a full offset map",
                     stats.clean_until < selected.cleanable.end_offset
-                );
-                reached!(
-                    "purge withheld for a replica",
-                    stats.purges_withheld > 0 && !awaited.is_empty()
-                );
-                reached!(
-                    "purge withheld for the backup",
-                    stats.purges_withheld > 0 && awaits_backup
                 );
                 partition.complete_pass(&view, stats.clean_until);
                 self.log_dirs.store_state(partition);
@@ -82,31 +72,43 @@ impl LogCleaner {
                 if stats.purges_withheld > 0 && !awaited.is_empty() {
                     self.warn_about_awaited(partition, &awaited);
                 }
-                if stats.purges_withheld > 0
-                    && awaits_backup
-                    && self.waiting_warnings.try_acquire(self.env.clock.now().0).is_some()
-                {
-                    tracing::warn!(
-                        topic,
-                        index,
-                        "compaction keeps expired tombstones until the bucket has them"
-                    );
+                if stats.purges_withheld > 0 && awaits_backup {
+                    self.warn_about_backup(partition);
                 }
                 Some(stats)
             }
-            Err(CleanError::Aborted) => None,
-            Err(error @ CleanError::OffsetMapTooSmall) => {
-                self.warn(&error.to_string());
+            Err(error) => {
+                self.handle_pass_error(partition, &view, error);
                 None
             }
-            Err(CleanError::Disk(error)) => {
+        }
+    }
+
+    fn handle_pass_error(&self, partition: &Partition, view: &CleanView, error: CleanError) {
+        match error {
+            CleanError::Aborted => {
+                reached!("pass aborted");
+            }
+            CleanError::OffsetMapTooSmall => self.warn(&error.to_string()),
+            CleanError::Disk(error) => {
                 // A follower may have cut a segment while the pass was reading it.
                 let is_uncut = partition.with_log(|log| view.is_uncut(log));
                 if partition.is_cleanable() && is_uncut.unwrap_or(false) {
                     self.handle_disk_error(partition, error);
                 }
-                None
             }
+        }
+    }
+
+    fn warn_about_backup(&self, partition: &Partition) {
+        reached!("purge withheld for the backup");
+        if self.waiting_warnings.try_acquire(self.env.clock.now().0).is_some() {
+            let (topic, index) = (&*partition.topic, partition.index);
+            tracing::warn!(
+                topic,
+                index,
+                "compaction keeps expired tombstones until the bucket has them"
+            );
         }
     }
 
@@ -146,6 +148,7 @@ impl LogCleaner {
     }
 
     fn warn_about_awaited(&self, partition: &Partition, brokers: &[BrokerId]) {
+        reached!("purge withheld for a replica");
         if let Some(suppressed) = self.waiting_warnings.try_acquire(self.env.clock.now().0) {
             let brokers = Vec::from_iter(brokers.iter().map(ToString::to_string)).join(", ");
             tracing::warn!(

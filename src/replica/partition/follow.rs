@@ -221,7 +221,7 @@ impl Partition {
             let offset = cut_offset(log, truncation);
             // A queued flush has run since the preparation, and a checkpoint may have its offset.
             if !log.is_prepared_for_truncation(offset) {
-reached!("flush between a cut and its checkpoint");
+                reached!("flush between a cut and its checkpoint");
                 return Ok(false);
             }
             let reason = match truncation {
@@ -243,14 +243,14 @@ reached!("flush between a cut and its checkpoint");
                 return Ok(false);
             }
             reached!("cut");
-reached!("cut of committed records", reason == CutReason::Committed);
-reached!("cut for a refetch", reason == CutReason::Refetch);
-reached!("cut that loses keys", needs_refetch);
-reached!("cut inside a pass", self.is_rewriting());
-reached!("cut inside a move", state.future().is_some());
-reached!("cut on a mirror's leader", state.role().is_leader);
-reached!("restart at the leader's start", to > from);
-match to < high_watermark && damaged_from.is_none() {
+            reached!("cut of committed records", reason == CutReason::Committed);
+            reached!("cut for a refetch", reason == CutReason::Refetch);
+            reached!("cut that loses keys", needs_refetch);
+            reached!("cut inside a pass", self.is_rewriting());
+            reached!("cut inside a move", state.future().is_some());
+            reached!("cut on a mirror's leader", state.role().is_leader);
+            reached!("restart at the leader's start", to > from);
+            match to < high_watermark && damaged_from.is_none() {
                 true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
                 false => tracing::info!(%partition, from, to, "the log now ends where the leader's continues it"),
             }

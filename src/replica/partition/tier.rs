@@ -372,7 +372,7 @@ impl Partition {
             let (from, to) = (position.end_offset, log.end_offset());
             tracing::info!(partition = %self.name(), from, to, "the log goes on after records that the bucket has");
             reached!("skip of evicted records");
-state.set_high_watermark(to);
+            state.set_high_watermark(to);
             state.set_damaged_from(state.damaged_from().and(Some(to)));
             state.waiters_mut().wake_all(wakeups);
             result
