@@ -53,7 +53,8 @@ impl Warnings {
         let kept =
             layer().with_timer(LinePrefix(clock.clone())).with_writer(move || warnings.clone());
         let printed = std::env::var("OTTLA_SIM_LOG").ok().map(|filter| {
-            let filter = module_filter(&filter.parse().expect("a log filter"));
+            let filter =
+                module_filter(&filter.parse().expect("OTTLA_SIM_LOG must be a log filter"));
             layer()
                 .with_timer(LinePrefix(clock.clone()))
                 .with_writer(io::stderr)
