@@ -74,6 +74,7 @@ impl Job<'_> {
         // This leader may have purged less than the one before it, whose chunks a replica may have.
         compaction.purged_below =
             compaction.purged_below.max(change.manifest().compaction.purged_below);
+        let bucket_end = change.manifest().end_offset;
         change.begin_anew(change.manifest().start_offset, compaction).await?;
         self.upload_all(change, status.uploadable_end).await?;
         while change.manifest().end_offset < status.end_offset
@@ -84,7 +85,6 @@ impl Job<'_> {
             self.upload_all(change, status.ok_or(TierError::Postponed)?.uploadable_end).await?;
         }
         reached!("upload of a whole compacted log");
-        let bucket_end = change.landed().end_offset;
         if change.manifest().end_offset < bucket_end {
             return Err(TierError::Disagreement { bucket_end, problem: "has fewer records" });
         }

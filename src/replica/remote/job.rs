@@ -9,7 +9,7 @@ use crate::log_dirs::DeletedFiles;
 use crate::partition::{Duty, FlushScope, TierStatus};
 use ottla_base::common::RetryBackoff;
 use ottla_base::reached;
-use ottla_remote::{Manifest, ManifestChange, Stamp};
+use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ impl Job<'_> {
         if is_leaving_bucket(&log.partition.config()) && !self.status().await?.is_adopted {
             return self.finish_deletion(&mut change).await.map(|()| false);
         }
-        self.drop_backup_of_cut_mirror(&mut change).await?;
+        self.replace_backup_of_cut_mirror(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
         let result = self.update_bucket(&mut change).await;
@@ -80,7 +80,7 @@ impl Job<'_> {
     }
 
     /// A topic that has been a mirror since its last upload may have been cut back to its source.
-    async fn drop_backup_of_cut_mirror(
+    async fn replace_backup_of_cut_mirror(
         &self,
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
@@ -92,16 +92,16 @@ impl Job<'_> {
             return Ok(());
         }
         let start = self.storage.with_log(self.log, move |log, _| {
-            // A gap of compaction also gives the backup's end a lower epoch, but then the log knows the last one too.
-            let is_replaced = manifest.last_epoch().is_some_and(|last| {
-                let is_known = log.end_offset_for_epoch(last).is_some_and(|it| it.0 == last);
-                !is_known
-                    && log.epoch_for_offset(manifest.end_offset - 1).is_some_and(|own| own < last)
-            });
+            let is_replaced =
+                manifest.last_epoch().is_some_and(|it| log.lacks_epoch_of(manifest.end_offset, it));
             Ok((is_replaced || !continues(log, &manifest)).then(|| log.start_offset()))
         });
         if let Some(start_offset) = start.await? {
             change.begin_anew(start_offset, Default::default()).await?;
+            // The old backup stays until the new one is whole.
+            let status = self.status().await?;
+            self.upload_all_or_nothing(change, status).await?;
+            change.note_cleanup(Cleanup::of(&partition.config()));
             change.commit().await?;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use crate::testing::*;
 use crate::{CutReason, History, LocalBase, Log, LogDir};
+use ottla_base::common::LeaderEpoch;
 
 pub const EMPTY_BUCKET: History = History { start_offset: 0, end_offset: 0, newest_ms: 0 };
 
@@ -86,4 +87,14 @@ fn a_corrupt_start_is_damage() {
     let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
     disk.files.write(&path, state.replace(" start=0", " start=1").as_bytes()).unwrap();
     assert_eq!(disk.reopen(Some(7)).1.damaged_from(), Some(0));
+}
+
+#[test]
+fn an_epoch_that_begins_after_a_gap_is_not_missing() {
+    let (_disk, mut log) = new_replica();
+    let batch = batch(&[(NOW, "v")]);
+    let header = batch.patched_header(9, LeaderEpoch(EPOCH.0 + 2), None);
+    log.append_copied(&[&header, &batch.bytes[header.len()..]].concat().into(), NOW).unwrap();
+    assert!(!log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 2)));
+    assert!(log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 1)));
 }

@@ -153,6 +153,13 @@ impl Log {
         end_offset <= self.end_offset && has_epoch
     }
 
+    /// Whether the log has an earlier epoch where a copy ends, and nothing of the copy's `last_epoch`.
+    /// A mirror that was cut is like that, although [`Self::continues`] takes it for compacted.
+    pub fn lacks_epoch_of(&self, end_offset: Offset, last_epoch: LeaderEpoch) -> bool {
+        let is_known = self.end_offset_for_epoch(last_epoch).is_some_and(|it| it.0 == last_epoch);
+        !is_known && self.epoch_for_offset(end_offset - 1).is_some_and(|own| own < last_epoch)
+    }
+
     /// The size of the local batches from `offset` on.
     pub fn bytes_from(&self, offset: Offset) -> Result<u64, DiskError> {
         if offset >= self.end_offset {
