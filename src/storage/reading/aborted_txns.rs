@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use super::read::{LogSlices, ReadPlan};
 use super::view::SegmentView;
-use crate::error::{DiskError, StorageError};
+use crate::error::{DiskError, StorageError, unless_corrupt};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{self, OffsetEntry};
 use crate::formats::txn_index::AbortedTxn;
 use crate::repair::gaps::GapMeaning;
 use crate::segments::batch_reader::HeaderReader;
-use crate::segments::sealed_segment::SealedSegment;
+use crate::segments::sealed_segment::{OpenTxn, SealedSegment};
 use crate::segments::segment::ActiveSegment;
-use crate::startup::reindex::{find_txn_open_at_gap, rebuild_aborted_txns};
+use crate::segments::segment_files::SegmentFiles;
+use crate::startup::reindex::{read_producers_at_base, replay_segment};
 use crate::writing::log::Log;
 use ottla_base::common::Offset;
 
@@ -83,22 +84,34 @@ impl ReadPlan {
         })?;
         let until = until.unwrap_or(segment.next_base_offset);
         for segment_index in first..self.view.segment_count() {
-            let sealed = self.view.segment(segment_index).sealed;
-            let txns = match sealed {
+            let txns = match self.view.segment(segment_index).sealed {
                 Some(sealed) => self.view.read(|| sealed.aborted_txns())?,
                 None => active.txns.clone(),
             };
             if !collect_overlapping(&txns, self.from, until, &mut overlapping) {
                 break;
             }
-            if let Some(sealed) = sealed
-                && sealed.file.is_corrupt()
-                && self.view.gap_meaning == GapMeaning::Damage
-            {
-                self.view.read(|| sealed.check_txns_decided(until))?;
-            }
+        }
+        if segment.sealed.is_some() && self.view.gap_meaning == GapMeaning::Damage {
+            self.check_txns_decided(first, until)?;
         }
         Ok(overlapping)
+    }
+
+    /// Fails if a transaction that begins below `until` is open at a gap. A removed segment takes its
+    /// transaction index with it, so a consumer would take the records for committed.
+    fn check_txns_decided(&self, mut segment_index: usize, until: Offset) -> Result<(), DiskError> {
+        while let Some(sealed) = self.view.segment(segment_index).sealed {
+            segment_index += 1;
+            let next = self.view.segment(segment_index).file;
+            let txn = self.view.read(|| sealed.find_oldest_open_txn(next))?;
+            let Some(txn) = txn.filter(|it| it.first_offset < until) else { break };
+            if txn.open_at < sealed.next_base_offset {
+                return GapMeaning::Damage
+                    .judge(&sealed.file, txn.open_at..sealed.next_base_offset);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -123,24 +136,24 @@ impl SealedSegment {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
-        self.file.aborted_txns(|files| rebuild_aborted_txns(files, &self.file, self.size_bytes))
+        self.file.aborted_txns(|| Ok(replay_segment(&self.file, self.size_bytes)?.aborted_txns))
     }
 
-    /// Fails if a transaction that begins below `until` is open at a gap after this segment. No
-    /// index may list it any more, so a consumer would take it for committed.
-    #[cold]
-    fn check_txns_decided(&self, until: Offset) -> Result<(), DiskError> {
-        let first_offset = match self.txn_open_at_gap.get() {
-            Some(cached) => *cached,
-            None => find_txn_open_at_gap(self)?,
-        };
-        match *self.txn_open_at_gap.get_or_init(|| first_offset) {
-            Some(offset) if offset < until => {
-                let reason = format!("the end of the transaction at offset {offset} is missing");
-                Err(DiskError::corrupt(&self.file.path(FileKind::Log), reason))
-            }
-            _ => Ok(()),
+    /// Unless a gap follows, the snapshot of the `next` segment spares the replay of this one.
+    fn find_oldest_open_txn(&self, next: &SegmentFiles) -> Result<Option<OpenTxn>, DiskError> {
+        if let Some(cached) = self.oldest_open_txn.get() {
+            return Ok(*cached);
         }
+        // A corrupt header leaves the transaction index as it is.
+        let open_at = unless_corrupt(self.end_offset())?.unwrap_or(self.next_base_offset);
+        let mut producers = if open_at < self.next_base_offset {
+            replay_segment(&self.file, self.size_bytes)?.producers
+        } else {
+            read_producers_at_base(next)?
+        };
+        let first_offset = producers.first_unstable_offset(Offset::MAX);
+        let txn = first_offset.map(|first_offset| OpenTxn { first_offset, open_at });
+        Ok(*self.oldest_open_txn.get_or_init(|| txn))
     }
 }
 
@@ -220,8 +233,10 @@ mod tests {
         disk.shut_down(dir, log);
         removed.remove().unwrap();
 
+        // Only the first startup can tell by the number of segments.
+        let (dir, log) = disk.reopen(Some(7));
+        disk.shut_down(dir, log);
         let (_dir, log) = disk.reopen(Some(7));
-        assert_eq!(log.find_cut_segment().unwrap(), None);
         let look_up = |from| {
             let plan = log.plan_read_committed(from, log.end_offset(), 1).unwrap();
             plan.aborted_txns(&plan.locate(1, true).unwrap())

@@ -17,8 +17,16 @@ pub(crate) struct SealedSegment {
     pub size_bytes: u32,
     pub next_base_offset: Offset,
     max_timestamp: OnceLock<MaxTimestamp>,
-    /// Caches where the oldest transaction begins whose marker may be lost after this segment.
-    pub txn_open_at_gap: OnceLock<Option<Offset>>,
+    /// The first read-committed fetch that needs this looks it up.
+    pub oldest_open_txn: OnceLock<Option<OpenTxn>>,
+}
+
+/// A transaction that is open where a segment's batches end.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OpenTxn {
+    pub first_offset: Offset,
+    /// The offset after the segment's last batch.
+    pub open_at: Offset,
 }
 
 impl SealedSegment {
@@ -28,7 +36,7 @@ impl SealedSegment {
             size_bytes,
             next_base_offset,
             max_timestamp: OnceLock::new(),
-            txn_open_at_gap: OnceLock::new(),
+            oldest_open_txn: OnceLock::new(),
         }
     }
 

@@ -19,12 +19,12 @@ use crate::optional_files::{exists, remove_if_exists};
 use crate::reading::crc_check::VerifiedRanges;
 use crate::writing::flush::FlushPlan;
 use ottla_base::common::{Offset, lock};
-use ottla_base::env::{Disk, File, Files, OpenMode, SliceSource, too_many_open_files};
+use ottla_base::env::{Disk, File, Files, OpenMode, SliceSource, if_found, too_many_open_files};
 
 /// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
 /// deletes the segment or is renamed.
 pub struct SegmentFiles {
-    pub(crate) files: Files,
+    files: Files,
     location: Arc<LogLocation>,
     pub(crate) base_offset: Offset,
     cache: Arc<FdCache>,
@@ -336,6 +336,12 @@ impl SegmentFiles {
         })
     }
 
+    /// The content of the producer snapshot at the base offset, if there is one.
+    pub(crate) fn read_snapshot(&self) -> Result<Option<Vec<u8>>, DiskError> {
+        let path = self.path(FileKind::Snapshot);
+        if_found(self.cache.open_with_eviction(|| self.files.read(&path))).context("read", &path)
+    }
+
     /// Returns the transaction index of a sealed segment, ordered by marker offset. If the file is
     /// corrupt, `rebuild` derives the entries from the batches and the file is rewritten.
     ///
@@ -343,7 +349,7 @@ impl SegmentFiles {
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn aborted_txns(
         self: &Arc<Self>,
-        rebuild: impl FnOnce(&Files) -> Result<Vec<AbortedTxn>, DiskError>,
+        rebuild: impl FnOnce() -> Result<Vec<AbortedTxn>, DiskError>,
     ) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
         let handles = lock(&self.handles);
         if let Some(aborted) = &handles.aborted_txns {
@@ -367,7 +373,7 @@ impl SegmentFiles {
             return Ok(aborted);
         }
         self.report_corrupt_index(FileKind::TxnIndex);
-        let aborted = Arc::new(rebuild(&self.files)?);
+        let aborted = Arc::new(rebuild()?);
         self.open_handle(lock(&self.handles), |handles| {
             if !self.is_deleted() {
                 txn_index::replace(&self.files, &self.path(FileKind::TxnIndex), &aborted)?;

@@ -10,12 +10,10 @@ use crate::formats::producer_snapshot;
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::optional_files::read_if_exists;
 use crate::segments::batch_reader::{for_each_header, read_batch};
-use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::parse_txn_marker;
 use crate::writing::producer_state::ProducerTable;
-use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_protocol::batch::BatchHeader;
 
@@ -66,50 +64,33 @@ pub(crate) fn rebuild_indexes(
     Ok(ReindexedSegment { segment, corruption })
 }
 
-/// Derives the aborted transactions of a sealed segment from its batches.
-///
-/// # Errors
-/// [`DiskError`] if a file operation fails.
-pub(crate) fn rebuild_aborted_txns(
-    files: &Files,
-    file: &Arc<SegmentFiles>,
-    size_bytes: u32,
-) -> Result<Vec<AbortedTxn>, DiskError> {
-    let mut producers = read_producers_at_base(files, file)?;
-    let mut aborted = Vec::new();
-    for_each_header(file, size_bytes, |position, header| {
-        aborted.extend(replay_batch(&mut producers, file, position, header)?);
-        Ok(())
-    })?;
-    Ok(aborted)
+/// What the batches of a sealed segment say of transactions.
+pub(crate) struct SegmentReplay {
+    /// The state where the batches end.
+    pub producers: ProducerTable,
+    pub aborted_txns: Vec<AbortedTxn>,
 }
 
-/// Returns the first offset of the oldest transaction that is open where a segment's batches end, if
-/// they end before the next segment begins.
-///
 /// # Errors
 /// [`DiskError`] if a file operation fails.
-pub(crate) fn find_txn_open_at_gap(segment: &SealedSegment) -> Result<Option<Offset>, DiskError> {
-    let file = &segment.file;
-    let mut producers = read_producers_at_base(&file.files, file)?;
-    let mut end_offset = file.base_offset;
-    for_each_header(file, segment.size_bytes, |position, header| {
-        replay_batch(&mut producers, file, position, header)?;
-        end_offset = header.next_offset();
+pub(crate) fn replay_segment(
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+) -> Result<SegmentReplay, DiskError> {
+    let mut producers = read_producers_at_base(file)?;
+    let mut aborted_txns = Vec::new();
+    for_each_header(file, size_bytes, |position, header| {
+        aborted_txns.extend(replay_batch(&mut producers, file, position, header)?);
         Ok(())
     })?;
-    let has_gap = end_offset < segment.next_base_offset;
-    Ok(producers.first_unstable_offset(Offset::MAX).filter(|_| has_gap))
+    Ok(SegmentReplay { producers, aborted_txns })
 }
 
 /// Reads the producer snapshot at a segment's base offset. A missing or corrupt one counts as
 /// empty.
-pub(crate) fn read_producers_at_base(
-    files: &Files,
-    file: &SegmentFiles,
-) -> Result<ProducerTable, DiskError> {
+pub(crate) fn read_producers_at_base(file: &SegmentFiles) -> Result<ProducerTable, DiskError> {
     let mut producers = ProducerTable::new(file.base_offset);
-    let entries = read_if_exists(files, &file.path(FileKind::Snapshot))?;
+    let entries = file.read_snapshot()?;
     let entries = entries.and_then(|bytes| producer_snapshot::decode(&bytes)).unwrap_or_default();
     entries.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
     Ok(producers)

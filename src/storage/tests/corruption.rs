@@ -344,7 +344,7 @@ fn truncation_invalidates_verified_ranges() {
 fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
     let all_aborted = |log: &Log| {
         let sealed =
-            log.sealed().iter().map(|segment| segment.file.aborted_txns(|_| Ok(Vec::new())));
+            log.sealed().iter().map(|segment| segment.file.aborted_txns(|| Ok(Vec::new())));
         let lists = sealed.map(Result::unwrap).chain([log.active().aborted_txns.clone()]);
         lists.flat_map(|list| list.to_vec()).collect::<Vec<_>>()
     };

@@ -379,7 +379,7 @@ impl Log {
             }
             None => {
                 let interval_bytes = self.config.load().index_interval_bytes;
-                let mut producers = read_producers_at_base(files, &last.file)?;
+                let mut producers = read_producers_at_base(&last.file)?;
 
                 rebuild_indexes(
                     files,
