@@ -196,7 +196,10 @@ impl Job<'_> {
         let small_base = small.map(|it| it.base_offset);
         let position = storage.with_log(log, move |log, _| {
             let floor = log.segment_base_for(bucket_end).max(log.local_start_offset());
-            let base_offset = small_base.filter(|base| *base >= floor).unwrap_or(bucket_end);
+            // The chunk may have records that a damaged log lacks.
+            let is_whole = log.damaged_from().is_none();
+            let base_offset =
+                small_base.filter(|base| is_whole && *base >= floor).unwrap_or(bucket_end);
             Ok((base_offset, log.bytes_from(base_offset)?))
         });
         let (mut base_offset, pending_bytes) = position.await?;

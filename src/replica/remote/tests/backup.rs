@@ -261,6 +261,23 @@ async fn a_value_comes_back_if_damage_takes_the_marker_of_the_transaction_that_d
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_value_comes_back_if_the_bucket_has_nothing_of_the_transaction_that_displaced_it() {
+    let damages: [fn(&Files); 2] = [|it| lose_segment(3)(it), |it| shorten_segment(3, 1500)(it)];
+    for (damage, expected) in damages.into_iter().zip(["tta\0", "ttab\0"]) {
+        let it = setup("compact").start().await;
+        it.write("t").await;
+        it.set_down(true);
+        it.begin_txn(1).await;
+        it.write("abc").await;
+        it.commit_txn(1).await;
+        assert!(it.node.manual_cleaner().clean_filthiest(0));
+        let it = it.restart(damage).await;
+        it.set_down(false);
+        assert_eq!(it.read(0).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_value_comes_back_if_damage_takes_the_record_that_displaced_it() {
     let it = setup("compact").start().await;
     it.write("abcde").await;
