@@ -140,22 +140,27 @@ impl Partition {
         operation: impl FnOnce(&mut PartitionState, &mut PendingWakeups) -> R,
     ) -> R {
         if self.backlog.has_changes() || self.state.is_poisoned() {
-            #[cfg(any(test, feature = "testing"))]
             self.run_exposed(&mut state, |state| self.apply_backlog(state));
-            #[cfg(not(any(test, feature = "testing")))]
-            self.apply_backlog(&mut state);
         }
         let mut wakeups = PendingWakeups::default();
-        #[cfg(any(test, feature = "testing"))]
         let result = self.run_exposed(&mut state, |state| operation(state, &mut wakeups));
-        #[cfg(not(any(test, feature = "testing")))]
-        let result = operation(&mut state, &mut wakeups);
         match &state.tickets {
             Some(tickets) if tickets.count() > 0 => Tickets::unlock(state),
             _ => drop(state),
         }
         wakeups.send();
         result
+    }
+
+    /// The release has no observer. Tests get the function of `exposure.rs`.
+    #[cfg(not(any(test, feature = "testing")))]
+    #[inline(always)]
+    fn run_exposed<R>(
+        &self,
+        state: &mut PartitionState,
+        operation: impl FnOnce(&mut PartitionState) -> R,
+    ) -> R {
+        operation(state)
     }
 
     #[cold]
