@@ -121,8 +121,20 @@ impl SimCluster {
         tracing::info!(node, ?path, position, "flip");
         let before = self.inventory(node);
         let mut content = files.read(path).expect("read");
+        for partition in self.observer().records.iter_mut().filter(|it| it.name == dir_name(path)) {
+            partition.replicas.entry(node).or_default().unflipped.extend(Batch::salvage(&content));
+        }
         content[position] ^= 0xff;
         write_durably(&files, path, &content);
+        self.excuse_damage(node, path, &before);
+    }
+
+    pub fn shorten_file(&mut self, node: NodeId, path: &Path, size_bytes: usize) {
+        let files = self.files(node);
+        tracing::info!(node, ?path, size_bytes, "shorten");
+        let before = self.inventory(node);
+        let content = files.read(path).expect("read");
+        write_durably(&files, path, &content[..size_bytes]);
         self.excuse_damage(node, path, &before);
     }
 
@@ -171,7 +183,7 @@ impl SimCluster {
         for partition in self.observer().records.iter_mut() {
             let Some(before) = before.get(&partition.name) else { continue };
             let is_flushed = partition.config.as_ref().is_some_and(|it| it.flush_messages == 1);
-            if cause == Cause::PowerLoss && is_flushed && partition.permitted_loss().is_none() {
+            if cause == Cause::PowerLoss && is_flushed && !partition.may_lead_unflushed(node) {
                 partition.excuse_unfinished_copy(node);
                 continue;
             }

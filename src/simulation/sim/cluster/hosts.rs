@@ -201,7 +201,7 @@ impl SimCluster {
             net: Net::Sim(self.network.host(ip(node))),
             tasks: Tasks::in_process(process.clone(), Random::seeded(self.random.next_u64())),
         };
-        self.observer().begin_process(node, disk.clone());
+        self.observer().records.disks.insert(node, disk.clone());
         let clock = env.clock.clone();
         let (disk, tasks) = (disk.clone(), env.tasks.clone());
         let (network, observer) = (self.network.clone(), self.observer.clone());

@@ -20,7 +20,7 @@ use super::findings::count_branch;
 use super::model::{Extent, PartitionKey, RecordModel};
 use super::topology::{NodeId, Topology};
 use ottla_base::common::{BrokerId, Offset, TopicId};
-use ottla_base::env::{Branch, Instant, SimFiles, SimProcess};
+use ottla_base::env::{Branch, Instant, SimProcess};
 use ottla_base::machine::{Journal, JournalEntry, Leadership};
 use ottla_base::telemetry::Metrics;
 use ottla_metadata::{Image, Publisher};
@@ -44,18 +44,11 @@ pub struct ClusterObserver {
     history: History,
     pub records: RecordModel,
     rewind: Option<Rewind>,
-    excused_exits: BTreeMap<NodeId, ExitExcuse>,
+    excused_exits: BTreeSet<NodeId>,
     trap: Option<Trap>,
     /// When the last hang of each node's disk ends. A shutdown that meets the stall reports it.
     pub hang_ends: BTreeMap<NodeId, Instant>,
     strangers: BTreeSet<NodeId>,
-}
-
-/// How long a node may exit with an error.
-#[derive(PartialEq, Eq)]
-enum ExitExcuse {
-    UntilRepair,
-    ThisProcess,
 }
 
 /// Waits for a node to take one of the branches.
@@ -261,20 +254,15 @@ impl ClusterObserver {
     }
 
     pub fn excuse_exit(&mut self, node: NodeId) {
-        self.excused_exits.insert(node, ExitExcuse::UntilRepair);
+        self.excused_exits.insert(node);
     }
 
-    pub fn limit_exit_excuse_to_process(&mut self, node: NodeId) {
-        self.excused_exits.insert(node, ExitExcuse::ThisProcess);
+    pub fn end_exit_excuse(&mut self, node: NodeId) {
+        self.excused_exits.remove(&node);
     }
 
     pub fn end_exit_excuses(&mut self) {
         self.excused_exits.clear();
-    }
-
-    pub fn begin_process(&mut self, node: NodeId, disk: SimFiles) {
-        self.excused_exits.retain(|id, excuse| *id != node || *excuse == ExitExcuse::UntilRepair);
-        self.records.disks.insert(node, disk);
     }
 
     pub fn is_stranger(&self, node: NodeId) -> bool {
@@ -293,7 +281,7 @@ impl ClusterObserver {
     }
 
     pub fn may_exit(&self, node: NodeId) -> bool {
-        self.excused_exits.contains_key(&node)
+        self.excused_exits.contains(&node)
     }
 
     pub fn excuse_rewind(&mut self, rewind: Rewind) {

@@ -83,6 +83,8 @@ pub struct OffsetCommitter {
     topic: &'static str,
     last_offset: Offset,
     acknowledged: Offset,
+    /// How many of the group's commits faults had taken before that one was sent.
+    lost_count: usize,
     /// The offsets of commits that lacked a response. Each may still replace a later one.
     in_doubt: BTreeSet<Offset>,
 }
@@ -93,7 +95,14 @@ impl OffsetCommitter {
     }
 
     pub fn for_topic(client: ClusterClient, topic: &'static str) -> Self {
-        Self { client, topic, last_offset: 0, acknowledged: NO_OFFSET, in_doubt: BTreeSet::new() }
+        Self {
+            client,
+            topic,
+            last_offset: 0,
+            acknowledged: NO_OFFSET,
+            lost_count: 0,
+            in_doubt: BTreeSet::new(),
+        }
     }
 
     pub async fn run(mut self) -> Self {
@@ -117,16 +126,22 @@ impl OffsetCommitter {
         self.read_back().await;
     }
 
+    fn count_lost_commits(&self) -> usize {
+        self.client.observer.lock().records.lost_batches_about(GROUP_TOPIC, GROUP.as_bytes()).len()
+    }
+
     pub async fn commit(&mut self) {
         self.last_offset += 1;
         let offset = self.last_offset;
         let lost_responses = self.client.lost_responses;
+        let lost_count = self.count_lost_commits();
         let response = commit_offset(&mut self.client, GROUP, self.topic, offset).await;
         if response.is_none() || self.client.lost_responses > lost_responses {
             self.in_doubt.insert(offset);
         }
         if response.is_some() {
             self.acknowledged = offset;
+            self.lost_count = lost_count;
         }
     }
 
@@ -140,7 +155,7 @@ impl OffsetCommitter {
         if deposed.contains(&broker) && offset < self.acknowledged {
             return;
         }
-        if self.client.observer.lock().records.has_coordinator_lost(GROUP_TOPIC, GROUP) {
+        if self.count_lost_commits() > self.lost_count {
             return;
         }
         let Self { acknowledged, in_doubt, .. } = self;

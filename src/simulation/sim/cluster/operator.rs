@@ -22,7 +22,7 @@ use kafka_protocol::messages::{
 use super::client::{ClusterClient, Destination};
 use super::model::{PartitionKey, PartitionModel};
 use super::topology::NodeId;
-use ottla_base::common::{Offset, TopicId};
+use ottla_base::common::{Offset, ProducerId, TopicId};
 
 /// With fewer replicas, a wiped broker could take the only copy with it.
 const FACTOR_MIN: usize = 2;
@@ -163,8 +163,12 @@ pub async fn move_to_directory(
     client.call_broker(broker, &request, 2).await.map(drop)
 }
 
-/// Does what `transactions abort` does, for each open transaction of the partition.
-pub async fn abort_hanging_transactions(client: &mut ClusterClient, key: PartitionKey) {
+/// Does what `transactions abort` does, for the partition's open transactions that `may_hang`.
+pub async fn abort_transactions(
+    client: &mut ClusterClient,
+    key: PartitionKey,
+    may_hang: &dyn Fn(ProducerId) -> bool,
+) {
     let image = client.observer.lock().newest_image();
     let Some(topic) = image.topics().by_id(TopicId(key.topic_id)) else { return };
     let topic = WritableTxnMarkerTopic::default()
@@ -182,7 +186,8 @@ pub async fn abort_hanging_transactions(client: &mut ClusterClient, key: Partiti
                 .with_topics(vec![topic.clone()])
         }))
     });
-    for marker in markers.unwrap_or_default() {
+    for marker in markers.into_iter().flatten().filter(|it| may_hang(ProducerId(it.producer_id.0)))
+    {
         tracing::info!(?marker, "abort a hanging transaction");
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         client

@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::super::client::topic_name;
 use super::client::{ClusterClient, Destination};
 use super::hosts::SimCluster;
-use super::model::PartitionKey;
+use super::model::{PartitionKey, RecordModel};
 use super::offsets::group_id;
 use super::topics;
 use super::topology::Topology;
@@ -45,6 +45,8 @@ pub const SETTINGS: [(&str, &str); 7] = [
 ];
 /// Long enough for every lock to expire, and for the workers to catch up.
 const DRAIN_TIME: Duration = Duration::from_secs(30);
+/// Of fewer records, faults may have met every acknowledgement.
+const CONFIRMATION_SAMPLE_COUNT: usize = 40;
 
 #[derive(Default)]
 struct QueueModel {
@@ -150,6 +152,16 @@ async fn set_start_offset(cluster: &SimCluster, offset: Offset) {
     assert_eq!(response.await.expect("served").responses[0].partitions[0].error_code, 0);
 }
 
+fn find_state_end(records: &RecordModel, topic_id: Uuid) -> Offset {
+    let entries =
+        records.keys_of(SHARE_TOPIC).into_iter().flat_map(|key| records[key].history.entries());
+    let last = entries
+        .filter(|it| it.batch.has_in_key(topic_id.as_bytes()))
+        .map(|it| it.batch.offsets().end)
+        .max();
+    last.expect("a stored start offset")
+}
+
 /// Returns the offsets of the acknowledged records.
 async fn produce(mut client: ClusterClient, topic_id: Uuid) -> BTreeSet<Offset> {
     let mut offsets = BTreeSet::new();
@@ -163,6 +175,8 @@ async fn produce(mut client: ClusterClient, topic_id: Uuid) -> BTreeSet<Offset> 
 /// A producer and three workers, on a topic of their own.
 pub struct Queue {
     topic_id: Uuid,
+    /// The end of the group's partition of the share state, when its start offset was set.
+    initial_state_end: Offset,
     model: Arc<Mutex<QueueModel>>,
     producer: JoinHandle<BTreeSet<Offset>>,
     workers: [JoinHandle<()>; 3],
@@ -174,6 +188,7 @@ impl Queue {
         let topic_id =
             topics::create_unmodelled(&mut cluster.insisting_client(), TOPIC, 1, &configs).await;
         set_start_offset(cluster, 0).await;
+        let initial_state_end = find_state_end(&cluster.observer().records, topic_id);
         let tasks = &cluster.client_env.tasks;
         let model = Arc::<Mutex<QueueModel>>::default();
         let workers = ["a", "b", "c"].map(|member_id| {
@@ -189,6 +204,7 @@ impl Queue {
         });
         Self {
             topic_id,
+            initial_state_end,
             model,
             workers,
             producer: tasks.spawn_data(produce(cluster.client(), topic_id)),
@@ -200,21 +216,37 @@ impl Queue {
         cluster.holds_within(DRAIN_TIME, |_| written.is_subset(&lock(&self.model).processed)).await;
         self.workers.iter().for_each(JoinHandle::abort);
         let model = lock(&self.model);
+        assert!(
+            model.processed.len() < CONFIRMATION_SAMPLE_COUNT || !model.finished.is_empty(),
+            "no acknowledgement of a share consumer was confirmed"
+        );
         Violations { lost: &written - &model.processed, returned: model.returned.clone() }
     }
 
     /// Asserts that a cluster without faults delivers the rest, once the workload is over.
     pub async fn verify(self, cluster: &SimCluster) {
-        let topic_id = self.topic_id;
+        let Self { topic_id, initial_state_end, .. } = self;
         let mut violations = self.drain(cluster).await;
         let key = PartitionKey { topic_id, index: 0 };
         if let Some(from) = cluster.observer().records[key].losses.iter().map(|it| it.from).min() {
             violations.lost.split_off(&from);
             violations.returned.split_off(&from);
         }
-        let has_lost_state = cluster.observer().records.has_topic_lost(SHARE_TOPIC);
+        let lost_from = cluster
+            .observer()
+            .records
+            .lost_batches_about(SHARE_TOPIC, topic_id.as_bytes())
+            .first()
+            .map(|it| it.header.base_offset);
+        if let Some(lost_from) = lost_from {
+            violations.returned.clear();
+            // A group without any state begins at the end.
+            if lost_from < initial_state_end {
+                violations.lost.clear();
+            }
+        }
         assert!(
-            has_lost_state || violations == Violations::default(),
+            violations == Violations::default(),
             "a queue has lost or repeated records\n  {violations:?}"
         );
         topics::delete(&mut cluster.insisting_client(), Destination::AnyBroker, topic_id).await;

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::super::super::model::RecordValue;
 use super::super::hosts::SimCluster;
 use super::super::model::PartitionKey;
-use super::super::operator::abort_hanging_transactions;
+use super::super::operator::abort_transactions;
 use super::actions::GROUP;
 use super::calls::TOPICS;
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -67,7 +67,7 @@ impl ControlModel {
                 assert!(seen <= Some(now), "{name}-{index} has {now:?} after {seen:?}");
                 let key = PartitionKey { topic_id: topic.id.0, index: *index };
                 if cluster.observer().records.has_lost(key) {
-                    abort_hanging_transactions(&mut cluster.insisting_client(), key).await;
+                    abort_transactions(&mut cluster.insisting_client(), key, &|_| true).await;
                 }
                 found.partitions.push(actor.read(name, *index).await);
             }

@@ -59,7 +59,7 @@ fn excuse(client: &ClusterClient, append: &MirrorAppend) {
         let mut kept = kept.filter(|it| it.next_offset() <= append.cut_offset);
         let last = kept.rfind(|it| append.cut_epoch < 0 || it.leader_epoch.0 <= append.cut_epoch);
         // A copy with gaps may have been compacted, and is then copied anew as a whole.
-        let has_gaps = partition.history.has_gaps() || !partition.losses.is_empty();
+        let has_gaps = partition.history.has_gaps() || partition.has_lost_gaps;
         let from = if has_gaps { 0 } else { last.map_or(0, |it| it.next_offset()) };
         partition.excuse_loss(Loss { cause: Cause::SourceCut, from });
     }

@@ -54,6 +54,11 @@ impl Batch {
         Some(RecordValue::from_be_bytes(value[..].try_into().ok()?))
     }
 
+    pub fn has_in_key(&self, part: &[u8]) -> bool {
+        let mut keys = self.records().into_iter().filter_map(|it| it.key);
+        keys.any(|key| key.windows(part.len()).any(|it| it == part))
+    }
+
     pub fn marker(&self) -> Option<EndTxnMarker> {
         if !self.header.is_control() {
             return None;

@@ -103,6 +103,12 @@ impl PartitionModel {
                 && (end_offset.max(self.start_max) >= before.end_offset || is_cut),
             "the bucket has only {start_offset}..{end_offset}\n{self}"
         );
+        assert!(
+            !is_cut
+                || !copy.manifest.is_empty()
+                || self.history.range(self.start_max..self.history.stable_offset()).is_empty(),
+            "the backup of a cut mirror was dropped before the new one was there\n{self}"
+        );
         let offsets = start_offset..end_offset;
         let batches =
             Vec::from_iter(copy.batches().filter(|it| it.offsets().end > offsets.start).cloned());

@@ -74,6 +74,19 @@ impl PartitionModel {
         }
     }
 
+    /// Whether a fault may make the replica lead with records that it has copied and not yet flushed.
+    pub fn may_lead_unflushed(&self, node: NodeId) -> bool {
+        let is_copying =
+            self.replicas.get(&node).is_none_or(|it| it.has_lagged || it.damage.is_some());
+        self.permitted_loss().is_some_and(|it| is_copying || it.cause == Cause::ClusterLoss)
+    }
+
+    /// All replicas are whole and in sync.
+    pub fn end_excuses(&mut self) {
+        self.unhealed_loss = None;
+        self.replicas.values_mut().for_each(|it| it.has_lagged = false);
+    }
+
     /// The replica may be replaced as a whole.
     pub fn excuse_refetch(&mut self, node: NodeId) {
         let end = self.history.end();
@@ -165,6 +178,8 @@ impl PartitionModel {
         if loss.cause != Cause::PowerLoss {
             self.excuse_displaced_keys(offset, offset);
         }
+        self.unhealed_loss = Some(loss.cause);
+        self.has_lost_gaps |= self.history.has_gaps();
         let removed = self.history.truncate(offset);
         let open = self.history.entries().iter().filter(|it| it.outcome == Outcome::Open);
         for entry in open {

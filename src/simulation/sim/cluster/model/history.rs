@@ -1,6 +1,6 @@
 //! All that a partition has committed, and the comparison of a copy with that.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
 use std::ops::Range;
 
@@ -119,6 +119,22 @@ impl History {
     pub fn has_gaps(&self) -> bool {
         self.entries.iter().map(|it| it.batch.offsets().count()).sum::<usize>()
             < self.end() as usize
+    }
+
+    /// The base offsets of the batches that have anything but last values.
+    pub fn cleanable_batches(&self) -> BTreeSet<Offset> {
+        let mut later_keys = HashSet::new();
+        let mut cleanable = BTreeSet::new();
+        for entry in self.entries.iter().rev() {
+            let mut is_needed = entry.is_visible_below(Offset::MAX);
+            for write in &entry.writes {
+                is_needed &= later_keys.insert(&write.key) && !write.is_tombstone;
+            }
+            if !is_needed {
+                cleanable.insert(entry.batch.header.base_offset);
+            }
+        }
+        cleanable
     }
 
     pub fn stable_offset(&self) -> Offset {

@@ -29,7 +29,7 @@ use super::topology::NodeId;
 pub use batch::{Batch, segment_base};
 pub use bucket::BucketCopy;
 pub use excuses::{Cause, Damage, Loss};
-use ottla_base::common::{Offset, TopicId, java_hash};
+use ottla_base::common::{Offset, TopicId};
 use ottla_base::env::SimFiles;
 use ottla_metadata::{Image, MetadataDelta};
 use ottla_remote::SimStore;
@@ -67,8 +67,6 @@ pub struct RecordModel {
     pub wall_ms: i64,
     store: Option<SimStore>,
     checked_put_count: usize,
-    /// How many losses each partition had when the clients' expectations were last renewed.
-    settled_loss_counts: BTreeMap<PartitionKey, usize>,
 }
 
 impl Index<PartitionKey> for RecordModel {
@@ -261,25 +259,31 @@ impl RecordModel {
 
     /// Whether a fault has cost the partition records since [`Self::renew_expectations`].
     pub fn has_lost(&self, key: PartitionKey) -> bool {
-        let settled_count = self.settled_loss_counts.get(&key).copied().unwrap_or(0);
-        self[key].losses[settled_count..].iter().any(|it| it.cause != Cause::SourceCut)
+        !self[key].recently_lost.is_empty()
     }
 
     pub fn has_topic_lost(&self, topic: &str) -> bool {
         self.keys_of(topic).into_iter().any(|key| self.has_lost(key))
     }
 
-    /// Like [`Self::has_lost`], for the partition of `topic` that has the group or transactional `id`.
+    /// The batches among those lost ones of `topic` that have `id` in a key.
+    pub fn lost_batches_about(&self, topic: &str, id: &[u8]) -> Vec<&Batch> {
+        let lost = self.keys_of(topic).into_iter().flat_map(|key| self[key].recently_lost.values());
+        lost.filter(|it| it.has_in_key(id)).collect()
+    }
+
+    /// Whether those include a record or a marker of the group or transactional `id`.
     pub fn has_coordinator_lost(&self, topic: &str, id: &str) -> bool {
         let keys = self.keys_of(topic);
-        !keys.is_empty() && self.has_lost(keys[java_hash(id).unsigned_abs() as usize % keys.len()])
+        let mut producers = self.writes.transactional_ids.iter().filter(|it| *it.1 == id);
+        !self.lost_batches_about(topic, id.as_bytes()).is_empty()
+            || producers.any(|it| keys.iter().any(|key| self[*key].has_lost_batch_of(*it.0)))
     }
 
     /// The losses so far excuse nothing that clients do from now on.
     pub fn renew_expectations(&mut self) {
         self.writes = writes::Writes::default();
-        self.settled_loss_counts =
-            self.partitions.iter().map(|(key, it)| (*key, it.losses.len())).collect();
+        self.partitions.values_mut().for_each(|it| it.recently_lost.clear());
     }
 }
 

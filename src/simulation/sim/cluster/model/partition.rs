@@ -10,11 +10,11 @@ use super::super::topology::NodeId;
 use super::batch::Batch;
 use super::bucket::BucketCopy;
 use super::excuses::{Cause, Loss};
-use super::history::{ExcusedKeys, History};
+use super::history::{ExcusedKeys, Flaw, History};
 use super::replica::ReplicaModel;
 use crate::sim::model::RecordValue;
 use crate::sim::txns::{READ_COMMITTED, visit_committed};
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
 use ottla_config::TopicConfig;
 use ottla_metadata::PartitionRegistration;
 
@@ -33,6 +33,14 @@ pub struct PartitionModel {
     pub start_max: Offset,
     /// Where the history was cut, oldest first.
     pub losses: Vec<Loss>,
+    /// The last of those, until all replicas are whole again.
+    pub(super) unhealed_loss: Option<Cause>,
+    /// The batches that faults have taken since the clients' expectations were last renewed.
+    pub(super) recently_lost: BTreeMap<(Offset, LeaderEpoch), Batch>,
+    /// A part of the history that was cut had gaps.
+    pub has_lost_gaps: bool,
+    /// What `start_max` was when each batch was committed.
+    pub(super) start_at_commit: BTreeMap<Offset, Offset>,
     /// The batches that such a cut has taken, or has left without their marker.
     pub torn_batches: BTreeSet<RecordValue>,
     /// Since the partition was last whole, something may have changed its ISR.
@@ -93,7 +101,7 @@ impl PartitionModel {
             (false, true) => "with a backup",
             (false, false) => "without a backup",
         };
-        let cause = self.losses.last().map(|it| it.cause);
+        let cause = self.unhealed_loss;
         format!(
             "{backup}, among {} replicas, after the loss {cause:?}",
             self.registration.replicas.len()
@@ -101,10 +109,33 @@ impl PartitionModel {
     }
 
     pub(super) fn discard(&mut self, batch: Batch) {
+        let place = (batch.header.base_offset, batch.header.leader_epoch);
         self.torn_batches.extend(batch.number());
-        self.discarded
-            .entry((batch.header.base_offset, batch.header.leader_epoch))
-            .or_insert(batch);
+        if self.unhealed_loss != Some(Cause::SourceCut) {
+            self.recently_lost.entry(place).or_insert_with(|| batch.clone());
+        }
+        self.discarded.entry(place).or_insert(batch);
+    }
+
+    /// Whether a fault has lately taken a batch or a marker of the producer.
+    pub fn has_lost_batch_of(&self, producer_id: ProducerId) -> bool {
+        self.recently_lost.values().any(|it| it.header.producer_id == producer_id)
+    }
+
+    /// Whether the log may have forgotten the producer together with its last batch.
+    pub fn may_have_forgotten(&self, producer_id: ProducerId) -> bool {
+        let mut headers = self.history.entries().iter().map(|it| it.batch.header);
+        let last = headers.rfind(|it| it.producer_id == producer_id && !it.is_control());
+        let end = self.history.end();
+        self.has_lost_batch_of(producer_id)
+            || last.is_some_and(|it| !self.remembers(it.base_offset, end))
+    }
+
+    /// Whether the log still knew the producer of the batch at `offset` when it took that at `later`.
+    /// It forgets those of the records that it has deleted, or has left to the bucket after a loss.
+    pub(super) fn remembers(&self, offset: Offset, later: Offset) -> bool {
+        let start = self.start_at_commit.get(&later).copied().unwrap_or(self.start_max);
+        offset >= start && !self.losses.iter().any(|it| (offset..=later).contains(&it.from))
     }
 
     pub(super) fn discarded_at(&self, offset: Offset) -> impl DoubleEndedIterator<Item = &Batch> {
@@ -130,6 +161,9 @@ impl PartitionModel {
         assert!(are_replicas, "the ISR or the ELR is beyond the replicas\n{self}");
         if !isr.is_empty() || !elr.is_empty() {
             self.electable = isr.iter().chain(elr).map(|id| id.0).collect();
+        }
+        for id in replicas.iter().filter(|id| !self.electable.contains(&id.0)) {
+            self.replicas.entry(id.0).or_default().has_lagged = true;
         }
         for id in before.replicas.iter().filter(|id| !replicas.contains(id)) {
             self.replicas.entry(id.0).or_default().was_unassigned = true;
@@ -180,6 +214,16 @@ impl PartitionModel {
             batches.any(|it| it.header.base_offset == offset && it.number() == Some(number)),
             "a batch was acknowledged at {offset}, where it was not committed\n{self}"
         );
+    }
+
+    /// Asserts that a consumer that has read the whole log has each key's last value.
+    pub fn check_consumed_keys(&self, batches: &[Batch]) {
+        let offsets = self.start_max..self.history.end();
+        let flaws = self.history.find_key_flaws(batches, offsets, Offset::MAX, &self.excused_keys);
+        // The cleaner may overtake a consumer, which then misses tombstones and markers.
+        if let Some(flaw) = flaws.iter().find(|it| matches!(it, Flaw::LostKey { .. })) {
+            panic!("a consumer {flaw}\n{self}");
+        }
     }
 
     /// Checks the answer to a fetch at `from`, during which the history was not cut.

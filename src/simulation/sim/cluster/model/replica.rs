@@ -33,6 +33,10 @@ pub struct ReplicaModel {
     /// A restart must not raise this.
     pub last_high_watermark: Option<Offset>,
     pub damage: Option<Damage>,
+    /// What a segment had before a flip. The replica may yet commit the batch that was hit.
+    pub unflipped: Vec<Batch>,
+    /// It has been out of sync since all replicas were last whole.
+    pub(super) has_lagged: bool,
     /// A reassignment has taken the replica away, so its log may begin anew.
     pub(super) was_unassigned: bool,
 }
@@ -209,7 +213,17 @@ impl PartitionModel {
             }
             None => {
                 // Retention may have passed batches in the step that committed them.
-                let batches = read_log(seen.disk, seen.log, self.history.end()..now.high_watermark);
+                let offsets = self.history.end()..now.high_watermark;
+                let mut batches = read_log(seen.disk, seen.log, offsets);
+                for original in &self.replicas[&node].unflipped {
+                    let offset = original.header.base_offset;
+                    let flipped = batches
+                        .iter_mut()
+                        .find(|it| it.header.base_offset == offset && !it.is_intact());
+                    if let Some(flipped) = flipped {
+                        flipped.clone_from(original);
+                    }
+                }
                 let is_committed =
                     |it: &Batch| it.offsets().end <= now.high_watermark && it.is_intact();
                 batches.into_iter().filter(is_committed).for_each(|it| self.commit(it));
@@ -256,6 +270,7 @@ impl PartitionModel {
             self.history.push(earlier);
         }
         let original = self.discarded_at(base_offset).find(|it| batch.is_part_of(it)).cloned();
+        self.start_at_commit.insert(base_offset, self.start_max);
         self.history.push(original.unwrap_or(batch));
     }
 
@@ -318,7 +333,7 @@ impl PartitionModel {
         let is_behind = !self.registration.isr.contains(&BrokerId(node));
         let follows_loss = replica.stale_from.is_some()
             || self.permitted_loss().is_some()
-            || (is_behind && !self.losses.is_empty());
+            || (is_behind && self.unhealed_loss.is_some());
         // A leader cannot continue a log that ends among evicted or purged records.
         let is_outrun = replica.held_end <= self.purged_below.max(self.backed_up_end());
         let may_have_gaps = self.is_compacted() || self.registration.mirror.is_some();
@@ -387,7 +402,7 @@ impl PartitionModel {
             && now.end_offset >= self.history.end();
         // A replica that has noticed a fault serves nobody, and is judged when it does again.
         if !is_in_sync
-            || (now.is_damaged && (replica.damage.is_some() || !self.losses.is_empty()))
+            || (now.is_damaged && (replica.damage.is_some() || self.unhealed_loss.is_some()))
             || replica.stale_from.is_some()
         {
             return self.check_batches(seen, 0);
@@ -420,6 +435,7 @@ impl PartitionModel {
         self.report_flaws(&format!("the {role} {node}"), flaws);
         let replica = self.replica_mut(node);
         replica.damage = None;
+        replica.unflipped.clear();
         replica.was_unassigned = false;
     }
 

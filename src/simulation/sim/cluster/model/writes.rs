@@ -7,7 +7,7 @@ use super::super::findings::report;
 use super::history::{Entry, Outcome};
 use super::{PartitionKey, RecordModel};
 use crate::sim::model::RecordValue;
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, ProducerId};
 use ottla_metadata::TXN_TOPIC;
 use ottla_storage::Log;
 
@@ -35,6 +35,7 @@ pub struct Writes {
     /// The batches of each partition that must be stored at most once.
     pub unique: BTreeMap<PartitionKey, Vec<RecordValue>>,
     pub transactions: Vec<Transaction>,
+    pub transactional_ids: BTreeMap<ProducerId, &'static str>,
 }
 
 impl RecordModel {
@@ -66,6 +67,20 @@ impl RecordModel {
             && leader.and_then(|it| it.peek_log(has_none)) == Some(true)
     }
 
+    /// Whether a fault has taken the producer's marker from the partition, or its state from its coordinator.
+    pub fn may_hang(&self, key: PartitionKey, producer_id: ProducerId) -> bool {
+        let id = self.writes.transactional_ids.get(&producer_id);
+        self[key].has_lost_batch_of(producer_id)
+            || id.is_some_and(|id| self.has_coordinator_lost(TXN_TOPIC, id))
+    }
+
+    /// The highest epoch with which the producer has written anything.
+    pub fn last_epoch_of(&self, producer_id: ProducerId) -> Option<i16> {
+        let entries = self.partitions.values().flat_map(|it| it.history.entries());
+        let own = entries.filter(|it| it.batch.header.producer_id == producer_id);
+        own.map(|it| it.batch.header.producer_epoch.0).max()
+    }
+
     pub fn verify_unique_batches(&self) {
         for (key, numbers) in &self.writes.unique {
             let partition = &self[*key];
@@ -76,14 +91,10 @@ impl RecordModel {
                 let offset = header.base_offset;
                 let producer = (header.producer_id, header.producer_epoch);
                 let previous = last_offsets.insert(producer, offset);
-                // A log forgets the producers of the records that it has deleted, skipped or lost.
-                let is_remembered = |first: Offset, second: Offset| {
-                    first >= partition.start_max
-                        && !partition.losses.iter().any(|it| (first..=second).contains(&it.from))
-                };
                 if let [_, second, ..] = copies[..] {
                     let second = second.batch.header.base_offset;
-                    let is_excused = header.has_producer_id() && !is_remembered(offset, second);
+                    let is_excused =
+                        header.has_producer_id() && !partition.remembers(offset, second);
                     assert!(
                         is_excused,
                         "a batch is stored twice, at {offset} and {second}\n{partition}"
@@ -93,7 +104,7 @@ impl RecordModel {
                     previous.filter(|it| *it > offset && header.has_producer_id())
                 {
                     assert!(
-                        !is_remembered(offset, previous),
+                        !partition.remembers(offset, previous),
                         "the batch at {offset} has overtaken that at {previous}\n{partition}"
                     );
                 }

@@ -106,8 +106,13 @@ impl fmt::Display for Coverage {
             missing.extend(pairs(&plan, &plan.faults.keys().copied().collect()));
         }
         missing.retain(|pair| !self.pairs.contains(pair));
-        let examples = Vec::from_iter(missing.iter().take(10));
-        writeln!(f, "pairs: {} reached, {} not: {examples:?}", self.pairs.len(), missing.len())?;
+        for (kind, is_of_features) in [("two features", true), ("a feature and a fault", false)] {
+            let is_of_kind = |pair: &&Pair| matches!(pair, Pair::Features(..)) == is_of_features;
+            let count = self.pairs.iter().filter(is_of_kind).count();
+            let missing = Vec::from_iter(missing.iter().filter(is_of_kind));
+            let examples = &missing[..missing.len().min(10)];
+            writeln!(f, "pairs of {kind}: {count} reached, {} not: {examples:?}", missing.len())?;
+        }
         for (name, _) in KNOWN_FAULTS {
             match self.known_faults.get(*name) {
                 Some(occurrences) => writeln!(f, "known: {name}: {occurrences}")?,

@@ -5,6 +5,7 @@ use super::super::offsets::{GROUP, commit_offset, fetch_offset};
 use super::super::scenarios::SECOND;
 use super::super::{LEDGER_TOPIC, RECOVERY_TIME, pick, tiering, topics};
 use super::faults::Fault;
+use super::plan::Feature;
 use super::remains::{Demand, Remains};
 use super::run::Run;
 
@@ -45,6 +46,9 @@ impl Run<'_> {
         if is_disturbed {
             self.cluster.clock.sleep_until(self.store_calm_at).await;
             tiering::delete_probes(self.cluster);
+        }
+        if self.plan.has(Feature::TopicChurn) {
+            tiering::delete_unknown_folders(self.cluster);
         }
         self.cluster.observer().records.verify_restored(&committed);
         let end = tiering::restored_end(self.cluster, LEDGER_TOPIC).unwrap_or(0);

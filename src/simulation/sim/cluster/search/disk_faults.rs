@@ -80,6 +80,8 @@ impl Run<'_> {
         self.cluster.kill(&nodes).await;
         nodes.retain(|_| self.random.below(4) > 0);
         self.cluster.cut_power(&nodes).await;
+        // Sessions and leases may expire meanwhile.
+        self.pause(&[0, 0, 0, 30_000]).await;
         self.restart(Demand::ServedOrKeptAside).await;
     }
 
@@ -207,14 +209,8 @@ impl Run<'_> {
         Some(())
     }
 
-    pub async fn remove_files(&mut self) -> Option<()> {
-        self.settle().await;
-        if let Some((node, path)) = self.pick_metadata_log().await {
-            self.cluster.observer().forget_disk(node);
-            self.cluster.remove_file(node, &path);
-            self.restart(Demand::Served).await;
-            return Some(());
-        }
+    /// Picks a partition, and ends one of its brokers or all. Its backup may lag behind its cleaner.
+    async fn stop_replicas(&mut self) -> Option<(PartitionModel, Vec<NodeId>)> {
         if self.plan.has_bucket() && self.random.below(2) == 0 {
             self.disturb_store(Fault::StoreOutage);
             self.burst().await;
@@ -228,6 +224,35 @@ impl Run<'_> {
             victims = vec![pick(&self.random, &victims)];
         }
         self.end_before_damage(&partition, &victims).await;
+        Some((partition, victims))
+    }
+
+    pub async fn shorten_log(&mut self) -> Option<()> {
+        self.settle().await;
+        let (partition, victims) = self.stop_replicas().await?;
+        for node in victims {
+            for path in self.cluster.segments(node, &partition.name).iter().rev() {
+                let size_bytes = self.cluster.files(node).file_size(path).expect("a segment");
+                if size_bytes > 0 {
+                    self.cluster.shorten_file(node, path, self.random.below(size_bytes) as usize);
+                    break;
+                }
+                self.cluster.remove_file(node, path);
+            }
+        }
+        self.restart(Demand::ServedOrKeptAside).await;
+        Some(())
+    }
+
+    pub async fn remove_files(&mut self) -> Option<()> {
+        self.settle().await;
+        if let Some((node, path)) = self.pick_metadata_log().await {
+            self.cluster.observer().forget_disk(node);
+            self.cluster.remove_file(node, &path);
+            self.restart(Demand::Served).await;
+            return Some(());
+        }
+        let (partition, victims) = self.stop_replicas().await?;
         let is_last_copy = victims.len() == partition.registration.replicas.len();
         for node in victims {
             let mut segments = self.cluster.segments(node, &partition.name);

@@ -41,6 +41,8 @@ listed_enum!(Fault {
     Unmount,
     FlippedByte,
     RemovedFiles,
+    /// A log loses its end in the middle of a segment.
+    ShortenedLog,
     /// All nodes are killed or lose power, so that they lose different amounts.
     Blackout,
     /// All disks are lost, and the bucket is restored.
@@ -72,7 +74,11 @@ impl Fault {
     pub fn usual_weight(self) -> u64 {
         match self {
             Self::Divergence | Self::UncleanElection => 8,
-            Self::RemovedFiles | Self::Ambush | Self::StoreOutage | Self::ClusterLoss => 4,
+            Self::RemovedFiles
+            | Self::ShortenedLog
+            | Self::Ambush
+            | Self::StoreOutage
+            | Self::ClusterLoss => 4,
             Self::Links | Self::PowerLoss | Self::HungDisk => 3,
             _ => 1,
         }
@@ -134,6 +140,7 @@ impl Run<'_> {
             Fault::Unmount => self.unmount_one().await?,
             Fault::FlippedByte => self.flip_bytes().await?,
             Fault::RemovedFiles => self.remove_files().await?,
+            Fault::ShortenedLog => self.shorten_log().await?,
             Fault::Blackout => self.black_out().await,
             Fault::ClusterLoss => self.lose_cluster().await,
             Fault::OldDisks => self.put_old_disks_back().await,
@@ -205,7 +212,7 @@ impl Run<'_> {
         self.cluster.clock.sleep(SECOND).await;
         self.end_nodes_with_failed_dirs(victims).await;
         for node in victims {
-            self.cluster.observer().limit_exit_excuse_to_process(*node);
+            self.cluster.observer().end_exit_excuse(*node);
         }
     }
 

@@ -100,7 +100,7 @@ fn simulation_of_many_clusters() {
     if seeds.end - seeds.start == 1 {
         let plan = Plan::draw(seeds.start);
         println!("seed {}\n{plan}", seeds.start);
-        run::run_plan(seeds.start, &plan);
+        assert!(try_seed(seeds.start, &plan).is_ok(), "seed {} fails", seeds.start);
         return println!("known faults: {:?}", findings::take().known_faults);
     }
     println!("searching from seed {} for {time:?}", seeds.start);

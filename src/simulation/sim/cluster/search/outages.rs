@@ -7,7 +7,7 @@ use super::super::hosts::SimCluster;
 use super::super::model::PartitionKey;
 use super::super::scenarios::SECOND;
 use super::super::topology::{NodeId, ip};
-use super::super::{RECOVERY_TIME, balancer, pick, topics};
+use super::super::{RECOVERY_TIME, balancer, operator, pick, topics};
 use super::faults::Fault;
 use super::plan::Feature;
 use super::run::Run;
@@ -79,17 +79,50 @@ impl Run<'_> {
         if let Some(refusal) = self.find_refusal(&[victim], self.recovery_time()).await {
             report(format!("without node {victim}, {refusal}"));
         }
-        if self.plan.has(Feature::Balancer)
-            && !self.plan.has(Feature::Reassignments)
-            && !self.injected.contains(&Fault::FullDisk)
-        {
-            balancer::verify_replacement(self.cluster, victim).await;
+        if !self.plan.has(Feature::Reassignments) && !self.injected.contains(&Fault::FullDisk) {
+            if self.plan.has(Feature::Balancer) {
+                balancer::verify_replacement(self.cluster, victim).await;
+            } else {
+                self.replace_by_hand(victim).await;
+            }
         }
         // This is long enough for a tombstone to be written, to expire and to be removed.
         self.pause(&[0, 10_000]).await;
         self.cluster.network.set_unplugged(ip(victim), false);
         self.cluster.heal().await;
         Some(())
+    }
+
+    /// Asserts that an operator can move the replicas of the plan's topics off a broker that is away.
+    async fn replace_by_hand(&self, victim: NodeId) {
+        let mut client = self.cluster.client();
+        client.brokers.retain(|it| *it != victim);
+        for key in self.keys() {
+            let replicas_now = |it: &SimCluster| {
+                Vec::from_iter(
+                    it.observer().records[key].registration.replicas.iter().map(|id| id.0),
+                )
+            };
+            let replicas = replicas_now(self.cluster);
+            let Some(&spare) = client.brokers.iter().find(|it| !replicas.contains(it)) else {
+                continue;
+            };
+            if replicas.len() == 1 || !replicas.contains(&victim) {
+                continue;
+            }
+            let target = replicas
+                .iter()
+                .map(|id| if *id == victim { spare } else { *id })
+                .map(Into::into)
+                .collect();
+            let topic = self.topic_name(key).expect("a topic of the plan");
+            client.insist_until(self.cluster.clock.deadline_in(self.recovery_time()));
+            operator::reassign(&mut client, topic, key.index, Some(target)).await;
+            let is_moved = |it: &SimCluster| !replicas_now(it).contains(&victim);
+            self.cluster
+                .wait_until(3 * RECOVERY_TIME, "a replica leaves a dead broker", is_moved)
+                .await;
+        }
     }
 
     /// A broker falls behind, and the others that have its partitions fail.
@@ -107,7 +140,11 @@ impl Run<'_> {
         }
         tracing::info!(heir, ?others);
         self.expect_failovers();
-        self.cluster.stop(&[heir]).await;
+        match self.random.below(8) {
+            0 if !controllers.contains(&heir) => self.cluster.wipe(heir).await,
+            1 => self.cluster.cut_power(&[heir]).await,
+            _ => self.cluster.stop(&[heir]).await,
+        }
         let is_copying = self.random.below(2) == 0;
         if is_copying {
             self.burst().await;

@@ -89,12 +89,9 @@ impl Run<'_> {
                 "broker {node} is not repaired\n{}",
                 self.cluster.observer().records[key]
             );
-            let mut consumer = Consumer {
-                client: &mut self.cluster.client(),
-                key,
-                broker: Some(node),
-                isolation_level: 0,
-            };
+            let mut client = self.cluster.client();
+            let mut consumer = Consumer::new(&mut client, key, Some(node));
+            consumer.isolation_level = 0;
             let mut position = Some(offsets.start);
             while let Some(offset) = position.filter(|it| *it < offsets.end) {
                 position = consumer.fetch(offset).await;
@@ -104,7 +101,10 @@ impl Run<'_> {
         let has_moves = self.plan.has(Feature::Balancer) || self.plan.has(Feature::Reassignments);
         let mut observer = self.cluster.observer();
         observer.end_exit_excuses();
-        observer.records.iter_mut().for_each(|it| it.has_failovers = has_moves);
+        for partition in observer.records.iter_mut() {
+            partition.end_excuses();
+            partition.has_failovers = has_moves;
+        }
     }
 
     /// Returns what is wrong with the cluster when its time to return by itself is over.
@@ -172,7 +172,7 @@ impl Run<'_> {
         }
     }
 
-    fn topic_name(&self, key: PartitionKey) -> Option<TopicName> {
+    pub fn topic_name(&self, key: PartitionKey) -> Option<TopicName> {
         Some(TopicName(
             self.cluster.image().topics().by_id(TopicId(key.topic_id))?.name.to_string().into(),
         ))

@@ -1,6 +1,6 @@
 //! While any disk holds a committed record, it is served, or kept aside and named in the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use super::super::disks::dir_name;
@@ -15,7 +15,7 @@ pub enum Demand {
     ServedOrKeptAside,
 }
 
-/// The committed batches that the replicas' disks hold after a fault, in the logs that are not compacted.
+/// The committed batches that the replicas' disks hold after a fault, except those that a cleaner may change.
 pub struct Remains(Vec<HeldLog>);
 
 struct HeldLog {
@@ -28,8 +28,13 @@ impl Remains {
     pub fn find(cluster: &SimCluster, keys: &[PartitionKey]) -> Self {
         let observer = cluster.observer();
         let mut logs = Vec::new();
-        for &key in keys.iter().filter(|key| !observer.records[**key].is_compacted()) {
+        for &key in keys {
             let partition = &observer.records[key];
+            let cleanable = if partition.is_compacted() {
+                partition.history.cleanable_batches()
+            } else {
+                BTreeSet::new()
+            };
             let mut batches = BTreeMap::new();
             for id in &partition.registration.replicas {
                 for path in cluster.segments(id.0, &partition.name) {
@@ -37,6 +42,7 @@ impl Remains {
                         cluster.disk(id.0).peek(&path, Batch::salvage).expect("a segment");
                     found.retain(|it| {
                         it.header.base_offset >= partition.start_max
+                            && !cleanable.contains(&it.header.base_offset)
                             && partition.history.contains(it, false)
                     });
                     batches.extend(found.into_iter().map(|it| (it.header.base_offset, it)));
@@ -93,7 +99,8 @@ fn files_of(cluster: &SimCluster, partition: &str) -> Vec<KeptFile> {
                 let marks = Vec::from_iter(
                     [".cut", "stray"].into_iter().filter(|it| path.to_string_lossy().contains(it)),
                 );
-                let is_named = warnings.iter().any(|line| marks.iter().all(|it| line.contains(it)));
+                let is_named = !marks.is_empty()
+                    && warnings.iter().any(|line| marks.iter().all(|it| line.contains(it)));
                 files.push(KeptFile { node, path, batches: Batch::salvage(&content), is_named });
             }
         }

@@ -108,8 +108,17 @@ impl<'a> Run<'a> {
 
     async fn found_cluster(&mut self) {
         use Fault::*;
-        let disk_faults =
-            [HungDisk, ReadErrors, FullDisk, Wipe, OldDisk, Unmount, FlippedByte, RemovedFiles];
+        let disk_faults = [
+            HungDisk,
+            ReadErrors,
+            FullDisk,
+            Wipe,
+            OldDisk,
+            Unmount,
+            FlippedByte,
+            RemovedFiles,
+            ShortenedLog,
+        ];
         self.cluster.expects_storage_errors =
             disk_faults.iter().any(|it| self.plan.faults.contains_key(it));
         if self.plan.has_bucket() {
@@ -242,7 +251,8 @@ impl<'a> Run<'a> {
         self.create_topics().await;
         let keys = self.cluster.observer().records.keys();
         for key in keys {
-            operator::abort_hanging_transactions(&mut self.cluster.insisting_client(), key).await;
+            operator::abort_transactions(&mut self.cluster.insisting_client(), key, &|_| true)
+                .await;
         }
         self.cluster.observer().records.renew_expectations();
     }
@@ -271,8 +281,10 @@ impl<'a> Run<'a> {
         for key in self.keys() {
             client.insist();
             topics::write_values(&mut client, key.topic_id, key.index).await;
-            let end = self.cluster.observer().records.committed_end(key);
-            Consumer::of_leader(&mut client, key).read_all(0..end).await;
+            let replicas = self.cluster.observer().records[key].registration.replicas.clone();
+            for id in replicas {
+                Consumer::new(&mut client, key, Some(id.0)).verify_log().await;
+            }
         }
         if has_sweep {
             tiering::wait_for_sweep(self.cluster, &self.keys()).await;

@@ -193,6 +193,17 @@ pub fn delete_probes(cluster: &SimCluster) {
     }
 }
 
+/// A restore leaves the folders of topics that were created or deleted just before the loss, and
+/// the operator deletes them.
+pub fn delete_unknown_folders(cluster: &SimCluster) {
+    let image = cluster.image();
+    let is_known =
+        |name: &str| image.topics().iter().any(|it| name.contains(&it.id.0.simple().to_string()));
+    store(cluster).with_objects(|objects| {
+        objects.retain(|name, _| !name.starts_with("topics/") || is_known(name))
+    });
+}
+
 pub async fn wait_for_sweep(cluster: &SimCluster, keys: &[PartitionKey]) {
     let deadline = cluster.clock.deadline_in(RECOVERY_TIME);
     while let count @ 1.. = count_orphans(cluster, keys).await {

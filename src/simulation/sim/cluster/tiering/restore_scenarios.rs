@@ -32,7 +32,7 @@ async fn read_through(reader: &SimCluster, live: &SimCluster) {
     for key in keys(live) {
         let end = reader.offsets(1, key.topic_id).end_offset;
         assert!(end > 0);
-        Consumer::of_leader(&mut client, key).read_all(0..end).await;
+        Consumer::new(&mut client, key, None).read_all(0..end).await;
     }
 }
 

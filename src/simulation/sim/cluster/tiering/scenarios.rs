@@ -90,7 +90,7 @@ pub async fn verify(cluster: &SimCluster) {
     cluster.observer().records.check_whole_logs();
     for key in keys(cluster) {
         let end = cluster.observer().records.committed_end(key);
-        Consumer::of_leader(&mut cluster.client(), key).read_all(0..end).await;
+        Consumer::new(&mut cluster.client(), key, None).read_all(0..end).await;
     }
 }
 
@@ -207,9 +207,9 @@ fn restarts_writes_local_reads_and_new_replicas_need_no_store() {
         cluster.start_complete().await;
         let (mut client, bucket_end) =
             (cluster.client(), manifest(cluster, key(cluster)).end_offset);
-        assert!(Consumer::of_leader(&mut client, key(cluster)).fetch(bucket_end).await.is_some());
+        assert!(Consumer::new(&mut client, key(cluster), None).fetch(bucket_end).await.is_some());
         for _ in 0..10 {
-            assert_eq!(Consumer::of_leader(&mut client, key(cluster)).fetch(0).await, None);
+            assert_eq!(Consumer::new(&mut client, key(cluster), None).fetch(0).await, None);
         }
         set_outage(cluster, false);
         verify(cluster).await;

@@ -19,11 +19,13 @@ pub struct Consumer<'a> {
     /// A follower serves too. Without this, the consumer asks the leader.
     pub broker: Option<NodeId>,
     pub isolation_level: i8,
+    /// All that it has been sent.
+    batches: Vec<Batch>,
 }
 
 impl<'a> Consumer<'a> {
-    pub fn of_leader(client: &'a mut ClusterClient, key: PartitionKey) -> Self {
-        Self { client, key, broker: None, isolation_level: READ_COMMITTED }
+    pub fn new(client: &'a mut ClusterClient, key: PartitionKey, broker: Option<NodeId>) -> Self {
+        Self { client, key, broker, isolation_level: READ_COMMITTED, batches: Vec::new() }
     }
 
     /// Fetches once, and returns the next position if that has moved.
@@ -57,7 +59,17 @@ impl<'a> Consumer<'a> {
             code if self.client.is_retriable(code) => {}
             code => panic!("a fetch at {from} gets error {code} from broker {broker}\n{partition}"),
         }
-        Batch::split(data.records.as_ref()?).last().map(|it| it.offsets().end)
+        let batches = Batch::split(data.records.as_ref()?);
+        let next = batches.last()?.offsets().end;
+        self.batches.extend(batches);
+        Some(next)
+    }
+
+    /// Asserts that a log that nobody writes to is served whole.
+    pub async fn verify_log(mut self) {
+        let end = self.client.observer.lock().records.committed_end(self.key);
+        self.read_all(0..end).await;
+        self.client.observer.lock().records[self.key].check_consumed_keys(&self.batches);
     }
 
     /// Asserts that a cluster without faults serves `offsets`.
@@ -89,7 +101,7 @@ pub async fn browse(mut client: ClusterClient, targets: Vec<Target>) {
         let mut offset = (end - client.below([end, end.min(10)][client.below(2)] + 1)) as Offset;
         let broker = client.brokers.get(client.below(2 * client.brokers.len())).copied();
         let isolation_level = client.below(4).min(1) as i8;
-        let mut consumer = Consumer { client: &mut client, key, broker, isolation_level };
+        let mut consumer = Consumer { isolation_level, ..Consumer::new(&mut client, key, broker) };
         for _ in 0..3 {
             let Some(next) = consumer.fetch(offset).await else { break };
             offset = next;

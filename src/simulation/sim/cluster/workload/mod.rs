@@ -16,6 +16,7 @@ use super::offsets::{OffsetCommitter, fetch_offset_in};
 use super::topics::TopicOwner;
 use super::{LEDGER_TOPIC, RECOVERY_TIME, operator, topics};
 pub use consumer::Consumer;
+use ottla_base::common::ProducerId;
 use ottla_metadata::{GROUP_TOPIC, TXN_TOPIC};
 use producer::{Delivery, Producer};
 use transactions::TxnProducer;
@@ -145,15 +146,21 @@ impl Workload {
             let mut producer =
                 Producer::new(cluster.insisting_client(), Delivery::Transactional(id));
             producer.init().await.expect("a new instance fences the old one");
+            // A coordinator that has lost records gives epochs out again, which the next round must not meet.
+            if cluster.observer().records.has_coordinator_lost(TXN_TOPIC, id) {
+                let last_epoch = cluster.observer().records.last_epoch_of(ProducerId(producer.id));
+                while Some(producer.epoch) < last_epoch {
+                    producer.client.insist();
+                    producer.init().await.expect("a new epoch");
+                }
+            }
         }
         let mut keys = cluster.observer().records.keys_of(GROUP_TOPIC);
         keys.extend(self.targets.iter().map(|it| it.key));
         for key in keys {
             let is_stable = |cluster: &SimCluster| cluster.observer().records.is_stable(key);
-            let has_lost = cluster.observer().records.has_lost(key);
-            if has_lost || cluster.observer().records.has_topic_lost(TXN_TOPIC) {
-                operator::abort_hanging_transactions(&mut cluster.insisting_client(), key).await;
-            }
+            let may_hang = |id| cluster.observer().records.may_hang(key, id);
+            operator::abort_transactions(&mut cluster.insisting_client(), key, &may_hang).await;
             let is_stable = cluster.holds_within(RECOVERY_TIME, is_stable).await;
             assert!(is_stable, "a transaction hangs\n{}", cluster.observer().records[key]);
         }

@@ -110,6 +110,15 @@ impl Producer {
         self.id = id;
         self.epoch = epoch;
         self.sequences.clear();
+        if let Delivery::Transactional(name) = self.delivery {
+            self.client
+                .observer
+                .lock()
+                .records
+                .writes
+                .transactional_ids
+                .insert(ProducerId(id), name);
+        }
     }
 
     pub fn check(&self, code: i16) -> Option<()> {
@@ -255,8 +264,7 @@ impl Producer {
         if result.error_code == OUT_OF_ORDER_SEQUENCE_NUMBER {
             // Without a loss, only this batch or a later one can have taken its place in the sequence.
             let is_overtaken = !self.queues[&target].is_empty();
-            let is_excused =
-                is_overtaken || observer.records.has_lost(target.key) || partition.start_max > 0;
+            let is_excused = is_overtaken || partition.may_have_forgotten(ProducerId(self.id));
             assert!(
                 is_excused,
                 "a leader has forgotten the last batch of producer {}\n{partition}",
