@@ -272,6 +272,31 @@ async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_re
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
+    let configs = [("cleanup.policy", "compact"), ("internal.segment.bytes", "100")];
+    let mut node = two_dirs();
+    node.create_topic("t", 1, 1, &configs);
+    for offset in [0_i64, 2, 3, 4] {
+        let moved = [&offset.to_be_bytes(), &batch(&["a"])[8..]].concat().into();
+        node.partition(0).with_log_mut(|log| log.append_copied(&moved, NOW_MS).unwrap());
+    }
+    node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
+    for _ in 0..4 {
+        assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
+    }
+    let files = node.stop().await;
+    let Files::Sim(disk) = &files else { unreachable!("a simulated disk") };
+    disk.kill();
+    let dirs = disk.peek_dir("/b".as_ref());
+    let copy = dirs.iter().find(|it| it.to_string_lossy().ends_with("-future")).unwrap();
+    files.write(&copy.join(format!("{:020}.log", 3)), &[]).unwrap();
+
+    let mut node = TestNode::with_dirs(files, &DIRS);
+    node.create_topic("t", 1, 1, &configs);
+    assert!(node.replicas.mover.moving_partitions().is_empty());
+}
+
 /// A follower of `t-0` with one record, which it has copied from `/a` to a future log in `/b`.
 fn moving_follower() -> TestNode {
     let mut node = two_dirs();

@@ -407,8 +407,10 @@ impl LogClaim<'_> {
         if let Some(current) = &mut current {
             // If a crash has left the copy longer than the log, the leader may have other records
             // at those offsets, and the move would continue the copy after the wrong ones.
+            // Nor would the move fill a hole that a power loss has left in the copy.
             let is_surplus = |copy: &mut UnclaimedLog| {
                 copy.dir_index == current.dir_index
+                    || copy.damaged_from.is_some()
                     || (self.is_replicated && copy.log.end_offset() > current.log.end_offset())
             };
             if let Some(surplus) = future.take_if(is_surplus) {
