@@ -97,9 +97,12 @@ impl Job<'_> {
             Ok((is_replaced || !continues(log, &manifest)).then(|| log.start_offset()))
         });
         if let Some(start_offset) = start.await? {
-            change.begin_anew(start_offset, Default::default()).await?;
             // The old backup stays until the new one is whole.
             let status = self.status().await?;
+            if status.uploadable_end < status.end_offset.min(change.landed().end_offset) {
+                return Err(TierError::Postponed);
+            }
+            change.begin_anew(start_offset, Default::default()).await?;
             self.upload_all_or_nothing(change, status).await?;
             change.note_cleanup(Cleanup::of(&partition.config()));
             change.commit().await?;

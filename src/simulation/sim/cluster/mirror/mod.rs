@@ -25,6 +25,7 @@ use ottla_metadata::PartitionRegistration;
 use ottla_protocol::batch::{BatchProducer, HEADER_BYTES, batches, records};
 use ottla_protocol::messages::ottla_mirror::MirrorAppend;
 use ottla_protocol::messages::ottla_mirror::MirrorOperation::{self, *};
+use ottla_remote::StoreFaults;
 use ottla_storage::Log;
 use source::{Batch, FOREIGN_ID, SHARED_IDS, Source, random_batch};
 
@@ -334,7 +335,14 @@ fn the_backup_of_a_copy_with_gaps_drops_the_records_that_were_cut() {
             open(cluster.client(), source.clone(), CutOver).await;
             tool.abort();
             write_own(cluster.client(), 2, 3).await;
-            tiering::set_outage(cluster, false);
+            // With a slow store, the model sees every manifest.
+            let slow =
+                StoreFaults { latency_max: Duration::from_millis(200), ..StoreFaults::default() };
+            cluster.store.as_ref().expect("a store").set_faults(slow);
+            for _ in 0..500 {
+                cluster.clock.sleep(Duration::from_millis(10)).await;
+                cluster.observer().records.check_uploads();
+            }
             tiering::wait_for_uploads(cluster, &[KEY]).await;
         }
     });
