@@ -69,11 +69,6 @@ impl Job<'_> {
         {
             return self.lead(0).await.map(|()| false);
         }
-        if is_backed_up && self.may_have_lost_commit(manifest.clone()).await? {
-            reached!("commit marker lost to damage");
-            let partition = partition.clone();
-            storage.on_disk(partition.dir_index(), move || partition.widen_damage()).await?;
-        }
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
         storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
         let comparison = storage.with_log(log, move |log, _| {
@@ -92,6 +87,13 @@ impl Job<'_> {
             }
         }
         if own_end.is_none() || hole.is_some() {
+            if is_backed_up && self.may_have_lost_commit(change.manifest()).await? {
+                reached!("commit marker lost to damage");
+                // This is stored first, because the manifest shows the transactions only until the swap.
+                let partition = log.partition.clone();
+                storage.on_disk(partition.dir_index(), move || partition.widen_damage()).await?;
+                hole = Some(0);
+            }
             reached!("hole filled from the bucket", hole.is_some());
             change.abort_open_txns().await?;
         }
@@ -99,18 +101,14 @@ impl Job<'_> {
         self.catch_up(change.landed(), hole).await
     }
 
-    /// Whether damage may have taken the marker of a transaction that `manifest` does not decide, after
+    /// Whether damage may have taken the marker of a transaction that is open in `manifest`, after
     /// its records had displaced others. If it is aborted, only the bucket has the values that count.
-    async fn may_have_lost_commit(&self, manifest: Arc<Manifest>) -> Result<bool, TierError> {
-        let verdict = self.storage.with_log(self.log, move |log, _| {
-            let has_open_txn = if log.end_offset() > manifest.end_offset {
-                log.producers().iter().any(|(_, it)| it.txn_first_offset.is_some())
-            } else {
-                manifest.has_open_txn_below(log.end_offset())
-            };
-            Ok(has_open_txn && log.damaged_from().is_some() && log.may_have_displaced_records())
+    async fn may_have_lost_commit(&self, manifest: &Manifest) -> Result<bool, TierError> {
+        let suspect_end = self.storage.with_log(self.log, |log, _| {
+            let is_suspect = log.damaged_from().is_some() && log.may_have_displaced_records();
+            Ok(is_suspect.then(|| log.end_offset()))
         });
-        verdict.await
+        Ok(suspect_end.await?.is_some_and(|end| manifest.has_open_txn_below(end)))
     }
 
     /// Like [`Self::reconcile`], but it changes only the log.

@@ -22,6 +22,14 @@ fn has_marks(log: &Log) -> bool {
     log.purged_below() > 0 || log.damaged_from().is_some()
 }
 
+/// The cleaner sees only decided records. Those that are gone, or have lost their commit marker, may
+/// have displaced any earlier ones.
+fn lacks_what_cleaner_saw(log: &Log) -> bool {
+    let open_txns = log.producers().iter().filter_map(|(_, it)| it.txn_first_offset);
+    let stable_offset = open_txns.min().unwrap_or(log.end_offset());
+    log.first_dirty_offset() > stable_offset && !log.is_never_compacted()
+}
+
 impl LoadLogsResult {
     /// The partitions whose logs have marks, or get one when they are created again.
     fn marked_partitions(&self, params: &LoadLogsParams<'_>) -> BTreeSet<TopicPartition> {
@@ -78,11 +86,9 @@ impl LogDir {
             if !*is_future {
                 let marks = [*damaged_from, log.damaged_from(), damaged.remove(partition)];
                 let mark = marks.into_iter().flatten().min();
-                // Lost records that the cleaner had seen may have displaced any earlier ones.
-                let has_lost_keys =
-                    log.first_dirty_offset() > log.end_offset() && !log.is_never_compacted();
+                let has_lost_keys = mark.is_some() && lacks_what_cleaner_saw(log);
                 reached!("damage found at startup", mark.is_some());
-                reached!("damage in the cleaned part", mark.is_some() && has_lost_keys);
+                reached!("damage in the cleaned part", has_lost_keys);
                 log.set_damaged_from(mark.map(|offset| if has_lost_keys { 0 } else { offset }));
                 *damaged_from = log.damaged_from();
             }

@@ -278,6 +278,19 @@ async fn a_value_comes_back_if_the_bucket_has_nothing_of_the_transaction_that_di
 }
 
 #[tokio::test(start_paused = true)]
+async fn damage_beyond_the_bucket_aborts_no_transaction_that_the_cleaner_has_not_seen() {
+    let it = setup("compact").start().await;
+    it.write("aab").await;
+    it.compact().await;
+    it.begin_txn(1).await;
+    it.write("cdef").await;
+    let it = it.restart(shorten_segment(6, 1500)).await;
+    assert_eq!(it.settle().await, [0, 0, 7]);
+    it.commit_txn(1).await;
+    assert_eq!(it.read(0).await, "abtcde\0");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_value_comes_back_if_damage_takes_the_record_that_displaced_it() {
     let it = setup("compact").start().await;
     it.write("abcde").await;
