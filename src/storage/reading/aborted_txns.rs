@@ -6,16 +6,14 @@ use std::sync::Arc;
 
 use super::read::{LogSlices, ReadPlan};
 use super::view::SegmentView;
-use crate::error::{DiskError, StorageError, unless_corrupt};
+use crate::error::{DiskError, StorageError};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{self, OffsetEntry};
 use crate::formats::txn_index::AbortedTxn;
-use crate::repair::gaps::GapMeaning;
 use crate::segments::batch_reader::HeaderReader;
-use crate::segments::sealed_segment::{OpenTxn, SealedSegment};
+use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::ActiveSegment;
-use crate::segments::segment_files::SegmentFiles;
-use crate::startup::reindex::{read_producers_at_base, replay_segment};
+use crate::startup::reindex::rebuild_aborted_txns;
 use crate::writing::log::Log;
 use ottla_base::common::Offset;
 
@@ -68,7 +66,7 @@ impl ReadPlan {
     /// in Kafka, the list may include further transactions, up to the next indexed batch.
     ///
     /// # Errors
-    /// [`DiskError`] if a file operation fails, or if the marker of such a transaction may be lost.
+    /// [`DiskError`] if a file operation fails.
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut overlapping = Vec::new();
         let (Some(active), Some((first, end))) = (&self.active_aborted, slices.end) else {
@@ -92,26 +90,7 @@ impl ReadPlan {
                 break;
             }
         }
-        if segment.sealed.is_some() && self.view.gap_meaning == GapMeaning::Damage {
-            self.check_txns_decided(first, until)?;
-        }
         Ok(overlapping)
-    }
-
-    /// Fails if a transaction that begins below `until` is open at a gap. A removed segment takes its
-    /// transaction index with it, so a consumer would take the records for committed.
-    fn check_txns_decided(&self, mut segment_index: usize, until: Offset) -> Result<(), DiskError> {
-        while let Some(sealed) = self.view.segment(segment_index).sealed {
-            segment_index += 1;
-            let next = self.view.segment(segment_index).file;
-            let txn = self.view.read(|| sealed.find_oldest_open_txn(next))?;
-            let Some(txn) = txn.filter(|it| it.first_offset < until) else { break };
-            if txn.open_at < sealed.next_base_offset {
-                return GapMeaning::Damage
-                    .judge(&sealed.file, txn.open_at..sealed.next_base_offset);
-            }
-        }
-        Ok(())
     }
 }
 
@@ -136,24 +115,7 @@ impl SealedSegment {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
-        self.file.aborted_txns(|| Ok(replay_segment(&self.file, self.size_bytes)?.aborted_txns))
-    }
-
-    /// Unless a gap follows, the snapshot of the `next` segment spares the replay of this one.
-    fn find_oldest_open_txn(&self, next: &SegmentFiles) -> Result<Option<OpenTxn>, DiskError> {
-        if let Some(cached) = self.oldest_open_txn.get() {
-            return Ok(*cached);
-        }
-        // A corrupt header leaves the transaction index as it is.
-        let open_at = unless_corrupt(self.end_offset())?.unwrap_or(self.next_base_offset);
-        let mut producers = if open_at < self.next_base_offset {
-            replay_segment(&self.file, self.size_bytes)?.producers
-        } else {
-            read_producers_at_base(next)?
-        };
-        let first_offset = producers.first_unstable_offset(Offset::MAX);
-        let txn = first_offset.map(|first_offset| OpenTxn { first_offset, open_at });
-        Ok(*self.oldest_open_txn.get_or_init(|| txn))
+        self.file.aborted_txns(|| rebuild_aborted_txns(&self.file, self.size_bytes))
     }
 }
 
@@ -215,35 +177,6 @@ mod tests {
         check(&log);
         disk.shut_down(dir, log);
         check(&disk.reopen(Some(7)).1);
-    }
-
-    #[test]
-    fn a_transaction_whose_marker_was_in_a_removed_segment_is_not_delivered() {
-        let disk = TestDisk::new(small_config());
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        append(&mut log, &producer_batch(1, 0, 0, 2, true)).unwrap();
-        log.append_marker(&marker(1, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
-        fill(&mut log, 20);
-        let aborted_offset = append(&mut log, &producer_batch(2, 0, 0, 2, true)).unwrap();
-        fill(&mut log, 20);
-        log.append_marker(&marker(2, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
-        let removed = log.active().file.clone();
-        fill(&mut log, 20);
-        disk.shut_down(dir, log);
-        removed.remove().unwrap();
-
-        // Only the first startup can tell by the number of segments.
-        let (dir, log) = disk.reopen(Some(7));
-        disk.shut_down(dir, log);
-        let (_dir, log) = disk.reopen(Some(7));
-        let look_up = |from| {
-            let plan = log.plan_read_committed(from, log.end_offset(), 1).unwrap();
-            plan.aborted_txns(&plan.locate(1, true).unwrap())
-        };
-        assert!(look_up(aborted_offset).unwrap_err().is_corruption());
-        assert!(look_up(0).unwrap().is_empty(), "the committed transaction stays readable");
-        assert!(look_up(log.end_offset() - 1).unwrap().is_empty());
     }
 
     /// Appends transactions with five open at a time. Returns the producer id, first offset and

@@ -84,7 +84,9 @@ impl ReadPlan {
                 if first.base_offset >= self.until {
                     return Ok(LogSlices::EMPTY);
                 }
-                let slices = self.slice(segment, first, max_bytes, min_one_batch)?;
+                let until =
+                    if segment.sealed.is_some() { self.decided_until(index)? } else { self.until };
+                let slices = self.slice(segment, first, until, max_bytes, min_one_batch)?;
                 let end = first.position + slices.size_bytes() as u32;
                 return Ok(LogSlices { end: Some((index, end)), ..slices });
             }
@@ -139,13 +141,14 @@ impl ReadPlan {
         &self,
         segment: SegmentView<'_>,
         first: BatchLocation,
+        until: Offset,
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<LogSlices, DiskError> {
-        let end = if self.until >= segment.next_base_offset {
+        let end = if until >= segment.next_base_offset {
             segment.size_bytes
         } else {
-            let stop = self.locate_batch(segment, self.until, self.until_hint)?;
+            let stop = self.locate_batch(segment, until, self.until_hint)?;
             stop.map_or(segment.size_bytes, |batch| batch.position)
         };
         let first_bytes = first.size_bytes;

@@ -17,16 +17,9 @@ pub(crate) struct SealedSegment {
     pub size_bytes: u32,
     pub next_base_offset: Offset,
     max_timestamp: OnceLock<MaxTimestamp>,
-    /// The first read-committed fetch that needs this looks it up.
-    pub oldest_open_txn: OnceLock<Option<OpenTxn>>,
-}
-
-/// A transaction that is open where a segment's batches end.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct OpenTxn {
-    pub first_offset: Offset,
-    /// The offset after the segment's last batch.
-    pub open_at: Offset,
+    /// Where the oldest transaction begins whose marker may be lost after this segment's batches.
+    /// The first read-committed fetch that needs it looks it up.
+    pub first_undecided_offset: OnceLock<Option<Offset>>,
 }
 
 impl SealedSegment {
@@ -36,7 +29,7 @@ impl SealedSegment {
             size_bytes,
             next_base_offset,
             max_timestamp: OnceLock::new(),
-            oldest_open_txn: OnceLock::new(),
+            first_undecided_offset: OnceLock::new(),
         }
     }
 

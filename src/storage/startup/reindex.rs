@@ -64,26 +64,29 @@ pub(crate) fn rebuild_indexes(
     Ok(ReindexedSegment { segment, corruption })
 }
 
-/// What the batches of a sealed segment say of transactions.
-pub(crate) struct SegmentReplay {
-    /// The state where the batches end.
-    pub producers: ProducerTable,
-    pub aborted_txns: Vec<AbortedTxn>,
-}
-
+/// Derives the aborted transactions of a sealed segment from its batches.
+///
 /// # Errors
 /// [`DiskError`] if a file operation fails.
-pub(crate) fn replay_segment(
+pub(crate) fn rebuild_aborted_txns(
     file: &Arc<SegmentFiles>,
     size_bytes: u32,
-) -> Result<SegmentReplay, DiskError> {
-    let mut producers = read_producers_at_base(file)?;
-    let mut aborted_txns = Vec::new();
+) -> Result<Vec<AbortedTxn>, DiskError> {
+    replay_segment(&mut read_producers_at_base(file)?, file, size_bytes)
+}
+
+/// Applies the batches before the first corrupt header to `producers`, and returns the transactions that they abort.
+pub(crate) fn replay_segment(
+    producers: &mut ProducerTable,
+    file: &Arc<SegmentFiles>,
+    size_bytes: u32,
+) -> Result<Vec<AbortedTxn>, DiskError> {
+    let mut aborted = Vec::new();
     for_each_header(file, size_bytes, |position, header| {
-        aborted_txns.extend(replay_batch(&mut producers, file, position, header)?);
+        aborted.extend(replay_batch(producers, file, position, header)?);
         Ok(())
     })?;
-    Ok(SegmentReplay { producers, aborted_txns })
+    Ok(aborted)
 }
 
 /// Reads the producer snapshot at a segment's base offset. A missing or corrupt one counts as
