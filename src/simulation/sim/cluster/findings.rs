@@ -18,6 +18,8 @@ pub const KNOWN_FAULTS: &[(&str, &str)] = &[
      r"^a restore has lost the transaction .* behind an open transaction$"),
     ("an unclean election drops backed-up keys",
      r"^the leader \d has lost the key .* with a backup, among [2-9] replicas, after the loss Some\(UncleanElection\)$"),
+    ("an unclean election brings deleted keys back",
+     r"^the leader \d has the key that .* with a backup, among [2-9] replicas, after the loss Some\(UncleanElection\)$"),
     ("a move between disks raises a log's start",
      r"^broker \d has raised the start of a compacted log to \d+ by a move between directories$"),
     ("the bucket wins over records that were written while tiering was off",

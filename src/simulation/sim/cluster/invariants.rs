@@ -311,7 +311,8 @@ impl ClusterObserver {
 
     fn resume_checks(&mut self) {
         let image = self.newest_image();
-        if self.rewind.take() == Some(Rewind::Metadata) {
+        let has_lost_metadata = self.rewind.take() == Some(Rewind::Metadata);
+        if has_lost_metadata {
             self.history = History::default();
             for (node, view) in &mut self.processes {
                 let Some(quorum) = view.quorum.as_ref().and_then(|it| it.quorum.upgrade()) else {
@@ -333,6 +334,15 @@ impl ClusterObserver {
                 views.filter_map(|(node, view)| Some((*node, view.replica(topic.id, index)?))),
             );
             self.records.adopt(&replicas);
+            if has_lost_metadata {
+                // A reassignment may give a broker back a log of the lost history.
+                let model = &mut self.records[PartitionKey { topic_id: topic.id.0, index }];
+                for node in
+                    self.processes.keys().filter(|node| replicas.iter().all(|it| it.0 != **node))
+                {
+                    model.replicas.entry(*node).or_default().stale_from = Some(0);
+                }
+            }
             all.extend(replicas);
         }
         for (node, replica) in all {

@@ -127,7 +127,10 @@ impl History {
         let mut cleanable = BTreeSet::new();
         for entry in self.entries.iter().rev() {
             let mut is_needed = entry.is_visible_below(Offset::MAX);
-            for write in &entry.writes {
+            // An open transaction may yet displace a value.
+            let writes =
+                if let Outcome::Aborted { .. } = entry.outcome { &[][..] } else { &entry.writes };
+            for write in writes {
                 is_needed &= later_keys.insert(&write.key) && !write.is_tombstone;
             }
             if !is_needed {

@@ -100,7 +100,7 @@ fn simulation_of_many_clusters() {
     if seeds.end - seeds.start == 1 {
         let plan = Plan::draw(seeds.start);
         println!("seed {}\n{plan}", seeds.start);
-        assert!(try_seed(seeds.start, &plan).is_ok(), "seed {} fails", seeds.start);
+        try_seed(seeds.start, &plan).unwrap_or_else(|failure| panic!("{failure}"));
         return println!("known faults: {:?}", findings::take().known_faults);
     }
     println!("searching from seed {} for {time:?}", seeds.start);
