@@ -103,10 +103,9 @@ impl PartitionModel {
                 && (end_offset.max(self.start_max) >= before.end_offset || is_cut),
             "the bucket has only {start_offset}..{end_offset}\n{self}"
         );
+        let replaced = self.start_max..before.end_offset.min(self.history.stable_offset());
         assert!(
-            !is_cut
-                || !copy.manifest.is_empty()
-                || self.history.range(self.start_max..self.history.stable_offset()).is_empty(),
+            !is_cut || !copy.manifest.is_empty() || self.history.range(replaced).is_empty(),
             "the backup of a cut mirror was dropped before the new one was there\n{self}"
         );
         let offsets = start_offset..end_offset;
