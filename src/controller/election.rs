@@ -314,11 +314,7 @@ impl<'a> LeaderElection<'a> {
         let acceptable = || replicas.iter().copied().filter(|id| is_acceptable(*id));
         // A sole replica has all the records that are left, whatever happened to it.
         let sole = || acceptable().next().filter(|_| replicas.len() == 1);
-        // A member of the ISR that is not acceptable leaves it in a later step, and only then is it
-        // known whether it stays eligible. A dead leader would end the eligibility of the others.
-        let eligible = || {
-            acceptable().find(|id| isr.is_empty() && elr.contains(id) && self.is_alive(change, *id))
-        };
+        let eligible = || self.eligible_leader(change);
         let in_sync =
             acceptable().filter(|id| isr.contains(id)).min_by_key(|id| self.marks.is_marked(*id));
         if let Some(leader) = in_sync.or_else(sole).or_else(eligible) {
@@ -341,6 +337,25 @@ impl<'a> LeaderElection<'a> {
             }
             None => change.target.leader = None,
         }
+    }
+
+    fn eligible_leader(&self, change: &PartitionChangeBuilder<'_>) -> Option<BrokerId> {
+        let PartitionRegistration { replicas, isr, elr, .. } = &change.target;
+        // A member of the ISR that is not acceptable leaves it in a later step, and only then is it
+        // known whether it stays eligible.
+        if !isr.is_empty() {
+            return None;
+        }
+        let sessions = &self.soft.sessions;
+        let is_member =
+            |id: &BrokerId| elr.contains(id) && self.is_acceptable_leader(&change.target, *id);
+        let members = || replicas.iter().copied().filter(is_member);
+        // After a crash, even a flushed log cannot tell whether its end was damaged. So it waits
+        // until the others are heard from or fenced.
+        let has_survivor = members().any(|id| !sessions.has_crashed(id));
+        let mut candidates = members().filter(|id| !has_survivor || !sessions.has_crashed(*id));
+        // A dead leader would end the eligibility of the others.
+        candidates.find(|id| self.is_alive(change, *id))
     }
 
     /// Whether the broker has shown this controller that it runs, and knows of no damage.

@@ -72,12 +72,14 @@ impl ControllerRequest for RegisterBrokerParams {
         let previous = image.broker(self.id);
         let mut broker = self.to_registration(cx.position.0);
         let mut changes = Vec::new();
+        let mut has_crashed = previous.is_some_and(|it| it.epoch != self.previous_broker_epoch);
         match previous.filter(|previous| previous.incarnation_id == self.incarnation_id) {
             Some(amended) => {
                 broker.epoch = amended.epoch;
                 broker.is_fenced &= amended.is_fenced;
                 broker.in_controlled_shutdown = amended.in_controlled_shutdown;
                 broker.cordoned_log_dirs.clone_from(&amended.cordoned_log_dirs);
+                has_crashed = soft.sessions.has_crashed(self.id);
             }
             None => match self.end_previous_incarnation(image, soft, cx) {
                 ChangeBatch { records, has_more: false } => changes = records,
@@ -94,7 +96,9 @@ impl ControllerRequest for RegisterBrokerParams {
                 }
             },
         }
-        soft.sessions.start(self.id, self.is_caught_up, cx).registration_offset = cx.position.0;
+        let session = soft.sessions.start(self.id, self.is_caught_up, cx);
+        session.registration_offset = cx.position.0;
+        session.has_crashed = has_crashed;
         let record = MetadataRecord::from(broker.to_record());
         let mut response = Ok(RegisterBrokerResult { broker_epoch: broker.epoch });
         let mut after = image.clone();

@@ -41,6 +41,8 @@ pub(super) struct BrokerSession {
     behind_since: Option<Instant>,
     /// During controlled shutdown, the offset of the last record that moved its leaderships.
     pub shutdown_offset: Option<Offset>,
+    /// This controller has registered the broker after an unclean shutdown.
+    pub has_crashed: bool,
 }
 
 impl BrokerSession {
@@ -51,6 +53,7 @@ impl BrokerSession {
         fence_offset: -1,
         behind_since: None,
         shutdown_offset: None,
+        has_crashed: false,
     };
 }
 
@@ -110,6 +113,10 @@ impl BrokerSessions {
     /// Whether this controller has had a heartbeat of the broker's current registration.
     pub fn has_heard_from(&self, id: BrokerId) -> bool {
         self.by_broker.get(&id).is_some_and(|session| session.metadata_offset >= 0)
+    }
+
+    pub fn has_crashed(&self, id: BrokerId) -> bool {
+        self.by_broker.get(&id).is_some_and(|session| session.has_crashed)
     }
 
     pub fn is_valid(&mut self, id: BrokerId, cx: &ControllerContext<'_>) -> bool {

@@ -62,6 +62,12 @@ impl ControllerFixture {
         self.keep_alive(&[id]);
     }
 
+    fn return_flushed(&mut self, id: i32) {
+        let flushed_topics = [self.log(&[]).topic_id].into();
+        self.submit(RegisterBrokerParams { flushed_topics, ..remote_registration(id, 2) }).unwrap();
+        self.keep_alive(&[id]);
+    }
+
     fn leader(&self) -> Option<i32> {
         self.partition().leader.map(|id| id.0)
     }
@@ -265,21 +271,33 @@ fn a_broker_of_an_old_release_is_not_asked_and_leads_if_it_was_the_last_leader()
 }
 
 #[test]
-fn a_replica_that_stopped_cleanly_or_flushed_everything_leads_at_once() {
-    for (id, is_flushed) in [(1, true), (2, true), (1, false), (3, false)] {
+fn a_replica_that_stopped_cleanly_leads_at_once() {
+    for id in [1, 3] {
         let mut fixture = stopped_cluster("1");
-        if is_flushed {
-            let flushed_topics = [fixture.log(&[]).topic_id].into();
-            let registration =
-                RegisterBrokerParams { flushed_topics, ..remote_registration(id, 2) };
-            fixture.submit(registration).unwrap();
-            fixture.keep_alive(&[id]);
-        } else {
-            fixture.return_from_clean_stop(id);
-        }
+        fixture.return_from_clean_stop(id);
         assert_eq!(fixture.leader(), Some(id));
         assert!(!fixture.partition().is_recovering);
     }
+}
+
+#[test]
+fn a_flushed_replica_leads_after_a_crash_once_the_others_are_fenced_or_have_crashed_too() {
+    for (id, other) in [(1, 2), (2, 1)] {
+        let mut fixture = stopped_cluster("1");
+        fixture.return_flushed(id);
+        fixture.register_again(other);
+        fixture.fence(3);
+        assert_eq!(fixture.leader(), Some(id));
+        assert!(!fixture.partition().is_recovering);
+    }
+}
+
+#[test]
+fn a_replica_that_kept_running_leads_before_a_flushed_one_that_crashed() {
+    let mut fixture = stopped_cluster("1");
+    fixture.return_flushed(1);
+    fixture.keep_alive(&[3]);
+    assert_eq!(fixture.leader(), Some(3));
 }
 
 #[test]
