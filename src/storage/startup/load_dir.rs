@@ -229,7 +229,7 @@ impl LogDir {
             loaded.note_removed_segments(marker);
         }
         self.settle_states(&mut loaded, params)?;
-        self.correct_recovery_points(&mut loaded)?;
+        self.correct_checkpoints(&mut loaded)?;
         remove_clean_shutdown_marker(&self.context.files, &self.path)?;
         Ok(loaded)
     }
@@ -388,8 +388,9 @@ impl LogDir {
     /// Rewrites the checkpoints if they would mislead the next recovery. Recovery assumes that data
     /// below the recovery point is durable, which is wrong after truncating below it. It also
     /// treats a gap above the recovery point as lost data, which is wrong for a log compacted
-    /// elsewhere.
-    fn correct_recovery_points(&self, loaded: &mut LoadLogsResult) -> Result<(), DiskError> {
+    /// elsewhere. And a high watermark beyond a log's end would pass new records off as committed.
+    fn correct_checkpoints(&self, loaded: &mut LoadLogsResult) -> Result<(), DiskError> {
+        let has_short_log = loaded.logs.iter().any(|it| it.log.end_offset() < it.committed_offset);
         let mut is_lowered = false;
         let mut adopted = Vec::new();
         let mut plans = Vec::new();
@@ -403,7 +404,8 @@ impl LogDir {
                 adopted.push(log);
             }
         }
-        if !is_lowered && adopted.is_empty() {
+        let is_required = is_lowered || !adopted.is_empty();
+        if !is_required && !has_short_log {
             return Ok(());
         }
         run_flush_plans(&self.context.files, &plans)?;
@@ -411,7 +413,11 @@ impl LogDir {
         let row = |entry: &LoadedLog| {
             entry.log.checkpoint_row(entry.partition.clone(), entry.high_watermark)
         };
-        self.write_checkpoints(loaded.logs.iter().filter(|it| !it.is_unused).map(row))
+        match self.write_checkpoints(loaded.logs.iter().filter(|it| !it.is_unused).map(row)) {
+            // A full disk must not prevent the startup. The running broker tries again.
+            Err(error) if error.is_transient() && !is_required => Ok(()),
+            result => result,
+        }
     }
 
     /// Deletes a log without a topic id if it is empty. Otherwise its contents cannot be attributed

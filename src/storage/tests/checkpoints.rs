@@ -2,7 +2,7 @@
 
 use crate::directory::log_dir::LogDir;
 use crate::error::DiskError;
-use crate::formats::checkpoint::{CheckpointOffsets, LOG_START_FILE};
+use crate::formats::checkpoint::{CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE};
 use crate::testing::{NOW, TestDisk, fill, partition, row, small_config, topic_id};
 use crate::writing::log::Log;
 use ottla_base::common::TopicPartition;
@@ -210,4 +210,14 @@ fn rows_are_written_again_if_a_failed_checkpoint_came_between() {
     fail_checkpoint_after_its_rename(&disk, &dir, &mut log);
     dir.write_checkpoints([before]).unwrap();
     assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
+}
+
+#[test]
+fn records_in_the_place_of_lost_ones_are_not_committed_after_another_crash() {
+    let disk = TestDisk::new(small_config());
+    fill(&mut disk.create(&disk.open().unwrap()), 3);
+    disk.write_checkpoint(HIGH_WATERMARK_FILE, 5);
+    fill(&mut disk.reopen(None).1, 2);
+    let loaded = disk.load(&disk.open().unwrap(), None);
+    assert_eq!((loaded.logs[0].log.end_offset(), loaded.logs[0].high_watermark), (5, 3));
 }
