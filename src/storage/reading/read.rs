@@ -68,11 +68,17 @@ impl ReadPlan {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn locate(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
-        self.view.read(|| self.find_slices(max_bytes, min_one_batch))
+        let until = if self.active_aborted.is_some() { self.decided_until()? } else { self.until };
+        self.view.read(|| self.find_slices(until, max_bytes, min_one_batch))
     }
 
-    fn find_slices(&self, max_bytes: usize, min_one_batch: bool) -> Result<LogSlices, DiskError> {
-        if self.from >= self.until {
+    fn find_slices(
+        &self,
+        until: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogSlices, DiskError> {
+        if self.from >= until {
             return Ok(LogSlices::EMPTY);
         }
         for index in self.view.segment_index(self.from)..self.view.segment_count() {
@@ -81,11 +87,9 @@ impl ReadPlan {
                 if first.base_offset > self.from {
                     self.judge_gap_until(first.base_offset)?;
                 }
-                if first.base_offset >= self.until {
+                if first.base_offset >= until {
                     return Ok(LogSlices::EMPTY);
                 }
-                let until =
-                    if segment.sealed.is_some() { self.decided_until(index)? } else { self.until };
                 let slices = self.slice(segment, first, until, max_bytes, min_one_batch)?;
                 let end = first.position + slices.size_bytes() as u32;
                 return Ok(LogSlices { end: Some((index, end)), ..slices });

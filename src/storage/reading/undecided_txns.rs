@@ -5,27 +5,27 @@ use super::read::ReadPlan;
 use super::view::LogView;
 use crate::error::{DiskError, unless_corrupt};
 use crate::formats::file_names::FileKind;
-use crate::formats::producer_snapshot;
 use crate::repair::gaps::GapMeaning;
 use crate::segments::sealed_segment::SealedSegment;
-use crate::startup::reindex::{read_producers_at_base, replay_segment};
+use crate::startup::reindex::{find_producers_at_base, replay_segment};
 use crate::writing::producer_state::ProducerTable;
 use ottla_base::common::Offset;
 
 impl ReadPlan {
-    /// Where a read that begins in the sealed segment at `index` must end.
+    /// Where this read must end, if it is for committed records.
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails, and corruption if nothing may be read.
     #[inline(never)]
-    pub(super) fn decided_until(&self, mut index: usize) -> Result<Offset, DiskError> {
-        if self.active_aborted.is_none() || self.view.gap_meaning != GapMeaning::Damage {
+    pub(super) fn decided_until(&self) -> Result<Offset, DiskError> {
+        if self.view.gap_meaning != GapMeaning::Damage || self.from >= self.until {
             return Ok(self.until);
         }
+        let mut index = self.view.segment_index(self.from);
         while let Some(sealed) = self.view.segment(index).sealed {
             let undecided = match sealed.first_undecided_offset.get() {
                 Some(cached) => *cached,
-                None => self.view.find_undecided_offset(index, sealed)?,
+                None => self.view.read(|| self.view.find_undecided_offset(index, sealed))?,
             };
             match *sealed.first_undecided_offset.get_or_init(|| undecided) {
                 None => index += 1,
@@ -35,7 +35,7 @@ impl ReadPlan {
                         format!("the end of the transaction at offset {offset} is missing");
                     let error = DiskError::corrupt(&sealed.file.path(FileKind::Log), reason);
                     sealed.file.report_corruption(&error);
-                    return Err(error);
+                    return Err(self.view.classify_read_error(error));
                 }
             }
         }
@@ -56,21 +56,21 @@ impl LogView {
         let producers = self.replay_through(index)?;
         // The index of a shortened segment still lists the markers that were cut off.
         let aborted = sealed.aborted_txns()?;
-        let open = producers.iter().filter_map(|(_, it)| it.txn_first_offset);
-        Ok(open.filter(|offset| aborted.iter().all(|it| it.first_offset != *offset)).min())
+        let is_undecided = |offset: &Offset| aborted.iter().all(|it| it.first_offset != *offset);
+        Ok(producers.ongoing_offsets().find(is_undecided))
     }
 
     /// The producers after the segment at `last`, from the latest snapshot that is intact.
     fn replay_through(&self, last: usize) -> Result<ProducerTable, DiskError> {
         let mut first = last;
-        while first > 0 {
-            let snapshot = self.segment(first).file.read_snapshot()?;
-            if snapshot.is_some_and(|it| producer_snapshot::decode(&it).is_some()) {
-                break;
+        let mut producers = loop {
+            let file = self.segment(first).file;
+            match find_producers_at_base(file)? {
+                Some(producers) => break producers,
+                None if first == 0 => break ProducerTable::new(file.base_offset),
+                None => first -= 1,
             }
-            first -= 1;
-        }
-        let mut producers = read_producers_at_base(self.segment(first).file)?;
+        };
         for segment in (first..=last).map(|index| self.segment(index)) {
             replay_segment(&mut producers, segment.file, segment.size_bytes)?;
         }

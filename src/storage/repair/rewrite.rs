@@ -19,7 +19,7 @@ use crate::formats::producer_snapshot;
 use crate::formats::txn_index::AbortedTxn;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::startup::foreign_records::{copy_tail_to_stray, is_blank};
-use crate::startup::reindex::{read_producers_at_base, rebuild_aborted_txns};
+use crate::startup::reindex::read_producers_at_base;
 use crate::writing::leader_epochs::LeaderEpochs;
 use crate::writing::log::{Log, LogConfig, LogDirContext, parse_txn_marker};
 use crate::writing::producer_state::ProducerTable;
@@ -306,8 +306,7 @@ impl SegmentRepair {
 
     fn finish(&mut self) -> Result<(), DiskError> {
         // The old index also knows the transactions whose beginning no snapshot shows.
-        let SealedSegment { file, size_bytes, .. } = &*self.source;
-        let known = file.aborted_txns(|| rebuild_aborted_txns(file, *size_bytes))?;
+        let known = self.source.aborted_txns()?;
         let known = known.iter().filter(|txn| !self.is_full || txn.last_offset < self.end_offset);
         self.aborted_txns.extend(known.map(|txn| (txn.last_offset, *txn)));
         self.copy.set_aborted_txns(self.aborted_txns.values().copied().collect());

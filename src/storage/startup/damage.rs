@@ -25,8 +25,7 @@ fn has_marks(log: &Log) -> bool {
 /// The cleaner sees only decided records. Those that are gone, or have lost their commit marker, may
 /// have displaced any earlier ones.
 fn lacks_what_cleaner_saw(log: &Log) -> bool {
-    let open_txns = log.producers().iter().filter_map(|(_, it)| it.txn_first_offset);
-    let stable_offset = open_txns.min().unwrap_or(log.end_offset());
+    let stable_offset = log.producers().ongoing_offsets().next().unwrap_or(log.end_offset());
     log.first_dirty_offset() > stable_offset && !log.is_never_compacted()
 }
 

@@ -89,14 +89,20 @@ pub(crate) fn replay_segment(
     Ok(aborted)
 }
 
-/// Reads the producer snapshot at a segment's base offset. A missing or corrupt one counts as
-/// empty.
-pub(crate) fn read_producers_at_base(file: &SegmentFiles) -> Result<ProducerTable, DiskError> {
+/// Reads the producer snapshot at a segment's base offset, unless it is missing or corrupt.
+pub(crate) fn find_producers_at_base(
+    file: &SegmentFiles,
+) -> Result<Option<ProducerTable>, DiskError> {
+    let entries = file.read_snapshot()?.and_then(|bytes| producer_snapshot::decode(&bytes));
+    let Some(entries) = entries else { return Ok(None) };
     let mut producers = ProducerTable::new(file.base_offset);
-    let entries = file.read_snapshot()?;
-    let entries = entries.and_then(|bytes| producer_snapshot::decode(&bytes)).unwrap_or_default();
     entries.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
-    Ok(producers)
+    Ok(Some(producers))
+}
+
+/// Like [`find_producers_at_base`], but a missing or corrupt snapshot counts as empty.
+pub(crate) fn read_producers_at_base(file: &SegmentFiles) -> Result<ProducerTable, DiskError> {
+    Ok(find_producers_at_base(file)?.unwrap_or_else(|| ProducerTable::new(file.base_offset)))
 }
 
 /// Applies the batch at `position` to `producers`, and returns the transaction it aborts, if any.

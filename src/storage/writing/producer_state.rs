@@ -383,6 +383,11 @@ impl ProducerTable {
         (completed, self.ongoing.keys().next().copied().unwrap_or(after))
     }
 
+    /// The first offsets of the open transactions, in ascending order.
+    pub(crate) fn ongoing_offsets(&self) -> impl Iterator<Item = Offset> {
+        self.ongoing.keys().copied()
+    }
+
     /// Returns the first offset of the oldest transaction that is open or whose marker is at or
     /// above `high_watermark`. Completed transactions below the high watermark are dropped.
     pub(crate) fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
