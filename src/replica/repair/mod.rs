@@ -340,7 +340,8 @@ impl LogRepairer {
             tracing::error!(
                 partition = %name, segment, from, to,
                 "records are corrupt or missing, and no other replica supplies them; start one that \
-                 has them, restore the segment, or give up all before `to` with kafka-delete-records"
+                 has them, restore the segment, or give up all before `to` with kafka-delete-records; \
+                 a compacted topic first needs retention.ms=-1, and then cleanup.policy=compact,delete"
             );
         }
     }
