@@ -140,12 +140,14 @@ impl Run<'_> {
         }
         tracing::info!(heir, ?others);
         self.expect_failovers();
+        let splits_txn = self.random.below(2) == 0 && self.wait_for_sealed_txn(key).await;
         match self.random.below(8) {
+            _ if splits_txn => self.cluster.kill(&[heir]).await,
             0 if !controllers.contains(&heir) => self.cluster.wipe(heir).await,
             1 => self.cluster.cut_power(&[heir]).await,
             _ => self.cluster.stop(&[heir]).await,
         }
-        let is_copying = self.random.below(2) == 0;
+        let is_copying = !splits_txn && self.random.below(2) == 0;
         if is_copying {
             self.burst().await;
             self.cluster.clock.sleep(2 * SECOND).await;
@@ -153,7 +155,14 @@ impl Run<'_> {
         if self.plan.has_bucket() && self.random.below(4) > 0 {
             self.disturb_store(Fault::StoreOutage);
         }
-        for _ in 0..pick(&self.random, if is_copying { &[3, 6] } else { &[0, 1] }) {
+        if splits_txn {
+            let stable_offset =
+                |it: &SimCluster| it.observer().records[key].history.stable_offset();
+            let before = stable_offset(self.cluster);
+            self.cluster.holds_within(2 * SECOND, |it| stable_offset(it) > before).await;
+        }
+        let burst_counts = if is_copying { [3, 6] } else { [0, usize::from(!splits_txn)] };
+        for _ in 0..pick(&self.random, &burst_counts) {
             self.burst().await;
             self.pause(&[1_000]).await;
         }
@@ -180,6 +189,18 @@ impl Run<'_> {
         }
         self.recover().await;
         Some(())
+    }
+
+    /// Waits for an open transaction that a cleaner can reach as soon as it ends. Returns whether one came.
+    async fn wait_for_sealed_txn(&self, key: PartitionKey) -> bool {
+        let has_one = |cluster: &SimCluster| {
+            let records = &cluster.observer().records;
+            let leader = records[key].leader().and_then(|node| records.replica(node, key));
+            let sealed_end = leader.and_then(|it| it.peek_log(|log| log.active_base_offset()));
+            let first = records[key].history.open_txns().next();
+            first.is_some_and(|it| Some(it.batch.header.base_offset) < sealed_end)
+        };
+        self.cluster.holds_within(3 * SECOND, has_one).await
     }
 
     /// Gives a cleaner the time to rely on what is about to be lost.

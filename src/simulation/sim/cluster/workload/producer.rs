@@ -143,12 +143,14 @@ impl Producer {
         }
         let number = self.client.model().next_value();
         let mut observer = self.client.observer.lock();
+        // The keys that a loss has touched must not soon be written again.
+        let skipped_count = observer.records[target.key].losses.len() * 20;
         let end = observer.records.committed_end(target.key) as usize;
         observer.records.writes.unique.entry(target.key).or_default().push(number);
         for index in 0..count {
             // The keys in use move on, so that no later write hides a wrong value.
             let age = self.client.below([4, 4, 30][self.client.below(3)]);
-            let key = ((end / 4 + 30 - age) as u16).to_be_bytes();
+            let key = ((end / 4 + skipped_count + 30 - age) as u16).to_be_bytes();
             let value = number.to_be_bytes();
             let is_tombstone = index > 0 && self.client.below(2) == 0;
             batch.push(
