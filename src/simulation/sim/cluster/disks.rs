@@ -117,24 +117,24 @@ impl SimCluster {
     }
 
     pub fn flip_byte(&mut self, node: NodeId, path: &Path, position: usize) {
-        let files = self.files(node);
         tracing::info!(node, ?path, position, "flip");
-        let before = self.inventory(node);
-        let mut content = files.read(path).expect("read");
+        let mut content = self.files(node).read(path).expect("read");
         for partition in self.observer().records.iter_mut().filter(|it| it.name == dir_name(path)) {
             partition.replicas.entry(node).or_default().unflipped.extend(Batch::salvage(&content));
         }
         content[position] ^= 0xff;
-        write_durably(&files, path, &content);
-        self.excuse_damage(node, path, &before);
+        self.overwrite_file(node, path, &content);
     }
 
     pub fn shorten_file(&mut self, node: NodeId, path: &Path, size_bytes: usize) {
-        let files = self.files(node);
         tracing::info!(node, ?path, size_bytes, "shorten");
+        let content = self.files(node).read(path).expect("read");
+        self.overwrite_file(node, path, &content[..size_bytes]);
+    }
+
+    fn overwrite_file(&self, node: NodeId, path: &Path, content: &[u8]) {
         let before = self.inventory(node);
-        let content = files.read(path).expect("read");
-        write_durably(&files, path, &content[..size_bytes]);
+        write_durably(&self.files(node), path, content);
         self.excuse_damage(node, path, &before);
     }
 

@@ -181,6 +181,7 @@ impl PartitionModel {
         self.unhealed_loss = Some(loss.cause);
         self.has_lost_gaps |= self.history.has_gaps();
         let removed = self.history.truncate(offset);
+        self.start_at_commit.split_off(&self.history.end());
         let open = self.history.entries().iter().filter(|it| it.outcome == Outcome::Open);
         for entry in open {
             self.torn_batches.extend(entry.batch.number());

@@ -111,7 +111,11 @@ impl PartitionModel {
     pub(super) fn discard(&mut self, batch: Batch) {
         let place = (batch.header.base_offset, batch.header.leader_epoch);
         self.torn_batches.extend(batch.number());
-        if self.unhealed_loss != Some(Cause::SourceCut) {
+        // The excuse of a source's cut may still stand when another fault takes records.
+        let is_source_cut = self.unhealed_loss == Some(Cause::SourceCut)
+            && self.registration.is_closed()
+            && !self.is_damaged_everywhere();
+        if !is_source_cut {
             self.recently_lost.entry(place).or_insert_with(|| batch.clone());
         }
         self.discarded.entry(place).or_insert(batch);

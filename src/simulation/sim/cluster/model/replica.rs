@@ -33,6 +33,8 @@ pub struct ReplicaModel {
     /// A restart must not raise this.
     pub last_high_watermark: Option<Offset>,
     pub damage: Option<Damage>,
+    /// Damage below the log's start, which no read meets. A recovery does, until its segment is deleted.
+    buried_damage: Option<Damage>,
     /// What a segment had before a flip. The replica may yet commit the batch that was hit.
     pub unflipped: Vec<Batch>,
     /// It has been out of sync since all replicas were last whole.
@@ -107,6 +109,14 @@ impl PartitionModel {
             replica.held_end = 0;
         }
         let known = replica.last_high_watermark.replace(now.high_watermark);
+        if earlier.is_none()
+            && now.end_offset < replica.held_end
+            && let Some(damage) = replica.buried_damage.take()
+        {
+            self.excuse_damage(node, damage);
+        }
+        let first_base = seen.log.segment_base_for(0);
+        self.replica_mut(node).buried_damage.take_if(|it| it.offsets.end <= first_base);
         if let Some(known) = known
             && earlier.is_none()
         {
@@ -351,8 +361,16 @@ impl PartitionModel {
             self.circumstances()
         );
         let committed_end = self.history.end();
+        // The cut of a mirror can leave its end in a gap of the source.
+        let ends_in_gap = || {
+            self.has_lost_gaps
+                && self.registration.mirror.is_some()
+                && seen.read(committed_end..now.high_watermark).is_empty()
+        };
         assert!(
-            now.high_watermark <= committed_end.max(self.start_max) || replica.stale_from.is_some(),
+            now.high_watermark <= committed_end.max(self.start_max)
+                || replica.stale_from.is_some()
+                || ends_in_gap(),
             "broker {node} takes records for committed that no leader has committed\n{self}"
         );
         let damaged_from = replica.damage.as_ref().map(|it| it.refetch_from);
@@ -434,7 +452,12 @@ impl PartitionModel {
         let role = if now.is_leader { "leader" } else { "follower" };
         self.report_flaws(&format!("the {role} {node}"), flaws);
         let replica = self.replica_mut(node);
-        replica.damage = None;
+        if let Some(damage) = replica.damage.take()
+            && awaits_repair
+            && damage.offsets.start < now.start_offset
+        {
+            replica.buried_damage = Some(damage);
+        }
         replica.unflipped.clear();
         replica.was_unassigned = false;
     }

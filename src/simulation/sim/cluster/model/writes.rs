@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::super::findings::report;
 use super::history::{Entry, Outcome};
-use super::{PartitionKey, RecordModel};
+use super::{Cause, PartitionKey, RecordModel};
 use crate::sim::model::RecordValue;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_metadata::TXN_TOPIC;
@@ -134,6 +134,9 @@ impl RecordModel {
                 is_right || is_forgotten,
                 "a transaction is not atomic\n  {txn:?} has {found:?}"
             );
+            if txn.decision == Decision::Committed && !is_forgotten {
+                self.verify_refills(txn, &outcomes);
+            }
             if is_forgotten || found.is_empty() && txn.decision != Decision::None {
                 group_offsets.insert(txn.id, None);
             } else if count > 0 && txn.group_offset.is_some() {
@@ -141,6 +144,22 @@ impl RecordModel {
             }
         }
         group_offsets
+    }
+
+    /// Damage that has taken nothing of a committed transaction must not abort it.
+    fn verify_refills(&self, txn: &Transaction, outcomes: &HashMap<RecordValue, Outcome>) {
+        for (key, number) in &txn.batches {
+            let partition = &self[*key];
+            let Some(Outcome::Aborted { marker }) = outcomes.get(number) else { continue };
+            let abort = partition.history.at(*marker).expect("a marker");
+            let has_only_damage = partition.losses.iter().all(|it| it.cause == Cause::FileDamage);
+            if has_only_damage && !partition.has_lost_batch_of(abort.batch.header.producer_id) {
+                report(format!(
+                    "a refill has aborted a transaction at {marker} that was then committed, {}\n{partition}",
+                    partition.circumstances()
+                ));
+            }
+        }
     }
 
     /// The batches of committed transactions that a restore must bring back, if uploads keep up.

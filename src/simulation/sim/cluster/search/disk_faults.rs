@@ -188,6 +188,10 @@ impl Run<'_> {
         let key = self.pick_partition()?;
         let partition = self.cluster.observer().records[key].clone();
         let mut victims = Vec::from_iter(partition.registration.replicas.iter().map(|id| id.0));
+        // Only another replica repairs a batch, and a restore may have left a single one.
+        if victims.len() == 1 {
+            return None;
+        }
         if self.may_have_gaps(&partition) || self.random.below(3) > 0 {
             victims = vec![pick(&self.random, &victims)];
         }

@@ -7,7 +7,7 @@ use super::super::disks::dir_name;
 use super::super::hosts::SimCluster;
 use super::super::model::{Batch, PartitionKey};
 use super::super::topology::NodeId;
-use ottla_base::common::Offset;
+use ottla_base::common::{BrokerId, Offset};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Demand {
@@ -22,6 +22,7 @@ struct HeldLog {
     key: PartitionKey,
     name: String,
     batches: BTreeMap<Offset, Batch>,
+    holder: BrokerId,
 }
 
 impl Remains {
@@ -35,8 +36,8 @@ impl Remains {
             } else {
                 BTreeSet::new()
             };
-            let mut batches = BTreeMap::new();
             for id in &partition.registration.replicas {
+                let mut batches = BTreeMap::new();
                 for path in cluster.segments(id.0, &partition.name) {
                     let mut found =
                         cluster.disk(id.0).peek(&path, Batch::salvage).expect("a segment");
@@ -47,15 +48,19 @@ impl Remains {
                     });
                     batches.extend(found.into_iter().map(|it| (it.header.base_offset, it)));
                 }
+                logs.push(HeldLog { key, name: partition.name.clone(), batches, holder: *id });
             }
-            logs.push(HeldLog { key, name: partition.name.clone(), batches });
         }
         Self(logs)
     }
 
     pub fn verify(self, cluster: &SimCluster, demand: Demand) {
-        for HeldLog { key, name, mut batches } in self.0 {
+        for HeldLog { key, name, mut batches, holder } in self.0 {
             if let Some(partition) = cluster.observer().records.get_mut(key) {
+                // A reassignment deletes the log, with its unconfirmed cuts.
+                if !partition.registration.replicas.contains(&holder) {
+                    continue;
+                }
                 batches.retain(|offset, it| {
                     *offset >= partition.start_max && !partition.history.contains(it, false)
                 });
