@@ -350,12 +350,16 @@ impl<'a> LeaderElection<'a> {
         let is_member =
             |id: &BrokerId| elr.contains(id) && self.is_acceptable_leader(&change.target, *id);
         let members = || replicas.iter().copied().filter(is_member);
-        // After a crash, even a flushed log cannot tell whether its end was damaged. So it waits
-        // until the others are heard from or fenced.
-        let has_survivor = members().any(|id| !sessions.has_crashed(id));
-        let mut candidates = members().filter(|id| !has_survivor || !sessions.has_crashed(*id));
         // A dead leader would end the eligibility of the others.
-        candidates.find(|id| self.is_alive(change, *id))
+        let alive = || members().filter(|id| self.is_alive(change, *id));
+        // After a crash, even a flushed log cannot tell whether its end was damaged. So a member
+        // that may have crashed alone waits until the others are heard from or fenced.
+        let is_survivor = |id: &BrokerId| !sessions.has_crashed(*id);
+        let may_have_crashed_alone = alive().count() == 1 && members().any(|id| is_survivor(&id));
+        match alive().find(is_survivor) {
+            None if !may_have_crashed_alone => alive().next(),
+            survivor => survivor,
+        }
     }
 
     /// Whether the broker has shown this controller that it runs, and knows of no damage.
