@@ -295,6 +295,7 @@ async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
     let mut node = TestNode::with_dirs(files, &DIRS);
     node.create_topic("t", 1, 1, &configs);
     assert!(node.replicas.mover.moving_partitions().is_empty());
+    assert!(node.env.files.has_entry("/b".as_ref(), |it| it.name.ends_with("-stray")).unwrap());
 }
 
 /// A follower of `t-0` with one record, which it has copied from `/a` to a future log in `/b`.

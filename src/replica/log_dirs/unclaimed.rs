@@ -414,7 +414,9 @@ impl LogClaim<'_> {
                     || (self.is_replicated && copy.log.end_offset() > current.log.end_offset())
             };
             if let Some(surplus) = future.take_if(is_surplus) {
-                self.discard(&surplus, Some(current));
+                // The only log may have a hole too, which its last batches do not show.
+                let may_be_needed = surplus.damaged_from.is_some() && !self.is_replicated;
+                self.discard(&surplus, (!may_be_needed).then_some(current));
             }
             self.repair_topic_id(current);
         }
