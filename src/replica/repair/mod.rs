@@ -341,7 +341,8 @@ impl LogRepairer {
                 partition = %name, segment, from, to,
                 "records are corrupt or missing, and no other replica supplies them; start one that \
                  has them, restore the segment, or give up all before `to` with kafka-delete-records; \
-                 a compacted topic first needs retention.ms=-1, and then cleanup.policy=compact,delete"
+                 a compacted topic needs retention.ms=-1, retention.bytes=-1 and \
+                 cleanup.policy=compact,delete for that"
             );
         }
     }
