@@ -391,6 +391,8 @@ impl LogDir {
     /// elsewhere. And a high watermark beyond a log's end would pass new records off as committed.
     fn correct_checkpoints(&self, loaded: &mut LoadLogsResult) -> Result<(), DiskError> {
         let has_short_log = loaded.logs.iter().any(|it| it.log.end_offset() < it.committed_offset);
+        // The old rows must show a loss until the log's state does.
+        let is_wanted = has_short_log && loaded.logs.iter().all(|it| it.log.is_state_stored());
         let mut is_lowered = false;
         let mut adopted = Vec::new();
         let mut plans = Vec::new();
@@ -405,7 +407,7 @@ impl LogDir {
             }
         }
         let is_required = is_lowered || !adopted.is_empty();
-        if !is_required && !has_short_log {
+        if !is_required && !is_wanted {
             return Ok(());
         }
         run_flush_plans(&self.context.files, &plans)?;
