@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use bytes::Buf;
-use ottla_base::env::{Clock, Net, Stream, Tasks};
+use ottla_base::env::{Clock, Dialer, Env, Net, Stream, Tasks};
 use ottla_protocol::batch::Codec;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
@@ -70,10 +70,11 @@ fn serve(transport: &str, records: &str) -> Outcome<()> {
     };
     tokio::runtime::Runtime::new()?.block_on(async {
         let node = start_node(dir.path(), PARTITIONS, net.clone(), Clock::real()).await?;
-        let (tasks, address) = (Tasks::current(), format!("127.0.0.1:{}", node.address().port()));
+        let dialer = Dialer::new(&Env::real(net, Tasks::current()));
+        let address = format!("127.0.0.1:{}", node.address().port());
         let mut streams = Vec::new();
         for _ in 0..PARTITIONS {
-            streams.push(BufReader::new(net.connect_with(&tasks, &address).await?));
+            streams.push(BufReader::new(dialer.connect(&address).await?));
         }
         let clock = Clock::real();
         let spawn = |(partition, stream)| {

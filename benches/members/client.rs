@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{FindCoordinatorRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use ottla_base::env::{Clock, Net, Stream, Tasks};
+use ottla_base::env::{Clock, Dialer, Env, Net, Stream, Tasks};
 use ottla_protocol::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
@@ -22,10 +22,8 @@ pub struct Client {
 
 impl Client {
     pub async fn connect(port: u16) -> BenchResult<Self> {
-        let stream = Net::default()
-            .connect_with(&Tasks::current(), &format!("127.0.0.1:{port}"))
-            .await
-            .map_err(error_text)?;
+        let dialer = Dialer::new(&Env::real(Net::default(), Tasks::current()));
+        let stream = dialer.connect(&format!("127.0.0.1:{port}")).await.map_err(error_text)?;
         Ok(Self { stream: BufReader::with_capacity(1024, stream) })
     }
 

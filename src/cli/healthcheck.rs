@@ -12,7 +12,7 @@ use rustls::ClientConnection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, sink};
 
 use ottla_base::common::Failure;
-use ottla_base::env::{Env, Stream};
+use ottla_base::env::{Dialer, Env, Stream};
 use ottla_config::{SecurityProtocol, SslKeys};
 use ottla_node::HEALTH_CHECK_CLIENT_ID;
 use ottla_security::tls;
@@ -62,7 +62,8 @@ fn split_protocol(entry: &str) -> (Option<SecurityProtocol>, &str) {
 async fn check_node(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     let deadline = env.clock.deadline_in(TIMEOUT);
     let (protocol, address) = split_protocol(bootstrap);
-    let connect = || env.net.connect_with(&env.tasks, address);
+    let dialer = Dialer::new(env);
+    let connect = || dialer.connect(address);
     let exchange = async {
         let mut stream = connect().await?;
         let error = match protocol {

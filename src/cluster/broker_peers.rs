@@ -1,5 +1,6 @@
 //! Requests to other brokers, for replication and transactions. They go to the inter-broker listener.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,12 +58,34 @@ impl BrokerPeers {
     ) -> Result<R::Response, String> {
         let (address, epoch) = self.find_broker(id)?;
         let deadline = self.clock.deadline_in(timeout);
+        let call = pin!(self.pool.call(&address, request, version, deadline));
+        self.unless_gone(id, epoch, call).await?.map_err(|error| format!("{address}: {error}"))
+    }
+
+    /// See [`PeerPool::long_poll`].
+    pub(crate) async fn long_poll<R: PeerRequest>(
+        &self,
+        id: BrokerId,
+        request: &R,
+        version: i16,
+        silence_max: Duration,
+        interruption: impl Future<Output = ()>,
+    ) -> Result<Option<R::Response>, String> {
+        let (address, epoch) = self.find_broker(id)?;
+        let poll = pin!(self.pool.long_poll(&address, request, version, silence_max, interruption));
+        self.unless_gone(id, epoch, poll).await?.map_err(|error| format!("{address}: {error}"))
+    }
+
+    /// A host that has vanished closes no connection.
+    async fn unless_gone<T>(
+        &self,
+        id: BrokerId,
+        epoch: i64,
+        call: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, String> {
         tokio::select! {
             biased;
-            result = self.pool.call(&address, request, version, deadline) => {
-                result.map_err(|error| format!("{address}: {error}"))
-            }
-            // A host that has vanished closes no connection.
+            result = call => Ok(result),
             () = self.wait_until_gone(id, epoch) => Err("it was fenced or has restarted".to_owned()),
         }
     }

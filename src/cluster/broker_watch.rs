@@ -68,9 +68,12 @@ fn route_to(broker: &BrokerRegistration, listener: &str, own: &PeerConnector) ->
     let named = broker.endpoints.iter().find(|endpoint| *endpoint.name == *listener);
     let endpoint = named.or(broker.endpoints.first())?;
     let has_login = named.is_some() && endpoint.security_protocol == own.protocol() as i16;
+    // An address from before the registration may be another broker's by now, and the watch could
+    // not tell. So it has a dialer of its own.
+    let plaintext = PeerConnector::plaintext(own.env());
     Some(Route {
         address: endpoint.address(),
-        connector: if has_login { own.clone() } else { PeerConnector::plaintext(own.env()) },
+        connector: if has_login { own.clone().with_dialer_of(&plaintext) } else { plaintext },
         can_log_in: has_login || endpoint.security_protocol == SecurityProtocol::Plaintext as i16,
     })
 }

@@ -69,11 +69,13 @@ pub async fn discover_cluster_id(connector: &PeerConnector, contacts: &[String])
     let request = DescribeClusterRequest::default().with_endpoint_type(endpoint_type::CONTROLLERS);
     let mut backoff = RetryBackoff::default();
     let mut warn_at = env.clock.deadline_in(WARNING_INTERVAL);
+    let mut timeout = TIMEOUT_MIN;
     loop {
         let mut failures = Vec::new();
+        let mut timeout_count = 0;
         for address in contacts {
-            let response =
-                pool.call(address, &request, 1, env.clock.deadline_in(TIMEOUT_MIN)).await;
+            let response = pool.call(address, &request, 1, env.clock.deadline_in(timeout)).await;
+            timeout_count += usize::from(matches!(response, Err(PeerError::TimedOut)));
             let cluster_id = response.map_err(ObserverError::from).and_then(|response| {
                 // Below metadata version 3.7, the id comes with an error.
                 if response.cluster_id.is_empty() {
@@ -86,6 +88,9 @@ pub async fn discover_cluster_id(connector: &PeerConnector, contacts: &[String])
                 Ok(cluster_id) => return cluster_id,
                 Err(error) => failures.push(format!("{address}: {error}")),
             }
+        }
+        if timeout_count == contacts.len() {
+            timeout = TIMEOUT_MAX.min(timeout * 2);
         }
         if env.clock.now() >= warn_at {
             warn_at = env.clock.deadline_in(WARNING_INTERVAL);
@@ -170,8 +175,10 @@ impl MetadataObserver {
                 backoff = RetryBackoff::default();
                 warn_at = self.env.clock.deadline_in(WARNING_INTERVAL);
             };
-            // The name may lead to another node by now.
-            self.pool.disconnect(&address);
+            // The name may lead to another node by now. After a time-out, only a new connection is left.
+            if !matches!(error, ObserverError::Peer(PeerError::TimedOut)) {
+                self.pool.disconnect(&address);
+            }
             let epoch = self.leader.borrow().epoch;
             if self.set_leader(QuorumLeader { epoch, ..QuorumLeader::default() }) {
                 // It led until now, so the others are asked first.

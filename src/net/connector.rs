@@ -1,14 +1,16 @@
 //! Opens connections to other nodes, with the TLS and the SASL login of the listener they go to.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::lockout::Lockout;
-use super::peers::{PeerConnection, PeerError};
+use super::peer_connection::{PeerConnection, PeerError};
 use super::tls;
-use ottla_base::common::HostAndPort;
-use ottla_base::env::{Env, Instant, Stream};
+use ottla_base::common::{HostAndPort, lock};
+use ottla_base::env::{Dialer, Env, Instant, Stream};
 use ottla_base::telemetry::RateLimit;
 use ottla_config::SecurityProtocol;
 use ottla_protocol::error::ErrorCode;
@@ -18,6 +20,8 @@ use ottla_security::Principal;
 use ottla_security::sasl::{ClientLogin, ClientStep};
 use ottla_security::tls::ListenerTls;
 
+/// The limit of connecting and logging in, as in Kafka. A look-up goes on after it.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection gets no new request after this share of its session's lifetime. It is replaced
 /// instead of re-authenticated, which needs no second way of logging in.
@@ -29,7 +33,9 @@ pub type AddressRouter = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 /// The way to one listener of the other nodes. Clones share their state.
 #[derive(Clone)]
 pub struct PeerConnector {
-    env: Env,
+    dialer: Dialer,
+    /// How long the latest handshake and login took.
+    login_time: Arc<Mutex<Duration>>,
     security: Option<Arc<PeerSecurity>>,
     router: Option<AddressRouter>,
     lockout: Arc<Lockout>,
@@ -45,7 +51,13 @@ struct PeerSecurity {
 impl PeerConnector {
     pub fn plaintext(env: &Env) -> Self {
         let lockout = Arc::new(Lockout::new(&env.clock));
-        Self { env: env.clone(), security: None, router: None, lockout }
+        Self {
+            dialer: Dialer::new(env),
+            login_time: Arc::default(),
+            security: None,
+            router: None,
+            lockout,
+        }
     }
 
     /// Connects with this node's stores and login for `listener`.
@@ -66,8 +78,19 @@ impl PeerConnector {
         Self { router: Some(router), ..self }
     }
 
+    /// Shares the look-ups and addresses of `other`.
+    #[must_use]
+    pub fn with_dialer_of(self, other: &Self) -> Self {
+        Self { dialer: other.dialer.clone(), ..self }
+    }
+
     pub fn env(&self) -> &Env {
-        &self.env
+        self.dialer.env()
+    }
+
+    /// What a request on a new connection takes beyond one on a plain socket.
+    pub fn login_time(&self) -> Duration {
+        *lock(&self.login_time)
     }
 
     pub fn protocol(&self) -> SecurityProtocol {
@@ -104,36 +127,52 @@ impl PeerConnector {
         }
     }
 
-    /// Opens a socket to the node at `address`, and returns it with the address that it goes to.
-    pub(super) async fn open_socket(&self, address: &str) -> Result<(Stream, String), PeerError> {
+    /// Opens a connection to the node at `address` that is ready for requests.
+    ///
+    /// It is boxed, so that TLS and the logins are compiled once, and not in each crate that calls a peer.
+    pub(super) fn connect(
+        &self,
+        address: &str,
+        client_id: &'static str,
+    ) -> BoxFuture<'static, Result<PeerConnection, PeerError>> {
         let routed = self.router.as_ref().and_then(|router| router(address));
         let address = routed.unwrap_or_else(|| address.to_owned());
-        let stream = self.env.net.connect_with(&self.env.tasks, &address).await;
-        Ok((stream.map_err(PeerError::Connect)?, address))
+        let connector = self.clone();
+        Box::pin(async move {
+            let clock = &connector.env().clock;
+            let setup = async {
+                let stream =
+                    connector.dialer.connect(&address).await.map_err(PeerError::Connect)?;
+                connector.log_in(stream, &address, client_id).await
+            };
+            let result = clock.timeout_at(clock.deadline_in(SETUP_TIMEOUT), setup).await;
+            result.unwrap_or(Err(PeerError::TimedOut))
+        })
     }
 
     /// Makes a socket ready for requests.
-    pub(super) async fn log_in(
-        self,
+    async fn log_in(
+        &self,
         stream: Stream,
-        address: String,
+        address: &str,
         client_id: &'static str,
     ) -> Result<PeerConnection, PeerError> {
         let mut connection = PeerConnection::new(stream);
         let Some(security) = &self.security else { return Ok(connection) };
+        let started = self.env().clock.now();
         if let Some(keys) = &security.tls {
-            let host = HostAndPort::parse(&address).map_or(&*address, |parsed| parsed.host);
+            let host = HostAndPort::parse(address).map_or(address, |parsed| parsed.host);
             let handshake = tls::connect(&mut connection.stream, keys.client_config(), host).await;
-            handshake.map_err(|error| self.fail(&address, format!("TLS handshake: {error}")))?;
+            handshake.map_err(|error| self.fail(address, format!("TLS handshake: {error}")))?;
         }
         if let Some(login) = &security.login {
-            let started = self.env.clock.now();
             let lifetime_ms = authenticate(&mut connection, login, client_id).await;
             let lifetime_ms = lifetime_ms.map_err(|reason| {
-                self.fail(&address, format!("SASL {}: {reason}", login.mechanism().name()))
+                self.fail(address, format!("SASL {}: {reason}", login.mechanism().name()))
             })?;
             connection.retires_at = retirement(started, lifetime_ms);
         }
+        *lock(&self.login_time) = self.env().clock.now() - started;
         Ok(connection)
     }
 
@@ -149,7 +188,7 @@ impl PeerConnector {
 
     fn fail(&self, address: &str, reason: String) -> PeerError {
         if let Some(security) = &self.security
-            && let Some(suppressed) = security.warnings.try_acquire(self.env.clock.now().0)
+            && let Some(suppressed) = security.warnings.try_acquire(self.env().clock.now().0)
         {
             tracing::warn!(
                 address,

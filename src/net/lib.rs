@@ -11,7 +11,7 @@
 //! - `response_queue.rs` writes responses, and sends records straight from their files.
 //! - `peers.rs` is the other direction: the connections that this node opens to other nodes.
 //!   `connector.rs` encrypts them and logs in, and `lockout.rs` notices when they are denied.
-//!   `purpose.rs` has their client ids.
+//!   `peer_connection.rs` is one of them, and `purpose.rs` has their client ids.
 //! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
 //!   and log lines. `observer.rs` lets the service follow a connection.
 //!
@@ -25,6 +25,7 @@
 //! - Only requests that wait for other clients (Fetch, JoinGroup, SyncGroup) are abandoned, after a
 //!   reset or at shutdown. As in Kafka, an orderly close is noticed only by the next write. A
 //!   ShareFetch is abandoned then too, because it would lock records for a consumer that is gone.
+//!   A follower's waiting Fetch is abandoned for its next request, and gets no response.
 //!
 //! The meaning of a request, and anything about topics or groups, does not belong here.
 
@@ -40,6 +41,7 @@ mod listener;
 mod lockout;
 mod memory;
 mod observer;
+mod peer_connection;
 mod peers;
 mod pending_logins;
 mod purpose;
@@ -74,7 +76,8 @@ pub use limits::{
 pub use listener::{Acceptor, ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use observer::{ConnectionFailure, ConnectionObserver, HEALTH_CHECK_CLIENT_ID};
-pub use peers::{PeerError, PeerPool};
+pub use peer_connection::PeerError;
+pub use peers::PeerPool;
 pub use pending_logins::PendingLogins;
 pub use purpose::PeerPurpose;
 pub use sasl::SaslSettings;

@@ -5,57 +5,25 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Waker};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::peer_connection::{PeerConnection, PeerError};
 use super::{PeerConnector, PeerPurpose};
 use ottla_base::common::lock;
-use ottla_base::env::{Clock, Instant, Stream};
-use ottla_protocol::peer::{PeerRequest, read_response, write_request};
-use ottla_protocol::wire::{DecodeError, EncodeError};
+use ottla_base::env::{Clock, Instant, spawn_from_library};
+use ottla_protocol::peer::PeerRequest;
 
-/// No response between nodes comes near this. A larger size is the text of another protocol.
-const RESPONSE_BYTES_MAX: usize = 128 << 20;
-const FIRST_READ_BYTES: usize = 1000;
-/// Replaces [`FIRST_READ_BYTES`] after a larger response, as a busy follower gets one after another.
-const LARGE_READ_BYTES: usize = 100 << 10;
-/// A full buffer doubles or grows by this much, whatever size the frame claims.
-const READ_STEP_BYTES: usize = 4 << 20;
 /// How long the connections of a burst stay open. They occupy the other node's reserve.
 const SURPLUS_LIFETIME: Duration = Duration::from_secs(10);
-/// How long a login is continued by later requests, after the one that began it has given up.
-const LOGIN_LIFETIME: Duration = Duration::from_secs(5);
-
-/// Why a request to another node got no response.
-#[derive(Debug, thiserror::Error)]
-pub enum PeerError {
-    /// The request was not sent.
-    #[error("cannot connect: {0}")]
-    Connect(#[source] io::Error),
-    /// The request was not processed. The port is open, so its node may well be alive.
-    #[error("cannot log in: {0}")]
-    Login(String),
-    /// The request was not sent.
-    #[error("the request cannot be encoded: {0}")]
-    Encode(#[from] EncodeError),
-    /// The request may have taken effect, as with all variants below.
-    #[error("the connection was lost: {0}")]
-    Disconnected(#[source] io::Error),
-    #[error("no response in time")]
-    TimedOut,
-    #[error("the response is malformed: {0}")]
-    Decode(#[from] DecodeError),
-    #[error("the response is not that of a Kafka listener with the expected security protocol")]
-    ForeignProtocol,
-}
+/// A request with this much time left is sent, however long its dial took.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// The connections of one purpose, such as heartbeats or forwarded requests, to any number of
 /// nodes. Purposes have separate pools so that a busy one cannot delay another.
@@ -71,36 +39,29 @@ struct Destination {
     /// One permit for each request in flight.
     slots: Semaphore,
     idle: Mutex<Vec<PeerConnection>>,
-    /// A login takes several round trips. If it started anew with each request, those with a short
-    /// deadline, such as the quorum's, could never get a connection.
-    logins: Mutex<Vec<UnfinishedLogin>>,
+    /// The dials whose requests have given up. If each request began anew, those with a short
+    /// deadline, such as the quorum's, could never get a connection over a slow network.
+    dials: Mutex<Vec<Dial>>,
     /// The task that closes all idle connections but one.
     trimmer: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
-struct UnfinishedLogin {
-    progress: Pin<Box<dyn Future<Output = Result<PeerConnection, PeerError>> + Send>>,
-    expires_at: Instant,
+/// A connection that is being opened.
+struct Dial {
+    task: AbortOnDropHandle<Result<PeerConnection, PeerError>>,
+    started_at: Instant,
 }
 
-/// Leaves its login to the destination's next request if it is dropped early.
-struct LoginGuard<'a> {
-    login: Option<UnfinishedLogin>,
+/// Leaves its dial to the destination's next request if it is dropped early.
+struct DialGuard<'a> {
+    dial: Option<Dial>,
     destination: &'a Destination,
 }
 
-impl Drop for LoginGuard<'_> {
+impl Drop for DialGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.destination.logins).extend(self.login.take());
+        lock(&self.destination.dials).extend(self.dial.take());
     }
-}
-
-pub(super) struct PeerConnection {
-    pub stream: Stream,
-    /// When the SASL session is too near its end for another request.
-    pub retires_at: Option<Instant>,
-    correlation_id: i32,
-    first_read_bytes: usize,
 }
 
 impl PeerPool {
@@ -128,52 +89,117 @@ impl PeerPool {
         deadline: Instant,
     ) -> Result<R::Response, PeerError> {
         let destination = self.destination(address);
+        let mut is_sent = false;
         let exchange = async {
             // The semaphore is never closed.
             let _slot = destination.slots.acquire().await;
-            let mut connection = match destination.take_idle(&self.clock) {
-                Some(connection) => connection,
-                None => self.connect(address, &destination).await?,
-            };
+            let mut connection = self.take_connection(address, &destination, deadline).await?;
+            is_sent = true;
             let response = connection.exchange(request, version, self.client_id).await;
             let response = response.map_err(|error| self.connector.explain(address, error))?;
-            if destination.put_idle(connection) > 1 {
-                self.schedule_trim(&destination);
-            }
+            self.put_idle(&destination, connection);
             Ok(response)
         };
-        let result = self.clock.timeout_at(deadline, exchange).await;
-        // A host that has vanished closes nothing, so each idle connection would cost a timeout.
-        result.unwrap_or(Err(PeerError::TimedOut)).inspect_err(|_| lock(&destination.idle).clear())
+        let result = self.within(deadline, exchange).await;
+        if is_sent && result.is_err() {
+            // A host that has vanished closes nothing, so each idle connection would cost a timeout.
+            lock(&destination.idle).clear();
+        }
+        result
     }
 
-    /// Boxed, so that TLS and the logins are compiled once, and not in each crate that calls a peer.
-    fn connect<'a>(
-        &'a self,
-        address: &'a str,
-        destination: &'a Destination,
-    ) -> BoxFuture<'a, Result<PeerConnection, PeerError>> {
-        Box::pin(self.log_in(address, destination))
-    }
-
-    async fn log_in(
+    /// Like [`Self::call`], for a request that the peer may hold back, in a pool with one caller. It
+    /// fails only after `silence_max` without a byte. If `interruption` comes before the response,
+    /// this returns `None`, and the next request takes the place of this one on its connection.
+    ///
+    /// # Errors
+    /// The same as [`Self::call`].
+    pub async fn long_poll<R: PeerRequest>(
         &self,
         address: &str,
-        destination: &Destination,
-    ) -> Result<PeerConnection, PeerError> {
-        let login = match destination.take_login(self.clock.now()) {
-            Some(login) => login,
-            None => {
-                let (stream, address) = self.connector.open_socket(address).await?;
-                let login = self.connector.clone().log_in(stream, address, self.client_id);
-                let expires_at = self.clock.deadline_in(LOGIN_LIFETIME);
-                UnfinishedLogin { progress: Box::pin(login), expires_at }
+        request: &R,
+        version: i16,
+        silence_max: Duration,
+        interruption: impl Future<Output = ()>,
+    ) -> Result<Option<R::Response>, PeerError> {
+        let destination = self.destination(address);
+        let explain = |error| self.connector.explain(address, error);
+        let mut deadline = self.clock.deadline_in(silence_max);
+        let mut connection =
+            self.within(deadline, self.take_connection(address, &destination, deadline)).await?;
+        self.within(deadline, connection.send(request, version, self.client_id))
+            .await
+            .map_err(explain)?;
+        let mut interruption = std::pin::pin!(interruption);
+        let frame = loop {
+            let may_interrupt = !connection.is_within_frame();
+            let read = tokio::select! {
+                biased;
+                read = self.within(deadline, connection.read_some()) => read,
+                () = &mut interruption, if may_interrupt => break None,
+            };
+            match read.map_err(explain)? {
+                Some(frame) => break Some(frame),
+                None => deadline = self.clock.deadline_in(silence_max),
             }
         };
-        let mut guard = LoginGuard { login: None, destination };
-        let result = guard.login.insert(login).progress.as_mut().await;
-        guard.login = None;
-        result
+        self.put_idle(&destination, connection);
+        frame.map(|frame| PeerConnection::decode::<R>(frame, version)).transpose()
+    }
+
+    async fn within<T>(
+        &self,
+        deadline: Instant,
+        work: impl Future<Output = Result<T, PeerError>>,
+    ) -> Result<T, PeerError> {
+        self.clock.timeout_at(deadline, work).await.unwrap_or(Err(PeerError::TimedOut))
+    }
+
+    async fn take_connection(
+        &self,
+        address: &str,
+        destination: &Arc<Destination>,
+        deadline: Instant,
+    ) -> Result<PeerConnection, PeerError> {
+        match destination.take_idle(&self.clock) {
+            Some(connection) => Ok(connection),
+            None => self.dial(address, destination, deadline).await,
+        }
+    }
+
+    /// Waits for the oldest dial that has no request, or for a new one.
+    fn dial<'a>(
+        &'a self,
+        address: &'a str,
+        destination: &'a Arc<Destination>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<PeerConnection, PeerError>> {
+        Box::pin(async move {
+            let dial = destination.take_dial().unwrap_or_else(|| {
+                // A socket belongs to the runtime that opens it, which must be the caller's.
+                let task = spawn_from_library(self.connector.connect(address, self.client_id));
+                Dial { task: AbortOnDropHandle::new(task), started_at: self.clock.now() }
+            });
+            let started_at = dial.started_at;
+            let mut guard = DialGuard { dial: None, destination };
+            let outcome = (&mut guard.dial.insert(dial).task).await;
+            guard.dial = None;
+            let connection =
+                outcome.map_err(|error| PeerError::Connect(io::Error::other(error)))??;
+            // A request that times out costs its connection. The dial took at least a round trip.
+            let now = self.clock.now();
+            if deadline - now < (now - started_at).min(ROUND_TRIP_MAX) {
+                self.put_idle(destination, connection);
+                return Err(PeerError::TimedOut);
+            }
+            Ok(connection)
+        })
+    }
+
+    fn put_idle(&self, destination: &Arc<Destination>, connection: PeerConnection) {
+        if destination.put_idle(connection) > 1 {
+            self.schedule_trim(destination);
+        }
     }
 
     /// Opens a connection outside the pool, and sends any `greeting` so that the peer knows it for
@@ -188,7 +214,7 @@ impl PeerPool {
         greeting: Option<&R>,
         version: i16,
     ) -> Result<(Option<R::Response>, impl Future<Output = bool> + use<R>), PeerError> {
-        let mut connection = self.connect(address, &self.destination(address)).await?;
+        let mut connection = self.connector.connect(address, self.client_id).await?;
         let mut response = None;
         if let Some(greeting) = greeting {
             let result = connection.exchange(greeting, version, self.client_id).await;
@@ -238,15 +264,14 @@ impl PeerPool {
         }
         // A new address often replaces an old one, whose connections nobody would look at again.
         destinations.retain(|_, destination| {
+            let is_dialing = destination.collect_dials();
             let mut idle = lock(&destination.idle);
             idle.retain_mut(PeerConnection::is_open);
-            let mut logins = lock(&destination.logins);
-            logins.retain(|login| login.expires_at > self.clock.now());
-            !idle.is_empty() || !logins.is_empty() || Arc::strong_count(destination) > 1
+            !idle.is_empty() || is_dialing || Arc::strong_count(destination) > 1
         });
         let slots = Semaphore::new(self.connections_max);
-        let (idle, logins, trimmer) = Default::default();
-        let destination = Arc::new(Destination { slots, idle, logins, trimmer });
+        let (idle, dials, trimmer) = Default::default();
+        let destination = Arc::new(Destination { slots, idle, dials, trimmer });
         destinations.insert(address.to_owned(), destination.clone());
         destination
     }
@@ -260,72 +285,30 @@ impl Destination {
         idle.len()
     }
 
-    fn take_login(&self, now: Instant) -> Option<UnfinishedLogin> {
-        let mut logins = lock(&self.logins);
-        std::iter::from_fn(|| logins.pop()).find(|login| login.expires_at > now)
+    /// Makes idle connections of the finished dials. Returns whether any dial goes on.
+    fn collect_dials(&self) -> bool {
+        let mut dials = lock(&self.dials);
+        for dial in dials.extract_if(.., |dial| dial.task.is_finished()) {
+            // An old failure says nothing about the present.
+            if let Some(Ok(Ok(connection))) = tokio::task::unconstrained(dial.task).now_or_never() {
+                self.put_idle(connection);
+            }
+        }
+        !dials.is_empty()
+    }
+
+    fn take_dial(&self) -> Option<Dial> {
+        let mut dials = lock(&self.dials);
+        let oldest = (0..dials.len()).min_by_key(|index| dials[*index].started_at)?;
+        Some(dials.swap_remove(oldest))
     }
 
     fn take_idle(&self, clock: &Clock) -> Option<PeerConnection> {
+        self.collect_dials();
         let mut idle = lock(&self.idle);
         std::iter::from_fn(|| idle.pop())
             .filter(|connection| connection.retires_at.is_none_or(|time| clock.now() < time))
             .find_map(|mut connection| connection.is_open().then_some(connection))
-    }
-}
-
-impl PeerConnection {
-    pub fn new(stream: Stream) -> Self {
-        Self { stream, retires_at: None, correlation_id: 0, first_read_bytes: FIRST_READ_BYTES }
-    }
-
-    /// An idle connection has something to read only if the peer has closed it.
-    fn is_open(&mut self) -> bool {
-        let mut cx = Context::from_waker(Waker::noop());
-        Pin::new(&mut self.stream).poll_read(&mut cx, &mut ReadBuf::new(&mut [0])).is_pending()
-    }
-
-    pub async fn exchange<R: PeerRequest>(
-        &mut self,
-        request: &R,
-        version: i16,
-        client_id: &str,
-    ) -> Result<R::Response, PeerError> {
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let mut frame = BytesMut::with_capacity(256);
-        frame.put_u32(0); // The size is filled in below.
-        write_request(request, version, self.correlation_id, client_id, &mut frame)?;
-        let size = (frame.len() - 4) as u32;
-        frame[..4].copy_from_slice(&size.to_be_bytes());
-        self.stream.write_all(&frame).await.map_err(PeerError::Disconnected)?;
-        drop(frame);
-        self.stream.flush().await.map_err(PeerError::Disconnected)?;
-
-        match read_response::<R>(self.read_frame().await?, version)? {
-            (correlation_id, response) if correlation_id == self.correlation_id => Ok(response),
-            _ => Err(PeerError::ForeignProtocol),
-        }
-    }
-
-    /// A peer sends nothing unasked, so one read can take the size and a small response together.
-    async fn read_frame(&mut self) -> Result<Bytes, PeerError> {
-        let mut frame = Vec::with_capacity(self.first_read_bytes);
-        let mut end = usize::MAX;
-        while frame.len() < end {
-            if frame.len() == frame.capacity() {
-                frame.reserve_exact((end - frame.len()).min(frame.len().max(READ_STEP_BYTES)));
-            }
-            if self.stream.read_buf(&mut frame).await.map_err(PeerError::Disconnected)? == 0 {
-                return Err(PeerError::Disconnected(io::ErrorKind::UnexpectedEof.into()));
-            }
-            let Some(size) = frame.first_chunk() else { continue };
-            end = 4 + u32::from_be_bytes(*size) as usize;
-            if end > RESPONSE_BYTES_MAX || frame.len() > end {
-                return Err(PeerError::ForeignProtocol);
-            }
-        }
-        self.first_read_bytes =
-            if end > FIRST_READ_BYTES { LARGE_READ_BYTES } else { FIRST_READ_BYTES };
-        Ok(Bytes::from(frame).slice(4..))
     }
 }
 

@@ -1,25 +1,34 @@
 //! A pool against a peer whose every byte the test writes.
 
+use std::future::pending;
+
+use tokio::io::AsyncWriteExt;
+
 use super::*;
-use ottla_base::env::{Env, Listener};
+use ottla_base::env::{Env, Listener, Net, Random, SimNetwork, Stream};
 use ottla_protocol::messages::{HeartbeatRequest, MetadataRequest};
 
-const ADDRESS: &str = "127.0.0.1:9093";
+const ADDRESS: &str = "10.0.0.1:9093";
+const SECOND: Duration = Duration::from_secs(1);
 
 struct Fixture {
     env: Env,
     pool: PeerPool,
     listener: Listener,
+    network: SimNetwork,
 }
 
 impl Fixture {
     fn new() -> Self {
-        let env = Env::simulated(0);
-        let listener = env.net.bind(ADDRESS.parse().unwrap()).unwrap().listen().unwrap();
+        let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
+        let host = |id| Net::Sim(network.host([10, 0, 0, id].into()));
+        let env = Env { net: host(2), ..Env::simulated(0) };
+        let listener = host(1).bind(ADDRESS.parse().unwrap()).unwrap().listen().unwrap();
         Self {
             pool: PeerPool::new(&PeerConnector::plaintext(&env), PeerPurpose::Test, 2),
             env,
             listener,
+            network,
         }
     }
 
@@ -33,6 +42,15 @@ impl Fixture {
         Ok(self.pool.call(ADDRESS, &request, 0, self.deadline()).await?.error_code)
     }
 
+    async fn long_poll(
+        &self,
+        interruption: impl Future<Output = ()>,
+    ) -> Result<Option<i16>, PeerError> {
+        let request = HeartbeatRequest::default();
+        let response = self.pool.long_poll(ADDRESS, &request, 0, SECOND, interruption).await?;
+        Ok(response.map(|it| it.error_code))
+    }
+
     async fn accept(&self) -> PeerConnection {
         PeerConnection::new(self.listener.accept().await.unwrap().0)
     }
@@ -44,10 +62,21 @@ impl Fixture {
     }
 }
 
-async fn respond(peer: &mut PeerConnection, body: &[u8]) {
-    let request = peer.read_frame().await.unwrap();
+async fn sleep(duration: Duration) {
+    Clock::simulated(0).sleep(duration).await;
+}
+
+/// Reads a request, and returns the frame of its response.
+async fn response(peer: &mut PeerConnection, body: &[u8]) -> Vec<u8> {
+    let mut request = vec![0; peer.stream.read_u32().await.unwrap() as usize];
+    peer.stream.read_exact(&mut request).await.unwrap();
     let size = (4 + body.len() as u32).to_be_bytes();
-    peer.stream.write_all(&[&size, &request[4..8], body].concat()).await.unwrap();
+    [&size, &request[4..8], body].concat()
+}
+
+async fn respond(peer: &mut PeerConnection, body: &[u8]) {
+    let frame = response(peer, body).await;
+    peer.stream.write_all(&frame).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,4 +131,62 @@ async fn one_connection_remains_of_a_burst() {
     assert!(peers.iter_mut().all(PeerConnection::is_open));
     fixture.env.clock.sleep(SURPLUS_LIFETIME * 2).await;
     assert_eq!(peers.iter_mut().map(|peer| usize::from(peer.is_open())).sum::<usize>(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_without_time_for_a_second_round_trip_leaves_its_connection_to_the_next() {
+    let fixture = Fixture::new();
+    fixture.network.set_round_trip(SECOND * 7 / 10);
+    assert!(matches!(fixture.call().await, Err(PeerError::TimedOut)));
+    assert_eq!(tokio::join!(fixture.call(), fixture.accept_and_respond(&[0, 3])).0.unwrap(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_poll_keeps_its_connection_whether_it_is_answered_or_not() {
+    for is_answered in [false, true] {
+        let fixture = Fixture::new();
+        assert_eq!(fixture.long_poll(sleep(SECOND / 2)).await.unwrap(), None);
+        let mut peer = fixture.accept().await;
+        let responding = async {
+            let first = response(&mut peer, &[0, 1]).await;
+            let second = response(&mut peer, &[0, 2]).await;
+            let frames = if is_answered { [first, second].concat() } else { second };
+            peer.stream.write_all(&frames).await.unwrap();
+        };
+        assert_eq!(tokio::join!(fixture.long_poll(pending()), responding).0.unwrap(), Some(2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_waits_as_long_as_bytes_arrive() {
+    let fixture = Fixture::new();
+    let trickling = async {
+        let mut peer = fixture.accept().await;
+        for byte in response(&mut peer, &[0, 4]).await {
+            sleep(SECOND / 2).await;
+            peer.stream.write_u8(byte).await.unwrap();
+        }
+        peer
+    };
+    let (code, _peer) = tokio::join!(fixture.long_poll(sleep(SECOND)), trickling);
+    assert_eq!(code.unwrap(), Some(4));
+    assert!(matches!(fixture.long_poll(pending()).await, Err(PeerError::TimedOut)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_gets_past_a_response_that_fills_the_buffers() {
+    let (own, other) = Stream::pair(8);
+    let (mut own, mut peer) = (PeerConnection::new(own), PeerConnection::new(other));
+    let request = HeartbeatRequest::default();
+    let asking = async {
+        own.send(&request, 0, "").await.unwrap();
+        own.exchange(&request, 0, "").await.unwrap().error_code
+    };
+    let responding = async {
+        respond(&mut peer, &[0; 100]).await;
+        respond(&mut peer, &[0, 5]).await;
+    };
+    let clock = Clock::simulated(0);
+    let both = async { tokio::join!(asking, responding).0 };
+    assert_eq!(clock.timeout_at(clock.deadline_in(SECOND), both).await, Some(5));
 }

@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use url::Url;
 
 use crate::tls::server_name;
-use ottla_base::env::Env;
+use ottla_base::env::{Dialer, Env};
 
 /// Some firewalls refuse a request without a product's name.
 const PRODUCT: &str = concat!("Ottla/", env!("CARGO_PKG_VERSION"));
@@ -104,7 +104,7 @@ impl HttpUrl {
         env: &'a Env,
     ) -> Pin<Box<dyn Future<Output = CallResult> + Send + 'a>> {
         Box::pin(async move {
-            let stream = env.net.connect_with(&env.tasks, &self.address()).await?;
+            let stream = Dialer::new(env).connect(&self.address()).await?;
             let Some(config) = tls else { return send(stream, request, bytes_max).await };
             let name = server_name(self.host.trim_matches(['[', ']']))?;
             let stream = TlsConnector::from(config.clone()).connect(name, stream).await?;

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use ottla_base::common::{Failure, HostAndPort, format_address};
-use ottla_base::env::{Env, Listener, Stream};
+use ottla_base::env::{Dialer, Env, Listener, Stream};
 use ottla_base::telemetry::RateLimit;
 
 /// Further connections to a port wait in its backlog.
@@ -109,7 +109,8 @@ impl OpenPort {
     /// Passes each connection on to one of `targets`.
     pub(super) fn relay(listener: Listener, env: &Env, targets: Vec<String>) -> Self {
         let log_limit = RateLimit::once_per(LOG_INTERVAL);
-        let relay = Arc::new(Relay { env: env.clone(), targets, current: 0.into(), log_limit });
+        let relay =
+            Arc::new(Relay { dialer: Dialer::new(env), targets, current: 0.into(), log_limit });
         Self::new(listener, env, move |client| relay.clone().serve(client))
     }
 }
@@ -121,7 +122,7 @@ impl Drop for OpenPort {
 }
 
 struct Relay {
-    env: Env,
+    dialer: Dialer,
     targets: Vec<String>,
     /// The index of the target to try first, so that a dead one delays only one client.
     current: AtomicUsize,
@@ -139,7 +140,7 @@ impl Relay {
             std::future::pending().await
         };
         let responses = async {
-            let (clock, mut from_server) = (&self.env.clock, BufReader::new(from_server));
+            let (clock, mut from_server) = (&self.dialer.env().clock, BufReader::new(from_server));
             // A frozen broker still takes connections, so later ones try the next.
             let deadline = clock.deadline_in(SILENCE_MAX);
             if clock.timeout_at(deadline, from_server.fill_buf()).await.is_none() {
@@ -156,10 +157,10 @@ impl Relay {
     }
 
     async fn connect(&self) -> Option<(usize, Stream)> {
-        let Env { net, tasks, clock, .. } = &self.env;
+        let clock = &self.dialer.env().clock;
         let first = self.current.load(Ordering::Relaxed);
         for index in (first..self.targets.len()).chain(0..first) {
-            let attempt = net.connect_with(tasks, &self.targets[index]);
+            let attempt = self.dialer.connect(&self.targets[index]);
             let deadline = clock.deadline_in(CONNECT_WAIT_MAX);
             if let Some(Ok(stream)) = clock.timeout_at(deadline, attempt).await {
                 self.current.store(index, Ordering::Relaxed);

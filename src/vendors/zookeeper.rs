@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use ottla_base::common::{Failure, HostAndPort};
-use ottla_base::env::{Env, Net, Signals, Tasks, TerminationSignal};
+use ottla_base::env::{Dialer, Env, Net, Signals, Tasks, TerminationSignal};
 use ottla_config::ZooKeeperConnect;
 use ottla_node::NodeError;
 
@@ -124,11 +124,12 @@ async fn ask_all(env: &Env, addresses: &[String]) -> Option<String> {
 async fn ask(env: &Env, address: &str) -> Finding {
     let clock = &env.clock;
     let deadline = clock.deadline_in(PORT_WAIT_MAX);
-    let lookup = clock.timeout_at(clock.deadline_in(NAME_WAIT_MAX), resolve(env, address));
-    let Some(resolved) = lookup.await else { return Finding::NoName };
+    let lookup = clock.timeout_at(deadline, resolve(env, address));
+    let Some(resolved) = lookup.await.flatten() else { return Finding::NoName };
+    let dialer = Dialer::new(env);
     loop {
         let answer_by = deadline.min(clock.deadline_in(ANSWER_WAIT_MAX));
-        let answer = clock.timeout_at(answer_by, exchange(env, address)).await;
+        let answer = clock.timeout_at(answer_by, exchange(&dialer, address)).await;
         match answer.and_then(Result::ok).filter(|answer| !answer.is_empty()) {
             Some(answer) if answer.contains("Ottla") => return Finding::Controller,
             Some(_) => return Finding::Stranger,
@@ -140,16 +141,18 @@ async fn ask(env: &Env, address: &str) -> Finding {
     }
 }
 
-/// Tries until the name resolves.
-async fn resolve(env: &Env, address: &str) -> Vec<SocketAddr> {
-    loop {
+/// Repeats a failed look-up for a while. One that is merely slow says nothing about the name.
+async fn resolve(env: &Env, address: &str) -> Option<Vec<SocketAddr>> {
+    let last_attempt_at = env.clock.deadline_in(NAME_WAIT_MAX);
+    while env.clock.now() < last_attempt_at {
         let (net, address) = (env.net.clone(), address.to_owned());
         let lookup = move || net.resolve(HostAndPort::parse(&address)?.host, 0).ok();
         if let Ok(Some(resolved)) = env.tasks.spawn_blocking(lookup).await {
-            return resolved;
+            return Some(resolved);
         }
         env.clock.sleep(RETRY_INTERVAL).await;
     }
+    None
 }
 
 /// The other loopback addresses stand for other hosts where several nodes share a machine.
@@ -160,8 +163,8 @@ fn is_own(net: &Net, ip: IpAddr) -> bool {
     }
 }
 
-async fn exchange(env: &Env, address: &str) -> io::Result<String> {
-    let mut stream = env.net.connect_with(&env.tasks, address).await?;
+async fn exchange(dialer: &Dialer, address: &str) -> io::Result<String> {
+    let mut stream = dialer.connect(address).await?;
     stream.write_all(b"srvr").await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;

@@ -8,7 +8,7 @@
 //! - Files: `files`, `files_dir`, `files_links`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
 //!   errors).
 //! - Disks that are slow or hang: `disk`, `workers`, `call_timer`.
-//! - Network: `net`, `net_tls`, `net_wakeups`.
+//! - Network: `net`, `dialer`, `net_tls`, `net_wakeups`.
 //! - Tasks and threads: `tasks`, `job_thread`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
@@ -28,6 +28,7 @@ mod call_timer;
 mod clock;
 pub mod container;
 pub mod descriptors;
+mod dialer;
 mod disk;
 #[cfg(any(test, feature = "testing"))]
 pub mod fault_sweep;
@@ -72,6 +73,7 @@ pub use background_writer::BackgroundWriter;
 pub use branches::Branch;
 pub use call_timer::{CallTimer, DelayWatch, TimedCall};
 pub use clock::{Clock, Instant};
+pub use dialer::Dialer;
 pub use disk::Disk;
 #[cfg(any(test, feature = "testing"))]
 pub use faults::FileOp;

@@ -60,32 +60,29 @@ impl Net {
         Ok(BoundSocket::Real { socket, backlog })
     }
 
-    /// Connects to the first reachable address of `host:port`.
-    ///
-    /// A name is looked up on the blocking pool of `tasks`, which always has a thread. tokio would
-    /// take the current runtime's, and panic if that has none and cannot start one.
-    ///
-    /// # Errors
-    /// Returns the error of the last address tried.
-    pub async fn connect_with(&self, tasks: &Tasks, address: &str) -> io::Result<Stream> {
-        let addresses = match (self, address.parse::<SocketAddr>()) {
-            (Self::Sim(sim), _) => return sim.connect(address).await,
-            (_, Ok(literal)) => vec![literal],
-            (_, Err(_)) => {
-                let name = address.to_owned();
-                let lookup = tasks.spawn_blocking(move || name.to_socket_addrs());
-                lookup.await.map_err(io::Error::other)??.collect()
-            }
-        };
-        let stream = TcpStream::connect(addresses.as_slice()).await?;
+    pub(super) async fn connect_to(&self, address: SocketAddr) -> io::Result<Stream> {
+        if let Self::Sim(sim) = self {
+            return sim.connect(address).await;
+        }
+        let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Stream::Tcp(stream))
     }
 
-    /// [`Net::connect_with`] the tasks of the current runtime.
+    /// Resolves `host` on the blocking pool of `tasks`, which always has a thread. tokio would
+    /// take the current runtime's, and panic if that has none and cannot start one.
+    pub(super) async fn look_up(&self, tasks: &Tasks, host: String) -> io::Result<Vec<SocketAddr>> {
+        if let Self::Sim(sim) = self {
+            return sim.look_up(&host).await;
+        }
+        let net = self.clone();
+        tasks.spawn_blocking(move || net.resolve(&host, 0)).await.map_err(io::Error::other)?
+    }
+
+    /// Connects with a dialer of its own, on the current runtime.
     #[cfg(any(test, feature = "testing"))]
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
-        self.connect_with(&Tasks::current(), address).await
+        super::Dialer::new(&super::Env::real(self.clone(), Tasks::current())).connect(address).await
     }
 
     /// Resolves `host` with the system's blocking resolver.
@@ -360,22 +357,16 @@ mod tests {
     #[tokio::test]
     async fn a_name_is_looked_up_on_the_blocking_pool_of_the_node() {
         let net = Net::default();
-        let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let port = bound.local_addr().unwrap().port();
-        let listener = bound.listen().unwrap();
-        let name = format!("localhost:{port}");
-        let _first = net.connect_with(&Tasks::current(), &name).await.unwrap();
-        // The default backlog has room for one connection only.
-        listener.accept().await.unwrap();
+        let addresses = net.look_up(&Tasks::current(), "localhost".into()).await.unwrap();
+        assert!(addresses[0].ip().is_loopback());
 
-        // A pool that runs nothing fails the lookup of a name, and an address needs none.
+        // A pool that runs nothing fails the lookup.
         let stopped = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let tasks = {
             let _entered = stopped.enter();
             Tasks::current()
         };
         stopped.shutdown_background();
-        assert!(net.connect_with(&tasks, &name).await.is_err());
-        assert!(net.connect_with(&tasks, &format!("127.0.0.1:{port}")).await.is_ok());
+        assert!(net.look_up(&tasks, "localhost".into()).await.is_err());
     }
 }

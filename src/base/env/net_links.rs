@@ -56,8 +56,11 @@ struct NetworkState {
     random: Random,
     /// The most that a write takes on an open link.
     delay_max: Duration,
+    /// The distance between any two hosts, which comes on top of that.
+    round_trip: Duration,
     hosts: BTreeMap<IpAddr, SimNet>,
-    names: BTreeMap<String, IpAddr>,
+    names: BTreeMap<String, Vec<IpAddr>>,
+    lookup_count: u64,
     lookup_duration: Duration,
     /// The links that are not open, by sender and receiver.
     links: BTreeMap<(IpAddr, IpAddr), LinkState>,
@@ -117,6 +120,8 @@ impl SimNetwork {
             delay_max,
             hosts: BTreeMap::new(),
             names: BTreeMap::new(),
+            lookup_count: 0,
+            round_trip: Duration::ZERO,
             lookup_duration: Duration::ZERO,
             links: BTreeMap::new(),
             unplugged_hosts: BTreeSet::new(),
@@ -139,11 +144,32 @@ impl SimNetwork {
         ports.with_uplink(Uplink { network: self.clone(), ip })
     }
 
-    pub fn add_name(&self, name: String, ip: IpAddr) {
-        self.state().names.insert(name, ip);
+    /// Without `addresses`, the look-ups of `name` fail.
+    pub fn set_name(&self, name: &str, addresses: &[IpAddr]) {
+        self.state().names.insert(name.to_owned(), addresses.to_vec());
     }
 
-    /// Sets how long each connection to a name waits for the name server.
+    #[cfg(test)]
+    pub(super) fn lookup_count(&self) -> u64 {
+        self.state().lookup_count
+    }
+
+    /// The ids of the connections that `from` has opened to `to`.
+    pub fn connections(&self, from: IpAddr, to: IpAddr) -> Vec<u64> {
+        let is_between = |it: &Connection| it.pipes[0].from == from && it.pipes[0].to == to;
+        self.state()
+            .connections
+            .iter()
+            .filter(|(_, it)| is_between(it))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.state().round_trip = round_trip;
+    }
+
+    /// Sets how long the name server takes for each answer.
     pub fn set_lookup_duration(&self, duration: Duration) {
         self.state().lookup_duration = duration;
     }
@@ -221,7 +247,12 @@ impl NetworkState {
             LinkState::Slow(delay_max) => delay_max,
             _ => self.delay_max,
         };
-        Duration::from_millis(self.random.below(delay_max.as_millis() as u64 + 1))
+        let jitter = Duration::from_millis(self.random.below(delay_max.as_millis() as u64 + 1));
+        self.distance(from, to) + jitter
+    }
+
+    fn distance(&self, from: IpAddr, to: IpAddr) -> Duration {
+        if from == to { Duration::ZERO } else { self.round_trip / 2 }
     }
 
     fn connection(&mut self, id: u64) -> &mut Connection {
@@ -257,11 +288,15 @@ pub(super) struct Uplink {
 
 impl Uplink {
     /// Returns `None` at once if `host` is not the name of a host.
-    pub async fn look_up(&self, host: &str) -> Option<IpAddr> {
-        let ip = *self.network.state().names.get(host)?;
+    pub async fn look_up(&self, host: &str) -> Option<io::Result<Vec<SocketAddr>>> {
+        let ips = self.network.state().names.get(host)?.clone();
+        self.network.state().lookup_count += 1;
         let duration = self.network.state().lookup_duration;
         tokio::time::sleep(duration).await;
-        Some(ip)
+        if ips.is_empty() {
+            return Some(Err(ErrorKind::NotFound.into()));
+        }
+        Some(Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect()))
     }
 
     pub async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
@@ -269,7 +304,8 @@ impl Uplink {
         let from = *from;
         let to = if address.ip().is_loopback() { from } else { address.ip() };
         let delay = network.state().pick_delay(from, to);
-        tokio::time::sleep(delay).await;
+        let way_back = network.state().distance(to, from);
+        tokio::time::sleep(delay + way_back).await;
         loop {
             let link_change = network.link_changes.notified();
             let is_silent = {

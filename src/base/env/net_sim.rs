@@ -57,13 +57,20 @@ impl SimNet {
         Ok(SimBoundSocket { net: self.clone(), address })
     }
 
-    pub(super) async fn connect(&self, address: &str) -> io::Result<Stream> {
-        let (host, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
-        let address = Self::address(host, port.parse().map_err(|_| io::ErrorKind::InvalidInput)?);
+    pub(super) async fn look_up(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+        #[cfg(any(test, feature = "testing"))]
+        if let Some(uplink) = &self.uplink
+            && let Some(answer) = uplink.look_up(host).await
+        {
+            return answer;
+        }
+        Ok(vec![Self::address(host, 0)])
+    }
+
+    pub(super) async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
         #[cfg(any(test, feature = "testing"))]
         if let Some(uplink) = &self.uplink {
-            let ip = uplink.look_up(host).await.unwrap_or(address.ip());
-            return uplink.connect(SocketAddr::new(ip, address.port())).await;
+            return uplink.connect(address).await;
         }
         let (client, server) = Stream::pair(STREAM_BUFFER_BYTES);
         self.enqueue_connection(address.port(), server, Ipv4Addr::LOCALHOST.into())?;

@@ -333,8 +333,8 @@ fn thread_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot start a thread: {error}; {advice}"))
 }
 
-/// Spawns a task for a library that cannot be given a [`Tasks`]. It runs on the caller's runtime,
-/// and in simulation it belongs to the caller's process.
+/// Spawns a task for a library that cannot be given a [`Tasks`], or for code that serves both
+/// runtimes. It runs on the caller's runtime, and in simulation it belongs to the caller's process.
 pub fn spawn_from_library<F>(work: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,

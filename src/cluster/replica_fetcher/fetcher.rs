@@ -106,7 +106,10 @@ impl Fetcher {
             self.update_session().await;
             let resume_at = self.paused.values().min().copied();
             if self.session.is_empty() {
-                self.peers.disconnect(self.id.leader);
+                if resume_at > Some(clock.deadline_in(self.backoff_max() / 4)) {
+                    // All partitions keep failing, so the name may have led to another broker.
+                    self.peers.disconnect(self.id.leader);
+                }
                 self.wait_for_command(&mut commands, resume_at).await;
                 continue;
             }
@@ -163,8 +166,7 @@ impl Fetcher {
         request: &FetchRequest,
         commands: Option<&mut UnboundedReceiver<FetcherCommand>>,
     ) -> Exchange {
-        let socket_timeout = self.context.config.load().replication.replica_socket_timeout;
-        let timeout = millis(request.max_wait_ms) + socket_timeout.max(Duration::from_secs(1));
+        let silence_max = millis(request.max_wait_ms) + self.context.socket_timeout;
         let (peers, leader) = (self.peers.clone(), self.id.leader);
         let interruption = async {
             if let Some(commands) = commands {
@@ -176,16 +178,13 @@ impl Fetcher {
             }
             std::future::pending().await
         };
-        tokio::select! {
-            biased;
-            result = peers.try_call(leader, request, FETCH_VERSION, timeout) => match result {
-                Ok(response) => match ErrorCode::check(response.error_code) {
-                    Ok(()) => Exchange::Response(response),
-                    Err(code) => Exchange::Failed(code.name().to_owned()),
-                },
-                Err(error) => Exchange::Failed(error),
+        match peers.long_poll(leader, request, FETCH_VERSION, silence_max, interruption).await {
+            Ok(Some(response)) => match ErrorCode::check(response.error_code) {
+                Ok(()) => Exchange::Response(response),
+                Err(code) => Exchange::Failed(code.name().to_owned()),
             },
-            () = interruption => Exchange::Interrupted,
+            Ok(None) => Exchange::Interrupted,
+            Err(error) => Exchange::Failed(error),
         }
     }
 

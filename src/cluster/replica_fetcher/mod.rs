@@ -13,6 +13,7 @@ mod repair;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::mpsc;
@@ -31,6 +32,10 @@ use ottla_metadata::{
 use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
 use ottla_protocol::fetch_session::PartitionKey;
 use ottla_replica::{Partition, Replicas};
+
+/// The default of `replica.socket.timeout.ms`. It is below Kafka's, because only silence counts here.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
+const SOCKET_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// Partitions that would hold the others up have fetchers of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +74,8 @@ struct FetcherContext {
     config: Arc<ArcSwap<BrokerConfig>>,
     publisher: Arc<Publisher>,
     replicas: Arc<Replicas>,
+    /// How much longer than a fetch's wait a leader may be silent.
+    socket_timeout: Duration,
     /// By this broker's directory.
     pacers: Mutex<BTreeMap<Uuid, CatchUpPacer>>,
 }
@@ -121,6 +128,11 @@ impl ReplicaFetchers {
         broker_epoch: i64,
     ) -> Self {
         let env = connector.env();
+        let settings = config.load();
+        let socket_timeout = match settings.is_explicit("replica.socket.timeout.ms") {
+            true => settings.replication.replica_socket_timeout.max(SOCKET_TIMEOUT_MIN),
+            false => SOCKET_TIMEOUT,
+        };
         let context = FetcherContext {
             env: env.clone(),
             connector: connector.clone(),
@@ -129,6 +141,7 @@ impl ReplicaFetchers {
             config: config.clone(),
             publisher: publisher.clone(),
             replicas: replicas.clone(),
+            socket_timeout,
             pacers: Mutex::default(),
         };
         Self { context: Arc::new(context), assignments: Mutex::default() }

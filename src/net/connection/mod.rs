@@ -37,8 +37,8 @@ use super::response_queue::ResponseQueue;
 use super::sasl::SaslAuthenticator;
 use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
-    CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, Reply, RequestProgress,
-    Service, ShutdownSignal, UNEXPECTED_TLS,
+    CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, PeerPurpose, Reply,
+    RequestProgress, Service, ShutdownSignal, UNEXPECTED_TLS,
 };
 use alarm::Alarm;
 use charges::RequestCharges;
@@ -472,6 +472,9 @@ impl<S: Service> Connection<S> {
     ) -> Result<thread::Result<RequestProgress>, DisconnectReason> {
         let key = incoming.header.key;
         self.has_sent_share_fetch |= key == ApiKey::ShareFetch;
+        let is_replaceable = key == ApiKey::Fetch
+            && incoming.header.client_id.as_deref()
+                == Some(PeerPurpose::ReplicaFetcher.client_id());
         let call = pin!(service.call(incoming));
         let mut call = AssertUnwindSafe(call).catch_unwind();
         loop {
@@ -484,6 +487,10 @@ impl<S: Service> Connection<S> {
                     *charges = None;
                     let has_left = key == ApiKey::ShareFetch && self.input == InputState::Closed;
                     if self.discards_responses || self.is_shutting_down || has_left {
+                        self.discards_responses = true;
+                        return Poll::Ready(ConnectionEvent::CallAbandoned);
+                    }
+                    if is_replaceable && !self.inbound.is_empty() {
                         return Poll::Ready(ConnectionEvent::CallAbandoned);
                     }
                 } else if let Some(charges) = charges {
@@ -494,7 +501,6 @@ impl<S: Service> Connection<S> {
             match event.await {
                 ConnectionEvent::CallFinished(progress) => return Ok(progress),
                 ConnectionEvent::CallAbandoned => {
-                    self.discards_responses = true;
                     return Ok(Ok(RequestProgress::Done(Reply::NoResponse)));
                 }
                 event => self.handle_event_while_busy(event)?,

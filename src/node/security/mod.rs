@@ -72,6 +72,7 @@ impl NodeSecurity {
             // A single node without a controller listener has nobody to connect to.
             None => PeerConnector::plaintext(env),
         };
+        let to_controllers = to_controllers.with_dialer_of(&to_brokers);
         let metadata = Arc::<NodeMetadata>::default();
         let source = metadata.clone();
         let stored_users = Arc::new(ImageCredentials(move || source.image()));

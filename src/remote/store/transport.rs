@@ -26,7 +26,7 @@ use tokio_util::either::Either;
 use tokio_util::task::AbortOnDropHandle;
 
 use ottla_base::common::lock;
-use ottla_base::env::{Env, Instant};
+use ottla_base::env::{Dialer, Env, Instant};
 use ottla_security::http::HttpUrl;
 use ottla_security::tls::server_name;
 
@@ -72,6 +72,7 @@ impl Cause {
 #[derive(Clone)]
 pub(super) struct Transport {
     env: Env,
+    dialer: Dialer,
     tls: Arc<ClientConfig>,
     idle: Arc<Mutex<Vec<(Instant, Connection)>>>,
 }
@@ -90,7 +91,7 @@ struct Download {
 
 impl Transport {
     pub fn new(tls: Arc<ClientConfig>, env: &Env) -> Self {
-        Self { env: env.clone(), tls, idle: Arc::default() }
+        Self { env: env.clone(), dialer: Dialer::new(env), tls, idle: Arc::default() }
     }
 
     async fn within<F: Future>(&self, time: Duration, work: F) -> Result<F::Output, Cause> {
@@ -105,7 +106,7 @@ impl Transport {
     }
 
     async fn open(self, url: HttpUrl, host: String) -> Result<Connection, Cause> {
-        let stream = self.env.net.connect_with(&self.env.tasks, &url.address()).await?;
+        let stream = self.dialer.connect(&url.address()).await?;
         let stream = if url.is_https {
             let name = server_name(host.trim_matches(['[', ']'])).map_err(io::Error::other)?;
             // rustls would ask the socket for a few kilobytes at a time.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::image;
 use super::relay::{Address, OpenPort};
 use ottla_base::common::{Failure, format_address};
-use ottla_base::env::Env;
+use ottla_base::env::{Dialer, Env};
 use ottla_security::http::{CallError, HttpUrl};
 
 const DEFAULT_LEVEL: &str = "BACKWARD";
@@ -210,6 +210,7 @@ async fn call_config(
 
 async fn is_listening(env: &Env, broker: &Address) -> bool {
     let (address, deadline) = (broker.to_string(), env.clock.deadline_in(ANSWER_WAIT_MAX));
-    let attempt = env.net.connect_with(&env.tasks, &address);
+    let dialer = Dialer::new(env);
+    let attempt = dialer.connect(&address);
     matches!(env.clock.timeout_at(deadline, attempt).await, Some(Ok(_)))
 }

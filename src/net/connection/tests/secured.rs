@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::*;
 use crate::limits::tests::{new_quotas, no_limits};
-use crate::peers::PeerConnection;
+use crate::peer_connection::PeerConnection;
 use crate::{ConnectionLimits, HandshakeWorkers, PeerError, SaslSettings, tls};
 use ottla_config::{self as config, BrokerConfig, StartupSources};
 use ottla_protocol::messages::{

@@ -115,7 +115,10 @@ impl SimCluster {
     fn new(scheduler: Scheduler, random: Random, topology: Topology) -> Self {
         let delay_max = Duration::from_millis([0, 1, 1, 5][random.below(4) as usize]);
         let network = SimNetwork::new(Random::seeded(random.next_u64()), delay_max);
-        topology.nodes().into_iter().for_each(|node| network.add_name(host_name(node), ip(node)));
+        topology
+            .nodes()
+            .into_iter()
+            .for_each(|node| network.set_name(&host_name(node), &[ip(node)]));
         let clock = Clock::simulated(START_MS);
         let client_env = Env {
             clock: clock.clone(),

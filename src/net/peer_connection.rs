@@ -1,0 +1,190 @@
+//! One connection to another node: its requests and their responses.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+
+use ottla_base::env::{Instant, Stream};
+use ottla_protocol::peer::{PeerRequest, read_response, write_request};
+use ottla_protocol::wire::{DecodeError, EncodeError};
+
+/// No response between nodes comes near this. A larger size is the text of another protocol.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+const FIRST_READ_BYTES: usize = 1000;
+/// Replaces [`FIRST_READ_BYTES`] after a larger response, as a busy follower gets one after another.
+const LARGE_READ_BYTES: usize = 100 << 10;
+/// A full buffer doubles or grows by this much, whatever size the frame claims.
+const READ_STEP_BYTES: usize = 4 << 20;
+
+/// Why a request to another node got no response.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerError {
+    /// The request was not sent.
+    #[error("cannot connect: {0}")]
+    Connect(#[source] io::Error),
+    /// The request was not processed. The port is open, so its node may well be alive.
+    #[error("cannot log in: {0}")]
+    Login(String),
+    /// The request was not sent.
+    #[error("the request cannot be encoded: {0}")]
+    Encode(#[from] EncodeError),
+    /// The request may have taken effect, as with all variants below.
+    #[error("the connection was lost: {0}")]
+    Disconnected(#[source] io::Error),
+    #[error("no response in time")]
+    TimedOut,
+    #[error("the response is malformed: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("the response is not that of a Kafka listener with the expected security protocol")]
+    ForeignProtocol,
+}
+
+pub(super) struct PeerConnection {
+    pub stream: Stream,
+    /// When the SASL session is too near its end for another request.
+    pub retires_at: Option<Instant>,
+    /// That of the latest request.
+    correlation_id: i32,
+    /// The number of requests since the last response. The peer may skip all but the latest.
+    unanswered_count: i32,
+    /// What has arrived of the next frame.
+    inbound: Vec<u8>,
+    first_read_bytes: usize,
+}
+
+impl PeerConnection {
+    pub fn new(stream: Stream) -> Self {
+        Self {
+            stream,
+            retires_at: None,
+            correlation_id: 0,
+            unanswered_count: 0,
+            inbound: Vec::new(),
+            first_read_bytes: FIRST_READ_BYTES,
+        }
+    }
+
+    /// Unless a response is due, there is something to read only if the peer has closed it.
+    pub fn is_open(&mut self) -> bool {
+        let mut cx = Context::from_waker(Waker::noop());
+        self.unanswered_count > 0
+            || Pin::new(&mut self.stream)
+                .poll_read(&mut cx, &mut ReadBuf::new(&mut [0]))
+                .is_pending()
+    }
+
+    pub fn is_within_frame(&self) -> bool {
+        !self.inbound.is_empty()
+    }
+
+    pub async fn exchange<R: PeerRequest>(
+        &mut self,
+        request: &R,
+        version: i16,
+        client_id: &str,
+    ) -> Result<R::Response, PeerError> {
+        self.send(request, version, client_id).await?;
+        loop {
+            if let Some(frame) = self.read_some().await? {
+                return Self::decode::<R>(frame, version);
+            }
+        }
+    }
+
+    pub async fn send<R: PeerRequest>(
+        &mut self,
+        request: &R,
+        version: i16,
+        client_id: &str,
+    ) -> Result<(), PeerError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        self.unanswered_count += 1;
+        let mut frame = BytesMut::with_capacity(256);
+        frame.put_u32(0); // The size is filled in below.
+        write_request(request, version, self.correlation_id, client_id, &mut frame)?;
+        let size = (frame.len() - 4) as u32;
+        frame[..4].copy_from_slice(&size.to_be_bytes());
+        if self.unanswered_count > 1 {
+            return self.write_while_reading(&frame).await;
+        }
+        self.stream.write_all(&frame).await.map_err(PeerError::Disconnected)?;
+        drop(frame);
+        self.stream.flush().await.map_err(PeerError::Disconnected)
+    }
+
+    /// The peer may read nothing before it has sent all of an earlier response.
+    fn write_while_reading<'a>(
+        &'a mut self,
+        frame: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), PeerError>> {
+        Box::pin(async move {
+            let (reader, mut writer) = tokio::io::split(&mut self.stream);
+            let mut reader = reader.take(RESPONSE_BYTES_MAX as u64);
+            let writing = async {
+                writer.write_all(frame).await?;
+                writer.flush().await
+            };
+            let written = tokio::select! {
+                biased;
+                written = writing => written,
+                read = reader.read_to_end(&mut self.inbound) => read.and(Err(io::ErrorKind::UnexpectedEof.into())),
+            };
+            written.map_err(PeerError::Disconnected)?;
+            // The new request cannot have its response yet.
+            self.take_response()?.map_or(Ok(()), |_| Err(PeerError::ForeignProtocol))
+        })
+    }
+
+    pub fn decode<R: PeerRequest>(frame: Bytes, version: i16) -> Result<R::Response, PeerError> {
+        Ok(read_response::<R>(frame, version)?.1)
+    }
+
+    /// Reads once, and returns the response to the latest request if that completes it. Dropping
+    /// the future loses nothing.
+    pub async fn read_some(&mut self) -> Result<Option<Bytes>, PeerError> {
+        let length = self.inbound.len();
+        if length == self.inbound.capacity() {
+            // One read can take the size and a small response together.
+            let missing_bytes = self.frame_end()?.map_or(self.first_read_bytes, |end| end - length);
+            self.inbound.reserve_exact(missing_bytes.min(length.max(READ_STEP_BYTES)));
+        }
+        if self.stream.read_buf(&mut self.inbound).await.map_err(PeerError::Disconnected)? == 0 {
+            return Err(PeerError::Disconnected(io::ErrorKind::UnexpectedEof.into()));
+        }
+        self.take_response()
+    }
+
+    fn frame_end(&self) -> Result<Option<usize>, PeerError> {
+        let end = self.inbound.first_chunk().map(|size| 4 + u32::from_be_bytes(*size) as usize);
+        if end > Some(RESPONSE_BYTES_MAX) { Err(PeerError::ForeignProtocol) } else { Ok(end) }
+    }
+
+    fn take_response(&mut self) -> Result<Option<Bytes>, PeerError> {
+        while let Some(end) = self.frame_end()?
+            && let Some(frame) = self.inbound.get(4..end)
+        {
+            let id = frame.first_chunk().ok_or(PeerError::ForeignProtocol)?;
+            let later_count = self.correlation_id.wrapping_sub(i32::from_be_bytes(*id));
+            if !(0..self.unanswered_count).contains(&later_count) {
+                return Err(PeerError::ForeignProtocol);
+            }
+            self.unanswered_count = later_count;
+            if later_count > 0 {
+                self.inbound.drain(..end);
+                continue;
+            }
+            // A peer sends nothing unasked.
+            if self.inbound.len() > end {
+                return Err(PeerError::ForeignProtocol);
+            }
+            self.first_read_bytes =
+                if end > FIRST_READ_BYTES { LARGE_READ_BYTES } else { FIRST_READ_BYTES };
+            return Ok(Some(Bytes::from(std::mem::take(&mut self.inbound)).slice(4..)));
+        }
+        Ok(None)
+    }
+}
