@@ -15,8 +15,10 @@ use ottla_controller::{
 use ottla_metadata::{BrokerRegistration, Image};
 use ottla_protocol::error::ErrorCode;
 
-/// How often a broker that cannot register says so.
+/// When a broker that cannot register first says so. Each attempt writes a record, and gets twice
+/// the time of the last, in case the quorum is merely slow.
 const REGISTRATION_ATTEMPT: Duration = Duration::from_secs(5);
+const REGISTRATION_ATTEMPT_MAX: Duration = Duration::from_secs(30);
 /// The pause after finding the id in use. The other registration's session must expire first.
 const DUPLICATE_PAUSE: Duration = Duration::from_millis(500);
 /// The least time that a heartbeat gets, however short the interval is.
@@ -49,15 +51,16 @@ pub async fn register_broker(
     let clock = controller.clock();
     let give_up_at = clock.deadline_in(timeout);
     let mut has_warned = false;
+    let mut attempt_time = REGISTRATION_ATTEMPT;
     loop {
-        match controller.submit(registration.clone(), clock.deadline_in(REGISTRATION_ATTEMPT)).await
-        {
+        match controller.submit(registration.clone(), clock.deadline_in(attempt_time)).await {
             Ok(result) => {
                 controller.wait_for_offset(result.broker_epoch + 1).await;
                 return Ok(result.broker_epoch);
             }
             Err(error @ ControllerClientError::Unavailable(_)) => {
                 tracing::warn!(%error, "this broker cannot register yet");
+                attempt_time = REGISTRATION_ATTEMPT_MAX.min(attempt_time * 2);
             }
             Err(error) if is_duplicate(&error) && clock.now() < give_up_at => {
                 if !std::mem::replace(&mut has_warned, true) {

@@ -91,6 +91,7 @@ impl PendingController {
             founding: dirs.founding.clone(),
             replacement_delay: config.node.broker_session_timeout,
             transport: Arc::new(RaftTransport::new(&security.to_controllers)),
+            timeouts: membership::quorum_timeouts(config),
             inbox,
         };
         let discovery = dirs.metadata.log.discover(&member, env).await?;

@@ -273,6 +273,9 @@ impl MessageBody for Response {
                 put_optional_log_id(out, hello.last_log_id.as_ref());
                 put_flags(out, &[hello.is_leader]);
             }
+            Self::Heartbeat(heartbeat) if heartbeat.promise_extension_ms > 0 => {
+                out.put_u32_le(heartbeat.promise_extension_ms);
+            }
             Self::PreVote { committed: Some(LogMark { id, checksum }), .. } => {
                 put_optional_log_id(out, Some(id));
                 put_flags(out, &[checksum.is_some()]);
@@ -287,6 +290,9 @@ impl MessageBody for Response {
             Self::Hello(hello) => {
                 hello.last_log_id = get_position(input)?;
                 hello.is_leader = get_flag(input)?;
+            }
+            Self::Heartbeat(heartbeat) => {
+                heartbeat.promise_extension_ms = input.try_get_u32_le().ok()?
             }
             Self::PreVote { committed, .. } => {
                 let id = get_position(input)??;
@@ -358,6 +364,7 @@ impl MessageBody for Response {
             4 => Self::Join { leader_address: Some(get_text(input)?).filter(|a| !a.is_empty()) },
             5 => Self::Heartbeat(HeartbeatResponse {
                 has_promised: get_flag(input)?,
+                promise_extension_ms: 0,
                 needs_append: get_flag(input)?,
                 wants_vote: get_flag(input)?,
                 cannot_call_leader: get_flag(input)?,

@@ -8,6 +8,7 @@ use super::discovery::Discovery;
 use super::error::QuorumError;
 use super::inbox::QuorumInbox;
 use super::peers::QuorumTransport;
+use super::timeouts::QuorumTimeouts;
 use super::types::ReplicaKey;
 use super::writer::WalWriteMode;
 use ottla_base::machine::JournalBatch;
@@ -90,6 +91,7 @@ pub struct MemberConfig {
     /// How long a voter must be silent before a new member with its node id, but at another
     /// address, replaces it.
     pub replacement_delay: Duration,
+    pub timeouts: QuorumTimeouts,
     pub transport: Arc<dyn QuorumTransport>,
     pub inbox: QuorumInbox,
 }

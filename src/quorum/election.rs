@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::member::Member;
 use super::message::{Message, Request, Response};
 use super::network::LaterTerm;
-use super::peers::{CALL_TIMEOUT, CallOutcome, CallTarget};
+use super::peers::{CallOutcome, CallTarget};
 use super::promise::Stance;
 use super::types::{ReplicaKey, empty_snapshot, is_majority, is_voter, vote_for_nobody};
 use ottla_base::common::{RetryBackoff, lock};
@@ -22,13 +22,20 @@ use ottla_base::env::Instant;
 const JITTER_MAX: Duration = Duration::from_millis(100);
 const PRE_VOTE_INTERVAL_MAX: Duration = Duration::from_millis(100);
 const JOIN_INTERVAL_MAX: Duration = Duration::from_millis(500);
-/// An election that has not been won after this long is repeated. The time doubles with each
-/// repetition, in case the disks are too slow for it.
-const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(150);
+/// The time for an election doubles up to this with each repetition, in case the network is too slow for it.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(2);
-/// For this long after its start, a member stands only if every voter has answered and none has
-/// commits that it lacks. After a restore or a recovery, any majority does not have them all.
+/// An election takes this many syncs in a row after a member's own vote, until its winner is known.
+const SYNCS_PER_ELECTION: u32 = 4;
+/// A vote that took longer may have met a pause of the disk, and counts as this long.
+const VOTE_TIME_MAX: Duration = Duration::from_secs(3);
+/// For this long after the first answer since its start, a member stands only if every voter has
+/// answered and none has commits that it lacks. After a restore or a recovery, any majority does not
+/// have them all.
 const ROLL_CALL: Duration = Duration::from_secs(2);
+/// A first answer that comes later than this was not held up by a look-up or a login.
+const FIRST_ANSWER_DELAY_MAX: Duration = Duration::from_secs(10);
+/// After a refusal, a silent voter must not keep the member from asking again.
+const PATIENCE_AFTER_REFUSAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 struct Attempts {
@@ -41,7 +48,7 @@ impl Member {
     pub async fn run_elections(self: Arc<Self>) {
         let clock = &self.env.clock;
         let mut attempts = Attempts::default();
-        let roll_call_end = clock.deadline_in(ROLL_CALL);
+        let started_at = clock.now();
         loop {
             let wake_at = match self.promises.stance() {
                 Stance::Lead => {
@@ -51,10 +58,10 @@ impl Member {
                 }
                 Stance::FollowUntil(expiry) => {
                     attempts = Attempts::default();
-                    expiry + self.jitter()
+                    expiry + self.jitter(JITTER_MAX)
                 }
-                Stance::GiveWayUntil(deadline) => deadline + self.jitter() / 4,
-                Stance::Stand => match self.seek_leader(&mut attempts, roll_call_end).await {
+                Stance::GiveWayUntil(deadline) => deadline + self.jitter(JITTER_MAX / 4),
+                Stance::Stand => match self.seek_leader(&mut attempts, started_at).await {
                     Ok(delay) => clock.deadline_in(delay),
                     // The monitor reports that Raft has stopped.
                     Err(_) => return,
@@ -66,28 +73,39 @@ impl Member {
         }
     }
 
-    fn jitter(&self) -> Duration {
-        Duration::from_micros(self.env.random.below(JITTER_MAX.as_micros() as u64))
+    fn jitter(&self, jitter_max: Duration) -> Duration {
+        Duration::from_micros(self.env.random.below(jitter_max.as_micros() as u64))
+    }
+
+    /// How long the syncs of the rest of an election may take, judged by this member's vote since `start`.
+    pub fn time_for_syncs(&self, start: Instant) -> Duration {
+        VOTE_TIME_MAX.min(self.env.clock.now() - start) * SYNCS_PER_ELECTION
     }
 
     /// Makes one attempt to get a leader. Returns the delay before the next.
     async fn seek_leader(
         self: &Arc<Self>,
         attempts: &mut Attempts,
-        roll_call_end: Instant,
+        started_at: Instant,
     ) -> Result<Duration, Fatal<ReplicaKey>> {
         if !is_voter(self.membership().membership(), self.key) {
             self.announce();
             return Ok(attempts.backoff.next_delay(JOIN_INTERVAL_MAX));
         }
+        let latest_start = started_at + FIRST_ANSWER_DELAY_MAX;
+        let roll_call_start =
+            self.peers.first_answer_at.get().map_or(latest_start, |at| latest_start.min(*at));
+        let roll_call_end = roll_call_start + ROLL_CALL;
         let needs_all = self.env.clock.now() < roll_call_end && !*self.is_verified.borrow();
         if !self.is_writer_stalled()
             && let Some(voted_term) = self.win_pre_vote(needs_all).await
-            && self.stand_after(voted_term).await?
+            && let Some(sync_time) = self.stand_after(voted_term).await?
         {
-            let doubled = attempts.election_timeout * 2;
-            attempts.election_timeout = doubled.clamp(ELECTION_TIMEOUT_MIN, ELECTION_TIMEOUT_MAX);
-            self.promises.await_votes(attempts.election_timeout + self.jitter());
+            let doubled = ELECTION_TIMEOUT_MAX.min(attempts.election_timeout * 2);
+            attempts.election_timeout = doubled.max(self.peers.timeouts.first_election());
+            let timeout = attempts.election_timeout + sync_time;
+            self.promises.await_votes(timeout);
+            self.promises.defer(timeout + self.jitter(attempts.election_timeout / 2));
             return Ok(Duration::ZERO);
         }
         // The others may have moved, or may have replaced this member while it was away.
@@ -110,15 +128,21 @@ impl Member {
         let mut outcomes = self.peers.call_all(targets, &request);
         let mut grants = BTreeSet::from([self.key]);
         let mut latest_term = 0;
+        let clock = &self.env.clock;
+        let mut deadline = clock.deadline_in(self.peers.timeouts.call());
         // While this member is bound it keeps listening, because its leader may release it.
         while !is_majority(membership.get_joint_config(), |key| grants.contains(&key))
             || self.promises.is_bound()
             || awaited_count > 0
         {
-            if let Ok(Message { sender, body, .. }) = outcomes.recv().await?.result
+            if let Ok(Message { sender, body, .. }) =
+                clock.timeout_at(deadline, outcomes.recv()).await??.result
                 && let Response::PreVote { is_granted, resigned_term, voted_term, committed } = body
             {
                 self.promises.release(sender.key, resigned_term);
+                if !is_granted {
+                    deadline = deadline.min(clock.deadline_in(PATIENCE_AFTER_REFUSAL));
+                }
                 if committed.is_some_and(|mark| self.log.lock().lacks(mark)) {
                     // Raft compares only the last terms, which another history may have higher.
                     continue;
@@ -132,16 +156,18 @@ impl Member {
     }
 
     /// Starts an election in a term after `term`, unless a leader or another candidate came first.
-    async fn stand_after(&self, term: u64) -> Result<bool, Fatal<ReplicaKey>> {
+    /// Returns the time to allow for its further syncs.
+    async fn stand_after(&self, term: u64) -> Result<Option<Duration>, Fatal<ReplicaKey>> {
         let _turn = self.raft_turn.lock().await;
-        let Some(_voting) = self.promises.begin_vote(self.key) else { return Ok(false) };
+        let Some(_voting) = self.promises.begin_vote(self.key) else { return Ok(None) };
         if term > self.term() {
             self.enter_term(term).await?;
         }
+        let start = self.env.clock.now();
         self.raft.trigger().elect().await?;
         // Raft works in order, so the vote is durable when this returns.
         self.raft.with_raft_state(|_| ()).await?;
-        Ok(true)
+        Ok(Some(self.time_for_syncs(start)))
     }
 
     /// The addresses of the other contacts and voters.
@@ -174,7 +200,7 @@ impl Member {
                 {
                     let leader = CallTarget::anybody_at(&address);
                     // If this fails, the next announcement tries again.
-                    let _ = peers.call(&leader, Request::Join, CALL_TIMEOUT).await;
+                    let _ = peers.call(&leader, Request::Join, peers.timeouts.call()).await;
                 }
             }
         });

@@ -23,7 +23,6 @@ use uuid::Uuid;
 
 use super::config::{Contact, Founding, MemberConfig};
 use super::discovery::{Discovery, Greeting, Greetings};
-use super::history::RECOVERY_ADVICE;
 use super::message::HelloResponse;
 use super::peers::CallError;
 use super::types::ReplicaKey;
@@ -213,7 +212,7 @@ impl<'a> Founders<'a> {
             Some(id) if id != key.node_id => Err(format!("is node {}, not node {id}", key.node_id)),
             _ if is_taken => Err(format!("has the node id {}, as another one does", key.node_id)),
             _ if greeting.hello.has_log => {
-                Err(format!("is in a cluster that has no leader yet ({RECOVERY_ADVICE})"))
+                Err("is in a cluster that has no leader yet; its log says why".to_owned())
             }
             _ if !greeting.hello.may_found => {
                 Err("will not found a cluster with others".to_owned())

@@ -24,10 +24,12 @@ use super::wal::{self, RaftLog};
 use ottla_base::common::lock;
 use ottla_base::env::Files;
 
-/// The advice of every controller that waits for a leader.
-pub(super) const RECOVERY_ADVICE: &str = "if a majority of the controllers have lost their disks \
+/// The advice of a controller that has seen too many others without their metadata.
+const RECOVERY_ADVICE: &str = "if a majority of the controllers have lost their disks \
     for good, stop the one with the newest metadata and run `ottla tools storage recover-quorum \
     --config FILE` there";
+const WAITING_ADVICE: &str =
+    "check that a majority of the controllers run, reach each other and can write";
 
 const CONFLICT_PREFIX: &str = "conflict";
 const REPLACED_PREFIX: &str = "replaced";
@@ -156,34 +158,42 @@ impl Member {
                 if self.is_settled() {
                     break;
                 }
-                self.survey().await;
+                let hellos = self.survey().await;
                 if clock.now() >= report_at && self.leader.borrow().node_id.is_none() {
                     report_at = clock.deadline_in(REPORT_INTERVAL);
-                    tracing::warn!("the metadata quorum has no leader; {RECOVERY_ADVICE}");
+                    tracing::warn!(
+                        "the metadata quorum has no leader; {}",
+                        self.explain_wait(&hellos)
+                    );
                 }
             }
             tokio::select! {
                 biased;
                 _ = leaders.changed() => {}
-                () = self.on_later_history.notified() => self.survey().await,
+                () = self.on_later_history.notified() => drop(self.survey().await),
             }
         }
     }
 
     /// Looks among the contacts and the voters for a quorum that this log does not belong to.
-    async fn survey(&self) {
+    /// Returns the answers of those that belong to no other.
+    async fn survey(&self) -> Vec<(ReplicaKey, HelloResponse)> {
         // Only what was committed before the question must be in the log of a leader that answers.
         let committed = self.log.lock().known_committed();
         let addresses = self.other_addresses();
         let targets = addresses.iter().map(|address| CallTarget::anybody_at(address));
         let mut outcomes = self.peers.call_all(targets, &Request::Hello);
         let mut has_met_stranger = false;
+        let mut hellos = Vec::new();
         while let Some(CallOutcome { result, .. }) = outcomes.recv().await {
             match result {
                 Ok(Message { sender, body: Response::Hello(hello), .. })
                     if committed.is_some_and(|id| leads_without(&hello, id)) =>
                 {
                     self.report_divergence(sender.key);
+                }
+                Ok(Message { sender, body: Response::Hello(hello), .. }) => {
+                    hellos.push((sender.key, hello))
                 }
                 Err(CallError::LaterHistory { node_id, has_leader: true }) => {
                     let reason = format!("controller {node_id} is in a quorum that was recovered");
@@ -203,6 +213,31 @@ impl Member {
         {
             self.report_conflict(conflict);
         }
+        hellos
+    }
+
+    /// Only voters that answer without their metadata are evidence of a loss. Silence is none.
+    fn explain_wait(&self, hellos: &[(ReplicaKey, HelloResponse)]) -> String {
+        let stored = self.membership();
+        let membership = stored.membership();
+        let mut lost = Vec::new();
+        let mut findings = Vec::new();
+        for voter in membership.voter_ids().filter(|voter| *voter != self.key) {
+            let node_id = voter.node_id;
+            match hellos.iter().find(|(key, _)| key.node_id == node_id) {
+                Some((key, hello)) if *key == voter && (hello.has_log || hello.has_identity) => {}
+                None if node_id != self.key.node_id => {
+                    findings.push(format!("controller {node_id} does not answer"))
+                }
+                _ => {
+                    findings.push(format!("controller {node_id} lacks the metadata that it had"));
+                    lost.push(voter);
+                }
+            }
+        }
+        let can_elect = is_majority(membership.get_joint_config(), |key| !lost.contains(&key));
+        findings.push(if can_elect { WAITING_ADVICE } else { RECOVERY_ADVICE }.to_owned());
+        findings.join("; ")
     }
 }
 

@@ -1,21 +1,24 @@
 //! The duties of the leader: it keeps its lease with heartbeats, opens the proposal gate, and
 //! resigns when it can no longer do its job. openraft alone would stay the leader for ever.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::lease::{FollowerAnswer, LEASE};
 use super::member::Member;
 use super::message::{Message, Request, Response};
 use super::monitor::RaftStatus;
-use super::peers::{CALL_TIMEOUT, CallError, CallOutcome, CallTarget};
+use super::peers::{CallError, CallOutcome, CallTarget};
 use super::types::{has_sole_voter, is_majority, is_voter};
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+/// Unanswered heartbeats must leave connections for the follower's entries and votes.
+const HEARTBEATS_IN_FLIGHT_MAX: usize = 4;
 /// A leader resigns if its disk has been full for this long, or if one write takes this long.
 const FULL_DISK_TIMEOUT: Duration = Duration::from_millis(400);
 const SLOW_DISK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,6 +48,7 @@ pub(super) enum ResignReason {
 pub(super) struct Leader {
     pub term: u64,
     next_heartbeat_at: Instant,
+    heartbeat_slots: BTreeMap<CallTarget, Arc<Semaphore>>,
     stalled_since: Option<Instant>,
     /// The index of the last synced entry, and since when a later one has been waiting.
     unsynced_since: Option<(Option<u64>, Instant)>,
@@ -55,6 +59,7 @@ impl Leader {
         Self {
             term,
             next_heartbeat_at: Instant::default(),
+            heartbeat_slots: BTreeMap::new(),
             stalled_since: None,
             unsynced_since: None,
         }
@@ -84,7 +89,12 @@ impl Leader {
             }
             self.next_heartbeat_at = now + HEARTBEAT_INTERVAL;
             for target in member.peers.targets(membership.nodes().map(|(key, _)| *key)) {
-                member.spawn(member.clone().send_heartbeat(target, self.term));
+                let slots = self.heartbeat_slots.entry(target.clone());
+                let slots =
+                    slots.or_insert_with(|| Arc::new(Semaphore::new(HEARTBEATS_IN_FLIGHT_MAX)));
+                if let Ok(slot) = slots.clone().try_acquire_owned() {
+                    member.spawn(member.clone().send_heartbeat(target, self.term, slot));
+                }
             }
         }
         if has_followers || !lock(&member.applicants).is_empty() {
@@ -123,7 +133,11 @@ impl Leader {
         let unchanged = self.unsynced_since.filter(|(index, _)| *index == status.synced_index);
         self.unsynced_since = is_writing.then(|| unchanged.unwrap_or((status.synced_index, now)));
         let is_full = self.stalled_since.is_some_and(|since| now - since >= FULL_DISK_TIMEOUT);
-        let timeout = if member.is_disk_suspect() { FULL_DISK_TIMEOUT } else { SLOW_DISK_TIMEOUT };
+        let timeout = if member.is_disk_suspect() {
+            FULL_DISK_TIMEOUT
+        } else {
+            SLOW_DISK_TIMEOUT.max(member.peers.timeouts.fetch)
+        };
         let is_hung = self.unsynced_since.is_some_and(|(_, since)| now - since >= timeout);
         if is_full || is_hung { Err(ResignReason::Disk) } else { Ok(()) }
     }
@@ -143,12 +157,17 @@ fn check_reachable(member: &Member, status: &RaftStatus) -> Result<(), ResignRea
 }
 
 impl Member {
-    async fn send_heartbeat(self: Arc<Self>, target: CallTarget, term: u64) {
+    async fn send_heartbeat(
+        self: Arc<Self>,
+        target: CallTarget,
+        term: u64,
+        _slot: OwnedSemaphorePermit,
+    ) {
         let Some(key) = target.key else { return };
         let asked_at = self.env.clock.now();
         let committed = self.state.last_applied();
         let request = Request::Heartbeat { term, committed };
-        let heartbeat = match self.peers.call(&target, request, CALL_TIMEOUT).await {
+        let heartbeat = match self.peers.call(&target, request, self.peers.timeouts.call()).await {
             Ok(Message { body: Response::Heartbeat(heartbeat), .. }) => heartbeat,
             Ok(_) => return self.report_silence(&target, term, &CallError::InvalidResponse),
             Err(error) => return self.report_silence(&target, term, &error),

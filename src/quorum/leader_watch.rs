@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::member::Member;
 use super::process_watch::ProcessWatch;
-use super::promise::PROMISE;
+use super::timeouts::PROMISE_MIN;
 use super::types::ReplicaKey;
 
 impl Member {
@@ -35,7 +35,7 @@ impl Member {
         loop {
             let hold = || self.peers.hold(leader);
             let end = ProcessWatch::default().wait_for_refusal(clock, hold).await;
-            if end.was_orderly && clock.now() - end.at < PROMISE {
+            if end.was_orderly && clock.now() - end.at < PROMISE_MIN {
                 tracing::info!("the process of controller {} has ended", leader.node_id);
                 self.promises.presume_dead(leader, term);
                 self.gate.wake_monitor.notify_one();

@@ -8,19 +8,28 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::message::HeartbeatResponse;
+use super::timeouts::PROMISE_MIN;
 use super::types::{LogId, Membership, ReplicaKey, is_majority, is_voter};
 use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant};
 
-/// How long a leader relies on a promise, counted from when it asked. It is shorter than the
-/// promise, so that clocks may run at different speeds.
-pub(super) const LEASE: Duration = Duration::from_millis(900);
-/// A new leader gives up if it has no lease after this long.
-const FIRST_LEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a leader relies on the shortest promise, counted from when it asked.
+pub(super) const LEASE: Duration = lease_for(PROMISE_MIN);
+/// A new leader waits this many promises for its lease, and up to the second number while a majority
+/// answers. A follower cannot promise before its disk has the leader's election.
+const FIRST_LEASE_PROMISES: u32 = 2;
+const FIRST_LEASE_PROMISES_MAX: u32 = 15;
+
+/// A lease is shorter than its promise, so that clocks may run at different speeds.
+const fn lease_for(promise: Duration) -> Duration {
+    Duration::from_millis(promise.as_millis() as u64 / 10 * 9)
+}
 
 pub(super) struct Lease {
     local: ReplicaKey,
     clock: Clock,
+    /// The length of this member's own promises. It relies on no longer one.
+    promise: Duration,
     state: Mutex<LeaseState>,
     /// Notified when the lease begins or a follower becomes ready to vote.
     pub on_progress: Notify,
@@ -37,7 +46,10 @@ struct LeaseState {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum LeasePhase {
-    AwaitedUntil(Instant),
+    Awaited {
+        until: Instant,
+        until_max: Instant,
+    },
     HeldUntil(Instant),
     /// The only voter needs nobody's promise.
     Unlimited,
@@ -53,8 +65,8 @@ pub(super) struct FollowerProgress {
     /// When the leader first knew of the follower.
     pub known_since: Instant,
     pub answered_at: Option<Instant>,
-    /// When the leader asked for the follower's latest promise.
-    promised_at: Option<Instant>,
+    /// Until when the leader may rely on the follower's promises.
+    promised_until: Option<Instant>,
     /// When the follower last had all that was committed.
     pub caught_up_at: Option<Instant>,
     /// The last entry that the follower is known to share with the leader.
@@ -69,13 +81,13 @@ impl FollowerProgress {
     }
 
     pub fn is_alive(&self, now: Instant) -> bool {
-        self.answered_at.is_some_and(|at| now - at < LEASE)
+        self.answered_at.is_some_and(|at| now - at < LEASE) || self.promised_until > Some(now)
     }
 
     /// Whether commits and the lease could depend on this follower from now on.
     pub fn is_ready_to_vote(&self, now: Instant) -> bool {
         self.caught_up_at.is_some_and(|at| now - at < LEASE)
-            && self.promised_at.is_some_and(|at| now - at < LEASE / 2)
+            && self.promised_until > Some(now + LEASE / 2)
     }
 }
 
@@ -92,8 +104,14 @@ pub(super) struct FollowerAnswer {
 }
 
 impl Lease {
-    pub fn new(local: ReplicaKey, clock: Clock) -> Arc<Self> {
-        Arc::new(Self { local, clock, state: Mutex::default(), on_progress: Notify::new() })
+    pub fn new(local: ReplicaKey, clock: Clock, promise: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            local,
+            clock,
+            promise,
+            state: Mutex::default(),
+            on_progress: Notify::new(),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, LeaseState> {
@@ -105,7 +123,7 @@ impl Lease {
         match self.lock().phase {
             LeasePhase::Unlimited => true,
             LeasePhase::HeldUntil(expiry) => self.clock.now() < expiry,
-            LeasePhase::AwaitedUntil(_) | LeasePhase::Ended => false,
+            LeasePhase::Awaited { .. } | LeasePhase::Ended => false,
         }
     }
 
@@ -115,7 +133,7 @@ impl Lease {
 
     pub fn end(&self, term: u64) {
         let mut state = self.lock();
-        if state.enter_term(term, self.clock.now()) {
+        if state.enter_term(term, self.promise, self.clock.now()) {
             state.phase = LeasePhase::Ended;
         }
     }
@@ -123,7 +141,7 @@ impl Lease {
     pub fn set_membership(&self, term: u64, membership: &Membership) {
         let now = self.clock.now();
         let mut state = self.lock();
-        if !state.enter_term(term, now) {
+        if !state.enter_term(term, self.promise, now) {
             return;
         }
         state.voters.clone_from(membership.get_joint_config());
@@ -141,17 +159,20 @@ impl Lease {
     pub fn record_answer(&self, key: ReplicaKey, answer: &FollowerAnswer) {
         let now = self.clock.now();
         let mut state = self.lock();
-        if !state.enter_term(answer.term, now) {
+        if !state.enter_term(answer.term, self.promise, now) {
             return;
         }
-        let was_awaited = matches!(state.phase, LeasePhase::AwaitedUntil(_));
+        let was_awaited = matches!(state.phase, LeasePhase::Awaited { .. });
         let follower = state.follower_mut(key, now);
         let was_ready = follower.is_ready_to_vote(now);
         follower.answered_at = Some(now);
         follower.matched = follower.matched.max(answer.matched);
         follower.heartbeat = answer.heartbeat.or(follower.heartbeat);
         if answer.has_promised {
-            follower.promised_at = follower.promised_at.max(Some(answer.asked_at));
+            let extension_ms = answer.heartbeat.map_or(0, |it| it.promise_extension_ms);
+            let promise = PROMISE_MIN + Duration::from_millis(extension_ms.into());
+            let until = answer.asked_at + lease_for(promise.min(self.promise));
+            follower.promised_until = follower.promised_until.max(Some(until));
         }
         if follower.matched.is_some() && follower.matched >= answer.committed {
             follower.caught_up_at = Some(now);
@@ -184,7 +205,7 @@ impl Lease {
 impl LeasePhase {
     fn has_ended(self, now: Instant) -> bool {
         match self {
-            Self::AwaitedUntil(deadline) | Self::HeldUntil(deadline) => now >= deadline,
+            Self::Awaited { until: deadline, .. } | Self::HeldUntil(deadline) => now >= deadline,
             Self::Unlimited => false,
             Self::Ended => true,
         }
@@ -193,9 +214,12 @@ impl LeasePhase {
 
 impl LeaseState {
     /// Starts afresh if `term` is new. Returns `false` if it is over.
-    fn enter_term(&mut self, term: u64, now: Instant) -> bool {
+    fn enter_term(&mut self, term: u64, promise: Duration, now: Instant) -> bool {
         if term > self.term {
-            let phase = LeasePhase::AwaitedUntil(now + FIRST_LEASE_TIMEOUT);
+            let phase = LeasePhase::Awaited {
+                until: now + promise * FIRST_LEASE_PROMISES,
+                until_max: now + promise * FIRST_LEASE_PROMISES_MAX,
+            };
             *self = Self { term, phase, ..Self::default() };
         }
         term == self.term
@@ -215,15 +239,22 @@ impl LeaseState {
             self.phase = LeasePhase::Unlimited;
             return;
         }
-        let promised_at = |key| self.followers.get(&key).and_then(|follower| follower.promised_at);
-        let has_majority_since = |since: &Instant| {
-            is_majority(&self.voters, |key| key == local || promised_at(key) >= Some(*since))
+        let has_majority = |condition: &dyn Fn(&FollowerProgress) -> bool| {
+            is_majority(&self.voters, |key| {
+                key == local || self.followers.get(&key).is_some_and(condition)
+            })
         };
-        let times = self.followers.values().filter_map(|follower| follower.promised_at);
-        let expiry = times.filter(has_majority_since).max().map(|since| since + LEASE);
+        let times = self.followers.values().filter_map(|follower| follower.promised_until);
+        let expiry =
+            times.filter(|time| has_majority(&|it| it.promised_until >= Some(*time))).max();
         self.phase = match (expiry.filter(|expiry| now < *expiry), self.phase) {
             (Some(expiry), _) => LeasePhase::HeldUntil(expiry),
-            (None, awaited @ LeasePhase::AwaitedUntil(_)) => awaited,
+            (None, LeasePhase::Awaited { until, until_max })
+                if has_majority(&|it| it.is_alive(now)) =>
+            {
+                LeasePhase::Awaited { until: (now + LEASE).clamp(until, until_max), until_max }
+            }
+            (None, awaited @ LeasePhase::Awaited { .. }) => awaited,
             (None, _) => LeasePhase::Ended,
         };
     }

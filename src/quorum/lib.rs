@@ -32,7 +32,7 @@
 //! - `rivals.rs`: stops a sole voter whose configured voters have a cluster of their own.
 //! - `origin.rs`, `divergence.rs`, `history.rs`: the id of a history, the signs of a log that has
 //!   another, and what its member does then. `recovery.rs` begins one after the loss of a majority.
-//! - `config.rs`, `describe.rs`: what the node tells the quorum, and what it can ask.
+//! - `config.rs`, `timeouts.rs`, `describe.rs`: what the node tells the quorum, and what it can ask.
 //! - `message.rs`, `codec.rs`: the messages between members, and their format.
 //! - `wal.rs`, `frame.rs`: loading and recovery of the WAL, and its file format (decision D3).
 //! - `checkpoint.rs`: the file format of snapshots, which is Kafka's.
@@ -96,6 +96,7 @@ mod state;
 mod state_machine;
 mod storage;
 mod stored_log;
+mod timeouts;
 mod types;
 mod wal;
 mod writer;
@@ -132,6 +133,7 @@ pub use process_watch::ProcessWatch;
 pub use recovery::{PeerFinding, RecoveryRefusal};
 pub use storage::QuorumStorage;
 pub use stored_log::StoredLog;
+pub use timeouts::QuorumTimeouts;
 pub use types::ReplicaKey;
 pub use wal::FILE_NAME as LOG_FILE_NAME;
 pub use writer::WalWriteMode;

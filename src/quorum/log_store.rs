@@ -152,7 +152,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 }
             }
         }
-        self.writer.submit(move |file| callback.log_io_completed(file.append(&frames, true)));
+        let report = move |result| callback.log_io_completed(result);
+        self.writer.submit_and_report(move |file| file.append(&frames, true), report);
         Ok(())
     }
 

@@ -163,6 +163,8 @@ pub(super) struct HelloResponse {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct HeartbeatResponse {
     pub has_promised: bool,
+    /// By how much the promise is longer than the shortest. Earlier releases do not say.
+    pub promise_extension_ms: u32,
     /// Whether the follower has yet to learn of the leader's election or of its latest commit.
     pub needs_append: bool,
     /// Whether the follower asks to become a voter.

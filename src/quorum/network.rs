@@ -29,8 +29,10 @@ use super::types::{ReplicaKey, TypeConfig, Vote, vote_for_nobody};
 use super::wal::payload_bytes;
 use ottla_base::common::RetryBackoff;
 
-/// The time that a follower has to sync a vote or a few entries.
+/// The time that a follower has to sync a few entries. If it takes longer, a repetition finds them there.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A vote is asked for only once, and may take the voter several syncs.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Larger requests get more time, as if the link carried this many bytes in a millisecond.
 const SLOW_LINK_BYTES_PER_MS: usize = 1_000;
 /// The time that a follower has to take a chunk, and after the last one to install the snapshot.
@@ -86,7 +88,7 @@ impl PeerClient {
         let peers = &self.network.peers;
         let address = peers.address(self.key).unwrap_or_else(|| self.recorded_address.clone());
         let target = CallTarget { address, key: Some(self.key) };
-        Ok(peers.call(&target, request, timeout).await?.body)
+        Ok(peers.call(&target, request, timeout.max(peers.timeouts.call())).await?.body)
     }
 
     /// openraft lets the replication of a deposed leader run on, and by then the log may hold
@@ -224,7 +226,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
     ) -> Result<VoteResponse<ReplicaKey>, RaftCallError> {
         let VoteRequest { vote, last_log_id } = request;
         let request = Request::Vote { term: vote.leader_id.term, last_log_id };
-        match self.call(request, WRITE_TIMEOUT).await {
+        match self.call(request, VOTE_TIMEOUT).await {
             Ok(Response::Vote { is_granted, term, last_log_id }) => {
                 let vote = if is_granted { vote } else { vote_for_nobody(term) };
                 Ok(VoteResponse::new(vote, last_log_id, is_granted))

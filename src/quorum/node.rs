@@ -168,7 +168,7 @@ async fn start_raft(
         cluster_id: Some(config.cluster_id),
         origin: log.lock().effective_origin(key),
     };
-    let lease = Lease::new(key, env.clock.clone());
+    let lease = Lease::new(key, env.clock.clone(), config.member.timeouts.promise());
     let peers = Peers::new(&config.member, local, env);
     let (later_terms, reported_terms) = watch::channel(LaterTerm::default());
     let network = QuorumNetwork { peers: peers.clone(), lease: lease.clone(), log, later_terms };
@@ -274,9 +274,9 @@ fn raft_config() -> Config {
     let call_timeout_ms = RAFT_CALL_TIMEOUT.as_millis() as u64;
     Config {
         cluster_name: "ottla".to_owned(),
-        // The limit of a vote request, and openraft's own lease, which has to be the longer one.
-        election_timeout_min: 2_000,
-        election_timeout_max: 2_001,
+        // The limit of a vote request, and openraft's own lease, which `responder.rs` overrides.
+        election_timeout_min: call_timeout_ms,
+        election_timeout_max: call_timeout_ms + 1,
         heartbeat_interval: call_timeout_ms,
         install_snapshot_timeout: call_timeout_ms,
         send_snapshot_timeout: 0,

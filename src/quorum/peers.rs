@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,12 +14,11 @@ use super::codec::{self, DecodeError};
 use super::config::{MemberConfig, VoterSource};
 use super::message::{Message, Refusal, Request, Response, Sender, VersionRange};
 use super::origin::Origin;
+use super::timeouts::QuorumTimeouts;
 use super::types::{Membership, ReplicaKey};
 use ottla_base::common::lock;
 use ottla_base::env::{Env, Instant};
 
-/// The time limit of a call that is answered from memory.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// What is known about addresses is forgotten when there are this many.
 const KNOWN_ADDRESSES_MAX: usize = 256;
 
@@ -91,10 +90,12 @@ pub(super) struct CallOutcome {
 pub(super) struct Peers {
     pub env: Env,
     pub voters: VoterSource,
+    pub timeouts: QuorumTimeouts,
     transport: Arc<dyn QuorumTransport>,
     state: Mutex<PeersState>,
     /// Notifies all waiters when a member calls that hears no leader, so that retries need not wait.
     pub on_member_return: Notify,
+    pub first_answer_at: OnceLock<Instant>,
 }
 
 struct PeersState {
@@ -127,12 +128,19 @@ pub(super) fn is_usable_address(address: &str) -> bool {
 
 impl Peers {
     pub fn new(config: &MemberConfig, local: Sender, env: Env) -> Arc<Self> {
-        Self::with_transport(config.voters.clone(), config.transport.clone(), local, env)
+        Self::with_transport(
+            config.voters.clone(),
+            config.transport.clone(),
+            config.timeouts,
+            local,
+            env,
+        )
     }
 
     pub fn with_transport(
         voters: VoterSource,
         transport: Arc<dyn QuorumTransport>,
+        timeouts: QuorumTimeouts,
         local: Sender,
         env: Env,
     ) -> Arc<Self> {
@@ -140,9 +148,11 @@ impl Peers {
         Arc::new(Self {
             env,
             voters,
+            timeouts,
             transport,
             state: Mutex::new(state),
             on_member_return: Notify::new(),
+            first_answer_at: OnceLock::new(),
         })
     }
 
@@ -275,6 +285,7 @@ impl Peers {
             }
             _ => {
                 self.note_address(&response.sender);
+                self.first_answer_at.get_or_init(|| self.env.clock.now());
                 Ok(response)
             }
         }
@@ -291,7 +302,7 @@ impl Peers {
         for target in targets {
             let (peers, request, outcomes) = (self.clone(), request.clone(), outcomes.clone());
             self.env.tasks.spawn_control(async move {
-                let result = peers.call(&target, request, CALL_TIMEOUT).await;
+                let result = peers.call(&target, request, peers.timeouts.call()).await;
                 // The caller may have heard enough.
                 let _ = outcomes.send(CallOutcome { target, result });
             });

@@ -9,7 +9,9 @@ use ottla_base::env::{Clock, Instant};
 
 /// The longest pause between connections to a node that cannot be reached, or closes them at once.
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection that lasts this long was not closed at once.
+const LASTING_TIME: Duration = Duration::from_secs(2);
 
 /// How the last connection to a process ended.
 #[derive(Debug, Clone, Copy)]
@@ -39,12 +41,12 @@ impl ProcessWatch {
         End: Future<Output = bool>,
     {
         loop {
-            let deadline = clock.deadline_in(CONNECT_TIMEOUT);
-            match clock.timeout_at(deadline, hold()).await {
+            let start = clock.now();
+            match clock.timeout_at(start + CONNECT_TIMEOUT, hold()).await {
                 Some(Ok(end)) => {
                     let was_orderly = end.await;
                     self.disconnection = Some(Disconnection { at: clock.now(), was_orderly });
-                    if clock.now() > deadline {
+                    if clock.now() > start + LASTING_TIME {
                         self.backoff = RetryBackoff::default();
                     }
                 }

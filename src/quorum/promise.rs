@@ -1,7 +1,7 @@
 //! A member's side of the lease, and so the rules for when it may vote or stand.
 //!
 //! A follower that answers its leader promises to help elect nobody, itself included, for
-//! [`PROMISE`]. The promise ends early only if that leader says that it has resigned, or its
+//! a time that it tells that leader. The promise ends early only if that leader says that it has resigned, or its
 //! process has ended (`leader_watch.rs`). It must outlast a restart, so it is given only to the
 //! leader in the durable vote, and a member that starts with such a vote assumes that it has just
 //! promised.
@@ -15,11 +15,11 @@ use tokio::sync::Notify;
 
 use super::lease::Lease;
 use super::log_store::SharedRaftLog;
+use super::timeouts::PROMISE_MIN;
 use super::types::{ReplicaKey, Vote};
 use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant};
 
-pub(super) const PROMISE: Duration = Duration::from_secs(1);
 /// For this long after a member begins to stand, candidates give way to each other so that they do
 /// not split the vote. Later they do not, since the one that is favoured may be unable to win.
 const CONTEST: Duration = Duration::from_millis(250);
@@ -29,6 +29,7 @@ pub(super) struct Promises {
     clock: Clock,
     log: SharedRaftLog,
     lease: Arc<Lease>,
+    length: Duration,
     state: Mutex<PromiseState>,
     /// Notified when this member may have to stand sooner than it planned.
     pub wake_candidate: Notify,
@@ -43,14 +44,14 @@ struct PromiseState {
     dead_leader: Option<(u64, Instant)>,
     /// This member will never lead in this term or an earlier one.
     resigned_term: u64,
-    /// While a vote is on its way to the disk, no promise can be given.
+    /// While a vote is on its way to the disk, no promise or pre-vote can be given.
     is_voting: bool,
     is_stopped: bool,
     /// This member lets others stand until then.
     deferred_until: Instant,
     /// This member waits for the votes of its own election until then.
     electing_until: Instant,
-    /// When this member first stood since it last had a leader.
+    /// When this member first stood since its last leader or election.
     standing_since: Option<Instant>,
     has_given_way: bool,
 }
@@ -88,18 +89,27 @@ impl Promises {
         clock: Clock,
         log: SharedRaftLog,
         lease: Arc<Lease>,
+        length: Duration,
         vote_before_restart: Option<Vote>,
     ) -> Self {
         let mut state = PromiseState::default();
         if let Some(vote) = vote_before_restart {
             let term = vote.leader_id.term;
             let leader = vote.leader_id.voted_for.filter(|key| vote.committed && *key != local);
-            let expires_at = clock.deadline_in(PROMISE);
+            let expires_at = clock.deadline_in(length);
             state.promise =
                 leader.map(|leader| Promise { leader, term, expires_at, is_assumed: true });
             state.resigned_term = term;
         }
-        Self { local, clock, log, lease, state: Mutex::new(state), wake_candidate: Notify::new() }
+        Self {
+            local,
+            clock,
+            log,
+            lease,
+            length,
+            state: Mutex::new(state),
+            wake_candidate: Notify::new(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, PromiseState> {
@@ -129,7 +139,7 @@ impl Promises {
         self.binding_promise(&self.lock()).filter(|promise| !promise.is_assumed)
     }
 
-    /// Promises the leader of `term` another [`PROMISE`], if that is allowed.
+    /// Renews the promise to the leader of `term`, if that is allowed.
     pub fn renew(&self, leader: ReplicaKey, term: u64) -> bool {
         let mut state = self.lock();
         let is_durable = self.log.lock().vote == Some(Vote::new_committed(term, leader));
@@ -139,7 +149,7 @@ impl Promises {
         if state.dead_leader.is_some_and(|(dead, until)| dead == term && self.clock.now() < until) {
             return false;
         }
-        let expires_at = self.clock.deadline_in(PROMISE);
+        let expires_at = self.clock.deadline_in(self.length);
         state.promise = Some(Promise { leader, term, expires_at, is_assumed: false });
         state.forget_contest();
         true
@@ -162,7 +172,7 @@ impl Promises {
     pub fn presume_dead(&self, leader: ReplicaKey, term: u64) {
         let mut state = self.lock();
         if state.promise.take_if(|it| it.leader == leader && it.term == term).is_some() {
-            state.dead_leader = Some((term, self.clock.deadline_in(PROMISE)));
+            state.dead_leader = Some((term, self.clock.deadline_in(PROMISE_MIN)));
             self.wake_candidate.notify_one();
         }
     }
@@ -188,11 +198,13 @@ impl Promises {
         state.deferred_until = state.deferred_until.max(self.clock.deadline_in(delay));
     }
 
-    /// Gives this member's own election `timeout` to finish, in which it neither stands again nor
-    /// encourages another to.
+    /// Gives this member's own election `timeout` to finish, in which it encourages no other to stand.
     pub fn await_votes(&self, timeout: Duration) {
-        self.defer(timeout);
-        self.lock().electing_until = self.clock.deadline_in(timeout);
+        let mut state = self.lock();
+        state.electing_until = self.clock.deadline_in(timeout);
+        // After a split vote, the candidates give way to each other again.
+        state.standing_since = None;
+        state.has_given_way = false;
     }
 
     /// Lets this member stand at once, because the leader has named it as its successor.
@@ -221,7 +233,7 @@ impl Promises {
     pub fn grant_pre_vote(&self, is_favoured: bool) -> bool {
         let mut state = self.lock();
         let now = self.clock.now();
-        if !self.is_free(&state) || now < state.electing_until {
+        if !self.is_free(&state) || state.is_voting || now < state.electing_until {
             return false;
         }
         if !is_favoured && state.standing_since.is_some_and(|since| now - since < CONTEST) {

@@ -17,6 +17,7 @@ use super::error::QuorumError;
 use super::message::{Message, Request, Response, Sender};
 use super::peers::{CallError, CallTarget, Peers, QuorumTransport, is_usable_address};
 use super::stored_log::StoredLog;
+use super::timeouts::QuorumTimeouts;
 use super::types::{Proposal, RaftEntry, ReplicaKey, Vote, is_majority, log_id, term_to_epoch};
 use super::wal;
 use ottla_base::common::Offset;
@@ -24,7 +25,8 @@ use ottla_base::env::Env;
 use ottla_base::machine::JournalBatch;
 
 /// A slow controller must not pass for a lost one.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+/// A controller that is merely slow to find must not pass for one that is lost.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// What is at the address of another controller. The texts continue "it …".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -74,12 +76,13 @@ impl StoredLog {
         addresses.retain(|it| is_usable_address(it) && Some(it) != self.members.get(&self.owner));
         let origin = self.log.effective_origin(self.owner);
         let local = Sender { key: self.owner, origin, ..Sender::default() };
-        let peers = Peers::with_transport(voters, transport, local, env.clone());
+        let timeouts = QuorumTimeouts { request: SURVEY_TIMEOUT, ..QuorumTimeouts::default() };
+        let peers = Peers::with_transport(voters, transport, timeouts, local, env.clone());
         let mut findings = BTreeMap::new();
-        for address in addresses {
-            let target = CallTarget::anybody_at(&address);
-            let result = peers.call(&target, Request::Hello, SURVEY_TIMEOUT).await;
-            findings.insert(address, self.judge(result));
+        let targets = addresses.iter().map(|address| CallTarget::anybody_at(address));
+        let mut outcomes = peers.call_all(targets, &Request::Hello);
+        while let Some(outcome) = outcomes.recv().await {
+            findings.insert(outcome.target.address, self.judge(outcome.result));
         }
         findings
     }

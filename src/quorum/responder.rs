@@ -16,8 +16,7 @@ use super::message::{
     AppendRequest, HeartbeatResponse, HelloResponse, Refusal, Request, Response, Sender,
     SnapshotRequest,
 };
-use super::peers::CALL_TIMEOUT;
-use super::promise::PROMISE;
+use super::timeouts::PROMISE_MIN;
 use super::types::{
     LogId, ReplicaKey, SnapshotMeta, Vote, empty_snapshot, has_sole_voter, is_voter,
 };
@@ -181,6 +180,7 @@ impl Member {
         }
         HeartbeatResponse {
             has_promised,
+            promise_extension_ms: (self.peers.timeouts.promise() - PROMISE_MIN).as_millis() as u32,
             needs_append: !has_promised
                 || !*self.is_verified.borrow()
                 || self.state.last_applied() < committed,
@@ -196,7 +196,7 @@ impl Member {
         if term < own_term || term > own_term + TERM_STEP_MAX || Some(term) < known_term {
             return;
         }
-        let expires_at = self.env.clock.deadline_in(PROMISE);
+        let expires_at = self.env.clock.deadline_in(self.peers.timeouts.promise());
         *lock(&self.leader_hint) = Some(LeaderHint { leader, term, expires_at });
         if known_term != Some(term) {
             self.gate.wake_monitor.notify_one();
@@ -220,7 +220,8 @@ impl Member {
             let member = self.clone();
             self.spawn(async move {
                 let Some(target) = member.peers.targets([leader]).pop() else { return };
-                let result = member.peers.call(&target, Request::Hello, CALL_TIMEOUT).await;
+                let result =
+                    member.peers.call(&target, Request::Hello, member.peers.timeouts.call()).await;
                 let mut probe = lock(&member.leader_probe);
                 if probe.term == term {
                     probe.failures = if result.is_ok() { 0 } else { probe.failures + 1 };
@@ -272,6 +273,7 @@ impl Member {
     ) -> Result<Response, Refusal> {
         let _voting = self.promises.begin_vote(candidate).ok_or(Refusal::Promised)?;
         let position = self.judged_position(candidate, last_log_id);
+        let start = self.env.clock.now();
         let ask = || self.raft.vote(VoteRequest::new(Vote::new(term, candidate), position));
         let mut response = ask().await.map_err(|_| Refusal::NotReady)?;
         let was_elected_meanwhile = response.vote.leader_id.voted_for == Some(self.key)
@@ -285,7 +287,8 @@ impl Member {
             response = ask().await.map_err(|_| Refusal::NotReady)?;
         }
         if response.vote_granted {
-            self.promises.defer(CANDIDATE_HEAD_START);
+            let head_start = CANDIDATE_HEAD_START.max(self.peers.timeouts.election);
+            self.promises.defer(head_start + self.time_for_syncs(start));
         }
         Ok(Response::Vote {
             is_granted: response.vote_granted,

@@ -115,6 +115,7 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
             voters: VoterSource::Static(Vec::new()),
             founding: Founding::Alone,
             replacement_delay: Duration::from_secs(9),
+            timeouts: Default::default(),
             transport: Arc::new(ForbiddenTransport),
             inbox: QuorumInbox::default(),
         },

@@ -288,7 +288,8 @@ impl WalFile {
     }
 }
 
-type WalJob = Box<dyn FnOnce(&mut WalFile) + Send>;
+/// A job returns the step that tells its result.
+type WalJob = Box<dyn FnOnce(&mut WalFile) -> Box<dyn FnOnce() + Send> + Send>;
 
 /// A cloneable handle that submits jobs to the writer. The thread exits when the last handle is
 /// dropped.
@@ -296,6 +297,9 @@ type WalJob = Box<dyn FnOnce(&mut WalFile) + Send>;
 pub(super) enum WalWriter {
     Thread(mpsc::Sender<WalJob>),
     Inline(Arc<Mutex<WalFile>>),
+    /// Stands for the thread in a simulated process, whose disk takes time.
+    #[cfg(feature = "testing")]
+    Task(tokio::sync::mpsc::UnboundedSender<WalJob>),
 }
 
 impl WalWriter {
@@ -305,12 +309,25 @@ impl WalWriter {
     /// The OS error if the thread cannot be spawned.
     pub fn start(mut file: WalFile, write_mode: WalWriteMode, tasks: &Tasks) -> io::Result<Self> {
         match write_mode {
+            #[cfg(feature = "testing")]
+            WalWriteMode::Inline if ottla_base::env::SimProcess::current().is_some() => {
+                let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel::<WalJob>();
+                tasks.spawn_data(async move {
+                    while let Some(job) = receiver.recv().await {
+                        let report = job(&mut file);
+                        // The time of the job's calls passes here.
+                        tokio::task::yield_now().await;
+                        report();
+                    }
+                });
+                Ok(Self::Task(sender))
+            }
             WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(file)))),
             WalWriteMode::DedicatedThread => {
                 let (sender, receiver) = mpsc::channel::<WalJob>();
                 tasks.spawn_thread("quorum-log", move || {
                     while let Ok(job) = receiver.recv() {
-                        job(&mut file);
+                        job(&mut file)();
                     }
                 })?;
                 Ok(Self::Thread(sender))
@@ -320,10 +337,25 @@ impl WalWriter {
 
     /// Schedules `job` to run after all previously submitted jobs.
     pub fn submit(&self, job: impl FnOnce(&mut WalFile) + Send + 'static) {
+        self.submit_and_report(job, drop);
+    }
+
+    /// Like [`Self::submit`], and passes the job's result to `report`.
+    pub fn submit_and_report<R: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut WalFile) -> R + Send + 'static,
+        report: impl FnOnce(R) + Send + 'static,
+    ) {
+        let job: WalJob = Box::new(move |file| {
+            let result = job(file);
+            Box::new(move || report(result))
+        });
         match self {
             // The thread keeps receiving while any sender exists, and this is one.
-            Self::Thread(sender) => drop(sender.send(Box::new(job))),
-            Self::Inline(file) => job(&mut lock(file)),
+            Self::Thread(sender) => drop(sender.send(job)),
+            Self::Inline(file) => job(&mut lock(file))(),
+            #[cfg(feature = "testing")]
+            Self::Task(sender) => drop(sender.send(job)),
         }
     }
 
@@ -336,10 +368,8 @@ impl WalWriter {
         job: impl FnOnce(&mut WalFile) -> io::Result<R> + Send + 'static,
     ) -> io::Result<R> {
         let (sender, receiver) = oneshot::channel();
-        self.submit(move |file| {
-            // The caller may have been cancelled; the job has run regardless.
-            let _ = sender.send(job(file));
-        });
+        // The caller may have been cancelled; the job has run regardless.
+        self.submit_and_report(job, move |result| drop(sender.send(result)));
         receiver.await.unwrap_or_else(|_| Err(io::Error::other("the metadata log writer exited")))
     }
 }

@@ -3,12 +3,30 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use super::import::{ImportedMetadata, InitialVoters};
 use ottla_base::common::HostAndPort;
 use ottla_config::{BrokerConfig, Voter};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
-use ottla_quorum::{Contact, Founding, VoterSource};
+use ottla_quorum::{Contact, Founding, QuorumTimeouts, VoterSource};
+
+/// Kafka's defaults do not apply, because they would slow a failover down.
+pub fn quorum_timeouts(config: &BrokerConfig) -> QuorumTimeouts {
+    let node = &config.node;
+    let if_set = |key, timeout| if config.is_explicit(key) { timeout } else { Duration::ZERO };
+    QuorumTimeouts {
+        election: if_set(
+            "controller.quorum.election.timeout.ms",
+            node.controller_quorum_election_timeout,
+        ),
+        fetch: if_set("controller.quorum.fetch.timeout.ms", node.controller_quorum_fetch_timeout),
+        request: if_set(
+            "controller.quorum.request.timeout.ms",
+            node.controller_quorum_request_timeout,
+        ),
+    }
+}
 
 /// As in Kafka, `controller.quorum.voters` takes precedence over the bootstrap servers.
 /// The initial controllers are contacts too, whatever the bootstrap servers are.

@@ -343,3 +343,24 @@ fn a_leader_whose_disk_hangs_during_a_purge_lets_another_lead() {
         cluster.converge().await;
     });
 }
+
+/// The test's cluster asserts that two never lead at once.
+#[test]
+fn a_lease_is_longer_only_where_the_leader_and_its_followers_have_a_longer_timeout() {
+    for (patient, leads_on) in [(&[1, 2, 3][..], true), (&[1], false), (&[2, 3], false)] {
+        on_virtual_time(async {
+            let mut cluster = TestCluster::new(1);
+            for id in 1..=3 {
+                let fetch = ms(if patient.contains(&id) { 5_000 } else { 1 });
+                cluster.add(id, static_voters(&[1, 2, 3])).timeouts.fetch = fetch;
+                cluster.start(id);
+            }
+            assert_eq!(cluster.commit().await, 1);
+            cluster.sleep(ms(1_000)).await;
+            cluster.isolate(1);
+            cluster.sleep(ms(4_000)).await;
+            assert_eq!(cluster.leader() == Some(1), leads_on, "{patient:?}");
+            cluster.wait_for_leader_other_than(1).await;
+        });
+    }
+}

@@ -157,6 +157,7 @@ struct TestNode {
     voters: VoterSource,
     founding: Founding,
     write_mode: WalWriteMode,
+    timeouts: crate::QuorumTimeouts,
     disk: SimFiles,
     /// These two stand for its `meta.properties`.
     directory_id: Uuid,
@@ -216,6 +217,7 @@ impl TestCluster {
             voters,
             founding: Founding::WithContacts,
             write_mode: WalWriteMode::Inline,
+            timeouts: Default::default(),
             disk: empty_disk(),
             directory_id: self.env.random.uuid(),
             cluster_id: Arc::default(),
@@ -247,6 +249,7 @@ impl TestCluster {
             voters: node.voters.clone(),
             founding: node.founding.clone(),
             replacement_delay: REPLACEMENT_DELAY,
+            timeouts: node.timeouts,
             transport: Arc::new(MemoryTransport {
                 links,
                 id,

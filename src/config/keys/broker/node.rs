@@ -55,6 +55,15 @@ config_keys! {
     /// Whether a controller that finds a quorum through the bootstrap servers makes itself a voter.
     controller_quorum_auto_join_enable: bool = "false", Any;
         key "controller.quorum.auto.join.enable", dynamic ReadOnly;
+    /// If set, the least time that a candidate waits for votes. Slow disks lengthen that by themselves.
+    controller_quorum_election_timeout: Duration = "1000", AtLeast(0);
+        key "controller.quorum.election.timeout.ms", dynamic ReadOnly;
+    /// If set, how long controllers bear each other's silence before an election. It is at least 1 s.
+    controller_quorum_fetch_timeout: Duration = "2000", AtLeast(0);
+        key "controller.quorum.fetch.timeout.ms", dynamic ReadOnly;
+    /// If set, the least time that a controller waits for another's answer.
+    controller_quorum_request_timeout: Duration = "2000", AtLeast(0);
+        key "controller.quorum.request.timeout.ms", dynamic ReadOnly;
     /// Directory of the metadata log. Defaults to the first of `log.dirs`.
     metadata_log_dir: Option<String> = null, Any;
         key "metadata.log.dir", dynamic ReadOnly;

@@ -29,7 +29,7 @@ config_keys! {
     /// How long a follower's fetch waits for records.
     replica_fetch_wait_max_ms: i32 = "500", Any;
         key "replica.fetch.wait.max.ms", dynamic ReadOnly;
-    /// How much longer a follower waits for its leader's response before it reconnects.
+    /// How much longer a leader may send no byte before its follower reconnects. It is 10 s unless set.
     replica_socket_timeout: Duration = "30000", Any;
         key "replica.socket.timeout.ms", dynamic ReadOnly;
     /// `org.apache.kafka.common.replica.RackAwareReplicaSelector` sends a consumer to a follower in

@@ -24,11 +24,8 @@ untyped_keys! {
     CLUSTER, NotImplemented;
 
     "controller.quorum.election.backoff.max.ms": Int = "1000", AtLeast(0), ReadOnly;
-    "controller.quorum.election.timeout.ms": Int = "1000", AtLeast(0), ReadOnly;
     "controller.quorum.fetch.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
     "controller.quorum.fetch.snapshot.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
-    "controller.quorum.fetch.timeout.ms": Int = "2000", AtLeast(0), ReadOnly;
-    "controller.quorum.request.timeout.ms": Int = "2000", AtLeast(0), ReadOnly;
     "controller.quorum.retry.backoff.ms": Int = "20", AtLeast(0), ReadOnly;
     "controller.socket.timeout.ms": Int = "30000", Any, ReadOnly;
     "log.dir.failure.timeout.ms": Long = "30000", AtLeast(1), ReadOnly;

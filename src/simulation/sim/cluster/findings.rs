@@ -26,10 +26,6 @@ pub const KNOWN_FAULTS: &[(&str, &str)] = &[
      r"^broker \d has cut its log .* with tiering turned off and on, among 1 replicas, after the loss Some\(FileDamage\)$"),
     ("a refill from the backup aborts a live transaction",
      r"^a refill has aborted a transaction at .* with a backup, among 1 replicas,"),
-    ("slow syncs stop an election",
-     r"^with Syncs\((500ms|1s)\), no controller is active"),
-    ("slow look-ups stop a failover",
-     r"^with Lookups\((700ms|5s)\), (no controller is active|a partition takes no writes) after 60s$"),
 ];
 
 #[derive(Default)]

@@ -130,16 +130,18 @@ fn waiting_nodes_name_the_command_that_brings_a_lost_majority_back() {
             cluster.fill_topic("t").await;
             cluster.clock.sleep(SECOND).await;
             cluster.kill(&[2, 3]).await;
+            let is_advised = |it: &SimCluster| {
+                it.warnings.of(1).iter().any(|line| line.contains("recover-quorum"))
+            };
+            cluster.clock.sleep(12 * SECOND).await;
+            assert!(!is_advised(cluster), "silence is no evidence of a loss");
             cluster.excuse_lost_metadata();
             for node in [2, 3] {
                 cluster.wipe(node).await;
                 cluster.start(node).await;
             }
             cluster.clock.sleep(12 * SECOND).await;
-            for node in 1..=3 {
-                let warnings = cluster.warnings.of(node);
-                assert!(warnings.iter().any(|line| line.contains("recover-quorum")), "{node}");
-            }
+            assert!(is_advised(cluster));
             cluster.stop(&[1]).await;
             let report = cluster.recover_quorum(1, true).await;
             assert_eq!(report.refusal, None);

@@ -42,6 +42,7 @@ mod replication_scenarios;
 mod scenarios;
 mod search;
 mod shares;
+mod slowness_scenarios;
 mod tiering;
 mod topics;
 mod topology;

@@ -22,6 +22,7 @@ enum Slowness {
     Syncs(Duration),
     Lookups(Duration),
     Links(Duration),
+    RoundTrips(Duration),
 }
 
 impl Run<'_> {
@@ -227,6 +228,7 @@ impl Run<'_> {
         let unit = Duration::from_millis(self.plan.has(Feature::SlowWorld).into());
         self.set_speed(Slowness::Syncs(2 * unit));
         self.set_speed(Slowness::Lookups(40 * unit));
+        self.set_speed(Slowness::RoundTrips(Duration::ZERO));
         self.set_speed(Slowness::Links(self.link_delay_max + 15 * unit));
     }
 
@@ -240,6 +242,7 @@ impl Run<'_> {
                 .for_each(|it| cluster.disk(*it).set_sync_duration(time)),
             Slowness::Lookups(time) => cluster.network.set_lookup_duration(time),
             Slowness::Links(time) => cluster.network.set_delay_max(time),
+            Slowness::RoundTrips(time) => cluster.network.set_round_trip(time),
         }
     }
 
@@ -251,6 +254,7 @@ impl Run<'_> {
         let slowness = match fault {
             Fault::SlowSyncs => Slowness::Syncs(time(&[20, 50, 500, 1_000])),
             Fault::SlowLookups => Slowness::Lookups(time(&[50, 100, 700, 5_000])),
+            _ if self.random.below(2) == 0 => Slowness::RoundTrips(time(&[100, 300])),
             _ => Slowness::Links(time(&[20, 50, 150])),
         };
         tracing::info!(?slowness);
