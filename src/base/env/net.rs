@@ -222,13 +222,16 @@ impl Stream {
         slice: &FileSlice,
         count: usize,
     ) -> Poll<io::Result<usize>> {
-        let sent = match (self, slice.file.as_fd()) {
-            (Self::Tcp(stream), Some(file)) if !IS_PORTABLE => poll_io(stream, cx, |fd| {
+        let mut sent = match (&*self, slice.file.as_fd()) {
+            (Self::Tcp(stream), Some(file)) if !IS_PORTABLE => ready!(poll_io(stream, cx, |fd| {
                 slice.access(|_| platform::send_file(fd, file, slice.position, count))
-            }),
-            (stream, _) => stream.poll_copy_file(cx, slice, count),
+            })),
+            _ => Err(io::ErrorKind::Unsupported.into()),
         };
-        match ready!(sent)? {
+        if sent.as_ref().is_err_and(is_refusal_of_sendfile) {
+            sent = ready!(self.poll_copy_file(cx, slice, count));
+        }
+        match sent? {
             0 => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
             count => Poll::Ready(Ok(count)),
         }
@@ -257,6 +260,12 @@ impl Stream {
 
 /// The maximum size of one write when a file is sent without `sendfile`.
 const COPY_CHUNK_BYTES: usize = 64 << 10;
+
+/// Some file systems lack `sendfile`, and some sandboxes forbid it.
+fn is_refusal_of_sendfile(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported)
+}
 
 /// Runs `io` once the socket is writable, retrying on `WouldBlock` and `Interrupted`.
 fn poll_io(
@@ -352,6 +361,21 @@ mod tests {
             panic!("not connected")
         };
         assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_file_that_sendfile_refuses_is_copied() {
+        use crate::env::{Files, OpenMode};
+        let net = Net::default();
+        let listener = net.bind("127.0.0.1:0".parse().unwrap()).unwrap().listen().unwrap();
+        let mut stream = net.connect_to(listener.local_addr().unwrap()).await.unwrap();
+        let file = Files::Real.open("/proc/self/cmdline".as_ref(), OpenMode::Read).unwrap();
+        let slice = FileSlice::new(file.into(), 0, 3);
+        assert_eq!(
+            std::future::poll_fn(|cx| stream.poll_send_file(cx, &slice, 3)).await.unwrap(),
+            3
+        );
     }
 
     #[tokio::test]
