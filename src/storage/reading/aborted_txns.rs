@@ -75,7 +75,10 @@ impl ReadPlan {
         let segment = self.view.segment(first);
         let until = self.view.read(|| {
             let upper_bound = match segment.sealed {
-                Some(_) => index::first_from_position(&segment.file.offset_index()?, end),
+                Some(_) => {
+                    let search = |entries: &[u8]| index::first_from_position(entries, end);
+                    segment.file.search_index(FileKind::OffsetIndex, search)?.flatten()
+                }
                 None => active.upper_bound,
             };
             upper_bound.map_or(Ok(None), |entry| verified_index_offset(segment, entry))

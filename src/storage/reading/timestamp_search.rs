@@ -110,7 +110,8 @@ impl TimestampSearch {
     ) -> Result<Option<TimestampAndOffset>, DiskError> {
         let from = match segment.sealed {
             Some(sealed) => {
-                let entry = lookup::<TimeEntry>(&segment.file.time_index()?, self.timestamp);
+                let search = |entries: &[u8]| lookup::<TimeEntry>(entries, self.timestamp);
+                let entry = segment.file.search_index(FileKind::TimeIndex, search)?.flatten();
                 let indexed_position =
                     entry.map(|entry| sealed.locate_time_entry(&entry)).transpose()?;
                 indexed_position.flatten().unwrap_or(0)

@@ -51,12 +51,12 @@ impl SealedSegment {
             return Ok(*cached);
         }
         let none = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: self.base_offset() };
-        let max = match last_entry::<TimeEntry>(&self.file.time_index()?) {
-            Some(entry) if self.locate_time_entry(&entry)?.is_some() => {
+        let max = match self.file.search_index(FileKind::TimeIndex, last_entry::<TimeEntry>)? {
+            Some(Some(entry)) if self.locate_time_entry(&entry)?.is_some() => {
                 self.resolve_time_entry(&entry)
             }
-            Some(_) => self.scan_max_timestamp(none)?,
-            None => none,
+            Some(None) => none,
+            _ => self.scan_max_timestamp(none)?,
         };
         Ok(*self.max_timestamp.get_or_init(|| max))
     }
@@ -132,8 +132,10 @@ impl SealedSegment {
     pub(crate) fn is_cut_short(&self) -> Result<bool, DiskError> {
         let reaches = |offset| self.reaches(offset);
         let lacks_indexed_offset = || {
-            let by_offset = last_entry::<OffsetEntry>(&self.file.offset_index()?);
-            let by_time = last_entry::<TimeEntry>(&self.file.time_index()?);
+            let by_offset =
+                self.file.search_index(FileKind::OffsetIndex, last_entry::<OffsetEntry>)?.flatten();
+            let by_time =
+                self.file.search_index(FileKind::TimeIndex, last_entry::<TimeEntry>)?.flatten();
             match by_offset.map(|it| it.relative_offset).max(by_time.map(|it| it.relative_offset)) {
                 Some(last) => reaches(self.base_offset() + i64::from(last)).map(|found| !found),
                 None => Ok(false),
@@ -152,8 +154,10 @@ impl SealedSegment {
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn position_before(&self, offset: Offset) -> Result<u32, DiskError> {
         let relative = (offset - self.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
-        let entry = lookup::<OffsetEntry>(&self.file.offset_index()?, relative);
-        Ok(entry.map_or(0, |entry| entry.position).min(self.size_bytes))
+        let entry = self
+            .file
+            .search_index(FileKind::OffsetIndex, |it| lookup::<OffsetEntry>(it, relative))?;
+        Ok(entry.flatten().map_or(0, |entry| entry.position).min(self.size_bytes))
     }
 
     /// See [`super::segment::ActiveSegment::lookback_position`].
@@ -165,11 +169,12 @@ impl SealedSegment {
         offset: Offset,
         count: usize,
     ) -> Result<(u32, usize), DiskError> {
-        let entries = self.file.offset_index()?;
-        let before = previous_relative_offset(self.base_offset(), offset);
-        let before = index::count_up_to::<OffsetEntry>(&entries, before);
-        let (position, entry_count) =
-            step_back(before, count, |slot| index::entry_at(&entries, slot));
+        let relative = previous_relative_offset(self.base_offset(), offset);
+        let found = self.file.search_index(FileKind::OffsetIndex, |entries| {
+            let before = index::count_up_to::<OffsetEntry>(entries, relative);
+            step_back(before, count, |slot| index::entry_at(entries, slot))
+        });
+        let (position, entry_count) = found?.unwrap_or_default();
         Ok((position.min(self.size_bytes), entry_count))
     }
 }

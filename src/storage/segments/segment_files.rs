@@ -52,6 +52,16 @@ struct SegmentHandles {
     aborted_txns: Option<Arc<Vec<AbortedTxn>>>,
 }
 
+impl SegmentHandles {
+    fn index_mut(&mut self, kind: FileKind) -> &mut Option<Arc<MappedIndex>> {
+        match kind {
+            FileKind::OffsetIndex => &mut self.offset_index,
+            FileKind::TimeIndex => &mut self.time_index,
+            _ => unreachable!("only these two are mapped"),
+        }
+    }
+}
+
 impl SegmentFiles {
     pub(crate) fn new(
         files: Files,
@@ -312,27 +322,28 @@ impl SegmentFiles {
         })
     }
 
-    /// The offset index of a sealed segment.
-    pub(crate) fn offset_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
-        let handles = lock(&self.handles);
-        if let Some(map) = &handles.offset_index {
-            self.recently_used.store(true, Ordering::Relaxed);
-            return Ok(map.clone());
+    /// Runs `search` on the offset or time index of a sealed segment. Returns `None` if the disk
+    /// cannot supply that. The caller then scans the data, which shows whether the whole disk has failed.
+    pub(crate) fn search_index<T>(
+        self: &Arc<Self>,
+        kind: FileKind,
+        search: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, DiskError> {
+        let result = self.index(kind)?.search(search);
+        if result.is_none() {
+            self.report_corrupt_index(kind);
         }
-        self.open_handle(handles, |handles| {
-            Ok(handles.offset_index.insert(self.map_index(FileKind::OffsetIndex)?).clone())
-        })
+        Ok(result)
     }
 
-    /// The time index of a sealed segment.
-    pub(crate) fn time_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
-        let handles = lock(&self.handles);
-        if let Some(map) = &handles.time_index {
+    fn index(self: &Arc<Self>, kind: FileKind) -> Result<Arc<MappedIndex>, DiskError> {
+        let mut handles = lock(&self.handles);
+        if let Some(map) = handles.index_mut(kind) {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
         }
         self.open_handle(handles, |handles| {
-            Ok(handles.time_index.insert(self.map_index(FileKind::TimeIndex)?).clone())
+            Ok(handles.index_mut(kind).insert(self.map_index(kind)?).clone())
         })
     }
 
