@@ -9,6 +9,7 @@ use super::error::ControllerError;
 use super::restore_topics::DeletedTopics;
 use super::security::TokenConfig;
 use ottla_base::common::BrokerId;
+use ottla_base::env::LetterCase;
 use ottla_config::{BrokerConfig, ConfigEntry};
 use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, FeatureRange, Image};
 
@@ -41,6 +42,8 @@ pub struct ControllerConfig {
     pub rules: Arc<dyn ConfigRules>,
     /// `None` without `--test`.
     pub deleted_topics: Option<Arc<DeletedTopics>>,
+    /// That of this node's disks, which the brokers' are likely to resemble.
+    pub letter_case: LetterCase,
 }
 
 impl ControllerConfig {
@@ -65,6 +68,7 @@ impl ControllerConfig {
             tokens: TokenConfig::new(config),
             rules: Arc::new(KafkaConfigRules::new(config.clone())),
             deleted_topics: None,
+            letter_case: LetterCase::Significant,
         }
     }
 }

@@ -44,8 +44,11 @@ impl ControllerRequest for CreateTopicsParams {
         if total > PARTITIONS_MAX {
             return ControllerResult::without_records(reject_all(self, SizeLimitError::Partitions));
         }
-        let collisions =
-            Collisions::find(self.topics.iter().map(|topic| &topic.name), image.topics());
+        let collisions = Collisions::find(
+            self.topics.iter().map(|topic| &topic.name),
+            image.topics(),
+            cx.inputs.letter_case,
+        );
         let mut plan = ControllerResult::without_records(Vec::with_capacity(topics.len()));
         for (topic, is_repeated) in topics {
             let result = if is_repeated {

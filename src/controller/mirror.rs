@@ -77,7 +77,11 @@ impl ControllerRequest for MirrorTopicsParams {
         if let Err(error) = self.validate(image, cx) {
             return ControllerResult::from_error(error);
         }
-        let collisions = Collisions::find(self.topics.iter().map(|it| &it.name), image.topics());
+        let collisions = Collisions::find(
+            self.topics.iter().map(|it| &it.name),
+            image.topics(),
+            cx.inputs.letter_case,
+        );
         let random = Random::seeded(cx.seed);
         let planner = Planner { request: self, image, cx, collisions, random };
         let mut plan = ControllerResult::without_records(Ok(None));

@@ -11,7 +11,7 @@ use super::error::NodeError;
 use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use super::remote::BucketOwner;
 use super::{NodeContext, SHUTDOWN_GRACE, client_quotas, controller_link, gauges};
-use crate::directories::dirs::ControllerDirs;
+use crate::directories::dirs::{ControllerDirs, letter_case};
 use crate::directories::import::ImportedMetadata;
 use crate::directories::membership;
 use crate::directories::metadata_dir::{ImportRollback, MetadataDir};
@@ -136,9 +136,7 @@ impl PendingController {
         if let Some(error) = committed.failure().borrow().clone() {
             return Err(error.into());
         }
-        let mut settings = ControllerConfig::new(config, own_broker.map(|broker| broker.id));
-        settings.deleted_topics = context.test_control.as_ref().map(|it| it.deleted_topics.clone());
-        let settings = Arc::new(ArcSwap::from_pointee(settings));
+        let settings = Arc::new(ArcSwap::from_pointee(controller_config(&context, own_broker)));
         let runtime =
             ottla_controller::new_runtime(quorum.clone(), committed.clone(), env.clone(), settings);
         let runtime = Arc::new(runtime);
@@ -185,6 +183,17 @@ impl PendingController {
 fn quorum_endpoint<'a>(context: &NodeContext, endpoints: &'a [Endpoint]) -> Option<&'a Endpoint> {
     let mut names = context.config.node.controller_listener_names.iter();
     names.find_map(|name| endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name)))
+}
+
+fn controller_config(
+    context: &NodeContext,
+    own_broker: Option<&RegisterBrokerParams>,
+) -> ControllerConfig {
+    ControllerConfig {
+        deleted_topics: context.test_control.as_ref().map(|it| it.deleted_topics.clone()),
+        letter_case: letter_case(&context.config, &context.env.files),
+        ..ControllerConfig::new(&context.config, own_broker.map(|broker| broker.id))
+    }
 }
 
 /// The first records of the cluster, in case this node founds one.

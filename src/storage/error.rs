@@ -100,9 +100,27 @@ impl DiskError {
     }
 
     /// Decides whether this error takes the log directory offline. Transient errors do not, and
-    /// neither does a single corrupt or deleted file.
+    /// neither does a single file that is corrupt, deleted or in use.
     pub fn fails_directory(&self) -> bool {
-        !(self.is_transient() || self.is_corruption() || self.is_deleted())
+        !(self.is_transient() || self.is_corruption() || self.is_deleted() || self.is_in_use())
+    }
+
+    /// NFS, FUSE and Windows keep a removed file in its directory for as long as it is open.
+    fn is_in_use(&self) -> bool {
+        self.source.kind() == io::ErrorKind::DirectoryNotEmpty
+    }
+
+    /// Creates the error for a new log whose path leads to that of another topic.
+    pub(crate) fn namesake(path: &Path) -> Self {
+        let reason = "this file system ignores case, and has the log of a topic whose name differs \
+            only in that; delete one of the topics";
+        let source = io::Error::new(io::ErrorKind::DirectoryNotEmpty, reason);
+        Self { operation: "create", path: path.to_owned(), source }
+    }
+
+    /// Windows also reports this for the renaming of a directory in which a file is open.
+    pub fn is_denied(&self) -> bool {
+        self.source.kind() == io::ErrorKind::PermissionDenied
     }
 
     /// Takes the directory offline whatever the cause, since only a startup can repair the files.

@@ -5,7 +5,7 @@
 //! `clippy.toml` forbids the underlying std and tokio calls elsewhere.
 //!
 //! - Time and randomness: `clock`, `random`.
-//! - Files: `files`, `files_dir`, `files_links`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
+//! - Files: `files`, `files_case`, `files_dir`, `files_links`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
 //!   errors).
 //! - Disks that are slow or hang: `disk`, `workers`, `call_timer`.
 //! - Network: `net`, `dialer`, `net_tls`, `net_wakeups`.
@@ -35,6 +35,7 @@ pub mod fault_sweep;
 mod faults;
 mod file_cache;
 mod files;
+mod files_case;
 mod files_dir;
 mod files_links;
 mod files_sim;
@@ -79,6 +80,7 @@ pub use disk::Disk;
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice, SliceSource};
 pub use files::{DirEntry, DiskSpace, File, Files, OpenMode, if_found};
+pub use files_case::LetterCase;
 pub use files_dir::Dir;
 pub use files_sim::SimFiles;
 pub use headroom::{Headroom, Reservation, Shortage};

@@ -245,6 +245,7 @@ pub(super) fn controller_config() -> ControllerConfig {
         tokens: security::TokenConfig::default(),
         rules: Arc::new(StubConfigRules),
         deleted_topics: None,
+        letter_case: ottla_base::env::LetterCase::Significant,
     }
 }
 

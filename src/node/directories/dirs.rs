@@ -14,14 +14,16 @@ use crate::directories::exists;
 use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
 use ottla_base::common::{BrokerId, CompactSort};
-use ottla_base::env::{Env, Files};
+use ottla_base::env::{Env, Files, LetterCase};
 use ottla_cluster::StartMode;
 use ottla_config::{BrokerConfig, KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 use ottla_metadata::Image;
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_quorum::Founding;
 use ottla_replica::is_assigned_directory;
-use ottla_storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, MetaProperties, StorageError};
+use ottla_storage::{
+    LockedDir, LogDir, LogDirOptions, LogDirOwner, META_PROPERTIES, MetaProperties, StorageError,
+};
 
 /// The directories of `log.dirs`.
 pub struct LogDirs {
@@ -60,6 +62,13 @@ impl ControllerDirs {
 pub fn metadata_parent(config: &BrokerConfig) -> PathBuf {
     let first = || PathBuf::from(&config.log.directories()[0]);
     config.node.metadata_log_dir.as_ref().map_or_else(first, PathBuf::from)
+}
+
+/// Case counts as ignored if any directory of this node ignores it.
+pub fn letter_case(config: &BrokerConfig, files: &Files) -> LetterCase {
+    let of_metadata = files.letter_case(&metadata_parent(config), METADATA_DIR_NAME);
+    let dirs = config.log.directories().iter().map(Path::new);
+    dirs.map(|dir| files.letter_case(dir, META_PROPERTIES)).fold(of_metadata, Ord::max)
 }
 
 /// The log directories, locked and inspected but not yet modified. A node without the broker role

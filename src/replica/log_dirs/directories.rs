@@ -285,8 +285,13 @@ impl LogDirectories {
         }
         if error.fails_directory() {
             self.take_offline(dir_index, &error.to_string());
-        } else if let Some(suppressed) = self.transient_warnings.try_acquire(self.env.clock.now().0)
-        {
+        } else {
+            self.warn_of_retry(dir_index, error);
+        }
+    }
+
+    fn warn_of_retry(&self, dir_index: usize, error: &DiskError) {
+        if let Some(suppressed) = self.transient_warnings.try_acquire(self.env.clock.now().0) {
             let dir = self.dirs[dir_index].storage().path().display();
             tracing::warn!(%dir, %error, suppressed, "disk operation failed and will be retried");
         }
@@ -355,7 +360,7 @@ impl LogDirectories {
                 let delay_ms = self.topics.defaults().file_delete_delay_ms;
                 self.schedule_removal(dir_index, delay_ms, DeletedFiles::Log(deleted));
             }
-            Err(error) if error.is_full() => match storage.remove_log(log) {
+            Err(error) if error.is_full() || error.is_denied() => match storage.remove_log(log) {
                 Ok(()) => self.record_log_removed(dir_index),
                 Err(error) => self.handle_dir_error(dir_index, &error),
             },
@@ -385,7 +390,8 @@ impl LogDirectories {
 
     pub(crate) fn remove_due_files(&self, dir_index: usize) {
         self.dirs[dir_index].remove_due_files(self.env.clock.now(), |error| {
-            self.handle_dir_error(dir_index, error)
+            // No log needs these files. If the disk has failed, its next write shows that.
+            self.warn_of_retry(dir_index, error)
         });
     }
 }

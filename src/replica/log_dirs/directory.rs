@@ -115,7 +115,7 @@ impl ManagedLogDir {
         lock(&self.pending_removals).iter().map(|(deadline, _)| *deadline).min()
     }
 
-    /// Removes the files that are due. A removal that fails transiently is rescheduled.
+    /// Removes the files that are due. A removal that fails is rescheduled.
     pub(super) fn remove_due_files(&self, now: Instant, on_error: impl Fn(&DiskError)) {
         const RETRY_BACKOFF: Duration = Duration::from_secs(1);
         let due: Vec<_> =
@@ -127,10 +127,39 @@ impl ManagedLogDir {
             };
             if let Err(error) = result {
                 on_error(&error);
-                if error.is_transient() {
-                    self.schedule_removal(now + RETRY_BACKOFF, files);
-                }
+                self.schedule_removal(now + RETRY_BACKOFF, files);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::testing::*;
+    use ottla_base::env::{FileOp, Files, SimFiles};
+
+    const EACCES: i32 = 13;
+    const EBUSY: i32 = 16;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_topic_is_deleted_although_its_renaming_or_its_first_removal_fails() {
+        for (calls_to_skip, errno) in [(0, EACCES), (1, EBUSY)] {
+            let disk = SimFiles::default();
+            let mut node = TestNode::with_dirs(Files::Sim(disk.clone()), &["/a", "/b"]);
+            node.create_topic("t", 1, 1, &[]);
+            node.wait_until_idle().await;
+            disk.inject_fault(FileOp::DirChange, calls_to_skip, errno);
+            node.delete_topic(1);
+            for _ in 0..2 {
+                node.env.clock.sleep(Duration::from_secs(60)).await;
+                node.replicas.log_dirs.remove_due_files(0);
+            }
+            assert_eq!((disk.faults_hit(), node.online_directory_ids().len()), (1, 2));
+            assert!(
+                !node.env.files.has_entry("/a".as_ref(), |it| it.name.starts_with("t-0")).unwrap()
+            );
         }
     }
 }

@@ -478,7 +478,7 @@ impl LogClaim<'_> {
             Err(error) => {
                 self.log_dirs.handle_dir_error(future.dir_index, &error);
                 // The log can serve under its present name. The next startup renames it.
-                error.is_transient().then_some(future)
+                (!error.fails_directory()).then_some(future)
             }
         }
     }

@@ -56,6 +56,7 @@ impl LogDir {
         let to = self.vacate_partition_dir(partition)?;
         self.remove_partition_dir(&to)?;
         let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
+        log.close_files();
         log.location().relocate(&to, false, rename)?;
         // Until the new name is durable, a startup would prefer the old log and cut what follows here.
         log.note_new_name();

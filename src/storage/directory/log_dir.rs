@@ -186,13 +186,22 @@ impl LogDir {
 
     /// Returns the path for a new log of `partition`, first renaming any non-empty predecessor to a
     /// stray directory. A deleted log can still be there if a transient error prevented its rename,
-    /// and the new log must not inherit its records.
+    /// and the new log must not inherit its records. Where case is ignored, the path may also lead
+    /// to the log of another topic, which is an error.
     pub(crate) fn vacate_partition_dir(
         &self,
         partition: &TopicPartition,
     ) -> Result<PathBuf, DiskError> {
         let dir = self.path.join(partition.to_string());
-        if exists(&self.context.files, &dir)? && self.has_records_or_foreign_files(&dir)? {
+        if !exists(&self.context.files, &dir)? {
+            return Ok(dir);
+        }
+        let name = partition.to_string();
+        let is_listed = self.context.files.has_entry(&self.path, |entry| entry.name == name);
+        if !is_listed.context("list", &self.path)? {
+            return Err(DiskError::namesake(&dir));
+        }
+        if self.has_records_or_foreign_files(&dir)? {
             let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
             tracing::warn!(
                 %partition, to = %to.display(),
@@ -280,11 +289,12 @@ impl LogDir {
         partition: &TopicPartition,
         log: &Log,
     ) -> Result<DeletedLog, DiskError> {
+        log.close_files();
         self.rename_to_deleted(partition, log.location())
     }
 
-    /// Removes a log at once, for when a full disk has no room for the longer name that
-    /// [`LogDir::delete_log`] gives it. The segments go first, so that a crash leaves no records
+    /// Removes a log at once, for when [`LogDir::delete_log`] finds no room for the longer name, or
+    /// may not rename it. The segments go first, so that a crash leaves no records
     /// without their topic id.
     ///
     /// # Errors
@@ -313,6 +323,7 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub fn mark_stray(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
+        log.close_files();
         self.rename_to_stray(partition, log.location())
     }
 
@@ -395,6 +406,14 @@ impl LogDir {
         &self,
     ) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, CachedCheckpoint>> {
         lock(&self.checkpoint_cache)
+    }
+}
+
+impl Log {
+    /// Windows renames no directory in which a file is open. Readers keep the files that they hold.
+    pub(super) fn close_files(&self) {
+        self.sealed().iter().for_each(|segment| segment.file.close());
+        self.active().file.close();
     }
 }
 

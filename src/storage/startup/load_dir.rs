@@ -153,7 +153,7 @@ impl LogDir {
             Ok(loaded)
         });
         let is_permission_error = |error: &StorageError| match error {
-            StorageError::Disk(error) => error.source.kind() == ErrorKind::PermissionDenied,
+            StorageError::Disk(error) => error.is_denied(),
             _ => false,
         };
         loaded.inspect_err(|error| {

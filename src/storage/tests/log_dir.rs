@@ -362,3 +362,19 @@ fn a_changed_config_reaches_running_logs() {
     append(&mut log, &batch(&[(NOW, "x")])).unwrap();
     assert_eq!(log.segment_count(), 2);
 }
+
+#[test]
+fn a_log_is_not_created_over_one_whose_name_differs_in_case() {
+    for record_count in [0, 3] {
+        let disk = TestDisk::new(small_config());
+        disk.sim.ignore_case();
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, record_count);
+        let namesake =
+            dir.create_log(&TopicPartition::new("ORDERS", 0), topic_id(), disk.config.clone(), NOW);
+        assert!(namesake.is_err_and(|error| !error.fails_directory()));
+        disk.shut_down(dir, log);
+        assert_eq!(disk.reopen(Some(7)).1.end_offset(), record_count as i64);
+    }
+}

@@ -109,6 +109,11 @@ impl SimFiles {
         self.state().is_full = is_full;
     }
 
+    #[cfg(any(test, feature = "testing"))]
+    pub fn ignore_case(&self) {
+        self.state().ignores_case = true;
+    }
+
     /// Lets files preallocate space, which they can then write to while the disk is full.
     #[cfg(any(test, feature = "testing"))]
     pub fn support_preallocation(&self) {

@@ -60,6 +60,8 @@ struct SimDisk {
     is_full: bool,
     /// Until a hard link is made, no file has several names.
     has_links: bool,
+    /// Paths lead to entries whose names differ in case.
+    ignores_case: bool,
     /// By inode, where the preallocated space ends. `None` if preallocation is not supported.
     allocated_ends: Option<BTreeMap<usize, usize>>,
     trace: TraceHash,
@@ -142,6 +144,7 @@ impl Default for SimFiles {
             powered_off: watch::Sender::new(false),
             is_full: false,
             has_links: false,
+            ignores_case: false,
             allocated_ends: None,
             trace: TraceHash::default(),
             #[cfg(any(test, feature = "testing"))]
@@ -220,7 +223,11 @@ impl SimDisk {
             let Inode::Dir { names, .. } = &self.inodes[inode] else {
                 return Err(not_found_error(path));
             };
-            inode = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found_error(path))?;
+            let entry = match self.ignores_case {
+                true => names.iter().find(|it| name.eq_ignore_ascii_case(it.0)).map(|it| it.1),
+                false => names.get(&*name.to_string_lossy()),
+            };
+            inode = *entry.ok_or_else(|| not_found_error(path))?;
         }
         Ok(inode)
     }

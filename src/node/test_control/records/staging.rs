@@ -9,8 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Header, Record, TestError};
+use crate::directories::dirs::letter_case;
 use ottla_base::common::{IntoBTree, TopicPartition, key_partition, quoted};
-use ottla_base::env::{Env, File, Files, OpenMode};
+use ottla_base::env::{Env, File, Files, LetterCase, OpenMode};
 use ottla_config::{BrokerConfig, CompressionType, TimestampType, TopicConfig};
 use ottla_controller::{check_topic_name, topic_collision_key};
 use ottla_metadata::{Image, METADATA_TOPIC, is_internal_topic};
@@ -65,6 +66,7 @@ pub struct Staging {
     topics: BTreeMap<Arc<str>, TargetTopic>,
     /// The existing and the new topics, by the key that no two may share.
     names: BTreeMap<String, Arc<str>>,
+    case: LetterCase,
     open_bytes: usize,
     store: BatchStore,
 }
@@ -86,10 +88,13 @@ struct OpenBatch {
 impl Staging {
     /// What does not fit in memory waits in a file in `dir`.
     pub fn new(image: Arc<Image>, config: Arc<BrokerConfig>, env: &Env, dir: &Path) -> Self {
-        let names = image.topics().names().map(|name| (topic_collision_key(name), name.clone()));
+        let case = letter_case(&config, &env.files);
+        let names =
+            image.topics().names().map(|name| (topic_collision_key(name, case), name.clone()));
         let path = dir.join(format!("{}.spool", env.random.uuid()));
         Self {
             names: names.into_btree_map(),
+            case,
             image,
             config,
             now_ms: env.clock.wall_ms(),
@@ -148,7 +153,8 @@ impl Staging {
             return Err(format!("topic `{name}` is internal"));
         }
         let existing = self.image.topic(name).map(|topic| topic.partition_count());
-        let namesake = self.names.entry(topic_collision_key(name)).or_insert_with(|| name.into());
+        let namesake =
+            self.names.entry(topic_collision_key(name, self.case)).or_insert_with(|| name.into());
         if existing.is_none() && **namesake != *name {
             return Err(format!("topic `{name}` cannot be created beside `{namesake}`"));
         }
