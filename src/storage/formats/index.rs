@@ -15,6 +15,8 @@ use ottla_base::env::{Files, OpenMode};
 
 /// An active index is written to its file in chunks of this many entries.
 const WRITE_CHUNK_ENTRIES: usize = 512;
+/// At least this many of the latest entries stay in memory, for the readers near the end of the log.
+const RECENT_ENTRIES_MIN: usize = 128;
 
 /// One entry of an index file.
 pub(crate) trait IndexEntry: Copy + PartialEq + std::fmt::Debug {
@@ -119,17 +121,20 @@ pub(crate) fn last_entry<E: IndexEntry>(bytes: &[u8]) -> Option<E> {
     (bytes.len() / E::BYTES).checked_sub(1).map(|slot| E::decode(&bytes[slot * E::BYTES..]))
 }
 
-/// An index of the active segment, held in memory and written to its file in chunks.
+/// An index of the active segment, which is written to its file in chunks. Of each older chunk only
+/// the first entry stays in memory, as a sample, so a search here may give an earlier position.
 #[derive(Debug)]
 pub(crate) struct ActiveIndex<E> {
+    /// The samples, and then all later entries.
     entries: Vec<E>,
+    sample_count: usize,
     /// The number of entries in the file, or `None` if the next write must recreate it.
     written_count: Option<usize>,
 }
 
 impl<E: IndexEntry> ActiveIndex<E> {
     pub(crate) fn empty() -> Self {
-        Self { entries: Vec::new(), written_count: None }
+        Self { entries: Vec::new(), sample_count: 0, written_count: None }
     }
 
     /// Loads a complete index file. Returns `None` if it has partial or unordered entries.
@@ -138,11 +143,25 @@ impl<E: IndexEntry> ActiveIndex<E> {
         let ascending = entries.windows(2).all(|pair| pair[0].key() < pair[1].key());
         let is_complete = bytes.len() == entries.len() * E::BYTES;
         let written_count = Some(entries.len());
-        (ascending && is_complete).then_some(Self { entries, written_count })
+        (ascending && is_complete).then_some(Self { entries, sample_count: 0, written_count })
     }
 
     pub(crate) fn entries(&self) -> &[E] {
         &self.entries
+    }
+
+    /// The number of all entries, including those that only the file has.
+    pub(crate) fn count(&self) -> usize {
+        self.omitted_count() + self.entries.len()
+    }
+
+    fn omitted_count(&self) -> usize {
+        self.sample_count * (WRITE_CHUNK_ENTRIES - 1)
+    }
+
+    /// Whether the file may have a closer entry for `key` than [`Self::lookup`] gives.
+    pub(crate) fn is_sampled_at(&self, key: E::Key) -> bool {
+        self.sample_count > 0 && key < self.entries[self.sample_count].key()
     }
 
     pub(crate) fn last(&self) -> Option<E> {
@@ -163,19 +182,50 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.entries.push(entry);
     }
 
-    /// Keeps only the leading entries that satisfy `retain`.
-    pub(crate) fn truncate(&mut self, retain: impl Fn(&E) -> bool) {
+    /// Keeps only the leading entries that satisfy `retain`. The next write recreates the file at `path`.
+    pub(crate) fn truncate(&mut self, files: &Files, path: &Path, retain: impl Fn(&E) -> bool) {
+        // If the file is of no use, the samples are a valid index too.
+        if self.sample_count > 0
+            && let Some(older) = self.read_sampled_chunks(files, path)
+        {
+            self.entries.splice(..self.sample_count, older);
+        }
+        self.sample_count = 0;
         let count = self.entries.partition_point(|entry| retain(entry));
         self.entries.truncate(count);
         self.written_count = None;
     }
 
+    fn read_sampled_chunks(&self, files: &Files, path: &Path) -> Option<Vec<E>> {
+        let count = self.sample_count * WRITE_CHUNK_ENTRIES;
+        let bytes = files.read(path).ok()?;
+        let mut entries = Self::decode(bytes.get(..(count + 1) * E::BYTES)?)?.entries;
+        let next = entries.pop()?;
+        (next == self.entries[self.sample_count]).then_some(entries)
+    }
+
     pub(crate) fn is_written(&self) -> bool {
-        self.written_count == Some(self.entries.len())
+        self.written_count == Some(self.count())
     }
 
     pub(crate) fn has_full_chunk(&self) -> bool {
-        self.entries.len() - self.written_count.unwrap_or(0) >= WRITE_CHUNK_ENTRIES
+        self.entries.len() - self.sample_count >= WRITE_CHUNK_ENTRIES + RECENT_ENTRIES_MIN
+    }
+
+    /// Like [`Self::write`], and then keeps only samples of the older chunks.
+    pub(crate) fn write_and_sample(&mut self, files: &Files, path: &Path) -> Result<(), DiskError> {
+        self.write(files, path)?;
+        let (samples, later) = self.entries.split_at(self.sample_count);
+        let chunk_count = later.len().saturating_sub(RECENT_ENTRIES_MIN) / WRITE_CHUNK_ENTRIES;
+        let (older, recent) = later.split_at(chunk_count * WRITE_CHUNK_ENTRIES);
+        self.sample_count += chunk_count;
+        let mut entries =
+            Vec::with_capacity(self.sample_count + WRITE_CHUNK_ENTRIES + RECENT_ENTRIES_MIN);
+        entries.extend_from_slice(samples);
+        entries.extend(older.iter().step_by(WRITE_CHUNK_ENTRIES));
+        entries.extend_from_slice(recent);
+        self.entries = entries;
+        Ok(())
     }
 
     /// Writes the unwritten entries to the file, without syncing it.
@@ -184,7 +234,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
     /// [`DiskError`]; the next call retries.
     pub(crate) fn write(&mut self, files: &Files, path: &Path) -> Result<(), DiskError> {
         let written_count = match self.written_count {
-            Some(written_count) if written_count == self.entries.len() => return Ok(()),
+            Some(written_count) if written_count == self.count() => return Ok(()),
             Some(written_count) => written_count,
             None => {
                 // Unlink rather than truncate, because a reader may have the old file mapped.
@@ -193,11 +243,11 @@ impl<E: IndexEntry> ActiveIndex<E> {
             }
         };
         let file = files.open(path, OpenMode::Create).context("open", path)?;
-        let new = &self.entries[written_count..];
+        let new = &self.entries[written_count - self.omitted_count()..];
         let mut bytes = Vec::with_capacity(new.len() * E::BYTES);
         new.iter().for_each(|entry| entry.encode(&mut bytes));
         file.write_all_at(&[&bytes], (written_count * E::BYTES) as u64).context("write", path)?;
-        self.written_count = Some(self.entries.len());
+        self.written_count = Some(self.count());
         Ok(())
     }
 }
@@ -236,12 +286,15 @@ mod tests {
             index.push(entry);
             entry.encode(&mut whole);
             if index.has_full_chunk() {
-                index.write(&files, path).unwrap();
+                index.write_and_sample(&files, path).unwrap();
             }
         }
         index.write(&files, path).unwrap();
         assert_eq!(files.read(path).unwrap(), whole);
-        assert_eq!(ActiveIndex::<TimeEntry>::decode(&whole).unwrap().entries(), index.entries());
+        assert_eq!((index.count(), index.entries().len()), (1_500, 2 + 476));
+        index.truncate(&files, path, |entry| entry.relative_offset < 700);
+        index.write(&files, path).unwrap();
+        assert_eq!(files.read(path).unwrap(), whole[..700 * TimeEntry::BYTES]);
     }
 
     proptest! {

@@ -121,6 +121,11 @@ impl ReadPlan {
             (Some(sealed), _) => sealed.position_before(offset)?,
             (None, PositionHint::Exact(location)) => return Ok(Some(location)),
             (None, PositionHint::ScanFrom(position)) => position,
+            // The file only shortens the scan, so a read does without it.
+            (None, PositionHint::Sampled(sample)) => match segment.file.indexed_position(offset) {
+                Ok(position) if (sample..segment.size_bytes).contains(&position) => position,
+                Ok(_) | Err(_) => sample,
+            },
         };
         let mut batch = find_batch(segment.file, from, segment.size_bytes, offset)?;
         let has_gap = batch.is_none_or(|batch| batch.header.base_offset > offset);

@@ -1,4 +1,4 @@
-//! Read-only memory mapping of sealed indexes. This is the only `unsafe` code in the crate.
+//! Read-only memory mapping of indexes. This is the only `unsafe` code in the crate.
 //!
 //! A mapped page that the disk cannot supply raises SIGBUS. The handler here puts zeros in the place
 //! of the mapping, so that the search runs to its end, and its result is then discarded.
@@ -13,7 +13,7 @@ use std::{io, ptr};
 
 use ottla_base::env::File;
 
-/// The bytes of a sealed index.
+/// The bytes of an index file.
 pub(crate) enum MappedIndex {
     Map(Mapping),
     /// A copy, used for simulated files, for empty files and when `mmap` fails.
@@ -53,8 +53,8 @@ impl MappedIndex {
             && size_bytes > 0
             && PREVIOUS_ACTION.get_or_init(install_handler).is_some()
         {
-            // SAFETY: this process, which holds the directory lock, never changes a sealed index in
-            // place: it replaces or deletes it by unlinking, which keeps the mapped pages valid.
+            // SAFETY: this process, which holds the directory lock, only appends to an index. It
+            // replaces or deletes one by unlinking, which keeps the mapped pages valid.
             if let Ok(bytes) = unsafe { memmap2::Mmap::map(&fd) } {
                 return Ok(Self::Map(Mapping { bytes, has_failed: AtomicBool::new(false) }));
             }

@@ -7,7 +7,7 @@ use super::segment::{MaxTimestamp, previous_relative_offset, step_back};
 use super::segment_files::SegmentFiles;
 use crate::error::DiskError;
 use crate::formats::file_names::FileKind;
-use crate::formats::index::{self, OffsetEntry, TimeEntry, last_entry, lookup};
+use crate::formats::index::{self, OffsetEntry, TimeEntry, last_entry};
 use ottla_base::common::{NO_TIMESTAMP, Offset};
 
 /// A segment that no longer changes.
@@ -153,11 +153,7 @@ impl SealedSegment {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn position_before(&self, offset: Offset) -> Result<u32, DiskError> {
-        let relative = (offset - self.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
-        let entry = self
-            .file
-            .search_index(FileKind::OffsetIndex, |it| lookup::<OffsetEntry>(it, relative))?;
-        Ok(entry.flatten().map_or(0, |entry| entry.position).min(self.size_bytes))
+        Ok(self.file.indexed_position(offset)?.min(self.size_bytes))
     }
 
     /// See [`super::segment::ActiveSegment::lookback_position`].

@@ -108,6 +108,8 @@ pub(crate) enum PositionHint {
     Exact(BatchLocation),
     /// The position of a batch at or before the offset.
     ScanFrom(u32),
+    /// The same, but the index file may have a closer one.
+    Sampled(u32),
 }
 
 /// The segment that the log appends to.
@@ -253,10 +255,12 @@ impl ActiveSegment {
     /// is ignored and retried later; sealing the segment reports it.
     pub(crate) fn write_full_index_chunks(&mut self, files: &Files) {
         if self.offset_index.has_full_chunk() {
-            drop(self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex)));
+            drop(self.offset_index.write_and_sample(files, &self.file.path(FileKind::OffsetIndex)));
+            // A reader may have mapped the shorter file.
+            self.file.close_indexes();
         }
         if self.time_index.has_full_chunk() {
-            drop(self.time_index.write(files, &self.file.path(FileKind::TimeIndex)));
+            drop(self.time_index.write_and_sample(files, &self.file.path(FileKind::TimeIndex)));
         }
     }
 
@@ -292,6 +296,7 @@ impl ActiveSegment {
         // The transaction index goes first: a segment with the other two counts as fully indexed.
         self.write_txn_index(files)?;
         self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex))?;
+        self.file.close_indexes();
         self.time_index.write(files, &self.file.path(FileKind::TimeIndex))?;
         Ok(true)
     }
@@ -362,16 +367,19 @@ impl ActiveSegment {
             return PositionHint::Exact(BatchLocation { position, base_offset, size_bytes });
         }
         let relative = offset.saturating_sub(self.base_offset()).clamp(0, i64::from(u32::MAX));
-        PositionHint::ScanFrom(
-            self.offset_index.lookup(relative as u32).map_or(0, |entry| entry.position),
-        )
+        let position = self.offset_index.lookup(relative as u32).map_or(0, |entry| entry.position);
+        match self.offset_index.is_sampled_at(relative as u32) {
+            true => PositionHint::Sampled(position),
+            false => PositionHint::ScanFrom(position),
+        }
     }
 
     /// Returns a position at or before the batch that contains `offset`, without I/O.
     pub(crate) fn position_before(&self, offset: Offset) -> u32 {
         match self.position_hint(offset) {
             PositionHint::Exact(BatchLocation { position, .. })
-            | PositionHint::ScanFrom(position) => position,
+            | PositionHint::ScanFrom(position)
+            | PositionHint::Sampled(position) => position,
         }
     }
 
@@ -387,15 +395,23 @@ impl ActiveSegment {
     ///
     /// # Errors
     /// [`DiskError`]; if truncating the file fails, the in-memory state is unchanged.
-    pub(crate) fn truncate(&mut self, position: u32, offset: Offset) -> Result<(), DiskError> {
+    pub(crate) fn truncate(
+        &mut self,
+        files: &Files,
+        position: u32,
+        offset: Offset,
+    ) -> Result<(), DiskError> {
         let path = self.file.path(FileKind::Log);
         let file = self.file.open_log()?;
         file.set_len(u64::from(position)).context("truncate", &path)?;
         // Without this sync, a crash could resurrect the truncated bytes after new appends.
         file.sync_data().context("sync", &path)?;
         let relative = offset - self.base_offset();
-        self.offset_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
-        self.time_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
+        let is_kept = |relative_offset: u32| i64::from(relative_offset) < relative;
+        let index_path = self.file.path(FileKind::OffsetIndex);
+        self.offset_index.truncate(files, &index_path, |entry| is_kept(entry.relative_offset));
+        let index_path = self.file.path(FileKind::TimeIndex);
+        self.time_index.truncate(files, &index_path, |entry| is_kept(entry.relative_offset));
         Arc::make_mut(&mut self.aborted_txns).retain(|txn| txn.last_offset < offset);
         self.aborted_written = None;
         self.tail.clear();

@@ -14,6 +14,7 @@ use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
     CUT_SUFFIX, DELETED_SUFFIX, FileKind, LogLocation, segment_file_name,
 };
+use crate::formats::index::{OffsetEntry, lookup};
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::optional_files::{exists, remove_if_exists};
 use crate::reading::crc_check::VerifiedRanges;
@@ -322,7 +323,7 @@ impl SegmentFiles {
         })
     }
 
-    /// Runs `search` on the offset or time index of a sealed segment. Returns `None` if the disk
+    /// Runs `search` on the file of the offset or time index. Returns `None` if the disk
     /// cannot supply that. The caller then scans the data, which shows whether the whole disk has failed.
     pub(crate) fn search_index<T>(
         self: &Arc<Self>,
@@ -334,6 +335,14 @@ impl SegmentFiles {
             self.report_corrupt_index(kind);
         }
         Ok(result)
+    }
+
+    /// Looks up a position at or before the batch that contains `offset` in the index file.
+    pub(crate) fn indexed_position(self: &Arc<Self>, offset: Offset) -> Result<u32, DiskError> {
+        let relative = (offset - self.base_offset).clamp(0, i64::from(u32::MAX)) as u32;
+        let entry =
+            self.search_index(FileKind::OffsetIndex, |it| lookup::<OffsetEntry>(it, relative))?;
+        Ok(entry.flatten().map_or(0, |entry| entry.position))
     }
 
     fn index(self: &Arc<Self>, kind: FileKind) -> Result<Arc<MappedIndex>, DiskError> {

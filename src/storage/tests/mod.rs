@@ -5,6 +5,7 @@ mod corruption;
 mod history;
 mod log;
 mod log_dir;
+mod long_indexes;
 mod mirror;
 mod model;
 mod producer_state;

@@ -101,6 +101,7 @@ impl LogLoader {
         if was_deleting && self.is_never_compacted() && !self.had_clean_shutdown {
             log.flush().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
+        log.active.write_full_index_chunks(&self.dir.files);
         // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
         Ok(log)

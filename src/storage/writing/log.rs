@@ -406,8 +406,8 @@ impl Log {
             u64::from(active.size_bytes) + (earlier.size_bytes + header.size_bytes()) as u64;
         let index_bytes = config.segment_index_bytes as usize;
         let is_full = new_size_bytes > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
-            || active.offset_index.entries().len() + earlier.count >= index_bytes / 8
-            || active.time_index.entries().len() + earlier.count + 1 >= index_bytes / 12
+            || active.offset_index.count() + earlier.count >= index_bytes / 8
+            || active.time_index.count() + earlier.count + 1 >= index_bytes / 12
             || header.last_offset() - active.base_offset() > i64::from(i32::MAX);
         if is_full {
             return Ok(true);

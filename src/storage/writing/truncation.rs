@@ -273,7 +273,7 @@ impl Log {
             self.end_offset = batch.map_or(offset, |batch| batch.header.base_offset.min(offset));
             position = batch.map_or(active.size_bytes, |batch| batch.position);
         }
-        active.truncate(position, self.end_offset)?;
+        active.truncate(&self.dir.files, position, self.end_offset)?;
         self.verified_from = self.verified_from.min(self.end_offset);
         self.set_start_offset(self.start_offset.min(self.end_offset));
         self.durability.note_cut(self.active.base_offset(), self.end_offset);
