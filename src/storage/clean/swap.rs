@@ -26,6 +26,9 @@ impl Log {
         &mut self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
+        if self.position_of(cleaned.sources()).is_none() {
+            return Ok(None);
+        }
         // A gap that awaits its repair would pass for compaction's from now on.
         if self.is_never_compacted() && !self.corrupt_segments().is_empty() {
             return Ok(None);
@@ -36,18 +39,21 @@ impl Log {
         self.replace_segments(cleaned)
     }
 
+    /// Where `segments` begin among the sealed ones, if the log still has all of them.
+    fn position_of(&self, segments: &[Arc<SealedSegment>]) -> Option<usize> {
+        let first = segments.first().map_or(0, |segment| segment.base_offset());
+        let index = self.sealed().partition_point(|segment| segment.base_offset() < first);
+        let current = self.sealed().get(index..index + segments.len())?;
+        current.iter().zip(segments).all(|(a, b)| Arc::ptr_eq(a, b)).then_some(index)
+    }
+
     /// Like [`Log::swap_in`], for a replacement that makes no gaps.
     pub(crate) fn replace_segments(
         &mut self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
         let old = cleaned.sources();
-        let first = old.first().map_or(0, |segment| segment.base_offset());
-        let index = self.sealed().partition_point(|segment| segment.base_offset() < first);
-        let current = self.sealed().get(index..index + old.len());
-        if !current.is_some_and(|current| current.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b))) {
-            return Ok(None);
-        }
+        let Some(index) = self.position_of(old) else { return Ok(None) };
         let new = cleaned.file();
         new.change_suffix(SWAP_SUFFIX).map_err(|error| roll_back_renames(cleaned, 0, error))?;
         for (count, segment) in old.iter().enumerate() {

@@ -416,6 +416,22 @@ fn replaced_segments_stay_readable_until_their_files_are_removed() {
 }
 
 #[test]
+fn a_pass_over_a_log_that_has_been_replaced_notes_no_purge_in_the_new_one() {
+    let (_disk, _dir, mut old) = new_log();
+    append(&mut old, &plain_batch(&[("deleted", None)])).unwrap();
+    fill(&mut old, 2, 1);
+    run_pass(&mut old, None, NOW);
+    let (bounds, context, mut view) = (bounds(&mut old), old.clean_context(), old.clean_view());
+    view.clean_until = None;
+    let cleanable = view.cleanable_range(&bounds).unwrap();
+    let (_disk, _dir, mut new) = new_log();
+    let mut hooks = TestHooks { log: &mut new, replaced: Vec::new(), remaining_calls: u64::MAX };
+    let result = clean(&view, &context, &cleanable, &limits(NOW + 2 * DAY_MS), &mut hooks);
+    assert!(matches!(result, Err(CleanError::Aborted)));
+    assert_eq!((new.purged_below(), new.is_never_compacted()), (0, true));
+}
+
+#[test]
 fn a_pass_that_is_aborted_or_overtaken_by_retention_changes_nothing() {
     let (disk, _dir, mut log) = new_log();
     fill(&mut log, 40, 4);
