@@ -277,7 +277,7 @@ impl LogDir {
                 return Ok(self.retire_unidentified_log(&partition, &location)?);
             }
             // The cleaner checkpoints a log before compacting it, so a compacted log without a row
-            // was copied in from elsewhere.
+            // was copied in from elsewhere, or fetched a moment ago.
             let is_listed = checkpoints.recovery_points.contains_key(&partition);
             if !is_future && !is_listed && was_compacted(files, dir.path())? {
                 recovery_point = None;
@@ -334,8 +334,10 @@ impl LogDir {
         } else {
             Some(log.end_offset()).filter(|end_offset| *end_offset < durable_offset)
         };
-        let scanned_from =
-            loader.recovery_point.filter(|_| !was_marked_clean && !loader.written_by_kafka);
+        // Without a row, only the log's own mark says how far a cleaner may have shortened segments.
+        let has_mark = checkpoints.unlisted_logs_are_new && matches!(line, StateLine::Intact(_));
+        let scanned_from = loader.recovery_point.or(has_mark.then(|| log.first_dirty_offset()));
+        let scanned_from = scanned_from.filter(|_| !was_marked_clean && !loader.written_by_kafka);
         let gap = scanned_from.map_or(Ok(None), |offset| log.find_unflushed_gap(offset))?;
         // The next recovery would end the log at a gap that is not below its recovery point.
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());

@@ -9,6 +9,7 @@ use crate::writing::log::Log;
 use crate::{LogConfig, LogDir};
 use ottla_base::common::VerificationGuard;
 use ottla_base::env::FileOp;
+use ottla_protocol::batch::BatchBuilder;
 
 #[test]
 fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
@@ -310,6 +311,31 @@ fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its
         let loaded = disk.load(&dir, None).logs.remove(0);
         let actual = (loaded.log.end_offset(), loaded.damaged_from);
         assert_eq!(actual, (9, expected), "flushed: {is_flushed}, {batches_kept} batches");
+    }
+}
+
+#[test]
+fn a_copy_of_a_compacted_log_is_damaged_if_it_loses_a_segments_end_before_its_first_checkpoint() {
+    for (batches_kept, expected) in [(3, None), (2, Some(0))] {
+        let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        for offset in [0, 2, 4, 6] {
+            if offset == 6 {
+                log.roll(NOW).unwrap();
+            }
+            let mut builder = BatchBuilder::new(offset);
+            builder.push(NOW, Some(b"key"), Some(b"value"), &[]);
+            log.append_replicated(&builder.build(), EPOCH, NOW).unwrap();
+        }
+        drop((dir, log));
+        disk.sim.kill();
+        let first = disk.path.join("orders-0/00000000000000000000.log");
+        let bytes = disk.files.read(&first).unwrap();
+        disk.files.write(&first, &bytes[..bytes.len() / 3 * batches_kept]).unwrap();
+        let dir = disk.open().unwrap();
+        let loaded = disk.load(&dir, None).logs.remove(0);
+        assert_eq!((loaded.log.end_offset(), loaded.damaged_from), (7, expected));
     }
 }
 
