@@ -66,6 +66,24 @@ async fn a_log_that_returns_after_replicas_were_added_is_set_aside() {
     assert_set_aside(&node);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_log_that_was_copied_anew_stays_although_its_records_have_old_epochs() {
+    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a"]);
+    node.create_topic("t", 1, 1, &[]);
+    node.append(batch(&["copied"])).await;
+    node.partition(0).with_log_mut(|log| log.set_copy_id(1));
+    node.replicas.lifecycle.close(7).unwrap();
+
+    let mut node = TestNode::with_dirs(node.stop().await, &["/a"]);
+    let partition = partition_with(&[1], |it| {
+        it.leader_epoch = PartitionRegistration::RESTART_EPOCH_STEP;
+        it.leader_recovery_state = 1;
+        it.directories = vec![node.replicas.log_dirs.opened()[0].id()];
+    });
+    node.apply([topic_record(), partition]);
+    assert_eq!(values(&node.partition(0)), ["copied"]);
+}
+
 /// Starts without `/b`, to which `t-0` is assigned, and returns whether that partition is served.
 async fn is_served_without_its_dir(node: TestNode) -> bool {
     let assigned_id = node.replicas.log_dirs.opened()[1].id();

@@ -443,7 +443,10 @@ impl LogClaim<'_> {
             |it: &UnclaimedLog| !it.is_future && self.assigned_index() == Some(it.dir_index);
         let has_assigned = logs.iter().any(is_assigned);
         let is_given_up = |it: &mut UnclaimedLog| {
+            // The new log gets old epochs too, if a bucket or a mirror's source fills it.
+            let is_refilled = is_assigned(it) && (self.is_in_bucket || it.log.copy_id().is_some());
             it.log.last_epoch().is_some_and(|last| last < self.epoch_floor)
+                && !is_refilled
                 && (self.has_restarted || (has_assigned && !is_assigned(it)))
         };
         for mut returned in logs.extract_if(.., is_given_up) {
