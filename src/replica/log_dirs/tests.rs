@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::FutureExt;
 use uuid::Uuid;
 
 use super::directories::DirectorySettings;
@@ -392,6 +393,24 @@ async fn a_replica_is_not_reported_as_whole_while_it_is_stored_as_damaged() {
     let clock = &node.env.clock;
     clock.timeout_at(clock.deadline_in(std::time::Duration::from_secs(60)), moves).await;
     assert_eq!(Vec::from_iter(reports.try_iter())[..2], [vec![1, 2], vec![0, 1, 2]]);
+}
+
+/// It may be damaged, which only the controller of a replicated partition is told.
+#[tokio::test(start_paused = true)]
+async fn the_mover_looks_again_at_a_sole_replica_that_gets_a_second_one() {
+    let mut node = two_dirs();
+    node.create_topic("t", 1, 1, &[]);
+    let directory = commit_assignments(&mut node).unwrap();
+    let is_woken = |node: &TestNode| node.replicas.log_dirs.placement_changed().now_or_never();
+    assert_eq!([is_woken(&node), is_woken(&node)], [Some(()), None]);
+    node.apply([MetadataRecord::PartitionChange(PartitionChangeRecord {
+        topic_id: Uuid::from_u128(1),
+        partition_id: 0,
+        replicas: Some(vec![1, 2]),
+        directories: Some(vec![directory, Uuid::nil()]),
+        ..Default::default()
+    })]);
+    assert_eq!(is_woken(&node), Some(()));
 }
 
 pub(super) fn topic_record() -> MetadataRecord {

@@ -472,8 +472,12 @@ impl ReplicaLifecycle {
         let role = ReplicaRole::for_broker(change.after, self.broker_id);
         let assigned_id = role.directory_id;
         partition.apply_role(role, self.clock.now());
-        // The mover must see the new role, which may have ended the replica's damage.
-        if self.log_dirs.get(partition.dir_index()).is_some_and(|dir| dir.id() != assigned_id) {
+        // The mover must see the new role, which may have ended the replica's damage. A sole replica
+        // reports its damage once it has company.
+        let dir = self.log_dirs.get(partition.dir_index());
+        let has_grown =
+            change.before.is_some_and(|it| it.replicas.len() < change.after.replicas.len());
+        if has_grown || dir.is_some_and(|dir| dir.id() != assigned_id) {
             self.log_dirs.notify_placement_changed();
         }
         self.flush_if_waiting(partition);
