@@ -1,5 +1,7 @@
 //! An operator's requests. Those that give records up tell the model which.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -174,20 +176,27 @@ pub async fn abort_transactions(
     let topic = WritableTxnMarkerTopic::default()
         .with_name(TopicName(topic.name.to_string().into()))
         .with_partition_indexes(vec![key.index]);
-    let Some(leader) = client.observer.lock().records[key].leader() else { return };
-    let Some(replica) = client.observer.lock().records.replica(leader, key) else { return };
-    let markers = replica.peek_log(|log| {
-        let open = log.producers().iter().filter(|(_, it)| it.txn_first_offset.is_some());
-        Vec::from_iter(open.map(|(id, producer)| {
-            WritableTxnMarker::default()
-                .with_producer_id(id.0.into())
-                .with_producer_epoch(producer.epoch.0)
-                .with_coordinator_epoch(producer.coordinator_epoch)
-                .with_topics(vec![topic.clone()])
-        }))
-    });
-    for marker in markers.into_iter().flatten().filter(|it| may_hang(ProducerId(it.producer_id.0)))
-    {
+    let registration = client.observer.lock().records[key].registration.clone();
+    let Some(leader) = registration.leader else { return };
+    // A transaction from below the log start may be known only to a follower, which can lead next.
+    let mut markers = BTreeMap::new();
+    for node in [leader].iter().chain(&registration.isr) {
+        let Some(replica) = client.observer.lock().records.replica(node.0, key) else { continue };
+        replica.peek_log(|log| {
+            let is_open = |first: Offset| *node == leader || first < log.start_offset();
+            let open =
+                log.producers().iter().filter(|(_, it)| it.txn_first_offset.is_some_and(is_open));
+            for (id, producer) in open {
+                let marker = WritableTxnMarker::default()
+                    .with_producer_id(id.0.into())
+                    .with_producer_epoch(producer.epoch.0)
+                    .with_coordinator_epoch(producer.coordinator_epoch)
+                    .with_topics(vec![topic.clone()]);
+                markers.entry(id.0).or_insert(marker);
+            }
+        });
+    }
+    for marker in markers.into_values().filter(|it| may_hang(ProducerId(it.producer_id.0))) {
         tracing::info!(?marker, "abort a hanging transaction");
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         client

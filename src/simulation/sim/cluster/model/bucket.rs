@@ -118,6 +118,7 @@ impl PartitionModel {
             self.fork(batches[first].header.base_offset, "the bucket");
             batches[first..].iter().for_each(|it| self.commit(it.clone()));
         }
+        self.excuse_keys_of_hole(before.end_offset, &batches);
         self.bucket = Some(copy);
         let flaws = match self.is_compacted() {
             true => self.history.find_key_flaws(&batches, offsets, end_offset, &self.excused_keys),

@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use super::super::topology::NodeId;
+use super::batch::Batch;
 use super::history::Outcome;
 use super::partition::PartitionModel;
 use ottla_base::common::Offset;
@@ -196,6 +197,24 @@ impl PartitionModel {
             replica.stale_from = Some(offset.min(replica.stale_from.unwrap_or(offset)));
         }
         self.losses.push(Loss { cause: loss.cause, from: offset });
+    }
+
+    /// A sole compacted replica keeps and uploads the records behind a hole. The keys in the hole are
+    /// gone, unless the bucket had them.
+    pub(super) fn excuse_keys_of_hole(&mut self, bucket_end: Offset, uploaded: &[Batch]) {
+        let [sole] = self.registration.replicas[..] else { return };
+        let Some(damage) = self.replicas.get(&sole.0).and_then(|it| it.damage.clone()) else {
+            return;
+        };
+        for entry in self.history.range(damage.offsets) {
+            let offsets = entry.batch.offsets();
+            if offsets.start < bucket_end || uploaded.iter().any(|it| it.offsets() == offsets) {
+                continue;
+            }
+            for write in &entry.writes {
+                self.excused_keys.entry(write.key.clone()).or_default().push(offsets.clone());
+            }
+        }
     }
 
     /// Older values below `end` may have given way to the records and markers from `lost_from` on, unless the bucket has them.

@@ -185,7 +185,8 @@ impl Run<'_> {
         client.brokers = image.alive_brokers().map(|it| it.id.0).collect();
         for (topic, index, partition) in image.topics().partitions() {
             let key = PartitionKey { topic_id: topic.id.0, index };
-            if keys.contains(&key) && partition.leader.is_none() && !client.brokers.is_empty() {
+            let has_candidate = partition.replicas.iter().any(|id| client.brokers.contains(&id.0));
+            if keys.contains(&key) && partition.leader.is_none() && has_candidate {
                 operator::elect_unclean_in(
                     &mut client,
                     TopicName(topic.name.to_string().into()),
