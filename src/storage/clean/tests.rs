@@ -333,6 +333,29 @@ fn markers_outlive_their_records_until_the_delete_horizon() {
 }
 
 #[test]
+fn recovery_does_not_reopen_a_transaction_whose_marker_was_purged() {
+    let (disk, dir, mut log) = new_log();
+    // The large records keep the segments from being merged.
+    let large = "v".repeat(350);
+    append(&mut log, &plain_batch(&[("a", Some(&large))])).unwrap();
+    append(&mut log, &producer_batch(7, 0, true, &[("a", Some("aborted"))])).unwrap();
+    log.roll(NOW).unwrap();
+    log.append_marker(&marker(7, 1, false, 0), Some(2), 0, EPOCH, NOW).unwrap();
+    log.flush().unwrap();
+    dir.write_checkpoints([crate::testing::row(&log)]).unwrap();
+    append(&mut log, &plain_batch(&[("b", Some(&large))])).unwrap();
+    log.roll(NOW).unwrap();
+    for day in 0..3 {
+        run_pass(&mut log, None, NOW + day * DAY_MS);
+    }
+    assert_eq!(log.purged_below(), 3);
+    drop((dir, log));
+    disk.sim.kill();
+    let (_dir, mut log) = disk.reopen(None);
+    assert_eq!(log.first_unstable_offset(4), None);
+}
+
+#[test]
 fn an_emptied_batch_keeps_the_last_sequence_so_that_a_retry_is_known_after_a_restart() {
     let (disk, dir, mut log) = new_log();
     for sequence in 0..3 {

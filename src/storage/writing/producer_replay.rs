@@ -33,6 +33,11 @@ pub(super) fn rebuild_producers(
         // An earlier call may have removed this snapshot as corrupt.
         let Some(bytes) = read_entry(dir, &name)? else { continue };
         if let Some(producers) = producer_snapshot::decode(&bytes) {
+            // No replay would end a transaction whose marker has been purged since.
+            let is_open = producers.iter().any(|(_, it)| it.txn_first_offset.is_some());
+            if is_open && *offset < log.purged_below() {
+                continue;
+            }
             log.producers = ProducerTable::new(*offset);
             producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
             log.expire_producers(now_ms);
