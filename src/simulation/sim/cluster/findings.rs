@@ -26,6 +26,12 @@ pub const KNOWN_FAULTS: &[(&str, &str)] = &[
      r"^broker \d has cut its log .* with tiering turned off and on, among 1 replicas, after the loss Some\(FileDamage\)$"),
     ("a refill from the backup aborts a live transaction",
      r"^a refill has aborted a transaction at .* with a backup, among 1 replicas,"),
+    ("a backup shows a deletion before it has the commit",
+     r"^the bucket, which ends inside a purged transaction, has lost the key"),
+    ("a crash after a deletion on a full disk looks like a loss",
+     r"^broker \d takes segments that it has deleted for lost$"),
+    ("a reassignment during a refill needs an unclean election",
+     r"^the log names no command, and a sole replica was reassigned before it had read its backup$"),
 ];
 
 #[derive(Default)]

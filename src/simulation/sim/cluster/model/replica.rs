@@ -121,6 +121,7 @@ impl PartitionModel {
             && earlier.is_none()
         {
             self.check_restart(seen, known);
+            self.check_deleted_start(seen);
         }
         let has_moved = earlier.as_ref().is_some_and(|it| it.dir != seen.log.dir_path());
         let before = earlier.map(|it| it.snapshot);
@@ -192,6 +193,26 @@ impl PartitionModel {
                 "a sole replica has purged tombstones below {purged_below} that its backup lacks\n{self}"
             );
         }
+    }
+
+    /// A startup must not ask for segments back that the replica had deleted itself.
+    fn check_deleted_start(&self, seen: &Sighting<'_>) {
+        let Sighting { node, log, .. } = *seen;
+        let replica = &self.replicas[&node];
+        if replica.damage.is_some() || replica.buried_damage.is_some() || self.is_compacted() {
+            return;
+        }
+        let Some(first) = log.segments().first().copied() else { return };
+        let has_stand_in = first.size_bytes == 0
+            && (log.start_offset() + 1..=self.start_max).contains(&first.next_base_offset);
+        // A sole replica asks its bucket instead.
+        let is_whole = log.end_offset() >= self.history.end() && self.permitted_loss().is_none();
+        let is_sole = self.registration.replicas.len() == 1;
+        let is_marked = seen.snapshot.is_damaged && is_sole && is_whole && first.base_offset > 0;
+        assert!(
+            !has_stand_in && !is_marked,
+            "broker {node} takes segments that it has deleted for lost\n{self}"
+        );
     }
 
     fn is_in_newest_epoch(&self, snapshot: ReplicaSnapshot) -> bool {
