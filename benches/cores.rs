@@ -78,7 +78,7 @@ fn serve(transport: &str, records: &str) -> Outcome<()> {
         }
         let clock = Clock::real();
         let spawn = |(partition, stream)| {
-            tasks.spawn_data(drive(stream, partition, records, clock.clone()))
+            dialer.env().tasks.spawn_data(drive(stream, partition, records, clock.clone()))
         };
         let mut requests = 0;
         for client in Vec::from_iter((0..).zip(streams).map(spawn)) {
