@@ -104,6 +104,7 @@ pub use signals::{Signals, TerminationSignal};
 pub use tasks::{Tasks, spawn_from_library, try_map_parallel};
 #[cfg(any(test, feature = "testing"))]
 pub use trace_hash::TraceHash;
+pub use uncached::BLOCK_BYTES;
 pub use workers::{SocketId, Workers, lock_isolated, note_partition, release_woken_task, try_lock};
 
 /// The interfaces of one node. Clones share the same state.

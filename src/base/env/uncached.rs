@@ -8,7 +8,7 @@ use std::path::Path;
 use super::{File, Files, OpenMode, platform};
 
 /// Direct reads need positions, sizes and buffers that are multiples of the disk's block size.
-const BLOCK_BYTES: usize = 4096;
+pub const BLOCK_BYTES: usize = 4096;
 
 impl Files {
     /// Opens a file for [`File::read_uncached`]. Where the file system has no direct reads, they go
@@ -41,7 +41,7 @@ impl File {
             let (rest, next) = (&mut buffer[filled..], from + filled as u64);
             let read = match self {
                 Self::Real(file) | Self::Unsynced(file) => file.read_at(rest, next),
-                Self::Sim(_) => self.read_at(rest, next),
+                Self::Sim(file) => file.read_in_units(rest, next, 1),
             };
             match read {
                 Ok(0) => break,

@@ -7,6 +7,7 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::segment_files::SegmentFiles;
 use crate::directory::log_dir::PROBE_FILE;
@@ -17,7 +18,7 @@ use crate::writing::log::LogDirContext;
 use ottla_base::env::{File, Files, OpenMode, is_unreadable};
 use ottla_base::reached;
 
-pub(crate) const BLOCK_BYTES: u64 = 4 << 10;
+pub(crate) const BLOCK_BYTES: u64 = ottla_base::env::BLOCK_BYTES as u64;
 const COPY_CHUNK_BYTES: u64 = 128 << 10;
 const RETRY_COUNT: usize = 4;
 /// More than this in one file are the fault of its disk.
@@ -28,7 +29,10 @@ const GARBAGE: [u8; 49] = [0xff; 49];
 /// Whether the disk of `dir` writes, syncs and reads a whole block. A disk that fails all reads would
 /// still pass a read from the cache, and one of a few bytes that are stored with the file's inode.
 fn is_disk_working(files: &Files, dir: &Path) -> bool {
-    let path = dir.join(PROBE_FILE);
+    // Readers probe at the same time, and must not remove each other's files.
+    static PROBE_COUNT: AtomicU64 = AtomicU64::new(0);
+    let number = PROBE_COUNT.fetch_add(1, Ordering::Relaxed);
+    let path = dir.join(format!(".{number}{PROBE_FILE}"));
     let probe = files.open(&path, OpenMode::Create).and_then(|file| {
         file.write_all_at(&[&[b'\n'; BLOCK_BYTES as usize]], 0)?;
         file.sync_data()?;
@@ -68,6 +72,7 @@ impl SegmentFiles {
         if !is_unreadable(error) {
             return None;
         }
+        // This tells a dead disk without a write, and also when the segment is known to be corrupt.
         let witness = self.path(FileKind::Log).with_file_name(PARTITION_METADATA);
         self.files.open_uncached(&witness).and_then(|it| it.read_uncached(0, 1)).ok()?;
         let block = pieces(range, BLOCK_BYTES).find(|block| {
@@ -162,4 +167,20 @@ pub(crate) fn reread(files: &Files, path: &Path, error: io::Error) -> io::Result
     let _ = files.link_or_copy(path, files, stray.as_ref());
     files.write_atomic(path, &GARBAGE)?;
     Ok(GARBAGE.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readers_that_probe_a_disk_at_the_same_time_all_find_it_working() {
+        let dir = tempfile::tempdir().unwrap();
+        let probe = || (0..200).all(|_| is_disk_working(&Files::Unsynced, dir.path()));
+        std::thread::scope(|scope| {
+            let readers = [(); 4].map(|()| scope.spawn(probe));
+            assert!(readers.into_iter().all(|it| it.join().unwrap()));
+        });
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
 }

@@ -98,6 +98,11 @@ impl SimFiles {
         state.bad_byte = state.resolve(path).ok().map(|inode| (inode, position));
     }
 
+    /// As on Btrfs, an unreadable byte then fails all of its folio, unless the read is uncached.
+    pub fn set_folio_bytes(&self, folio_bytes: u64) {
+        self.state().folio_bytes = folio_bytes;
+    }
+
     /// Makes reads of more than `bytes_max` fail with EIO, as at bad sectors between the headers.
     /// Returns the previous limit.
     pub fn fail_reads_above(&self, bytes_max: usize) -> usize {

@@ -81,6 +81,8 @@ struct SimDisk {
     read_bytes_max: usize,
     /// The inode and the position of a byte that cannot be read.
     bad_byte: Option<(usize, u64)>,
+    /// A read through the page cache also fails this near to the bad byte.
+    folio_bytes: u64,
 }
 
 enum Inode {
@@ -162,6 +164,7 @@ impl Default for SimFiles {
             sync_hang_end: None,
             read_bytes_max: usize::MAX,
             bad_byte: None,
+            folio_bytes: 1,
         })))
     }
 }
@@ -512,12 +515,24 @@ impl SimFile {
 
     /// Returns the number of bytes read, which is less than requested at the end of the file.
     pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let folio_bytes = self.state()?.folio_bytes;
+        self.read_in_units(buffer, position, folio_bytes)
+    }
+
+    /// Like [`Self::read_at`], on a disk that fails the whole unit of a bad byte.
+    pub(super) fn read_in_units(
+        &self,
+        buffer: &mut [u8],
+        position: u64,
+        unit_bytes: u64,
+    ) -> io::Result<usize> {
         let mut state = self.state()?;
         state.begin_query(FileOp::Read)?;
         let content = state.content(self.inode)?;
         let rest = content.get(position as usize..).unwrap_or(&[]);
         let count = rest.len().min(buffer.len());
-        let range = position..position + count as u64;
+        let end = (position + count as u64).next_multiple_of(unit_bytes);
+        let range = position - position % unit_bytes..end;
         let is_bad =
             state.bad_byte.is_some_and(|(inode, at)| inode == self.inode && range.contains(&at));
         if is_bad || count > state.read_bytes_max {
