@@ -14,6 +14,7 @@ use crate::formats::txn_index::AbortedTxn;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
+use crate::writing::log::LogDirContext;
 use ottla_base::common::Offset;
 use ottla_base::env::{File, Files, OpenMode};
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
@@ -22,6 +23,7 @@ use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 pub(crate) struct CleanerReader {
     segment: Arc<SegmentFiles>,
     file: Arc<File>,
+    is_uncached: bool,
     size_bytes: u64,
     chunk_bytes: usize,
     /// The read-ahead bytes, which start at `position`.
@@ -42,6 +44,7 @@ impl CleanerReader {
         Ok(Self {
             segment: segment.file.clone(),
             file: segment.file.open_log()?,
+            is_uncached: false,
             size_bytes: u64::from(segment.size_bytes),
             chunk_bytes,
             buffer: Bytes::new(),
@@ -51,9 +54,13 @@ impl CleanerReader {
         })
     }
 
-    /// Makes the reader stop at byte `end`, a batch boundary, and read nothing beyond it.
-    pub(crate) fn ending_at(self, end: u32) -> Self {
-        Self { size_bytes: end.into(), ..self }
+    /// Makes the reader stop at byte `end`, a batch boundary after which a block may be bad. It reads
+    /// past the page cache, where a bad block can fail its neighbours too.
+    pub(crate) fn before_damage(self, dir: &LogDirContext, end: u32) -> Result<Self, DiskError> {
+        let path = self.segment.path(FileKind::Log);
+        let file = dir.fd_cache.open_with_eviction(|| dir.files.open_uncached(&path));
+        let file = Arc::new(file.context("open", &path)?);
+        Ok(Self { file, is_uncached: true, size_bytes: end.into(), ..self })
     }
 
     /// Returns the next batch, or `None` at the end of the segment.
@@ -76,6 +83,9 @@ impl CleanerReader {
             );
         }
         self.fill(size_bytes)?;
+        if self.buffer.len() < size_bytes {
+            return Err(self.corruption_at(position, "the file ends inside the batch".to_owned()));
+        }
         let bytes = self.buffer.split_to(size_bytes);
         self.position += size_bytes as u64;
         if compute_crc(&bytes) != header.crc {
@@ -101,7 +111,10 @@ impl CleanerReader {
         }
         let read_size = remaining_bytes.min(self.chunk_bytes.max(count));
         let mut bytes = Vec::new();
-        let read = self.file.read_append(&mut bytes, self.position, read_size);
+        let read = match self.is_uncached {
+            true => self.file.read_uncached(self.position, read_size).map(|it| bytes = it),
+            false => self.file.read_append(&mut bytes, self.position, read_size),
+        };
         let range = self.position..self.position + read_size as u64;
         read.map_err(|error| self.segment.read_failure(&self.file, range, error))?;
         self.read_bytes += bytes.len() as u64;

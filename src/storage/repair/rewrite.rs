@@ -165,7 +165,7 @@ impl SegmentRepair {
         let until = self.bad_ranges.front().map_or(self.source.size_bytes, |it| it.bytes.start);
         if self.position < until {
             let reader = CleanerReader::new(&self.source, self.position, STEP_BYTES)?;
-            let (mut reader, from) = (reader.ending_at(until), self.position);
+            let (mut reader, from) = (reader.before_damage(&self.dir, until)?, self.position);
             while ((self.position - from) as usize) < STEP_BYTES
                 && let Some((header, batch)) = reader.next()?
             {

@@ -419,6 +419,23 @@ fn an_unreadable_block_damages_only_its_segment_which_is_repaired() {
 }
 
 #[test]
+fn a_repair_keeps_the_batches_that_the_page_cache_fails_together_with_a_bad_block() {
+    let [mut replica, other] = [(); 2].map(|()| {
+        let mut replica = Replica::empty(LogConfig::default());
+        for _ in 0..100 {
+            append(&mut replica.log, &batch(&[(NOW, &"v".repeat(5_000))])).unwrap();
+        }
+        replica
+    });
+    replica.disk.sim.set_folio_bytes(1 << 20);
+    replica.disk.sim.make_unreadable(&replica.path(0), 400_000);
+    assert!(replica.fetch(0).is_empty());
+    let fetched = replica.repair_from(&other).unwrap();
+    assert_eq!(fetched[0], 78, "the first batch in the bad block");
+    assert_eq!(replica.bytes(), other.bytes());
+}
+
+#[test]
 fn a_recovery_ends_the_log_at_an_unreadable_block_and_keeps_the_file() {
     let replica = Replica::filled();
     let (path, base_offset) = (replica.path(4), replica.log.active_base_offset());

@@ -161,11 +161,10 @@ impl<'a> FileWindow<'a> {
         let buffered = self.position..self.position + self.bytes.len() as u64;
         if position < buffered.start || position + min_bytes > buffered.end {
             let count = remaining.min(FILE_WINDOW_BYTES as u64);
-            // A bad block further on must not fail this read, unless it is a check's. A repair copies
-            // what passes the check through the cache, where a bad block fails its neighbours too.
+            // A bad block further on must not fail this read.
             let needed = (position + min_bytes).next_multiple_of(BLOCK_BYTES) - position;
             match self.fill(position, count) {
-                Err(error) if !self.is_uncached && needed < count && is_unreadable(&error) => {
+                Err(error) if needed < count && is_unreadable(&error) => {
                     self.fill(position, needed)?
                 }
                 result => result?,
