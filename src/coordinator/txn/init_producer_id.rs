@@ -55,7 +55,8 @@ impl TxnDecider<'_> {
             (Some(producer), _) if !is_outdated => producer,
             (_, None) => return Ok(TxnAttempt::NeedsProducerId),
             (_, Some(id)) if is_outdated => {
-                self.soft.commits_of_replaced_producers.extend(txn.last_commit());
+                let commit = txn.last_commit().map(|it| (it, self.cx.now_ms));
+                self.soft.commits_of_replaced_producers.extend(commit);
                 // At epoch 0, Flink takes an id for unused and stops looking for open transactions.
                 ProducerIdAndEpoch { id, epoch: ProducerEpoch(1) }
             }

@@ -100,8 +100,9 @@ pub struct TxnSoftState {
     /// The end of the log, and the time, when the machine was loaded.
     pub(super) load_position: Position,
     pub(super) load_ms: i64,
-    /// A partition that was away when such a producer got a new id may still lack the marker.
-    pub(super) commits_of_replaced_producers: Vec<ProducerIdAndEpoch>,
+    /// A partition that was away when such a producer got a new id may still lack the marker. Each
+    /// has the time of its replacement, and expires as an idle transactional id does.
+    pub(super) commits_of_replaced_producers: Vec<(ProducerIdAndEpoch, i64)>,
 }
 
 pub(super) type TxnContext<'a> = Context<'a, TxnInputs>;

@@ -8,7 +8,7 @@ mod random;
 
 use std::time::Duration;
 
-use super::describe::DescribeTxnParams;
+use super::describe::{DescribeProducersParams, DescribeTxnParams};
 use super::end_txn::MarkersWritten;
 use super::machine::validate_request;
 use super::*;
@@ -300,6 +300,28 @@ fn an_idle_transactional_id_expires() {
     assert_eq!(fixture.txns.count(), 0);
     assert_eq!(fixture.add(producer, 0, 0), Err(InvalidProducerIdMapping));
     assert_eq!(fixture.init(), Ok(id_and_epoch(1002, 0)));
+}
+
+#[test]
+fn the_last_commit_of_a_replaced_producer_is_known_until_its_id_would_have_expired() {
+    let mut fixture = TxnFixture::new(2);
+    let old = fixture.init().unwrap();
+    fixture.add(old, 2, 0).unwrap();
+    fixture.end(old, 2, true).unwrap();
+    fixture.write_markers();
+    let request = InitProducerIdParams {
+        outdated_producer: Some(fixture.producer()),
+        transactional_id: ID.into(),
+        timeout_ms: 60_000,
+        expected_producer: None,
+        new_producer_id: Some(ProducerId(7)),
+    };
+    fixture.submit(request).unwrap();
+    let ids = &[old.id].into();
+    fixture.advance(Duration::from_secs(6 * 86_400));
+    assert_eq!(Vec::from_iter(fixture.submit(DescribeProducersParams { ids }).commits), [old]);
+    fixture.advance(Duration::from_secs(2 * 86_400));
+    assert!(fixture.submit(DescribeProducersParams { ids }).commits.is_empty());
 }
 
 /// With a failover in every state, a prepared transaction still completes exactly once, as
