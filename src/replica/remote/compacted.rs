@@ -136,7 +136,7 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         until: Offset,
     ) -> Result<(), TierError> {
-        self.flush(move |log| log.durable_until() >= until).await?;
+        self.flush_for_upload(change, until).await?;
         loop {
             match self.upload_chunk(change, until).await? {
                 ChunkUpload::Done => {}

@@ -106,8 +106,8 @@ impl Job<'_> {
             || status.evictable_end > bucket_end
             || storage.is_upload_due(&lock(&log.progress), &status, bucket_end);
         let until = if is_due { status.uploadable_end } else { 0 };
-        // A power loss must not leave the bucket ahead of the log.
-        self.flush(move |log| log.durable_until() >= until.max(status.start_offset)).await?;
+        // A power loss must not leave the bucket's start beyond the log.
+        self.flush(move |log| log.durable_until() >= status.start_offset).await?;
         if is_outdated {
             change.clear(status.start_offset).await?;
         }
@@ -142,12 +142,27 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         until: Offset,
     ) -> Result<bool, TierError> {
+        self.flush_for_upload(change, until).await?;
         for _ in 0..CHUNKS_PER_SWAP_MAX {
             if self.upload_chunk(change, until).await? != ChunkUpload::Done {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// A power loss must not leave the bucket ahead of the log. A chunk also says which of its
+    /// transactions were aborted, and their markers may be anywhere up to the log's end.
+    pub(super) async fn flush_for_upload(
+        &self,
+        change: &ManifestChange<'_>,
+        until: Offset,
+    ) -> Result<(), TierError> {
+        if until <= change.manifest().end_offset {
+            return Ok(());
+        }
+        let end_offset = self.storage.with_log(self.log, |log, _| Ok(log.end_offset())).await?;
+        self.flush(move |log| log.durable_until() >= end_offset).await
     }
 
     fn count_deletions(&self, count: usize) {

@@ -507,6 +507,12 @@ impl ReplicaLifecycle {
         if has_grown || dir.is_some_and(|dir| dir.id() != assigned_id) {
             self.log_dirs.notify_placement_changed();
         }
+        // Only the uploader has flushed what the bucket has, and an election relies on that copy.
+        let mut old_replicas = change.before.into_iter().flat_map(|it| &it.replicas);
+        let has_one_left = old_replicas.any(|id| !change.after.replicas.contains(id));
+        if has_one_left && partition.config().is_in_bucket() {
+            self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
+        }
         self.flush_if_waiting(partition);
         self.finish_opening(partition);
     }

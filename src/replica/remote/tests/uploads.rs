@@ -1,6 +1,9 @@
 //! What a leader puts into the bucket and deletes there, and when.
 
+use uuid::Uuid;
+
 use super::*;
+use ottla_protocol::records::metadata::PartitionChangeRecord;
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_partition_costs_no_request_and_a_slow_one_two_puts() {
@@ -130,4 +133,37 @@ async fn a_deletion_frees_a_bucket_that_takes_no_chunk() {
     it.node.partition(0).delete_records(12).unwrap();
     it.settle().await;
     assert_eq!((it.in_bucket().await, it.keys(".chunk").len()), (12..20, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_chunk_shows_a_transaction_as_committed_before_its_marker_is_durable() {
+    let it = TieredSetup::default().start().await;
+    it.begin_txn(1).await;
+    it.begin_txn(2).await;
+    it.node.partition(0).with_log_mut(|log| log.flush().unwrap());
+    it.commit_txn(1).await;
+    it.settle().await;
+    assert_eq!(it.in_bucket().await, 0..1);
+    assert_eq!(it.node.partition(0).with_log(|log| log.durable_until()).unwrap(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_flushes_when_one_that_may_have_uploaded_has_left() {
+    let mut it = TieredSetup::default().start().await;
+    it.set_down(true);
+    it.fill(1).await;
+    let durable_until = |it: &TieredNode| it.node.partition(0).with_log(|log| log.durable_until());
+    let assign = |replicas: &[i32]| PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: Uuid::from_u128(1),
+        replicas: Some(replicas.to_vec()),
+        directories: Some(vec![Uuid::nil(); replicas.len()]),
+        ..Default::default()
+    };
+    it.node.apply([assign(&[1, 2]).into()]);
+    it.settle().await;
+    assert_eq!(durable_until(&it).unwrap(), 0);
+    it.node.apply([assign(&[1]).into()]);
+    it.settle().await;
+    assert_eq!(durable_until(&it).unwrap(), 1);
 }
