@@ -28,7 +28,9 @@ pub(super) fn rebuild_producers(
     now_ms: i64,
 ) -> Result<(), DiskError> {
     log.producers = ProducerTable::new(log.first_base_offset());
-    for offset in snapshots.range(..=log.end_offset).rev() {
+    // An earlier snapshot lacks deleted batches, so its sequences are behind and its transactions never end.
+    let replayable = log.first_base_offset()..=log.end_offset;
+    for offset in snapshots.iter().rev().filter(|it| replayable.contains(it)) {
         let name = segment_file_name(*offset, FileKind::Snapshot);
         // An earlier call may have removed this snapshot as corrupt.
         let Some(bytes) = read_entry(dir, &name)? else { continue };
@@ -124,4 +126,24 @@ fn replay_segment(
         replay_batch(&mut log.producers, file, position, header).map(drop)
     })
     .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{EPOCH, NOW, TestDisk, append, marker, producer_batch, small_config};
+
+    #[test]
+    fn a_snapshot_from_before_the_first_segment_opens_no_transaction_again() {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        append(&mut log, &producer_batch(1, 0, 0, 1, true)).unwrap();
+        log.roll(NOW).unwrap();
+        log.append_marker(&marker(1, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+        log.seal_active(false, NOW).unwrap();
+        log.delete_segments_below(2).unwrap().remove().unwrap();
+        drop((dir, log));
+        disk.sim.kill();
+        assert_eq!(disk.reopen(None).1.first_unstable_offset(2), None);
+    }
 }

@@ -150,8 +150,7 @@ impl Log {
     ) -> Result<DeletedSegments, DiskError> {
         let result = self.sealed[..count].iter().try_for_each(|segment| {
             segment.file.mark_deleted()?;
-            let is_needed = self.producers.snapshot_offset == segment.base_offset();
-            if is_needed { Ok(()) } else { segment.file.mark_snapshot_deleted() }
+            segment.file.mark_snapshot_deleted()
         });
         let renamed = self.sealed.iter().take_while(|it| !it.file.is_in_log()).count();
         let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..renamed).collect();
@@ -182,13 +181,6 @@ impl Log {
 
     /// Rolls without writing a byte. The segment lacks its indexes, so the log starts after it.
     fn abandon_active(&mut self, now_ms: i64) -> Result<(), DiskError> {
-        // A crash may forget the producers of expired records, but must not bring back an older
-        // state of theirs, with sequences that are behind and transactions that never end.
-        if self.producers.snapshot_offset < self.end_offset {
-            self.durability.note_all_snapshots_removed();
-            self.remove_snapshots_above(-1)?;
-            self.sync_dir()?;
-        }
         self.active.cut_partial_write(&self.dir.files)?;
         self.begin_next_segment(now_ms)?;
         self.raise_start_offset(self.end_offset);
