@@ -39,6 +39,12 @@ impl Partition {
         lock(&self.state).role().partition.clone()
     }
 
+    /// The high watermark if this replica leads, or led until its directory failed.
+    pub fn peek_commits(&self) -> Option<Offset> {
+        let state = lock(&self.state);
+        state.role().is_leader.then(|| state.high_watermark())
+    }
+
     pub fn peek_log<R>(&self, inspect: impl FnOnce(&Log) -> R) -> Option<R> {
         lock(&self.state).log().map(inspect)
     }

@@ -10,7 +10,6 @@ use super::model::{Batch, Cause, Damage, segment_base};
 use super::topology::NodeId;
 use ottla_base::common::Offset;
 use ottla_base::env::{Files, OpenMode, SimFiles};
-use ottla_protocol::batch::BatchHeader;
 
 /// A copy of a data directory, taken in one instant.
 #[derive(Clone, Default)]
@@ -44,14 +43,14 @@ pub fn is_segment(path: &Path) -> bool {
 /// The intact batches of one log's directory, each with the base offset of its segment.
 #[derive(Default)]
 pub struct LogInventory {
-    batches: BTreeMap<Offset, (Offset, BatchHeader)>,
+    batches: BTreeMap<Offset, (Offset, Batch)>,
     segments: BTreeSet<Offset>,
     has_topic_id: bool,
 }
 
 impl LogInventory {
     fn end(&self) -> Offset {
-        self.batches.values().next_back().map_or(0, |(_, header)| header.next_offset())
+        self.batches.values().next_back().map_or(0, |(_, batch)| batch.offsets().end)
     }
 }
 
@@ -122,9 +121,6 @@ impl SimCluster {
     pub fn flip_byte(&mut self, node: NodeId, path: &Path, position: usize) {
         tracing::info!(node, ?path, position, "flip");
         let mut content = self.files(node).read(path).expect("read");
-        for partition in self.observer().records.iter_mut().filter(|it| it.name == dir_name(path)) {
-            partition.replicas.entry(node).or_default().unflipped.extend(Batch::salvage(&content));
-        }
         content[position] ^= 0xff;
         self.overwrite_file(node, path, &content);
     }
@@ -172,7 +168,7 @@ impl SimCluster {
                 log.segments.insert(base);
                 let batches = disk.peek(&path, Batch::salvage).unwrap_or_default();
                 log.batches
-                    .extend(batches.iter().map(|it| (it.header.base_offset, (base, it.header))));
+                    .extend(batches.into_iter().map(|it| (it.header.base_offset, (base, it))));
             } else if path.ends_with("partition.metadata") {
                 log.has_topic_id = disk.peek(&path, |it| it.ends_with(b"\n")) == Some(true);
             }
@@ -200,15 +196,20 @@ impl SimCluster {
             if let (Some((segment, first)), Some((_, last))) = (lost.first(), lost.last()) {
                 // The offsets in the gaps of compaction go with the batches beside them.
                 let first_offset =
-                    if cause == Cause::PowerLoss { first.base_offset } else { *segment };
+                    if cause == Cause::PowerLoss { first.offsets().start } else { *segment };
                 let previous = before.batches.range(..first_offset).next_back();
-                let start = previous.map_or(*segment, |(_, (_, it))| it.next_offset());
-                let next_segment = before.segments.range(last.base_offset + 1..).next().copied();
+                let start = previous.map_or(*segment, |(_, (_, it))| it.offsets().end);
+                let next_segment =
+                    before.segments.range(last.offsets().start + 1..).next().copied();
                 let end = next_segment.unwrap_or(before.end());
                 partition.excuse_damage(
                     node,
                     Damage { cause, offsets: start..end, refetch_from: start.min(*segment) },
                 );
+                if cause == Cause::FileDamage && partition.registration.replicas.len() > 1 {
+                    let taken = &mut partition.replicas.entry(node).or_default().taken;
+                    taken.extend(lost.iter().map(|(_, batch)| batch.clone()));
+                }
             }
         }
     }

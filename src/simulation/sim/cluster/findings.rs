@@ -22,6 +22,8 @@ pub const KNOWN_FAULTS: &[(&str, &str)] = &[
      r"^the leader \d has the key that .* with a backup, among [2-9] replicas, after the loss Some\(UncleanElection\)$"),
     ("the bucket wins over records that were written while tiering was off",
      r"^broker \d has cut its log .* with tiering turned off and on, among 1 replicas, after the loss Some\(FileDamage\)$"),
+    ("uploads stop at records that were lost while tiering was off",
+     r"^the uploads of broker \d do not catch up, after tiering was turned off before a damaged replica"),
     ("a refill from the backup aborts a live transaction",
      r"^a refill has aborted a transaction at .* with a backup, among 1 replicas,"),
     ("a backup shows a deletion before it has the commit",

@@ -221,7 +221,7 @@ impl ClusterObserver {
         for change in
             process.take_exposed().iter().filter_map(|it| it.downcast_ref::<ReplicaChange>())
         {
-            self.records.learn_last_commits(
+            self.records.learn_last_step(
                 node,
                 PartitionKey { topic_id: change.topic_id.0, index: change.index },
             );

@@ -99,7 +99,10 @@ impl Registry {
             user.await.expect("finished");
         }
         let verifier = self.user(cluster);
-        verifier.register().await.expect("a healed cluster registers");
+        // The leadership may be on its way back to the preferred replica.
+        let is_registered =
+            verifier.register().await.is_some() || verifier.register().await.is_some();
+        assert!(is_registered, "a healed cluster does not register");
         let ids = Vec::from_iter(lock(&self.model).keys().copied());
         for id in ids {
             verifier.read_back(id).await.expect("a healed cluster answers");

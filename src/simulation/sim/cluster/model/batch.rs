@@ -99,6 +99,16 @@ pub fn read_log(disk: &SimFiles, log: &Log, offsets: Range<Offset>) -> Vec<Batch
     found
 }
 
+/// Like [`read_log`], for the log in a directory such as `t-0`, which need not be open.
+pub fn read_files(disk: &SimFiles, name: &str, offsets: Range<Offset>) -> Vec<Batch> {
+    let log_dirs = disk.peek_dir(Path::new("/"));
+    let paths = log_dirs.iter().flat_map(|dir| disk.peek_dir(&dir.join(name)));
+    let segments = paths.filter(|path| segment_base(path).is_some() && !offsets.is_empty());
+    let contents = segments.filter_map(|path| disk.peek(&path, Bytes::copy_from_slice));
+    let batches = contents.flat_map(|bytes| Batch::split(&bytes));
+    batches.filter(|it| offsets.contains(&it.header.base_offset)).collect()
+}
+
 /// The base offset of the segment at `path`, if that is one.
 pub fn segment_base(path: &Path) -> Option<Offset> {
     path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()

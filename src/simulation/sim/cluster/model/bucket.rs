@@ -74,6 +74,12 @@ impl PartitionModel {
         }
     }
 
+    /// Whether the bucket has batches in whose place the history has others.
+    pub fn has_lost_uploads(&self) -> bool {
+        let mut batches = self.bucket.iter().flat_map(BucketCopy::batches);
+        batches.any(|it| !self.history.contains(it, self.is_compacted()))
+    }
+
     /// The bucket has all records below this, with their markers.
     pub(super) fn backed_up_stable_offset(&self) -> Offset {
         let end = self.backed_up_end();

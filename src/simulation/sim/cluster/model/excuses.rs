@@ -85,6 +85,7 @@ impl PartitionModel {
     /// All replicas are whole and in sync.
     pub fn end_excuses(&mut self) {
         self.unhealed_loss = None;
+        self.has_unclean_election = false;
         self.replicas.values_mut().for_each(|it| it.has_lagged = false);
     }
 
@@ -113,6 +114,7 @@ impl PartitionModel {
         let ids = self.registration.replicas.iter().filter(|id| candidates.contains(&id.0));
         let ends = ids.map(|id| self.replicas.get(&id.0).map_or(0, |it| it.held_end));
         if let Some(from) = ends.min() {
+            self.has_unclean_election = true;
             self.excuse_loss(Loss { cause: Cause::UncleanElection, from });
         }
     }
@@ -181,6 +183,7 @@ impl PartitionModel {
         }
         self.unhealed_loss = Some(loss.cause);
         self.has_lost_gaps |= self.history.has_gaps();
+        self.holes.iter_mut().for_each(|it| it.end = it.end.min(offset));
         let removed = self.history.truncate(offset);
         self.start_at_commit.split_off(&self.history.end());
         let open = self.history.entries().iter().filter(|it| it.outcome == Outcome::Open);

@@ -5,11 +5,13 @@
 //!
 //! - `batch.rs`, `history.rs`: the committed batches, and the comparison of a copy with them.
 //! - `partition.rs`, `replica.rs`, `bucket.rs`: the checks of the metadata and answers, and of the copies.
+//! - `commits.rs`: what a leader's log adds to the history, and takes from it.
 //! - `writes.rs`: duplicates, order and transactions.
 //! - `excuses.rs`: what an injected fault may cost.
 
 mod batch;
 mod bucket;
+mod commits;
 mod excuses;
 mod history;
 mod partition;
@@ -124,17 +126,19 @@ impl RecordModel {
         });
     }
 
-    /// The files of a log may be half changed here, so this compares nothing.
-    pub fn learn_last_commits(&mut self, node: NodeId, key: PartitionKey) {
+    /// Notes what a replica has done in the step that ends its process.
+    pub fn learn_last_step(&mut self, node: NodeId, key: PartitionKey) {
         let Some(partition) = &self.replica(node, key) else { return };
         let high_watermark = partition.snapshot().map(|it| it.high_watermark);
         self[key].replicas.entry(node).and_modify(|it| it.last_high_watermark = high_watermark);
-        let Some(snapshot) = partition.snapshot().filter(|it| it.is_leader) else { return };
-        let disk = &self.disks[&node].clone();
-        let wall_ms = self.wall_ms;
-        partition.peek_log(|log| {
-            self[key].learn_commits(&Sighting { node, partition, snapshot, log, disk, wall_ms })
-        });
+        self.learn_last_commits(node, key);
+    }
+
+    /// The log may be closed here, and its files half changed, so this compares nothing.
+    fn learn_last_commits(&mut self, node: NodeId, key: PartitionKey) {
+        let Some(end) = self.replica(node, key).and_then(|it| it.peek_commits()) else { return };
+        let (disk, name) = (self.disks[&node].clone(), self[key].name.clone());
+        self[key].learn_commits(node, end, |offsets| batch::read_files(&disk, &name, offsets));
     }
 
     /// Checks the manifests that have changed since the last call.
@@ -182,6 +186,7 @@ impl RecordModel {
     }
 
     pub fn forget_replica(&mut self, node: NodeId, key: PartitionKey) {
+        self.learn_last_commits(node, key);
         if let Some(replica) =
             self.partitions.get_mut(&key).and_then(|it| it.replicas.get_mut(&node))
         {

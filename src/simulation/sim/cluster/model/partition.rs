@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -35,10 +36,14 @@ pub struct PartitionModel {
     pub losses: Vec<Loss>,
     /// The last of those, until all replicas are whole again.
     pub(super) unhealed_loss: Option<Cause>,
+    /// An operator or a setting may have elected a replica uncleanly, since all were last whole.
+    pub(super) has_unclean_election: bool,
     /// The batches that faults have taken since the clients' expectations were last renewed.
     pub(super) recently_lost: BTreeMap<(Offset, LeaderEpoch), Batch>,
     /// A part of the history that was cut had gaps.
     pub has_lost_gaps: bool,
+    /// The offsets for which a sole replica has no records since a fault, although it has later ones.
+    pub(super) holes: Vec<Range<Offset>>,
     /// What `start_max` was when each batch was committed.
     pub(super) start_at_commit: BTreeMap<Offset, Offset>,
     /// The batches that such a cut has taken, or has left without their marker.
@@ -101,7 +106,10 @@ impl PartitionModel {
             (false, true) => "with a backup",
             (false, false) => "without a backup",
         };
-        let cause = self.unhealed_loss;
+        let cause = match self.unhealed_loss {
+            Some(Cause::ClusterLoss) if self.has_unclean_election => Some(Cause::UncleanElection),
+            cause => cause,
+        };
         format!(
             "{backup}, among {} replicas, after the loss {cause:?}",
             self.registration.replicas.len()

@@ -35,8 +35,8 @@ pub struct ReplicaModel {
     pub damage: Option<Damage>,
     /// Damage below the log's start, which no read meets. A recovery does, until its segment is deleted.
     buried_damage: Option<Damage>,
-    /// What a segment had before a flip. The replica may yet commit the batch that was hit.
-    pub unflipped: Vec<Batch>,
+    /// The batches that damage has taken from its files. It may yet commit them.
+    pub taken: Vec<Batch>,
     /// It has been out of sync since all replicas were last whole.
     pub(super) has_lagged: bool,
     /// A reassignment has taken the replica away, so its log may begin anew.
@@ -83,17 +83,17 @@ pub(super) struct Sighting<'a> {
 
 impl Sighting<'_> {
     /// The part of `offsets` that the replica has neither deleted nor evicted.
-    fn local(&self, offsets: Range<Offset>) -> Range<Offset> {
+    pub fn local(&self, offsets: Range<Offset>) -> Range<Offset> {
         offsets.start.max(self.log.local_start_offset())..offsets.end.min(self.log.end_offset())
     }
 
-    fn read(&self, offsets: Range<Offset>) -> Vec<Batch> {
+    pub fn read(&self, offsets: Range<Offset>) -> Vec<Batch> {
         read_log(self.disk, self.log, self.local(offsets))
     }
 }
 
 impl PartitionModel {
-    fn replica_mut(&mut self, node: NodeId) -> &mut ReplicaModel {
+    pub(super) fn replica_mut(&mut self, node: NodeId) -> &mut ReplicaModel {
         self.replicas.entry(node).or_default()
     }
 
@@ -213,94 +213,8 @@ impl PartitionModel {
         );
     }
 
-    fn is_in_newest_epoch(&self, snapshot: ReplicaSnapshot) -> bool {
+    pub(super) fn is_in_newest_epoch(&self, snapshot: ReplicaSnapshot) -> bool {
         self.leader_by_epoch.keys().next_back() <= Some(&snapshot.leader_epoch)
-    }
-
-    fn check_leader(&mut self, seen: &Sighting<'_>, has_only_grown: bool) {
-        let Sighting { node, snapshot: now, .. } = *seen;
-        let first = *self.leader_by_epoch.entry(now.leader_epoch).or_insert(node);
-        assert_eq!(first, node, "an epoch has two leaders\n{self}");
-        if !has_only_grown && self.is_in_newest_epoch(now) {
-            let shared_end = self.find_shared_end(seen);
-            // After an unclean election, the old leader may go on committing by itself.
-            if shared_end < self.history.end()
-                || self.granted_loss.is_some_and(|it| it.cause == Cause::UncleanElection)
-            {
-                self.fork(shared_end, &format!("the leader {node}"));
-            }
-            self.replica_mut(node).stale_from = None;
-        }
-        self.learn_commits(seen);
-    }
-
-    pub(super) fn learn_commits(&mut self, seen: &Sighting<'_>) {
-        let Sighting { node, snapshot: now, .. } = *seen;
-        match self.replicas[&node].stale_from {
-            Some(from) => {
-                seen.read(from..now.high_watermark).into_iter().for_each(|it| self.discard(it))
-            }
-            None => {
-                // Retention may have passed batches in the step that committed them.
-                let offsets = self.history.end()..now.high_watermark;
-                let mut batches = read_log(seen.disk, seen.log, offsets);
-                for original in &self.replicas[&node].unflipped {
-                    let offset = original.header.base_offset;
-                    let flipped = batches
-                        .iter_mut()
-                        .find(|it| it.header.base_offset == offset && !it.is_intact());
-                    if let Some(flipped) = flipped {
-                        flipped.clone_from(original);
-                    }
-                }
-                let is_committed =
-                    |it: &Batch| it.offsets().end <= now.high_watermark && it.is_intact();
-                batches.into_iter().filter(is_committed).for_each(|it| self.commit(it));
-            }
-        }
-    }
-
-    /// Up to where a leader's log is the history. What a fault has changed says nothing about that.
-    fn find_shared_end(&self, seen: &Sighting<'_>) -> Offset {
-        let damage = self.replicas[&seen.node].damage.as_ref();
-        let is_stale = self.replicas[&seen.node].stale_from.is_some();
-        let mut shared_end = seen.log.local_start_offset();
-        for batch in seen.read(0..self.history.end()) {
-            let is_same_batch =
-                |it: &super::history::Entry| it.batch.header.crc == batch.header.crc;
-            if self.history.contains(&batch, self.is_compacted()) {
-                shared_end = batch.offsets().end;
-            } else if damage.is_none()
-                || batch.is_intact() && !self.history.entries().iter().any(is_same_batch)
-            {
-                let has_gaps = is_stale || self.registration.mirror.is_some();
-                return if has_gaps {
-                    shared_end.min(batch.header.base_offset)
-                } else {
-                    batch.header.base_offset
-                };
-            }
-        }
-        self.history.end().min(seen.snapshot.end_offset)
-    }
-
-    /// A second election can bring lost batches back, which the leader may have compacted since.
-    pub(super) fn commit(&mut self, batch: Batch) {
-        let base_offset = batch.header.base_offset;
-        while self.history.end() < base_offset && self.registration.mirror.is_none() {
-            let is_earlier = |it: &&Batch| {
-                it.header.leader_epoch <= batch.header.leader_epoch
-                    && it.offsets().end <= base_offset
-            };
-            let Some(earlier) = self.discarded_at(self.history.end()).rfind(is_earlier).cloned()
-            else {
-                break;
-            };
-            self.history.push(earlier);
-        }
-        let original = self.discarded_at(base_offset).find(|it| batch.is_part_of(it)).cloned();
-        self.start_at_commit.insert(base_offset, self.start_max);
-        self.history.push(original.unwrap_or(batch));
     }
 
     /// Whether retention may delete all below `start`, if `pending_bytes` follow the history.
@@ -332,7 +246,12 @@ impl PartitionModel {
             return;
         }
         if start > self.start_max {
-            let pending = seen.read(replica.stale_from.unwrap_or(self.history.end())..Offset::MAX);
+            // A deposed leader counts the records that it has taken since, which will not last.
+            let shared_end = match seen.snapshot.is_leader {
+                true => seen.snapshot.high_watermark.min(self.history.end()),
+                false => self.history.end(),
+            };
+            let pending = seen.read(replica.stale_from.unwrap_or(shared_end)..Offset::MAX);
             let pending_bytes = pending.iter().map(|it| it.bytes.len()).sum();
             // The share coordinator deletes what it no longer needs, and its workers judge that.
             let is_pruned = self.name.starts_with(SHARE_TOPIC);
@@ -348,8 +267,9 @@ impl PartitionModel {
             self.start_max = start;
         }
         if let Some(bucket) = &self.bucket {
+            let evicted = bucket.manifest.end_offset.max(self.start_max)..log.local_start_offset();
             assert!(
-                log.local_start_offset() <= bucket.manifest.end_offset.max(self.start_max),
+                evicted.into_iter().all(|offset| self.is_in_hole(offset)),
                 "broker {node} has evicted records that the bucket lacks\n{self}"
             );
         }
@@ -380,9 +300,9 @@ impl PartitionModel {
         );
         let committed_end = self.history.end();
         // The cut of a mirror can leave its end in a gap of the source.
+        let is_cut_mirror = self.has_lost_gaps && self.registration.mirror.is_some();
         let ends_in_gap = || {
-            self.has_lost_gaps
-                && self.registration.mirror.is_some()
+            (is_cut_mirror || self.is_in_hole(committed_end))
                 && seen.read(committed_end..now.high_watermark).is_empty()
         };
         assert!(
@@ -464,6 +384,7 @@ impl PartitionModel {
         let awaits_repair = replica.damage.as_ref().is_some_and(|it| it.cause == Cause::FileDamage);
         if awaits_repair
             && (is_unreadable
+                || !self.has_whole_tail(seen)
                 || now.start_offset > self.start_max
                 || !flaws.is_empty() && self.permitted_loss().is_none())
         {
@@ -478,8 +399,21 @@ impl PartitionModel {
         {
             replica.buried_damage = Some(damage);
         }
-        replica.unflipped.clear();
+        replica.taken.clear();
         replica.was_unassigned = false;
+    }
+
+    /// Whether the replica has all of its uncommitted batches, and intact.
+    fn has_whole_tail(&self, seen: &Sighting<'_>) -> bool {
+        let offsets = seen.local(self.history.end()..Offset::MAX);
+        let tail = seen.read(offsets.clone());
+        let is_replaced = |taken: &Batch| {
+            let offset = taken.header.base_offset;
+            !offsets.contains(&offset)
+                || self.is_in_hole(offset)
+                || tail.iter().any(|it| it.is_intact() && it.offsets().contains(&offset))
+        };
+        self.replicas[&seen.node].taken.iter().all(is_replaced)
     }
 
     /// After a known fault the run goes on, without the keys that it has cost.

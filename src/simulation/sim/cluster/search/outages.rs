@@ -16,6 +16,8 @@ use ottla_base::env::LinkState;
 
 /// How long a failover may take in a slow world.
 const SLOW_RECOVERY_TIME: Duration = Duration::from_secs(60);
+/// A checkpoint syncs each file that it moves out of a log.
+const SYNCS_PER_JOB_MAX: u32 = 100;
 
 #[derive(Debug, Clone, Copy)]
 enum Slowness {
@@ -267,5 +269,12 @@ impl Run<'_> {
         self.set_usual_speed();
         // A call that has begun takes its whole time.
         self.cluster.clock.sleep(RECOVERY_TIME).await;
+        if let Slowness::Syncs(time) = slowness {
+            // So does each sync of a job that has begun.
+            self.cluster.start_all().await;
+            self.cluster
+                .holds_within(SYNCS_PER_JOB_MAX * time, |it| it.find_defect().is_none())
+                .await;
+        }
     }
 }

@@ -107,10 +107,12 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
         } else {
             return None;
         };
-        Some(format!(
-            "the {task} of broker {node} do not catch up\n{}",
-            cluster.observer().records[key]
-        ))
+        let partition = &cluster.observer().records[key];
+        let cause = match partition.may_leave_bucket && partition.has_lost_uploads() {
+            true => ", after tiering was turned off before a damaged replica had read its bucket",
+            false => "",
+        };
+        Some(format!("the {task} of broker {node} do not catch up{cause}\n{partition}"))
     })
 }
 

@@ -1,0 +1,136 @@
+//! What a leader's log adds to the history, and what a new leader's takes from it.
+
+use std::ops::Range;
+
+use super::super::topology::NodeId;
+use super::batch::{Batch, read_log};
+use super::excuses::Cause;
+use super::history::Entry;
+use super::partition::PartitionModel;
+use super::replica::Sighting;
+use ottla_base::common::Offset;
+
+impl PartitionModel {
+    pub(super) fn check_leader(&mut self, seen: &Sighting<'_>, has_only_grown: bool) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let first = *self.leader_by_epoch.entry(now.leader_epoch).or_insert(node);
+        assert_eq!(first, node, "an epoch has two leaders\n{self}");
+        if !has_only_grown && self.is_in_newest_epoch(now) {
+            let hole = self.find_hole(seen);
+            let hole_start = hole.as_ref().map_or(Offset::MAX, |it| it.start);
+            let shared_end = self.find_shared_end(seen).min(hole_start);
+            // After an unclean election, the old leader may go on committing by itself.
+            if shared_end < self.history.end()
+                || self.granted_loss.is_some_and(|it| it.cause == Cause::UncleanElection)
+            {
+                self.fork(shared_end, &format!("the leader {node}"));
+            }
+            self.holes.extend(hole);
+            self.replica_mut(node).stale_from = None;
+        }
+        // Retention may have passed batches in the step that committed them.
+        let read = |offsets| read_log(seen.disk, seen.log, offsets);
+        self.learn_commits(node, now.high_watermark, read);
+    }
+
+    /// Learns what `node` has committed below `high_watermark` from its files, which `read` shows.
+    pub(super) fn learn_commits(
+        &mut self,
+        node: NodeId,
+        high_watermark: Offset,
+        read: impl Fn(Range<Offset>) -> Vec<Batch>,
+    ) {
+        let replica = &self.replicas[&node];
+        if let Some(from) = replica.stale_from {
+            return read(from..high_watermark).into_iter().for_each(|it| self.discard(it));
+        }
+        let offsets = self.history.end()..high_watermark;
+        let mut batches = read(offsets.clone());
+        batches.retain(Batch::is_intact);
+        // The followers have what a fault has taken from the leader before it could commit that.
+        for taken in replica.taken.iter().rev() {
+            let base_offset = taken.header.base_offset;
+            let index = batches.partition_point(|it| it.offsets().end <= base_offset);
+            let is_missing =
+                batches.get(index).is_none_or(|it| taken.offsets().end <= it.header.base_offset);
+            if is_missing && offsets.contains(&base_offset) && !self.is_in_hole(base_offset) {
+                batches.insert(index, taken.clone());
+            }
+        }
+        batches.retain(|it| it.offsets().end <= high_watermark);
+        batches.into_iter().for_each(|it| self.commit(it));
+    }
+
+    /// A sole replica keeps the records behind those that it has lost, if it cannot tell the loss from
+    /// compaction or eviction. Returns the offsets from the first lost one to the end of the damage.
+    fn find_hole(&self, seen: &Sighting<'_>) -> Option<Range<Offset>> {
+        let damage = self.replicas[&seen.node].damage.as_ref()?;
+        if self.registration.replicas.len() > 1 {
+            return None;
+        }
+        if let Some(bucket) = &self.bucket
+            && seen.log.has_evicted_records()
+        {
+            let start = bucket.manifest.end_offset.max(self.start_max).max(damage.offsets.start);
+            let end = seen.log.local_start_offset().min(damage.offsets.end);
+            return (start < end).then_some(start..end);
+        }
+        if damage.cause != Cause::PowerLoss || !self.is_compacted() {
+            return None;
+        }
+        let offsets =
+            seen.local(damage.offsets.start.max(self.backed_up_end())..damage.offsets.end);
+        let kept = seen.read(offsets.clone());
+        let is_lost = |offset: &Offset| !kept.iter().any(|it| it.offsets().contains(offset));
+        Some(offsets.clone().find(is_lost)?..offsets.end)
+    }
+
+    pub(super) fn is_in_hole(&self, offset: Offset) -> bool {
+        self.holes.iter().any(|it| it.contains(&offset))
+    }
+
+    /// Up to where a leader's log is the history. What a fault has changed says nothing about that.
+    fn find_shared_end(&self, seen: &Sighting<'_>) -> Offset {
+        let damage = self.replicas[&seen.node].damage.as_ref();
+        let is_stale = self.replicas[&seen.node].stale_from.is_some();
+        let mut shared_end = seen.log.local_start_offset();
+        for batch in seen.read(0..self.history.end()) {
+            let is_same_batch = |it: &Entry| it.batch.header.crc == batch.header.crc;
+            if self.history.contains(&batch, self.is_compacted()) {
+                shared_end = batch.offsets().end;
+            } else if damage.is_none()
+                || batch.is_intact() && !self.history.entries().iter().any(is_same_batch)
+            {
+                let has_gaps = is_stale || self.registration.mirror.is_some();
+                return if has_gaps {
+                    shared_end.min(batch.header.base_offset)
+                } else {
+                    batch.header.base_offset
+                };
+            }
+        }
+        self.history.end().min(seen.snapshot.end_offset)
+    }
+
+    /// A second election can bring lost batches back, which the leader may have compacted since.
+    pub(super) fn commit(&mut self, batch: Batch) {
+        let base_offset = batch.header.base_offset;
+        while self.history.end() < base_offset
+            && self.registration.mirror.is_none()
+            && !self.is_in_hole(self.history.end())
+        {
+            let is_earlier = |it: &&Batch| {
+                it.header.leader_epoch <= batch.header.leader_epoch
+                    && it.offsets().end <= base_offset
+            };
+            let Some(earlier) = self.discarded_at(self.history.end()).rfind(is_earlier).cloned()
+            else {
+                break;
+            };
+            self.history.push(earlier);
+        }
+        let original = self.discarded_at(base_offset).find(|it| batch.is_part_of(it)).cloned();
+        self.start_at_commit.insert(base_offset, self.start_max);
+        self.history.push(original.unwrap_or(batch));
+    }
+}
