@@ -41,13 +41,12 @@ impl TxnRequest for DescribeProducersParams<'_> {
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
         let mut outcomes = ProducerOutcomes::default();
-        let replaced = decider.soft.commits_of_replaced_producers.iter().map(|it| it.0);
-        outcomes.commits.extend(replaced.filter(|it| self.ids.contains(&it.id)));
-        let txns = decider.state.iter_from(TransactionalId::default()).map(|(_, txn)| txn);
-        for txn in txns.filter(|txn| self.ids.contains(&txn.producer.id)) {
-            let markers = txn.partitions.iter().map(|it| (txn.producer.id, it.clone()));
-            outcomes.pending_markers.extend(markers);
-            outcomes.commits.extend(txn.last_commit());
+        for (_, txn) in decider.state.iter_from(TransactionalId::default()) {
+            outcomes.commits.extend(txn.known_commits().filter(|it| self.ids.contains(&it.id)));
+            if self.ids.contains(&txn.producer.id) {
+                let markers = txn.partitions.iter().map(|it| (txn.producer.id, it.clone()));
+                outcomes.pending_markers.extend(markers);
+            }
         }
         outcomes
     }

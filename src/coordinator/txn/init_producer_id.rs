@@ -10,6 +10,10 @@ use super::state::TxnMetadata;
 use super::types::{InitProducerIdParams, ProducerIdAndEpoch, TxnState};
 use ottla_base::common::{NO_TIMESTAMP, ProducerEpoch};
 use ottla_config::TxnKeys;
+use ottla_protocol::records::txn::ReplacedCommit;
+
+/// Each record of the transactional id repeats them, and an application may restart again and again.
+const REPLACED_COMMITS_MAX: usize = 16;
 
 impl TxnRequest for InitProducerIdParams {
     type Response = Result<TxnAttempt<ProducerIdAndEpoch>, TxnError>;
@@ -51,12 +55,18 @@ impl TxnDecider<'_> {
         let id = &request.transactional_id;
         let (next, last_epoch) = self.next_producer_epoch(request, txn)?;
         let is_outdated = request.outdated_producer == Some(txn.producer);
+        let mut replaced_commits = txn.replaced_commits.clone();
         let producer = match (next, request.new_producer_id) {
             (Some(producer), _) if !is_outdated => producer,
             (_, None) => return Ok(TxnAttempt::NeedsProducerId),
             (_, Some(id)) if is_outdated => {
-                let commit = txn.last_commit().map(|it| (it, self.cx.now_ms));
-                self.soft.commits_of_replaced_producers.extend(commit);
+                replaced_commits.extend(txn.last_commit().map(|it| ReplacedCommit {
+                    producer_id: it.id.0,
+                    producer_epoch: it.epoch.0,
+                    replacement_ms: self.cx.now_ms,
+                }));
+                replaced_commits
+                    .drain(..replaced_commits.len().saturating_sub(REPLACED_COMMITS_MAX));
                 // At epoch 0, Flink takes an id for unused and stops looking for open transactions.
                 ProducerIdAndEpoch { id, epoch: ProducerEpoch(1) }
             }
@@ -67,6 +77,7 @@ impl TxnDecider<'_> {
             timeout_ms: request.timeout_ms,
             partitions: OrdSet::new(),
             start_ms: NO_TIMESTAMP,
+            replaced_commits,
             ..txn.transition_to(TxnState::Empty, self.cx.now_ms)
         };
         self.write(id, Some(record))?;

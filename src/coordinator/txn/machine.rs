@@ -100,9 +100,6 @@ pub struct TxnSoftState {
     /// The end of the log, and the time, when the machine was loaded.
     pub(super) load_position: Position,
     pub(super) load_ms: i64,
-    /// A partition that was away when such a producer got a new id may still lack the marker. Each
-    /// has the time of its replacement, and expires as an idle transactional id does.
-    pub(super) commits_of_replaced_producers: Vec<(ProducerIdAndEpoch, i64)>,
 }
 
 pub(super) type TxnContext<'a> = Context<'a, TxnInputs>;
@@ -123,7 +120,6 @@ impl Machine for TxnMachine {
             sweeps,
             load_position: cx.position,
             load_ms: cx.now_ms,
-            commits_of_replaced_producers: Vec::new(),
         };
         let mut decider = TxnDecider::new(self, &mut soft, cx);
         for (id, (txn, position)) in self.open_txns() {
@@ -206,8 +202,12 @@ impl<'a> TxnDecider<'a> {
     pub fn write(
         &mut self,
         id: &TransactionalId,
-        txn: Option<TxnMetadata>,
+        mut txn: Option<TxnMetadata>,
     ) -> Result<Position, TxnError> {
+        if let Some(txn) = &mut txn {
+            let expired_ms = self.cx.now_ms - i64::from(self.config.id_expiration_ms);
+            txn.replaced_commits.retain(|it| it.replacement_ms > expired_ms);
+        }
         let record = TxnRecord { transactional_id: id.clone(), value: txn.map(Arc::new) };
         let bytes_max = self.cx.batch_bytes_max;
         let bytes = self.batch_bytes + record.size_bytes_max();

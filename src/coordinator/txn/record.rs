@@ -12,7 +12,7 @@ use ottla_base::machine::{JournalRecord, Record};
 use ottla_protocol::records::txn as stored;
 
 /// An update of one transactional id. A `value` of `None` is a tombstone.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct TxnRecord {
     pub transactional_id: TransactionalId,
     pub value: Option<Arc<TxnMetadata>>,
@@ -25,13 +25,16 @@ impl TxnRecord {
         const RECORD_OVERHEAD_BYTES: usize = 128;
         /// The topic's length prefixes and tags, and the partition index.
         const PARTITION_OVERHEAD_BYTES: usize = 16;
+        const REPLACED_COMMIT_BYTES: usize = 32;
         let partitions = self.value.as_ref().map(|txn| {
             txn.partitions
                 .iter()
                 .map(|partition| partition.topic.len() + PARTITION_OVERHEAD_BYTES)
                 .sum::<usize>()
         });
-        RECORD_OVERHEAD_BYTES + self.transactional_id.len() + partitions.unwrap_or(0)
+        let commit_count = self.value.as_ref().map_or(0, |txn| txn.replaced_commits.len());
+        let lists_bytes = partitions.unwrap_or(0) + commit_count * REPLACED_COMMIT_BYTES;
+        RECORD_OVERHEAD_BYTES + self.transactional_id.len() + lists_bytes
     }
 }
 
@@ -74,6 +77,7 @@ impl From<&TxnMetadata> for stored::TransactionLogValue {
             transaction_last_update_timestamp_ms: txn.last_update_ms,
             transaction_start_timestamp_ms: txn.start_ms,
             client_transaction_version: txn.client_version.0,
+            replaced_commits: txn.replaced_commits.clone(),
             ..Self::default()
         }
     }
@@ -101,6 +105,7 @@ impl TryFrom<stored::TransactionLogValue> for TxnMetadata {
             start_ms: value.transaction_start_timestamp_ms,
             last_update_ms: value.transaction_last_update_timestamp_ms,
             client_version: TransactionVersion(value.client_transaction_version),
+            replaced_commits: value.replaced_commits,
         })
     }
 }

@@ -11,6 +11,7 @@ use ottla_base::common::{
     NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId,
 };
 use ottla_base::machine::Position;
+use ottla_protocol::records::txn::ReplacedCommit;
 
 /// The idle ids are packed when at least this many others have come since the last time.
 const PACKING_STEP: usize = 64;
@@ -28,7 +29,7 @@ pub struct TxnMachine {
 }
 
 /// The contents of a transactional id's latest record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct TxnMetadata {
     pub producer: ProducerIdAndEpoch,
     /// The producer id in the previous record.
@@ -43,6 +44,8 @@ pub struct TxnMetadata {
     pub start_ms: i64,
     pub last_update_ms: i64,
     pub client_version: TransactionVersion,
+    /// Each expires as an idle transactional id does.
+    pub replaced_commits: Vec<ReplacedCommit>,
 }
 
 impl TxnMetadata {
@@ -58,6 +61,7 @@ impl TxnMetadata {
             start_ms: NO_TIMESTAMP,
             last_update_ms: NO_TIMESTAMP,
             client_version: TransactionVersion::default(),
+            replaced_commits: Vec::new(),
         }
     }
 
@@ -69,12 +73,27 @@ impl TxnMetadata {
     pub fn last_commit(&self) -> Option<ProducerIdAndEpoch> {
         let is_known =
             self.state == TxnState::CompleteCommit && self.client_version.supports_epoch_bump();
-        is_known.then(|| ProducerIdAndEpoch::new(self.producer.id.0, self.producer.epoch.0 - 1))
+        is_known.then(|| match self.producer.epoch.0 {
+            0 => {
+                ProducerIdAndEpoch::new(self.previous_producer_id.0, ProducerIdAndEpoch::LAST_EPOCH)
+            }
+            epoch => ProducerIdAndEpoch::new(self.producer.id.0, epoch - 1),
+        })
+    }
+
+    /// The commits whose markers a partition may have lost without anybody having noticed.
+    pub fn known_commits(&self) -> impl Iterator<Item = ProducerIdAndEpoch> {
+        let replaced = self.replaced_commits.iter();
+        let replaced =
+            replaced.map(|it| ProducerIdAndEpoch::new(it.producer_id, it.producer_epoch));
+        replaced.chain(self.last_commit())
     }
 
     /// Relates fields to each other, so that the usual values give small numbers.
     fn pack(&self, position: Position) -> Option<[u64; PACKED_FIELDS]> {
-        let is_plain = self.partitions.is_empty() && self.next_producer_id == ProducerId::NONE;
+        let is_plain = self.partitions.is_empty()
+            && self.next_producer_id == ProducerId::NONE
+            && self.replaced_commits.is_empty();
         let fields = [
             position.0,
             self.producer.id.0,
@@ -102,6 +121,7 @@ impl TxnMetadata {
             start_ms: last_update_ms.wrapping_sub(age_ms),
             last_update_ms,
             client_version: TransactionVersion(version as i16),
+            replaced_commits: Vec::new(),
         };
         (Arc::new(txn), Position(position))
     }

@@ -55,10 +55,6 @@ impl TxnDecider<'_> {
     pub fn sweep(&mut self, kind: SweepKind) {
         let first = self.soft.sweeps[kind as usize].resume_from.take().unwrap_or_default();
         let resume_from = self.sweep_step(kind, first, self.cx.now_ms);
-        if kind == SweepKind::Expire && resume_from.is_none() {
-            let expired_ms = self.cx.now_ms - i64::from(self.config.id_expiration_ms);
-            self.soft.commits_of_replaced_producers.retain(|(_, time_ms)| *time_ms > expired_ms);
-        }
         let delay =
             if resume_from.is_some() { Duration::ZERO } else { kind.interval(&self.config) };
         self.soft.sweeps[kind as usize] =

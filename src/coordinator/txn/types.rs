@@ -22,7 +22,7 @@ impl ProducerIdAndEpoch {
     }
 
     /// The highest epoch that a client may use. The one above it is reserved for fencing.
-    const LAST_EPOCH: i16 = i16::MAX - 1;
+    pub(super) const LAST_EPOCH: i16 = i16::MAX - 1;
 
     pub fn is_epoch_exhausted(self) -> bool {
         self.epoch.0 >= Self::LAST_EPOCH

@@ -82,6 +82,15 @@ messages! {
         transaction_last_update_timestamp_ms: int64, "0+";
         transaction_start_timestamp_ms: int64, "0+";
         client_transaction_version: int16, "1+", tag 2 = 0;
+        replaced_commits: [ReplacedCommit], "1+", tag 20000;
+    }
+
+    /// Ottla's own: the last commit of a producer that got a new id while a partition was away, which
+    /// may lack the marker.
+    struct ReplacedCommit {
+        producer_id: int64, "1+";
+        producer_epoch: int16, "1+";
+        replacement_ms: int64, "1+";
     }
 
     /// Partitions of a topic that the transaction writes to.

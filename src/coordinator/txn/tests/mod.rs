@@ -303,7 +303,7 @@ fn an_idle_transactional_id_expires() {
 }
 
 #[test]
-fn the_last_commit_of_a_replaced_producer_is_known_until_its_id_would_have_expired() {
+fn the_last_commit_of_a_replaced_producer_outlasts_failovers_until_it_expires() {
     let mut fixture = TxnFixture::new(2);
     let old = fixture.init().unwrap();
     fixture.add(old, 2, 0).unwrap();
@@ -318,10 +318,27 @@ fn the_last_commit_of_a_replaced_producer_is_known_until_its_id_would_have_expir
     };
     fixture.submit(request).unwrap();
     let ids = &[old.id].into();
-    fixture.advance(Duration::from_secs(6 * 86_400));
-    assert_eq!(Vec::from_iter(fixture.submit(DescribeProducersParams { ids }).commits), [old]);
-    fixture.advance(Duration::from_secs(2 * 86_400));
-    assert!(fixture.submit(DescribeProducersParams { ids }).commits.is_empty());
+    for (days, expected) in [(6, vec![old]), (2, vec![])] {
+        fixture.advance(Duration::from_secs(days * 86_400));
+        fixture.init().unwrap();
+        fixture.fail_over();
+        assert_eq!(
+            Vec::from_iter(fixture.submit(DescribeProducersParams { ids }).commits),
+            expected
+        );
+    }
+}
+
+#[test]
+fn the_commit_that_uses_up_a_producer_id_is_known_under_that_id() {
+    let mut fixture = TxnFixture::new(2);
+    fixture.init().unwrap();
+    let last = fixture.set_producer_epoch(LAST_EPOCH);
+    fixture.add(last, 2, 0).unwrap();
+    fixture.end(last, 2, true).unwrap();
+    fixture.write_markers();
+    let outcomes = fixture.submit(DescribeProducersParams { ids: &[last.id].into() });
+    assert_eq!(Vec::from_iter(outcomes.commits), [last]);
 }
 
 /// With a failover in every state, a prepared transaction still completes exactly once, as
