@@ -157,7 +157,7 @@ impl NodeError {
             Self::Quorum(QuorumError::InUse { .. }) => {
                 "another Ottla uses this directory; stop it, or give another `--data-dir`"
             }
-            Self::Quorum(QuorumError::Corrupt { .. }) => {
+            Self::Quorum(error) if error.is_damage() => {
                 "if a majority of the other controllers is up, move the files in that directory \
                  away and start again; otherwise restore the node from a backup"
             }

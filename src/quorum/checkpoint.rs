@@ -138,6 +138,16 @@ pub fn decode_checkpoint(file: &Bytes) -> Result<Vec<JournalRecord>, CheckpointE
     decode(file).map_err(|(position, reason)| CheckpointError { position, reason })
 }
 
+/// Returns the content of a checkpoint file, unless a checksum shows that it has gone bad on its disk.
+pub(super) fn verify(file: Vec<u8>) -> std::io::Result<Bytes> {
+    let file = Bytes::from(file);
+    let intact = batch::batches(&file).flatten().filter(|(it, bytes)| compute_crc(bytes) == it.crc);
+    if intact.map(|(_, bytes)| bytes.len()).sum::<usize>() < file.len() {
+        return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "a batch is corrupt"));
+    }
+    Ok(file)
+}
+
 /// Decodes the records of a checkpoint file, leaving out the control records.
 ///
 /// # Errors

@@ -70,6 +70,15 @@ impl QuorumError {
         Self::Raft(error.to_string())
     }
 
+    /// Whether a file has gone bad on its disk, so that only another copy of the metadata helps.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } => true,
+            Self::Io { source, .. } => ottla_base::env::is_unreadable(source),
+            _ => false,
+        }
+    }
+
     /// Returns a `map_err` adapter that attaches `path` to an I/O error.
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
         move |source| Self::Io { path: path.to_path_buf(), source }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::checkpoint::CheckpointId;
+use super::checkpoint::{self, CheckpointId};
 use super::node::Quorum;
 use ottla_base::common::{Offset, lock};
 use ottla_base::env::{Instant, OpenMode};
@@ -179,6 +179,9 @@ impl Quorum {
         }
         let (files, path) = (member.env.files.clone(), member.dir.join(id.file_name()));
         let reading = member.env.tasks.spawn_blocking(move || {
+            if position == 0 {
+                checkpoint::verify(files.read(&path)?)?;
+            }
             let file = files.open(&path, OpenMode::Read)?;
             let size = file.size_bytes()?;
             if position >= size {
@@ -189,6 +192,11 @@ impl Quorum {
             file.read_append(&mut bytes, position, count as usize)?;
             Ok(SnapshotChunk { size, bytes: bytes.into() })
         });
-        reading.await.map_err(io::Error::other)?
+        let chunk = reading.await.map_err(io::Error::other)?;
+        if let Err(FetchSnapshotError::Io(_)) = chunk {
+            // Raft's own read replaces a bad file, so the broker's next attempt succeeds.
+            drop(member.raft.get_snapshot().await);
+        }
+        chunk
     }
 }

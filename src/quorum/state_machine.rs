@@ -223,9 +223,16 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
             let Some(meta) = log.lock().snapshot.clone() else { return Ok(None) };
             let id = CheckpointId::parse(&meta.snapshot_id);
             let id = id.ok_or_else(|| io::Error::other("the snapshot id is malformed"))?;
-            let content = file.read_snapshot_file(&dir.join(id.file_name()))?;
+            let path = dir.join(id.file_name());
+            let content = file.read_snapshot_file(&path).and_then(checkpoint::verify);
+            let content = content.inspect_err(|error| {
+                tracing::error!(file = %path.display(), %error, "cannot read the metadata snapshot, writing it anew");
+            })?;
             Ok(Some(to_raft_snapshot(meta, &content)))
         });
-        Ok(reading.await.map_err(|error| StorageIOError::read_snapshot(None, &error))?)
+        match reading.await {
+            Ok(snapshot) => Ok(snapshot),
+            Err(_) => self.get_snapshot_builder().await.build_snapshot().await.map(Some),
+        }
     }
 }

@@ -178,6 +178,46 @@ fn a_broker_below_the_log_start_downloads_the_snapshot() {
     });
 }
 
+/// Compacts the log of the leader 1, and returns the path of its snapshot.
+async fn compact_leader(cluster: &mut TestCluster) -> std::path::PathBuf {
+    cluster.commit().await;
+    cluster.quorum(1).compact().await;
+    let id = cluster.quorum(1).member.log.lock().checkpoint_id().expect("a snapshot");
+    Path::new(DIR).join(id.file_name())
+}
+
+#[test]
+fn a_leader_writes_an_unreadable_snapshot_anew_for_a_voter() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        cluster.shut_down(3).await;
+        let path = compact_leader(&mut cluster).await;
+        cluster.node(1).disk.make_unreadable(&path, 100);
+        cluster.add(3, static_voters(&[1, 2, 3]));
+        cluster.start(3);
+        cluster.converge().await;
+        assert_eq!(cluster.leader(), Some(1));
+    });
+}
+
+#[test]
+fn a_leader_writes_a_corrupt_snapshot_anew_for_a_broker() {
+    on_virtual_time(async {
+        let mut cluster = TestCluster::of_three_static(1).await;
+        let path = compact_leader(&mut cluster).await;
+        let files = Files::Sim(cluster.node(1).disk.clone());
+        let mut content = files.read(&path).expect("read");
+        content[70] ^= 1;
+        files.write(&path, &content).expect("written");
+        let leader = cluster.quorum(1);
+        let download = async || {
+            let id = leader.fetch(fetch_from(0)).await.ok()?.snapshot?;
+            decode_checkpoint(&leader.fetch_snapshot(id, 0, 1 << 20).await.ok()?.bytes).ok()
+        };
+        assert!(download().await.or(download().await).is_some());
+    });
+}
+
 #[test]
 fn the_leader_describes_the_lag_of_voters_and_brokers() {
     on_virtual_time(async {
