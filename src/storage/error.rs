@@ -123,6 +123,14 @@ impl DiskError {
         self.source.kind() == io::ErrorKind::PermissionDenied
     }
 
+    /// For the renaming of a directory whose files a reader may still have open.
+    pub(crate) fn take_denial_for_use(self) -> Self {
+        if !self.is_denied() {
+            return self;
+        }
+        Self { source: io::Error::new(io::ErrorKind::DirectoryNotEmpty, self.source), ..self }
+    }
+
     /// Takes the directory offline whatever the cause, since only a startup can repair the files.
     pub(crate) fn into_fatal(self) -> Self {
         Self { source: io::Error::other(self.source.to_string()), ..self }

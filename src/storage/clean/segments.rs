@@ -16,7 +16,7 @@ use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::LogDirContext;
 use ottla_base::common::Offset;
-use ottla_base::env::{File, Files, OpenMode};
+use ottla_base::env::{File, Files, OpenMode, is_unreadable};
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 
 /// Reads the batches of a sealed segment and verifies their CRCs, and their offsets, which those do not cover.
@@ -116,7 +116,11 @@ impl CleanerReader {
             false => self.file.read_append(&mut bytes, self.position, read_size),
         };
         let range = self.position..self.position + read_size as u64;
-        read.map_err(|error| self.segment.read_failure(&self.file, range, error))?;
+        read.map_err(|error| match self.is_uncached && is_unreadable(&error) {
+            // The repair's next check decides whether the block is bad.
+            true => self.corruption_at(self.position, error.to_string()),
+            false => self.segment.read_failure(&self.file, range, error),
+        })?;
         self.read_bytes += bytes.len() as u64;
         self.buffer = Bytes::from(bytes);
         Ok(())

@@ -205,7 +205,8 @@ impl LogDir {
             return Err(DiskError::namesake(&dir));
         }
         if self.has_records_or_foreign_files(&dir)? {
-            let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
+            let renamed = self.rename_to_stray(partition, &LogLocation::new(dir.clone()));
+            let to = renamed.map_err(DiskError::take_denial_for_use)?;
             tracing::warn!(
                 %partition, to = %to.display(),
                 "found old data at a new log's path, renamed it to a stray directory"

@@ -436,6 +436,16 @@ fn a_repair_keeps_the_batches_that_the_page_cache_fails_together_with_a_bad_bloc
 }
 
 #[test]
+fn a_read_that_fails_once_in_a_repair_leaves_the_directory_online() {
+    let mut replica = Replica::filled();
+    replica.edit(1, |bytes| *bytes.last_mut().unwrap() ^= 1);
+    let check = replica.check(replica.log.segments()[1].base_offset);
+    let mut repair = replica.log.begin_repair(&check, NOW).unwrap().unwrap();
+    replica.disk.sim.inject_fault(FileOp::Read, 0, EIO);
+    assert!(!repair.advance().unwrap_err().fails_directory());
+}
+
+#[test]
 fn a_recovery_ends_the_log_at_an_unreadable_block_and_keeps_the_file() {
     let replica = Replica::filled();
     let (path, base_offset) = (replica.path(4), replica.log.active_base_offset());

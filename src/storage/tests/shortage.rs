@@ -110,3 +110,15 @@ fn the_rest_of_a_failed_append_does_not_end_the_log_at_a_restart() {
     disk.sim.kill();
     assert_eq!(offsets(&disk.reopen(None).1), Vec::from_iter(0..23));
 }
+
+#[test]
+fn a_new_log_waits_while_the_remains_of_an_old_one_cannot_be_renamed() {
+    const EACCES: i32 = 13;
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    fill(&mut disk.create(&dir), 1);
+    let create = || dir.vacate_partition_dir(&ottla_base::common::TopicPartition::new("orders", 0));
+    disk.sim.inject_fault(FileOp::DirChange, 0, EACCES);
+    assert!(!create().unwrap_err().fails_directory());
+    create().unwrap();
+}
