@@ -75,8 +75,8 @@ pub use memory::ReplicaMemoryLimits;
 pub use partition::{
     CopyPosition, FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel,
     IsrProposal, LeaderRecords, ListedOffset, LogDescription, LogReadInfo, MirrorAppendParams,
-    MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProposalOutcome, Truncation,
-    VerificationParams,
+    MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProducerStanding, ProposalOutcome,
+    Truncation, VerificationParams,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use partition::{ReplicaChange, ReplicaSnapshot};

@@ -19,7 +19,7 @@ use ottla_coordinator::txn::{IdleProducer, ProducerIdAndEpoch};
 use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::OttlaConsoleRequest;
-use ottla_replica::Partition;
+use ottla_replica::{Partition, ProducerStanding};
 
 pub(crate) const QUERY_NAME: &str = "transaction-losses";
 /// How long a starting producer waits for the brokers if a loss may have happened, and otherwise.
@@ -42,6 +42,8 @@ struct LossQuery {
 struct LossReport {
     /// A partition has a later epoch of the idle producer, or an open transaction.
     is_producer_ahead: bool,
+    /// A partition cannot tell that, because its disk is stalled.
+    has_gaps: bool,
     /// The partitions of `__transaction_state` that the other fields speak for.
     shards: Vec<i32>,
     /// The producer id, topic and partition of each marker that is still to come.
@@ -76,7 +78,7 @@ impl Broker {
         let timeout = if is_inherited { INHERITED_TIMEOUT } else { ROUTINE_TIMEOUT };
         let reports = self.ask_all_brokers(&query, timeout).await;
         let has_gaps = || {
-            reports.iter().any(Option::is_none)
+            reports.iter().any(|report| report.as_ref().is_none_or(|it| it.has_gaps))
                 || self.image().topics().partitions().any(|(_, _, it)| it.leader.is_none())
         };
         let reason = if reports.iter().flatten().any(|it| it.is_producer_ahead) {
@@ -203,12 +205,11 @@ impl Broker {
     }
 
     async fn report_losses(&self, query: &LossQuery) -> LossReport {
-        let mut report = LossReport::default();
         if let Some((id, epoch)) = query.idle_producer {
             let producer = ProducerIdAndEpoch::new(id, epoch);
-            report.is_producer_ahead = self.settle_producer(producer, query.committed_epoch).await;
-            return report;
+            return self.settle_producer(producer, query.committed_epoch).await;
         }
+        let mut report = LossReport::default();
         let ids: BTreeSet<_> = query.suspects.iter().copied().map(ProducerId).into_btree_set();
         for (shard, outcomes) in self.txns.describe_producers(&ids).await {
             report.shards.push(shard);
@@ -220,25 +221,48 @@ impl Broker {
         report
     }
 
-    /// Writes the lost markers of the transaction of `committed_epoch`. Returns whether a partition
+    /// Writes the lost markers of the transaction of `committed_epoch`, and reports whether a partition
     /// is still ahead of a coordinator that has `producer` idle.
     async fn settle_producer(
         &self,
         producer: ProducerIdAndEpoch,
         committed_epoch: Option<i16>,
-    ) -> bool {
-        let is_ahead =
-            |it: &Arc<Partition>| it.is_ahead_of_coordinator(producer.id, producer.epoch);
-        let mut partitions = self.replicas.topics.local_partitions();
-        partitions.retain(is_ahead);
+    ) -> LossReport {
+        let doubtful = self.find_doubtful(self.replicas.topics.local_partitions(), producer).await;
         let mut commits = Vec::new();
-        for partition in &partitions {
-            let own = partition.aborts_of_open_txns().into_iter().find(|it| {
-                it.producer_id == producer.id && Some(it.producer_epoch.0) == committed_epoch
-            });
+        for (partition, standing) in &doubtful {
+            let abort = standing.as_ref().and_then(|it| it.abort);
+            let own = abort.filter(|it| Some(it.producer_epoch.0) == committed_epoch);
             commits.extend(own.map(|it| (partition.name(), TxnEnd { commit: true, ..it })));
         }
         self.write_orphans_markers(commits).await;
-        partitions.iter().any(is_ahead)
+        let rest =
+            self.find_doubtful(doubtful.into_iter().map(|it| it.0).collect(), producer).await;
+        LossReport {
+            is_producer_ahead: rest.iter().any(|(_, standing)| standing.is_some()),
+            has_gaps: rest.iter().any(|(_, standing)| standing.is_none()),
+            ..LossReport::default()
+        }
+    }
+
+    /// Those of `partitions` that are ahead of a coordinator that has `producer` idle, or cannot tell.
+    async fn find_doubtful(
+        &self,
+        partitions: Vec<Arc<Partition>>,
+        producer: ProducerIdAndEpoch,
+    ) -> Vec<(Arc<Partition>, Option<ProducerStanding>)> {
+        if partitions.is_empty() {
+            return Vec::new();
+        }
+        let search = self.env.tasks.spawn_blocking(move || {
+            let standings = partitions.into_iter().map(|partition| {
+                let standing = partition.standing_of(producer.id, producer.epoch);
+                (partition, standing)
+            });
+            standings
+                .filter(|(_, standing)| standing.as_ref().is_none_or(|it| it.is_ahead))
+                .collect()
+        });
+        search.await.unwrap_or_default()
     }
 }

@@ -83,6 +83,7 @@ pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
+pub use orphans::ProducerStanding;
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};

@@ -4,35 +4,54 @@
 use std::sync::Arc;
 
 use super::Partition;
+use super::state::PartitionState;
 use ottla_base::common::{ProducerEpoch, ProducerId, TxnEnd};
 
+/// How a log relates to a coordinator that has a producer idle.
+#[derive(Default)]
+pub struct ProducerStanding {
+    /// The log has a later epoch of the producer, or an open transaction.
+    pub is_ahead: bool,
+    /// The marker that aborts that transaction, if this replica can write it.
+    pub abort: Option<TxnEnd>,
+}
+
+/// On a leader, a marker for each open transaction. It is refused once that has further records.
+fn aborts(state: &PartitionState) -> impl Iterator<Item = TxnEnd> {
+    let is_in_charge = state.role().is_leader && !state.role().partition.is_closed();
+    let producers = state.log().filter(|_| is_in_charge).map(|log| log.producers());
+    let open = producers.into_iter().flat_map(|it| it.with_open_txns());
+    open.map(|(producer_id, producer)| TxnEnd {
+        producer_id,
+        producer_epoch: producer.epoch,
+        commit: false,
+        coordinator_epoch: producer.coordinator_epoch.max(0),
+        transaction_version: 0,
+        expected_last_offset: producer.txn_last_offset(),
+    })
+}
+
 impl Partition {
-    /// On a leader, a marker for each open transaction. It is refused once that has further records.
+    /// Has none while the partition waits for a slow disk.
     pub fn aborts_of_open_txns(self: &Arc<Self>) -> Vec<TxnEnd> {
-        let Some(state) = self.lock_unless_slow() else { return Vec::new() };
-        let is_in_charge = state.role().is_leader && !state.role().partition.is_closed();
-        let producers = state.log().filter(|_| is_in_charge).map(|log| log.producers());
-        let open = producers.into_iter().flat_map(|it| it.with_open_txns());
-        Vec::from_iter(open.map(|(producer_id, producer)| TxnEnd {
-            producer_id,
-            producer_epoch: producer.epoch,
-            commit: false,
-            coordinator_epoch: producer.coordinator_epoch.max(0),
-            transaction_version: 0,
-            expected_last_offset: producer.txn_last_offset(),
-        }))
+        self.lock_unless_slow().map_or(Vec::new(), |state| aborts(&state).collect())
     }
 
-    /// Whether the log contradicts a coordinator that has the producer idle at `epoch`.
-    pub fn is_ahead_of_coordinator(self: &Arc<Self>, id: ProducerId, epoch: ProducerEpoch) -> bool {
-        let Some(state) = self.lock_unless_slow() else { return false };
-        let Some(producer) = state.log().and_then(|log| log.producers().get(id)) else {
-            return false;
-        };
-        let registration = &state.role().partition;
-        // A follower may have yet to fetch the marker.
-        let is_follower = registration.leader.is_some_and(|id| id != self.broker_id);
-        let is_open = producer.txn_first_offset.is_some() && !is_follower;
-        !registration.is_closed() && (producer.epoch > epoch || is_open)
+    /// Waits for a slow disk, so workers must not call it. Returns `None` if that is stalled.
+    pub fn standing_of(&self, id: ProducerId, epoch: ProducerEpoch) -> Option<ProducerStanding> {
+        let state = self.disk().lock_unless_stalled(&self.state)?;
+        Some(self.run_locked(state, |state, _| {
+            let Some(producer) = state.log().and_then(|log| log.producers().get(id)) else {
+                return ProducerStanding::default();
+            };
+            let registration = &state.role().partition;
+            // A follower may have yet to fetch the marker.
+            let is_follower = registration.leader.is_some_and(|id| id != self.broker_id);
+            let is_open = producer.txn_first_offset.is_some() && !is_follower;
+            ProducerStanding {
+                is_ahead: !registration.is_closed() && (producer.epoch > epoch || is_open),
+                abort: aborts(state).find(|it| it.producer_id == id),
+            }
+        }))
     }
 }
