@@ -124,6 +124,11 @@ impl Disk {
         self.is_slow() && (self.is_stalled() || workers::are_too_many_waiting())
     }
 
+    /// Whether one more request may risk its thread on a disk that refuses requests.
+    pub fn has_thread_to_spare(&self) -> bool {
+        !workers::are_too_many_waiting()
+    }
+
     pub fn set_stalled(&self, is_stalled: bool) {
         self.is_stalled.store(is_stalled, Ordering::Release);
         if is_stalled {

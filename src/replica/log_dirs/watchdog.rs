@@ -206,7 +206,7 @@ impl LogDirectories {
             );
             tokio::select! {
                 biased;
-                () = self.end_stall(dir_index, &mut watch) => {}
+                () = self.end_stall(dir_index, &mut watch, timeout) => {}
                 () = self.close_stuck_connections() => {}
             }
             reached!("end of a stall");
@@ -234,12 +234,21 @@ impl LogDirectories {
         watch.tick().await.max(long_calls.recent_delay()) >= PROBE_INTERVAL
     }
 
-    /// Waits until all calls have returned, and a probe has too.
-    async fn end_stall(self: &Arc<Self>, dir_index: usize, watch: &mut DelayWatch<'_>) {
+    /// Waits until the calls have returned, then a probe, and in time the calls that have begun meanwhile.
+    async fn end_stall(
+        self: &Arc<Self>,
+        dir_index: usize,
+        watch: &mut DelayWatch<'_>,
+        timeout: Duration,
+    ) {
         loop {
             while !watch.tick().await.is_zero() || self.has_hung_syncs(dir_index) {}
             self.probe(dir_index).await;
-            let is_sound = watch.tick().await.is_zero() && !self.has_hung_syncs(dir_index);
+            let mut delay = watch.tick().await;
+            while !delay.is_zero() && delay < timeout {
+                delay = watch.tick().await;
+            }
+            let is_sound = delay.is_zero() && !self.has_hung_syncs(dir_index);
             if is_sound && self.disks.try_end_stall(dir_index) {
                 return;
             }

@@ -45,6 +45,11 @@ impl Backlog {
     }
 }
 
+#[cold]
+fn unknown_leader() -> ReplicaError {
+    RetriableReplicaError::NotLeader { leader: None, epoch: LeaderEpoch::NONE }.into()
+}
+
 impl Partition {
     #[inline]
     pub fn disk(&self) -> &Arc<Disk> {
@@ -55,10 +60,19 @@ impl Partition {
     /// leader again.
     #[inline]
     pub(crate) fn check_disk(&self) -> Result<(), ReplicaError> {
-        if !self.disk().refuses_requests() {
-            return Ok(());
+        if self.disk().refuses_requests() { Err(unknown_leader()) } else { Ok(()) }
+    }
+
+    /// Like [`Self::check_disk`]. A fenced broker also cannot learn of an unclean election, which would
+    /// cut what it has acknowledged.
+    #[inline]
+    pub(crate) fn check_disk_for_write(&self) -> Result<(), ReplicaError> {
+        let is_replicated =
+            || lock(&self.registration).as_ref().is_none_or(|it| it.replicas.len() > 1);
+        if self.disks.is_broker_fenced.load(Ordering::Relaxed) && is_replicated() {
+            return Err(unknown_leader());
         }
-        Err(RetriableReplicaError::NotLeader { leader: None, epoch: LeaderEpoch::NONE }.into())
+        self.check_disk()
     }
 
     /// A stall ends only after a probe, but readers with nowhere else to go need not wait for that.
@@ -75,7 +89,7 @@ impl Partition {
     #[cold]
     pub(crate) fn may_serve_from_cache(self: &Arc<Self>) -> bool {
         self.disks.count() == 1
-            && self.disk().is_stalled()
+            && self.disk().has_thread_to_spare()
             && !self.may_have_successor()
             && self.is_responsive()
     }
@@ -223,6 +237,8 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use crate::testing::{TestNode, batch, partition_change, partition_record, summarize};
     use ottla_base::common::{LeaderEpoch, lock};
 
@@ -254,6 +270,36 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_fenced_leader_takes_no_write_that_an_unclean_election_could_cut() {
+        for (replicas, expected) in [(&[1][..], ("ok", 0)), (&[1, 2], ("not leader", -1))] {
+            let mut node = TestNode::with_topic(&[]);
+            node.apply([
+                partition_record(1, 0, 1, replicas),
+                partition_change(1, 0, -2, Some(&[1])),
+            ]);
+            node.replicas.log_dirs.set_fenced(true);
+            assert_eq!(summarize(&node.produce(vec![(0, batch(&["v"]))]).await[0]), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_ends_although_slow_reads_follow_each_other_without_a_pause() {
+        let node = TestNode::with_topic(&[]);
+        let (disk, clock) = (node.partition(0).disk().clone(), &node.env.clock);
+        for watchdog in node.replicas.log_dirs.watchdogs(Duration::from_secs(5)) {
+            node.env.tasks.spawn_data(watchdog);
+        }
+        let mut _read = disk.begin_call();
+        clock.sleep(Duration::from_secs(7)).await;
+        assert!(disk.is_stalled());
+        for _ in 0..10 {
+            _read = disk.begin_call();
+            clock.sleep(Duration::from_millis(610)).await;
+        }
+        assert!(!disk.is_stalled());
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_write_without_a_successor_waits_for_the_disk_until_it_times_out() {
         for (stall_seconds, expected) in [(12, ("ok", 0)), (100, ("not leader", -1))] {
             let node = TestNode::with_topic(&[]);
@@ -261,7 +307,7 @@ mod tests {
             disk.set_stalled(true);
             let clock = node.env.clock.clone();
             node.env.tasks.spawn_data(async move {
-                clock.sleep(std::time::Duration::from_secs(stall_seconds)).await;
+                clock.sleep(Duration::from_secs(stall_seconds)).await;
                 disk.set_stalled(false);
             });
             assert_eq!(summarize(&node.produce(vec![(0, batch(&["v"]))]).await[0]), expected);

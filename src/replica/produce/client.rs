@@ -81,7 +81,7 @@ impl ReplicaWriter {
                 Err(error) => PartitionAppendResult::rejected(error),
                 Ok(admitted)
                     if self.env.tasks.workers().is_some_and(Workers::are_crowded)
-                        || admitted.partition.disk().refuses_requests() =>
+                        || admitted.partition.check_disk_for_write().is_err() =>
                 {
                     Box::pin(context.append_in_turn(admitted)).await
                 }
@@ -216,7 +216,7 @@ impl ProduceContext<'_> {
         let mut turn = disk.append_turn().await;
         // A transaction's batch has been refused its verification, and its producer always retries.
         let may_wait = BatchHeader::parse_transactional(&admitted.bytes).is_none();
-        while may_wait && disk.refuses_requests() {
+        while may_wait && admitted.partition.check_disk_for_write().is_err() {
             drop(turn);
             if !self.wait_for_disk(&admitted).await {
                 break;
@@ -225,7 +225,7 @@ impl ProduceContext<'_> {
         }
         // The replica may have been reassigned meanwhile, or its disk may have stalled.
         let replica = admitted.topic.replica(admitted.append.partition);
-        match replica.and_then(|it| it.check_disk().map(|()| it)) {
+        match replica.and_then(|it| it.check_disk_for_write().map(|()| it)) {
             Ok(partition) => {
                 let config = partition.config();
                 self.append(&AdmittedBatch { partition, ..admitted }, &checked, &config)
