@@ -342,6 +342,11 @@ impl TieredNode {
         self.jobs.abort();
         self.sleep(1).await;
         self.node.replicas.lifecycle.close(7).unwrap();
+        self.restart_after_kill(meanwhile)
+    }
+
+    pub fn restart_after_kill(self, meanwhile: impl FnOnce(&Files)) -> Self {
+        self.jobs.abort();
         meanwhile(&self.node.env.files);
         drop(self.node);
         self.setup.sim.kill();

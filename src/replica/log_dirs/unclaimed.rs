@@ -330,7 +330,8 @@ impl LogClaim<'_> {
             let is_first = !self.is_startup || (self.is_restored && self.assigned_id.is_nil());
             return (self.is_in_bucket && !is_first).then_some(0);
         };
-        let from = current.damaged_from?;
+        let may_be_short = self.is_in_bucket && current.log.has_cut_torn_write();
+        let from = current.damaged_from.or(may_be_short.then(|| current.log.end_offset()))?;
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
         self.is_in_bucket.then_some(from)
     }

@@ -35,10 +35,16 @@ impl Drop for RewritePermit {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RepairSource {
+    Replica(BrokerId),
+    Bucket,
+}
+
 /// Where a repair may get records from.
 pub struct RepairSources {
-    /// The other replicas, those in the ISR first.
-    pub replicas: Vec<BrokerId>,
+    /// The replicas in the ISR come first, and the bucket last.
+    pub copies: Vec<RepairSource>,
     pub in_sync_count: usize,
     pub start_offset: Offset,
     pub high_watermark: Offset,
@@ -71,9 +77,12 @@ impl Partition {
             let others = role.partition.replicas.iter().copied().filter(|id| *id != self.broker_id);
             let (in_sync, behind): (Vec<_>, Vec<_>) =
                 others.partition(|id| role.isr().contains(id));
+            let replicas = in_sync.iter().chain(&behind).copied().map(RepairSource::Replica);
+            // A mirror's source may have cut records that its backup still has.
+            let has_bucket = self.config().is_in_bucket() && !role.partition.is_closed();
             RepairSources {
                 in_sync_count: in_sync.len(),
-                replicas: [in_sync, behind].concat(),
+                copies: replicas.chain(has_bucket.then_some(RepairSource::Bucket)).collect(),
                 start_offset: state.log().map_or(0, |log| log.start_offset()),
                 high_watermark: state.high_watermark(),
                 purged_below: state.log().map_or(0, |log| log.purged_below()),
@@ -84,7 +93,8 @@ impl Partition {
 
     /// Whether a reader that has met corruption should try again, because a repair is likely.
     pub(crate) fn expects_repair(&self) -> bool {
-        !self.is_repair_overdue() && self.repair_sources().in_sync_count > 0
+        let RepairSources { copies, in_sync_count, .. } = self.repair_sources();
+        !self.is_repair_overdue() && (in_sync_count > 0 || copies.contains(&RepairSource::Bucket))
     }
 
     pub(super) fn is_repair_overdue(&self) -> bool {

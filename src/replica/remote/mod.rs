@@ -7,6 +7,7 @@
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
 //!   only opened the bucket needs no token, because its jobs change nothing but its own logs.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
+//! - `repair.rs` supplies records for a corrupt segment.
 //! - `gauges.rs` has the metrics, and the sizes for the console.
 //!
 //! # Invariants
@@ -22,6 +23,7 @@ mod job;
 mod ownership;
 mod reads;
 mod reconcile;
+mod repair;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -189,7 +191,8 @@ impl RemoteStorage {
             bucket,
             config,
         };
-        replicas.reader.remote.get_or_init(|| Arc::new(storage));
+        let storage = replicas.reader.remote.get_or_init(|| Arc::new(storage));
+        replicas.repairer.remote.get_or_init(|| storage.clone());
     }
 
     /// Returns `None` if the replica has nothing to do with the bucket.

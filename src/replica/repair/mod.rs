@@ -1,4 +1,4 @@
-//! Repairs corrupt segments with the records of other replicas, while the partition keeps its role
+//! Repairs corrupt segments with the records of other replicas or the bucket, while the partition keeps its role
 //! and takes writes. `scan.rs` looks for such segments, and so does every read.
 //!
 //! One task repairs one segment at a time: it checks the segment, makes sure that a replica has the
@@ -13,13 +13,14 @@ mod tests;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::log_dirs::{DeletedFiles, LogDirectories};
-use crate::partition::{FlushScope, Partition, RewritePermit};
+use crate::partition::{FlushScope, Partition, RepairSource, RewritePermit};
+use crate::remote::RemoteStorage;
 use crate::topics::TopicTable;
 use ottla_base::common::{BrokerId, Offset, TopicId};
 use ottla_base::env::{Env, Instant};
@@ -71,6 +72,8 @@ pub struct LogRepairer {
     metrics: Arc<Metrics>,
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
+    /// Present if the node has a bucket.
+    pub(crate) remote: OnceLock<Arc<RemoteStorage>>,
 }
 
 /// A segment that is marked as corrupt.
@@ -118,6 +121,7 @@ impl LogRepairer {
             metrics: metrics.clone(),
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
+            remote: OnceLock::new(),
         }
     }
 
@@ -187,7 +191,7 @@ impl LogRepairer {
         let missing =
             check.first_missing(partition.repair_sources().start_offset.max(job.stuck_at));
         if let Some(missing) = missing.clone() {
-            find_source(&partition, job.base_offset, missing, fetch).await?;
+            self.find_source(&partition, job.base_offset, missing, fetch).await?;
         }
         let permit = partition.try_rewrite().ok_or(RepairFailure::Postponed)?;
         let begun = partition.begin_repair(check, self.env.clock.wall_ms());
@@ -283,8 +287,8 @@ impl LogRepairer {
     ) -> Result<Rewrite, RepairFailure> {
         let sources = partition.repair_sources();
         let mut failure = RepairFailure::NoSource(offset..offset + 1);
-        for (rank, replica) in sources.replicas.into_iter().enumerate() {
-            let Some(records) = fetch_from(partition, replica, offset, fetch).await else {
+        for (rank, source) in sources.copies.into_iter().enumerate() {
+            let Some(records) = self.fetch_from(partition, source, offset, fetch).await else {
                 if let RepairFailure::NoSource(missing) = failure {
                     failure = RepairFailure::Silence(missing);
                 }
@@ -341,10 +345,10 @@ impl LogRepairer {
             tracing::warn!(partition = %name, segment, "a corrupt segment cannot be patched, fetching the log anew from there");
             return self.log_dirs.notify_placement_changed();
         }
-        let is_overdue = waited >= PATIENCE || sources.replicas.is_empty();
+        let is_overdue = waited >= PATIENCE || sources.copies.is_empty();
         let was_overdue = std::mem::replace(&mut job.is_overdue, is_overdue);
         if matches!(failure, RepairFailure::Silence(_)) && is_overdue && !was_overdue {
-            tracing::error!(partition = %name, segment, "records are corrupt or missing, and another replica does not answer");
+            tracing::error!(partition = %name, segment, "records are corrupt or missing, and another replica or the bucket does not answer");
         }
         if let RepairFailure::NoSource(Range { start: from, end: to }) = failure
             && is_overdue
@@ -359,43 +363,52 @@ impl LogRepairer {
             );
         }
     }
-}
 
-async fn fetch_from(
-    partition: &Partition,
-    replica: BrokerId,
-    offset: Offset,
-    fetch: &RepairFetchCallback,
-) -> Option<ReplicaRecords> {
-    fetch(RepairFetch { replica, topic_id: partition.topic_id, index: partition.index, offset })
-        .await
-}
-
-/// Succeeds if the `missing` records are committed and a replica has the first, so that a copy of the
-/// segment at `base_offset` is worth beginning.
-async fn find_source(
-    partition: &Partition,
-    base_offset: Offset,
-    missing: Range<Offset>,
-    fetch: &RepairFetchCallback,
-) -> Result<(), RepairFailure> {
-    let sources = partition.repair_sources();
-    let (mut starts, mut has_silent) = (Vec::new(), false);
-    for replica in sources.replicas {
-        let answer = fetch_from(partition, replica, missing.start, fetch).await;
-        has_silent |= answer.is_none();
-        let records = answer.unwrap_or_default();
-        let committed_until = records.high_watermark.max(sources.high_watermark);
-        if !records.batches.is_empty() && missing.end <= committed_until {
-            return Ok(());
+    async fn fetch_from(
+        &self,
+        partition: &Partition,
+        source: RepairSource,
+        offset: Offset,
+        fetch: &RepairFetchCallback,
+    ) -> Option<ReplicaRecords> {
+        let Partition { topic_id, index, .. } = *partition;
+        match source {
+            RepairSource::Replica(replica) => {
+                fetch(RepairFetch { replica, topic_id, index, offset }).await
+            }
+            RepairSource::Bucket => self.remote.get()?.read_for_repair(partition, offset).await,
         }
-        starts.push(records.start_offset);
     }
-    match starts.into_iter().min() {
-        Some(start) if partition.skip_missing_start(base_offset, start) => {
-            Err(RepairFailure::Postponed)
+
+    /// Succeeds if the `missing` records are committed and a source has the first, so that a copy of the
+    /// segment at `base_offset` is worth beginning.
+    async fn find_source(
+        &self,
+        partition: &Partition,
+        base_offset: Offset,
+        missing: Range<Offset>,
+        fetch: &RepairFetchCallback,
+    ) -> Result<(), RepairFailure> {
+        let sources = partition.repair_sources();
+        let (mut starts, mut has_silent) = (Vec::new(), false);
+        for source in sources.copies {
+            let answer = self.fetch_from(partition, source, missing.start, fetch).await;
+            has_silent |= answer.is_none();
+            let records = answer.unwrap_or_default();
+            let committed_until = records.high_watermark.max(sources.high_watermark);
+            if !records.batches.is_empty() && missing.end <= committed_until {
+                return Ok(());
+            }
+            if source != RepairSource::Bucket {
+                starts.push(records.start_offset);
+            }
         }
-        _ if has_silent => Err(RepairFailure::Silence(missing)),
-        _ => Err(RepairFailure::NoSource(missing)),
+        match starts.into_iter().min() {
+            Some(start) if partition.skip_missing_start(base_offset, start) => {
+                Err(RepairFailure::Postponed)
+            }
+            _ if has_silent => Err(RepairFailure::Silence(missing)),
+            _ => Err(RepairFailure::NoSource(missing)),
+        }
     }
 }

@@ -225,6 +225,7 @@ pub(crate) struct RecoveryReader {
     next_offset: Offset,
     contiguous_from: Option<Offset>,
     base_offset: Offset,
+    has_met_bad_block: bool,
 }
 
 impl RecoveryReader {
@@ -254,12 +255,18 @@ impl RecoveryReader {
             next_offset: next_offset.max(segment.base_offset),
             contiguous_from,
             base_offset: segment.base_offset,
+            has_met_bad_block: false,
         })
     }
 
     /// The size of the valid batches read so far, to which recovery finally truncates the file.
     pub(crate) fn valid_bytes(&self) -> u64 {
         self.position
+    }
+
+    /// The file has zeros in its place then.
+    pub(crate) fn has_met_bad_block(&self) -> bool {
+        self.has_met_bad_block
     }
 
     pub(crate) fn file_bytes(&self) -> u64 {
@@ -314,6 +321,7 @@ impl RecoveryReader {
             match self.fill(read_size) {
                 Err(error) if error.is_corruption() => {
                     self.segment.blank_bad_blocks(&self.dir)?;
+                    self.has_met_bad_block = true;
                     self.file = self.segment.open_log()?;
                     self.fill(read_size)?;
                 }

@@ -197,6 +197,7 @@ impl LogLoader {
             durability: Durability::new(base_offset, self.had_clean_shutdown),
             trusted_end: self.recovery_point.unwrap_or(0),
             verified_from: base_offset,
+            has_cut_torn_write: false,
             lost_start: None,
             set_aside: BTreeSet::new(),
             state_file: self.state_file,

@@ -110,6 +110,8 @@ pub struct Log {
     pub(super) checkpointed_epochs: Option<LeaderEpochs>,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
+    /// See [`Log::has_cut_torn_write`].
+    pub(super) has_cut_torn_write: bool,
     /// Where the log began before its first segments were removed, until [`Log::settle_lost_start`].
     pub(super) lost_start: Option<Offset>,
     pub(super) durability: Durability,

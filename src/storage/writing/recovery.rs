@@ -35,6 +35,14 @@ enum SegmentTail {
     Stray,
 }
 
+impl Log {
+    /// Whether the startup has cut bytes from the log's end. A checkpoint lags behind the flushes, so
+    /// they may have been durable records that have gone bad.
+    pub fn has_cut_torn_write(&self) -> bool {
+        self.has_cut_torn_write
+    }
+}
+
 impl LogLoader {
     /// Opens the segments below the recovery point, and scans the one that contains it and all
     /// later ones. `has_epochs` says whether the leader epochs were loaded from their checkpoint.
@@ -139,6 +147,7 @@ impl LogLoader {
             log.release_preallocation();
             return Ok(SegmentTail::Empty);
         }
+        log.has_cut_torn_write |= batches.has_met_bad_block();
         let path = file.path(FileKind::Log);
         if self.dir.has_snapshots {
             file.unshare()?;
@@ -146,6 +155,7 @@ impl LogLoader {
         let handle = file.open_log()?;
         let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
             foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
+            log.has_cut_torn_write = true;
             SegmentTail::Stray
         } else {
             SegmentTail::Torn(self.set_torn_tail_aside(log, &handle, valid_bytes)?)
@@ -228,7 +238,9 @@ impl LogLoader {
             false => CutLabel::Unconfirmed { time_ms },
         };
         let tail = SetAsideSegment { base_offset: offset, label };
-        let kept_as = match foreign_records::is_blank(handle, byte).context("read", &path)? {
+        let is_blank = foreign_records::is_blank(handle, byte).context("read", &path)?;
+        log.has_cut_torn_write |= !is_blank;
+        let kept_as = match is_blank {
             true => "nothing, it is all zeros".to_owned(),
             false => match log.set_tail_aside(&segment, byte, tail) {
                 Err(error) if error.is_full() && !was_flushed => format!("nothing: {error}"),
