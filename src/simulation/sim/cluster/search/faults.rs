@@ -127,7 +127,7 @@ impl Run<'_> {
                 while self.random.below(4) > 0 && self.ambush(branches).await.is_some() {}
             }
             Fault::Divergence => {
-                for _ in 0..=self.random.below(8) {
+                for _ in 0..=self.random.below(14) {
                     self.diverge().await;
                 }
             }
