@@ -119,6 +119,36 @@ fn no_copied_transaction_stays_open_after_a_restart_and_a_cut_to_the_start() {
     assert_eq!((log.start_offset(), log.first_unstable_offset(log.end_offset())), (2, None));
 }
 
+#[test]
+fn no_copied_transaction_stays_open_if_a_crash_interrupts_a_cut_to_the_start() {
+    for call_count in 0.. {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        log.set_copy_id(1);
+        for offset in [0, 2] {
+            log.roll(NOW).unwrap();
+            assert_eq!(append(&mut log, &two_records(offset, |_| {})), None);
+        }
+        log.delete_segments_below(2).unwrap().remove().unwrap();
+        disk.shut_down(dir, log);
+        disk.sim.kill();
+        let (dir, mut log) = disk.reopen(Some(7));
+        log.prepare_truncation(2);
+        dir.write_checkpoints([row(&log)]).unwrap();
+        disk.sim.lose_power_after(call_count);
+        if log.truncate_to(2, NOW).is_ok() && disk.sim.has_power() {
+            return;
+        }
+        drop((dir, log));
+        disk.sim.crash(call_count);
+        let (_dir, mut log) = disk.reopen(None);
+        log.assign_epoch(OPENING_EPOCH);
+        log.abort_copied_transactions(OPENING_EPOCH, OPENING_EPOCH, NOW).unwrap();
+        assert_eq!(log.first_unstable_offset(log.end_offset()), None, "after {call_count} calls");
+    }
+}
+
 fn garble(header: &mut BatchHeader, random: &Random) {
     let extreme =
         |max: i64| [-max - 1, -2, -1, 0, 1, max / 2, max - 1, max][random.below(8) as usize];

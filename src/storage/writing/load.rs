@@ -92,6 +92,7 @@ impl LogLoader {
             self.recover(&mut log, listing, has_epochs)?;
         }
         self.restore_start_offset(&mut log)?;
+        log.drop_txns_of_unknown_origin(self.now_ms)?;
         log.assert_invariants();
         // A crash may have taken the segment that followed a snapshot's last.
         if self.dir.has_snapshots && log.end_offset > 0 {

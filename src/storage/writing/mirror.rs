@@ -120,13 +120,15 @@ impl Log {
         CopiedEnd { opening_epoch, offset, is_exact }
     }
 
-    /// Whether a cut has left a copy with an open transaction, but with no record and no epoch that show
-    /// whose it is. An opening would not abort it, so it must go with the deleted records.
-    pub(super) fn has_txn_of_unknown_origin(&self) -> bool {
-        self.copy_id().is_some()
+    /// A cut can leave a copy with an open transaction, but with no record and no epoch that show whose
+    /// it is. An opening would not abort it, so it must go with the deleted records. A startup calls this
+    /// too, because a crash may have come between the two.
+    pub(super) fn drop_txns_of_unknown_origin(&mut self, now_ms: i64) -> Result<(), DiskError> {
+        let has_any = self.copy_id().is_some()
             && self.start_offset == self.end_offset
             && self.last_epoch().is_none()
-            && self.producers.iter().any(|(_, it)| it.txn_first_offset.is_some())
+            && self.producers.iter().any(|(_, it)| it.txn_first_offset.is_some());
+        if has_any { self.truncate_fully(self.end_offset, now_ms) } else { Ok(()) }
     }
 
     /// Makes the producer state fit for this cluster's clients. Each leader has to call this,

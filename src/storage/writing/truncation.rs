@@ -274,9 +274,7 @@ impl Log {
         self.sync_dir()?;
         rebuild_producers(self, &self.dir.files.dir(self.location.dir()), &snapshots, now_ms)?;
         self.complete_cut();
-        if self.has_txn_of_unknown_origin() {
-            self.truncate_fully(self.end_offset, now_ms)?;
-        }
+        self.drop_txns_of_unknown_origin(now_ms)?;
         Ok(true)
     }
 
