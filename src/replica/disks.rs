@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use ottla_base::common::lock;
-use ottla_base::env::{Disk, Tasks};
+use ottla_base::env::{Clock, Disk, Tasks};
 
 /// How often a caller looks for a stall, and how long the thread waits for another job.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -39,6 +39,7 @@ impl<R> JobOutcome<R> {
 
 pub struct Disks {
     pub tasks: Tasks,
+    pub clock: Clock,
     /// The broker is fenced, and cannot learn who leads now.
     pub is_broker_fenced: AtomicBool,
     by_dir: Vec<(Arc<Disk>, Arc<DirectoryJobs>)>,
@@ -47,10 +48,11 @@ pub struct Disks {
 }
 
 impl Disks {
-    pub fn new(tasks: &Tasks, disks: impl Iterator<Item = Arc<Disk>>) -> Arc<Self> {
+    pub fn new(tasks: &Tasks, clock: &Clock, disks: impl Iterator<Item = Arc<Disk>>) -> Arc<Self> {
         let by_dir = disks.map(|disk| (disk, Arc::default())).collect();
         Arc::new(Self {
             tasks: tasks.clone(),
+            clock: clock.clone(),
             is_broker_fenced: false.into(),
             by_dir,
             missing: Arc::default(),
@@ -155,7 +157,8 @@ mod tests {
     #[tokio::test]
     async fn jobs_that_were_left_at_a_stalled_disk_complete_in_order_before_the_stall_ends() {
         let tasks = Tasks::current().with_workers(Some(Workers::new(2)));
-        let disks = Disks::new(&tasks, [Arc::default(), Arc::default()].into_iter());
+        let disks =
+            Disks::new(&tasks, &Clock::simulated(0), [Arc::default(), Arc::default()].into_iter());
         let (sender, receiver) = sync_channel(0);
         for number in 0..3 {
             let (sender, disk) = (sender.clone(), disks.get(0).clone());

@@ -49,19 +49,19 @@ impl LogRestore {
     /// Raise the leader epochs after this, which voids the fetches that are under way.
     pub fn begin(env: &Env, replicas: &Arc<Replicas>) -> Self {
         let restore = Self { env: env.clone(), replicas: replicas.clone(), staged: Vec::new() };
-        restore.set_restoring(true);
+        restore.for_each_replica(Partition::freeze);
         restore
     }
 
     /// Takes in the replicas that have been created since the beginning.
     pub fn include_new_replicas(&self) {
-        self.set_restoring(true);
+        self.for_each_replica(Partition::freeze);
     }
 
-    fn set_restoring(&self, is_restoring: bool) {
+    fn for_each_replica(&self, change: fn(&Partition)) {
         let partitions = self.replicas.topics.local_partitions();
         let of_users = partitions.iter().filter(|partition| !is_internal_topic(&partition.topic));
-        of_users.for_each(|partition| partition.set_restoring(is_restoring));
+        of_users.for_each(|partition| change(partition));
     }
 
     fn storage(&self, partition: &Partition) -> Result<&LogDir, RestoreError> {
@@ -97,8 +97,8 @@ impl LogRestore {
     /// needs them after a failure. Blocks on the disk.
     pub fn fill(&mut self, logs: &[RestoredLog], source: &SnapshotDir) -> Result<(), RestoreError> {
         let filled = self.for_each_log(logs, source, |partition, params| {
-            let (dir, now) = (self.storage(partition)?, self.env.clock.now());
-            let filled = partition.replace_log(now, |log| dir.fill_log(log, params));
+            let dir = self.storage(partition)?;
+            let filled = partition.replace_log(|log| dir.fill_log(log, params));
             Ok(filled.ok_or_else(|| RestoreError::Offline(partition.name()))??)
         });
         filled.map(drop)
@@ -120,12 +120,12 @@ impl LogRestore {
 
     /// Puts the staged logs in place. Blocks on the disk.
     pub fn replace_logs(&mut self) -> Result<(), RestoreError> {
-        let (staged, now) = (std::mem::take(&mut self.staged), self.env.clock.now());
+        let staged = std::mem::take(&mut self.staged);
         let log_dirs = &self.replicas.log_dirs;
         let mut old_logs = Vec::new();
         let result = staged.into_iter().try_for_each(|(partition, staged)| {
             let (dir, name) = (self.storage(&partition)?, partition.name());
-            let replaced = partition.replace_log(now, |log| dir.replace_log(&name, log, staged));
+            let replaced = partition.replace_log(|log| dir.replace_log(&name, log, staged));
             let old = replaced.ok_or(RestoreError::Offline(name))?;
             let old = old.inspect_err(|it| log_dirs.handle_dir_error(partition.dir_index(), it));
             old_logs.push((partition.dir_index(), old.map_err(StorageError::from)?));
@@ -140,7 +140,7 @@ impl LogRestore {
 
     /// Lets the replicas fetch again, and stores their new offsets. Blocks on the disk.
     pub fn finish(&mut self) -> Result<(), RestoreError> {
-        self.set_restoring(false);
+        self.for_each_replica(Partition::thaw);
         // A session would go on with a deleted topic even after its id has come back.
         self.replicas.fetch_sessions.drop_consumer_sessions();
         self.replicas.write_checkpoints()
@@ -149,7 +149,7 @@ impl LogRestore {
 
 impl Drop for LogRestore {
     fn drop(&mut self) {
-        self.set_restoring(false);
+        self.for_each_replica(Partition::thaw);
     }
 }
 

@@ -98,7 +98,11 @@ impl LogDirectories {
             env: env.clone(),
             metrics: metrics.clone(),
             topics: topics.clone(),
-            disks: Disks::new(&env.tasks, loaded.dirs.iter().map(|it| it.storage().disk().clone())),
+            disks: Disks::new(
+                &env.tasks,
+                &env.clock,
+                loaded.dirs.iter().map(|it| it.storage().disk().clone()),
+            ),
             dirs: loaded.dirs,
             unopened_paths: loaded.unopened_paths,
             had_clean_shutdown: loaded.had_clean_shutdown,

@@ -374,14 +374,14 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_is_not_reported_as_whole_while_it_is_stored_as_damaged() {
+async fn a_replica_is_not_reported_as_whole_before_its_state_is_stored() {
     let disk = SimFiles::default();
     let mut node = TestNode::with_dirs(Files::Sim(disk.clone()), &DIRS);
     node.create_topic("t", 1, 3, &[]);
     node.apply([0, 1].map(|index| assignment_record(1, index, LOST_DIRECTORY_ID)));
     assert_eq!([0, 1, 2].map(|index| dir_index(&node, index)), [0, 1, 0]);
     node.wait_until_idle().await;
-    node.partition(0).with_log_mut(|log| log.set_damaged_from(Some(0)));
+    node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(1));
     disk.inject_fault(FileOp::Write, 0, 28);
 
     let (sender, reports) = std::sync::mpsc::channel();

@@ -208,12 +208,12 @@ fn writable_log<'a>(
 ) -> Result<&'a mut Log, AppendError> {
     let no_leader_log = |error| AppendError::NotWritable { error, log_start_offset: NO_OFFSET };
     let role = state.role();
-    if leader_epoch.is_some_and(|epoch| !role.is_leader || role.leader_epoch != epoch) {
+    if leader_epoch.is_some_and(|epoch| !state.is_leader() || role.leader_epoch != epoch) {
         return Err(no_leader_log(role.not_leader_error()));
     }
     let in_sync = role.isr().len();
     let needed = role.min_isr(config);
-    let is_closed = state.mirror.is_some();
+    let is_closed = state.mirror().is_some();
     let log = state.leader_log().map_err(no_leader_log)?;
     if is_closed {
         let error = RetriableReplicaError::ClosedMirror.into();

@@ -42,7 +42,7 @@ impl Partition {
     /// The high watermark if this replica leads, or led until its directory failed.
     pub fn peek_commits(&self) -> Option<Offset> {
         let state = lock(&self.state);
-        state.role().is_leader.then(|| state.high_watermark())
+        state.is_leader().then(|| state.high_watermark())
     }
 
     pub fn peek_log<R>(&self, inspect: impl FnOnce(&Log) -> R) -> Option<R> {

@@ -10,11 +10,13 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use super::maintenance::FlushScope;
+use super::slot::LogSlot;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::reached;
+use ottla_config::TopicConfig;
 use ottla_metadata::is_internal_topic;
 use ottla_storage::{CutReason, DiskError, Log};
 
@@ -94,7 +96,7 @@ impl Partition {
             {
                 state.resigned_for_space_at = None;
             }
-            let position = fetch_position(state).filter(|_| !state.role().is_leader);
+            let position = fetch_position(state).filter(|_| !state.is_leader());
             let (Some(position), Some(log)) = (position, state.log()) else {
                 return FollowerStep::Idle;
             };
@@ -151,6 +153,7 @@ impl Partition {
         let config = self.config();
         self.with_disk(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
+            let damaged_from = state.damaged_from();
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
             // A full disk must not keep the log start from moving, which is what frees space.
             let reserved =
@@ -170,7 +173,7 @@ impl Partition {
             let count = i32::try_from(end_offset - position.end_offset).unwrap_or(i32::MAX);
             let due_flush = (count > 0)
                 .then(|| state.record_append(count, records.batches.len(), has_rolled, &config));
-            let was_damaged = state.damaged_from().is_some_and(|from| from >= position.end_offset);
+            let was_damaged = damaged_from.is_some_and(|from| from >= position.end_offset);
             let is_repaired = was_damaged && result.is_ok() && end_offset >= records.high_watermark;
             if was_damaged {
                 state.set_damaged_from((!is_repaired).then_some(end_offset));
@@ -191,7 +194,7 @@ impl Partition {
     ) -> Vec<usize> {
         self.with_state(|state, _| {
             let mut dirs = vec![self.dir_index()];
-            let truncation = widen_for_leader(state, truncation);
+            let truncation = widen_for_leader(state, &self.config(), truncation);
             let Some(log) = log_at(state, position) else { return dirs };
             let offset = cut_offset(log, truncation);
             log.prepare_truncation(offset);
@@ -215,8 +218,8 @@ impl Partition {
         self.with_state(|state, wakeups| {
             let high_watermark = state.high_watermark();
             let (damaged_from, committed_offset) = (state.damaged_from(), state.committed_offset());
-            let truncation = widen_for_leader(state, truncation);
-            let needs_refetch = loses_keys(state, truncation) && !state.role().is_leader;
+            let truncation = widen_for_leader(state, &self.config(), truncation);
+            let needs_refetch = loses_keys(state, &self.config(), truncation) && !state.is_leader();
             let Some(log) = log_at(state, position) else { return Ok(true) };
             let offset = cut_offset(log, truncation);
             // A queued flush has run since the preparation, and a checkpoint may have its offset.
@@ -248,7 +251,7 @@ impl Partition {
             reached!("cut that loses keys", needs_refetch);
             reached!("cut inside a pass", self.is_rewriting());
             reached!("cut inside a move", state.future().is_some());
-            reached!("cut on a mirror's leader", state.role().is_leader);
+            reached!("cut on a mirror's leader", state.is_leader());
             reached!("restart at the leader's start", to > from);
             match to < high_watermark && damaged_from.is_none() {
                 true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
@@ -256,7 +259,6 @@ impl Partition {
             }
             state.set_high_watermark(high_watermark);
             state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
-            state.marked_log();
             state.lead_after_cut();
             state.waiters_mut().wake_all(wakeups);
             let Some(future) = state.future_mut() else { return Ok(true) };
@@ -271,8 +273,11 @@ impl Partition {
 
 /// The leader of a closed mirror follows too, namely its source.
 pub(super) fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
-    let follows = !state.role().is_leader || state.role().partition.is_closed();
-    let log = state.log().filter(|_| follows && !state.is_restoring)?;
+    let follows = !state.is_leader() || state.role().partition.is_closed();
+    let log = match &state.slot {
+        LogSlot::Online(log) if follows => log,
+        _ => return None,
+    };
     let (end_offset, last_epoch) = (log.end_offset(), log.last_epoch());
     Some(FetchPosition { leader_epoch: state.role().leader_epoch, end_offset, last_epoch })
 }
@@ -284,8 +289,8 @@ pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Opt
 
 /// Whether the cut of a mirror or a backed-up log takes records in favour of which compaction has removed
 /// earlier ones. The source or the leader still has those, so the whole log has to be fetched again.
-fn loses_keys(state: &PartitionState, truncation: Truncation) -> bool {
-    let has_other_copy = state.role().partition.mirror.is_some() || state.tier.is_enabled;
+fn loses_keys(state: &PartitionState, config: &TopicConfig, truncation: Truncation) -> bool {
+    let has_other_copy = state.role().partition.mirror.is_some() || config.is_in_bucket();
     // What a repair cuts is fetched again.
     let is_repair =
         state.damaged_from().is_some() && !matches!(truncation, Truncation::Diverged { .. });
@@ -300,8 +305,12 @@ fn loses_keys(state: &PartitionState, truncation: Truncation) -> bool {
 }
 
 /// A leader has nobody to hand over to while it counts as damaged, so it starts over at once.
-fn widen_for_leader(state: &PartitionState, truncation: Truncation) -> Truncation {
-    if state.role().is_leader && loses_keys(state, truncation) {
+fn widen_for_leader(
+    state: &PartitionState,
+    config: &TopicConfig,
+    truncation: Truncation,
+) -> Truncation {
+    if state.is_leader() && loses_keys(state, config, truncation) {
         Truncation::To(0)
     } else {
         truncation

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Partition;
 use super::followers::IsrStep;
+use super::slot::LogSlot;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_base::env::Instant;
 use ottla_metadata::is_internal_topic;
@@ -100,7 +101,7 @@ impl Partition {
                             && !(is_internal_topic(&self.topic) && log.has_room_for_journal())
                     }
                     // Nobody can join the ISR of such a leader, so any other member is better.
-                    None => state.needs_log() && in_sync > 1,
+                    None => matches!(state.slot, LogSlot::Wanted { .. }) && in_sync > 1,
                 };
             let has_proposed = is_due
                 && state

@@ -6,6 +6,7 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use super::purges::may_purge;
+use super::slot::LogSlot;
 use super::state::{flushes_every_append, last_stable_offset};
 use super::waiters::{WaitCondition, WaiterRegistration};
 use crate::error::ReplicaError;
@@ -42,7 +43,7 @@ impl Partition {
         self.with_state(|state, _| {
             let has_unflushed =
                 state.log().is_some_and(|log| log.durable_until() < log.end_offset());
-            let commits = state.role().is_leader || !state.role().is_replicated();
+            let commits = state.is_leader() || !state.role().is_replicated();
             flushes_every_append(&config) && commits && has_unflushed
         })
     }
@@ -160,20 +161,21 @@ impl Partition {
             }
             let log = match state.future().filter(|future| future.dir_index() == dir_index) {
                 Some(future) => future.log(),
-                None => {
-                    state.log().filter(|_| self.dir_index() == dir_index && !state.is_restoring)?
-                }
+                None => match &state.slot {
+                    LogSlot::Online(log) if self.dir_index() == dir_index => log,
+                    _ => return None,
+                },
             };
             Some(log.checkpoint_row(self.name(), state.high_watermark()))
         })
     }
 
     pub(crate) fn is_state_stored(&self) -> bool {
-        self.with_state(|state, _| state.marked_log().is_none_or(|log| log.is_state_stored()))
+        self.with_state(|state, _| state.log().is_none_or(Log::is_state_stored))
     }
 
     pub(crate) fn store_state(&self) -> Result<(), DiskError> {
-        self.with_disk(|state, _| state.marked_log().map_or(Ok(()), Log::store_state))
+        self.with_disk(|state, _| state.log_mut().map_or(Ok(()), Log::store_state))
     }
 
     /// Stores the log's state, and moves its committed cuts to their folder. Returns the other cuts
@@ -187,7 +189,7 @@ impl Partition {
             if let Some(tickets) = &mut state.tickets {
                 tickets.drop_ownerless();
             }
-            let Some(log) = state.marked_log() else { return (DeletedSegments::default(), Ok(())) };
+            let Some(log) = state.log_mut() else { return (DeletedSegments::default(), Ok(())) };
             let _call = (!log.is_state_stored() || log.has_committed_cuts())
                 .then(|| dir.disk().begin_long_call());
             let result = log.store_state().and_then(|()| dir.collect_committed_cuts(log));
@@ -198,7 +200,7 @@ impl Partition {
     /// The time by which records expire here: `now_ms` on a leader, and its leader's on a follower.
     pub(crate) fn expiry_time_ms(&self, now_ms: i64, clocks: &BrokerClocks) -> Option<i64> {
         self.with_state(|state, _| match state.role() {
-            role if role.is_leader || !role.is_replicated() => Some(now_ms),
+            role if state.is_leader() || !role.is_replicated() => Some(now_ms),
             role => clocks.wall_ms(role.partition.leader?),
         })
     }

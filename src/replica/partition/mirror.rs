@@ -77,25 +77,22 @@ pub struct MirrorStatus {
     pub open_transactions: Vec<(ProducerId, Offset)>,
 }
 
-/// Call this when a leadership begins or ends.
+/// Call this when a leader's epoch begins, and when its opening has made progress.
 pub(super) fn update_mirror_state(state: &mut PartitionState) {
-    let previous = state.mirror.take().filter(|it| matches!(**it, MirrorState::Closed(_)));
-    let Some(mirror) = state.role().partition.mirror.clone() else { return };
-    state.marked_log();
-    if !state.role().is_leader {
-        return;
-    }
+    let Some(leader) = state.duty.leader_mut() else { return };
+    let previous = leader.mirror.take().filter(|it| matches!(**it, MirrorState::Closed(_)));
+    let Some(mirror) = &state.role.partition.mirror else { return };
     if mirror.is_closed() {
-        state.mirror = previous.or_else(|| Some(Box::new(MirrorState::Closed(None))));
+        leader.mirror = previous.or_else(|| Some(Box::new(MirrorState::Closed(None))));
         return;
     }
-    let Some(log) = state.log_mut() else { return };
+    let Some(log) = state.slot.log_mut() else { return };
     let opening_epoch = LeaderEpoch(mirror.opening_epoch);
     log.forget_copied_producers(opening_epoch, |id| {
         mirror.forgotten_ids.iter().any(|ids| (ids.start..ids.end).contains(&id.0))
     });
     if !log.missing_abort_markers(opening_epoch).is_empty() {
-        state.mirror = Some(Box::new(MirrorState::Opening(opening_epoch)));
+        leader.mirror = Some(Box::new(MirrorState::Opening(opening_epoch)));
     }
 }
 
@@ -141,7 +138,8 @@ impl Partition {
         time: Instant,
     ) {
         self.with_state(|state, _| {
-            if let Some(MirrorState::Closed(report)) = state.mirror.as_deref_mut() {
+            let mirror = state.duty.leader_mut().and_then(|it| it.mirror.as_deref_mut());
+            if let Some(MirrorState::Closed(report)) = mirror {
                 *report = Some(ToolReport { time, source_end, failure });
             }
         });
@@ -187,7 +185,7 @@ impl Partition {
     /// Aborts the copied transactions of an opened partition. Returns whether there were any.
     pub(crate) fn finish_opening(&self, now_ms: i64) -> Result<bool, StorageError> {
         self.with_state(|state, wakeups| {
-            let Some(&MirrorState::Opening(opening_epoch)) = state.mirror.as_deref() else {
+            let Some(&MirrorState::Opening(opening_epoch)) = state.mirror() else {
                 return Ok(false);
             };
             let leader_epoch = state.role().leader_epoch;
@@ -206,7 +204,7 @@ impl Partition {
         let mut state = self.lock_unless_slow()?;
         let mirror = state.role().partition.mirror.clone()?;
         let (high_watermark, copied_end) = (state.high_watermark(), self.confirmed_end(&state));
-        let Some(MirrorState::Closed(report)) = state.mirror.as_deref() else {
+        let Some(MirrorState::Closed(report)) = state.mirror() else {
             let copied_end = state.leader_log().ok()?.copied_end(LeaderEpoch(mirror.opening_epoch));
             return Some(MirrorStatus { copied_end, ..MirrorStatus::default() });
         };

@@ -1,7 +1,10 @@
 //! [`Partition`]: one replica on this broker, with its log, leadership and high watermark.
 //!
-//! The mutable state is in `state.rs` and `role.rs`, behind the lock of `locking.rs`.
-//! This file handles leadership changes and shutdown. Each other file adds one group of operations:
+//! The mutable state is in `state.rs`, behind the lock of `locking.rs`. It has a `slot.rs` for the log,
+//! the `role.rs` that the metadata gives it, and the `duty.rs` that follows from both. Only
+//! `transition.rs` changes those three, for the events of this file.
+//!
+//! Each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
 //! - `read.rs`: planning a fetch.
 //! - `follow.rs`: what a follower does with its leader's responses.
@@ -25,6 +28,7 @@
 //! a directory offline locks every partition.
 
 mod append;
+mod duty;
 #[cfg(any(test, feature = "testing"))]
 mod exposure;
 mod follow;
@@ -43,11 +47,13 @@ mod repair;
 mod restore;
 mod retention;
 mod role;
+mod slot;
 mod snapshot;
 mod state;
 mod stats;
 mod tickets;
 mod tier;
+mod transition;
 mod waiters;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -58,14 +64,15 @@ use tokio::sync::watch;
 
 use self::locking::Backlog;
 use self::repair::RepairFlags;
+use self::slot::LogSlot;
 use self::state::PartitionState;
+use self::transition::Event;
 use self::waiters::PendingWakeups;
 use crate::disks::Disks;
 use crate::error::ReplicaError;
 use ottla_base::common::{
     BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition, lock,
 };
-use ottla_base::env::Instant;
 use ottla_base::machine::Leadership;
 use ottla_base::reached;
 use ottla_config::TopicConfig;
@@ -95,7 +102,7 @@ pub(super) use state::flushes_every_append;
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
 pub(super) use tickets::{ReturnedTickets, Ticket, TicketList};
-pub(super) use tier::{Duty, Term, TierStatus};
+pub(super) use tier::{BucketDuty, Term, TierStatus};
 pub(super) use waiters::WaiterRegistration;
 #[cfg(any(test, feature = "testing"))]
 pub use {exposure::ReplicaChange, snapshot::ReplicaSnapshot};
@@ -235,24 +242,11 @@ impl Partition {
     }
 
     /// Applies the leadership and ISR from the metadata image.
-    pub(crate) fn apply_role(self: &Arc<Self>, role: ReplicaRole, now: Instant) {
+    pub(crate) fn apply_role(self: &Arc<Self>, role: ReplicaRole) {
         *lock(&self.registration) = Some(role.partition.clone());
         self.change_state(move |partition, state, wakeups| {
-            state.tier.is_enabled = partition.config().is_in_bucket();
             reached!("deferred role", partition.backlog.has_changes());
-            state.apply_role(role, partition.broker_id, now, wakeups);
-            partition.notify_leadership(state);
-            partition.advance_high_watermark(state, wakeups);
-            // Below the minimum ISR, markers and coordinators fail instead of waiting for a commit.
-            if state.role().is_leader
-                && state.role().isr().len() < state.role().min_isr(&partition.config())
-            {
-                state.waiters_mut().wake_all(wakeups);
-                partition
-                    .journal_watches
-                    .get()
-                    .inspect(|watches| watches.committed.send_modify(|_| {}));
-            }
+            partition.transition(state, Event::Registered(role), wakeups);
         });
     }
 
@@ -271,32 +265,28 @@ impl Partition {
                     "a partition whose only replica is lost begins anew, empty or from its bucket"
                 );
                 partition.dir_index.store(dir_index, Ordering::Release);
-                state.tier.is_enabled = partition.config().is_in_bucket();
-                state.give_up_lost_log(wakeups);
+                partition.transition(state, Event::LogGivenUp, wakeups);
             }
         });
     }
 
     /// Whether the log could not be created yet and is still wanted.
     pub(crate) fn needs_log(&self) -> bool {
-        self.with_state(|state, _| state.needs_log())
+        self.with_state(|state, _| matches!(state.slot, LogSlot::Wanted { .. }))
     }
 
     /// Brings a partition online whose log could not be created earlier.
     pub(crate) fn install_log(&self, log: Log) {
-        self.with_state(|state, wakeups| {
-            state.install_log(log);
-            self.notify_leadership(state);
-            self.advance_high_watermark(state, wakeups);
-        });
+        let event = Event::LogCreated(Box::new(log));
+        self.with_state(|state, wakeups| self.transition(state, event, wakeups));
     }
 
     /// Stops serving requests, wakes all waiters and hands back the logs.
     pub(crate) fn close(&self, reason: PartitionCloseReason) -> ClosedPartition {
         self.with_state(|state, wakeups| {
-            let log = state.close(reason, wakeups).map(|log| (self.dir_index(), log));
+            let log = self.transition(state, Event::Closed(reason), wakeups);
+            let log = log.map(|log| (self.dir_index(), log));
             let future = state.take_future().map(FutureLog::into_parts);
-            self.notify_leadership(state);
             ClosedPartition {
                 logs: log.into_iter().chain(future).collect(),
                 high_watermark: state.high_watermark(),
@@ -308,8 +298,7 @@ impl Partition {
     pub(crate) fn handle_dir_failure(self: &Arc<Self>, dir_index: usize) {
         self.change_state(move |partition, state, wakeups| {
             if partition.dir_index() == dir_index {
-                state.mark_dir_failed(wakeups);
-                partition.notify_leadership(state);
+                partition.transition(state, Event::DirFailed, wakeups);
             } else if state.future().is_some_and(|future| future.dir_index() == dir_index) {
                 state.take_future();
             }
@@ -342,7 +331,7 @@ impl Partition {
     /// makes sure that it never pairs a new leadership's offset with an old leadership.
     fn notify_leadership(&self, state: &PartitionState) {
         let Some(watches) = self.journal_watches.get() else { return };
-        let is_leader = state.role().is_leader && state.log().is_some();
+        let is_leader = state.is_leader() && state.log().is_some();
         let current = Leadership { epoch: state.role().leader_epoch.0, is_leader };
         if *watches.leadership.borrow() == current {
             return;

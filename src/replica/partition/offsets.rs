@@ -188,7 +188,7 @@ impl Partition {
                 state.waiters_mut().wake_all(wakeups);
             }
             let high_watermark = state.high_watermark();
-            let is_closed = state.mirror.is_some();
+            let is_closed = state.mirror().is_some();
             let log = state.leader_log()?;
             if is_closed {
                 return Err(ReplicaClientError::MirrorNotDeletable.into());

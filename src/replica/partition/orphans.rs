@@ -18,7 +18,7 @@ pub struct ProducerStanding {
 
 /// On a leader, a marker for each open transaction. It is refused once that has further records.
 fn aborts(state: &PartitionState) -> impl Iterator<Item = TxnEnd> {
-    let is_in_charge = state.role().is_leader && !state.role().partition.is_closed();
+    let is_in_charge = state.is_leader() && !state.role().partition.is_closed();
     let producers = state.log().filter(|_| is_in_charge).map(|log| log.producers());
     let open = producers.into_iter().flat_map(|it| it.with_open_txns());
     open.map(|(producer_id, producer)| TxnEnd {

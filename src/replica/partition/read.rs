@@ -315,7 +315,7 @@ impl Partition {
                 state.leader_log_in_epoch(epoch)?
             }
             FetchReader::Consumer { rack_brokers } => {
-                if !state.role().is_leader {
+                if !state.is_leader() {
                     state.check_epoch(epoch)?;
                     if let Some(redirect) = self.redirect_to_leader(state, params) {
                         return Ok((redirect, None));
@@ -466,7 +466,7 @@ fn select_replica(
 }
 
 fn has_follower_in(state: &PartitionState, rack_brokers: &[BrokerId]) -> bool {
-    state.role().is_leader && rack_brokers.iter().any(|id| state.role().isr().contains(id))
+    state.is_leader() && rack_brokers.iter().any(|id| state.role().isr().contains(id))
 }
 
 fn is_replicated_to(

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Partition;
+use super::transition::Event;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_storage::{DeletedSegments, DiskError, SegmentCheck, SegmentRepair};
 
@@ -86,7 +87,7 @@ impl Partition {
                 start_offset: state.log().map_or(0, |log| log.start_offset()),
                 high_watermark: state.high_watermark(),
                 purged_below: state.log().map_or(0, |log| log.purged_below()),
-                is_leader: role.is_leader,
+                is_leader: state.is_leader(),
             }
         })
     }
@@ -152,8 +153,8 @@ impl Partition {
         self.with_state(|state, wakeups| {
             let has_other_copy = state.role().isr().iter().any(|id| *id != self.broker_id);
             let Some(log) = state.log().filter(|_| has_other_copy) else { return false };
-            state.mark_damaged(log.segment_base_for(offset), wakeups);
-            self.notify_leadership(state);
+            let event = Event::Damaged(log.segment_base_for(offset));
+            self.transition(state, event, wakeups);
             true
         })
     }

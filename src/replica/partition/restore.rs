@@ -1,8 +1,8 @@
 //! The steps of a test's calls that need a partition's lock (D32).
 
 use super::Partition;
+use super::transition::Event;
 use ottla_base::common::Offset;
-use ottla_base::env::Instant;
 use ottla_base::reached;
 use ottla_storage::{DeletedSegments, DiskError, Log, LogSnapshot, SnapshotDir};
 
@@ -81,14 +81,18 @@ impl Partition {
         self.with_state(|state, _| Some(state.log_mut()?.take_snapshot(target, number, now_ms)))
     }
 
-    pub(crate) fn set_restoring(&self, is_restoring: bool) {
-        self.with_state(|state, _| state.is_restoring = is_restoring);
+    /// Keeps the log as it is until [`Self::thaw`], except for [`Self::replace_log`].
+    pub(crate) fn freeze(&self) {
+        self.with_state(|state, wakeups| self.transition(state, Event::Frozen, wakeups));
+    }
+
+    pub(crate) fn thaw(&self) {
+        self.with_state(|state, wakeups| self.transition(state, Event::Thawed, wakeups));
     }
 
     /// Has `replace` put another log in the place of this one. Returns `None` if there is no log.
     pub(crate) fn replace_log<T, E>(
         &self,
-        now: Instant,
         replace: impl FnOnce(&mut Log) -> Result<T, E>,
     ) -> Option<Result<T, E>> {
         self.with_state(|state, wakeups| {
@@ -96,7 +100,7 @@ impl Partition {
             if replaced.is_ok() {
                 reached!("log replaced by a snapshot");
                 self.repair_flags.mark_replaced();
-                state.begin_anew(self.broker_id, now, wakeups);
+                self.transition(state, Event::LogReplaced, wakeups);
                 // Otherwise a journal would take its next records for committed.
                 if let Some(watches) = self.journal_watches.get() {
                     watches.committed.send_replace(state.high_watermark());

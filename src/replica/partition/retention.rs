@@ -74,8 +74,8 @@ impl Partition {
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
             if state.role().partition.is_closed()
-                || state.mirror.is_some()
-                || state.tier.awaits_bucket
+                || state.mirror().is_some()
+                || state.is_reconciling()
             {
                 retention = Retention::UNLIMITED;
             }

@@ -12,9 +12,8 @@ use ottla_metadata::PartitionRegistration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaRole {
     pub partition: Arc<PartitionRegistration>,
-    /// Whether this replica acts as the leader. A closed or damaged one does not, even if the image
-    /// still names it.
-    pub is_leader: bool,
+    /// The image names this replica as the leader. Its duty says whether it acts as one.
+    pub is_elected: bool,
     pub leader_epoch: LeaderEpoch,
     /// The id of the log directory that the image assigns to this replica, or nil if unassigned.
     pub directory_id: Uuid,
@@ -28,7 +27,7 @@ impl ReplicaRole {
         let (partition, directory_id) = (Arc::default(), Uuid::nil());
         Self {
             partition,
-            is_leader: false,
+            is_elected: false,
             leader_epoch: LeaderEpoch::NONE,
             directory_id,
             flushes_copy: false,
@@ -42,7 +41,7 @@ impl ReplicaRole {
         let is_moving = |id| adding_replicas.contains(id) || removing_replicas.contains(id);
         Self {
             partition: partition.clone(),
-            is_leader: partition.leader == Some(broker_id),
+            is_elected: partition.leader == Some(broker_id),
             leader_epoch: partition.leader_epoch,
             directory_id: partition.replica_directory(broker_id),
             flushes_copy: is_copying && replicas.iter().all(is_moving),

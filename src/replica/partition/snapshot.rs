@@ -21,7 +21,7 @@ impl ReplicaSnapshot {
     pub(super) fn take(state: &PartitionState) -> Option<Self> {
         let (log, role) = (state.log()?, state.role());
         Some(Self {
-            is_leader: role.is_leader,
+            is_leader: state.is_leader(),
             is_damaged: state.damaged_from().is_some(),
             leader_epoch: role.leader_epoch,
             partition_epoch: role.partition.partition_epoch,

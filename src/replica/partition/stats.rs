@@ -41,9 +41,9 @@ pub struct PartitionOffsets {
 }
 
 impl Partition {
-    fn role_stats(&self, role: &ReplicaRole) -> PartitionStats {
-        let mut stats = PartitionStats { is_leader: role.is_leader, ..Default::default() };
-        if role.is_leader {
+    fn role_stats(&self, role: &ReplicaRole, is_leader: bool) -> PartitionStats {
+        let mut stats = PartitionStats { is_leader, ..Default::default() };
+        if is_leader {
             stats.replica_count = role.partition.replicas.len();
             stats.isr_size = role.isr().len();
             stats.min_isr = role.min_isr(&self.config());
@@ -55,10 +55,11 @@ impl Partition {
     pub(crate) fn stats(self: &Arc<Self>) -> PartitionStats {
         let Some(state) = self.lock_unless_slow() else {
             let registration = lock(&self.registration).clone().unwrap_or_default();
-            return self.role_stats(&ReplicaRole::for_broker(&registration, self.broker_id));
+            let role = ReplicaRole::for_broker(&registration, self.broker_id);
+            return self.role_stats(&role, role.is_elected);
         };
         self.run_locked(state, |state, _| {
-            let mut stats = self.role_stats(state.role());
+            let mut stats = self.role_stats(state.role(), state.is_leader());
             stats.is_offline = state.log().is_none();
             if let Some((followers, log)) = state.followers().zip(state.log()) {
                 let fetching = followers.iter().filter(|follower| follower.end_offset >= 0);

@@ -11,9 +11,9 @@ use super::read::{FetchReader, PartitionReadParams};
 use super::retention::Retention;
 use super::role::ReplicaRole;
 use super::state::{PartitionState, last_stable_offset};
+use super::transition::Event;
 use crate::error::ReplicaError;
 use ottla_base::common::{LeaderEpoch, Offset};
-use ottla_base::env::Instant;
 use ottla_base::reached;
 use ottla_config::{BucketUse, TopicConfig};
 use ottla_remote::Compaction;
@@ -21,11 +21,8 @@ use ottla_storage::{DiskError, LocalBase, Log};
 
 #[derive(Default)]
 pub(super) struct TierState {
-    /// Whether the topic is tiered or backed up, as of the last change of the role.
-    pub is_enabled: bool,
-    /// The replica is elected, but may lack records that the bucket has. It does not lead yet.
-    pub awaits_bucket: bool,
-    reconciled_epoch: Option<LeaderEpoch>,
+    /// The last leader epoch in which this replica has made its log continue the bucket.
+    pub reconciled_epoch: Option<LeaderEpoch>,
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
@@ -34,7 +31,7 @@ pub(super) struct TierState {
 }
 
 /// Whether `log` lacks records that the bucket had when the cluster was restored.
-fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
+pub(super) fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
     let point = role.partition.restore_point.as_ref().filter(|it| it.end_offset > 0);
     point.filter(|_| !role.partition.is_closed()).is_some_and(|point| {
         let last_epoch = (point.last_epoch >= 0).then_some(LeaderEpoch(point.last_epoch));
@@ -54,28 +51,9 @@ pub(super) struct Uploads {
 }
 
 impl TierState {
-    pub fn note_role(
-        &mut self,
-        old: &ReplicaRole,
-        new: &ReplicaRole,
-        log: Option<&Log>,
-        is_damaged: bool,
-    ) {
-        let is_new_leader = !(old.is_leader && old.leader_epoch == new.leader_epoch)
-            && self.reconciled_epoch != Some(new.leader_epoch);
-        // Nobody clears the flag of a sole replica, so its own damage decides instead.
-        let is_unclean = new.partition.is_recovering
-            && (new.is_replicated() || old.is_replicated())
-            && is_new_leader;
-        let may_lack_records = self.is_enabled && (is_damaged || is_unclean || self.awaits_bucket);
-        // A damaged replica among others gets its records from them.
-        self.awaits_bucket = new.is_leader
-            && !(is_damaged && new.is_replicated())
-            && (may_lack_records || (is_new_leader && is_behind_restore(log, new)));
-        if old.leader_epoch != new.leader_epoch {
-            self.uploads = Uploads::default();
-            self.unrecorded_pass_end = None;
-        }
+    pub fn begin_epoch(&mut self) {
+        self.uploads = Uploads::default();
+        self.unrecorded_pass_end = None;
     }
 }
 
@@ -83,12 +61,12 @@ impl TierState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Term {
     pub leader_epoch: LeaderEpoch,
-    pub duty: Duty,
+    pub duty: BucketDuty,
     truncation_count: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Duty {
+pub enum BucketDuty {
     /// The leader of a closed mirror has this too, because its source may still cut the log.
     Follow,
     Lead,
@@ -99,14 +77,14 @@ pub enum Duty {
 
 fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
     let role = state.role();
-    let duty = if state.tier.awaits_bucket {
-        Duty::Reconcile
+    let duty = if state.is_reconciling() {
+        BucketDuty::Reconcile
     } else if config.bucket_use == BucketUse::ReadOnly {
-        Duty::Read
-    } else if role.is_leader && state.mirror.is_none() {
-        Duty::Lead
+        BucketDuty::Read
+    } else if state.is_leader() && state.mirror().is_none() {
+        BucketDuty::Lead
     } else {
-        Duty::Follow
+        BucketDuty::Follow
     };
     Some(Term {
         leader_epoch: role.leader_epoch,
@@ -120,7 +98,7 @@ fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
 /// A log does not record how far an interrupted pass came, nor a pass over the log that it copied.
 /// A leader assumes the worst once, so that its uploads can get past that offset.
 fn cleaned_end(state: &mut PartitionState, config: &TopicConfig) -> Option<Offset> {
-    term_of(state, config).filter(|it| it.duty == Duty::Lead)?;
+    term_of(state, config).filter(|it| it.duty == BucketDuty::Lead)?;
     let high_watermark = state.high_watermark();
     let log = state.log_mut()?;
     let (recorded_end, end_offset) = (log.first_dirty_offset(), log.end_offset());
@@ -199,11 +177,11 @@ impl Partition {
         self.with_state(|state, _| {
             let is_tiered = config.remote_storage_enable || state.log()?.history().is_some();
             term_of(state, &config).filter(|term| match term.duty {
-                Duty::Follow | Duty::Read => is_tiered,
-                Duty::Lead => {
+                BucketDuty::Follow | BucketDuty::Read => is_tiered,
+                BucketDuty::Lead => {
                     is_tiered || config.is_backed_up() || config.remote_log_delete_on_disable
                 }
-                Duty::Reconcile => true,
+                BucketDuty::Reconcile => true,
             })
         })
     }
@@ -213,11 +191,9 @@ impl Partition {
     }
 
     /// Stops leading until the log has caught up with the bucket once more.
-    pub(crate) fn await_bucket(self: &Arc<Self>, now: Instant) {
-        self.change_state(move |partition, state, wakeups| {
-            state.tier.awaits_bucket = true;
-            let role = ReplicaRole::for_broker(&state.role().partition, partition.broker_id);
-            state.apply_role(role, partition.broker_id, now, wakeups);
+    pub(crate) fn await_bucket(self: &Arc<Self>) {
+        self.change_state(|partition, state, wakeups| {
+            partition.transition(state, Event::BucketAhead, wakeups);
         });
     }
 
@@ -298,7 +274,7 @@ impl Partition {
         config.is_backed_up()
             && self.with_state(|state, _| {
                 !state.role().is_replicated()
-                    && state.mirror.is_none()
+                    && state.mirror().is_none()
                     && cleaned_end(state, &config)
                         .is_none_or(|end| state.tier.uploads.end_offset < end)
             })
@@ -347,7 +323,7 @@ impl Partition {
     /// Where the log ends, while the leader of `epoch` awaits the bucket.
     pub(crate) fn reconciling_position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
         self.with_state(|state, _| {
-            fetch_position(state).filter(|it| it.leader_epoch == epoch && state.tier.awaits_bucket)
+            fetch_position(state).filter(|it| it.leader_epoch == epoch && state.is_reconciling())
         })
     }
 
@@ -366,7 +342,6 @@ impl Partition {
     ) -> Result<(), DiskError> {
         let _call = self.disk().begin_long_call();
         self.with_state(|state, wakeups| {
-            state.marked_log();
             let Some(log) = log_at(state, position) else { return Ok(()) };
             let result = log.skip_to(base, now_ms);
             let (from, to) = (position.end_offset, log.end_offset());
@@ -380,25 +355,12 @@ impl Partition {
     }
 
     /// Ends the wait for the bucket, whose records end at `bucket_end`.
-    pub(crate) fn lead_after_reconciling(
-        &self,
-        epoch: LeaderEpoch,
-        bucket_end: Offset,
-        now: Instant,
-    ) {
+    pub(crate) fn lead_after_reconciling(&self, epoch: LeaderEpoch, bucket_end: Offset) {
         self.with_state(|state, wakeups| {
-            if !state.tier.awaits_bucket || state.role().leader_epoch != epoch {
-                return;
+            if state.is_reconciling() && state.role().leader_epoch == epoch {
+                reached!("leader reconciled with the bucket");
+                self.transition(state, Event::Reconciled(bucket_end), wakeups);
             }
-            state.tier.awaits_bucket = false;
-            reached!("leader reconciled with the bucket");
-            state.tier.reconciled_epoch = Some(epoch);
-            state.set_damaged_from(state.damaged_from().filter(|_| state.role().is_replicated()));
-            state.set_high_watermark(state.high_watermark().max(bucket_end));
-            let role = ReplicaRole::for_broker(&state.role().partition, self.broker_id);
-            state.apply_role(role, self.broker_id, now, wakeups);
-            self.notify_leadership(state);
-            self.advance_high_watermark(state, wakeups);
         });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{RemoteLog, RemoteStorage};
-use crate::partition::{Duty, Partition};
+use crate::partition::{BucketDuty, Partition};
 use ottla_base::common::{Offset, TopicName, lock};
 use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 
@@ -80,7 +80,7 @@ impl RemoteStorage {
 
     fn uploading_logs(&self) -> Vec<Arc<RemoteLog>> {
         let mut logs = Vec::from_iter(lock(&self.logs).values().cloned());
-        logs.retain(|it| it.term.duty == Duty::Lead && it.partition.config().is_in_bucket());
+        logs.retain(|it| it.term.duty == BucketDuty::Lead && it.partition.config().is_in_bucket());
         logs
     }
 
@@ -92,7 +92,7 @@ impl RemoteStorage {
 
     /// How many elected replicas do not serve before they have seen the bucket.
     pub fn waiting_count(&self) -> usize {
-        lock(&self.logs).values().filter(|it| it.term.duty == Duty::Reconcile).count()
+        lock(&self.logs).values().filter(|it| it.term.duty == BucketDuty::Reconcile).count()
     }
 
     pub(crate) fn report(&self, page: &mut MetricsPage) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::schedule::is_leaving_bucket;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
-use crate::partition::{Duty, FlushScope, TierStatus};
+use crate::partition::{BucketDuty, FlushScope, TierStatus};
 use ottla_base::common::RetryBackoff;
 use ottla_base::reached;
 use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
@@ -46,14 +46,14 @@ impl Job<'_> {
             return self.catch_up(&Arc::new(log.folder.manifest().await?), None).await;
         }
         let generation = storage.ownership.check().await?;
-        if log.term.duty == Duty::Follow {
+        if log.term.duty == BucketDuty::Follow {
             let manifest = Arc::new(log.folder.manifest().await?);
             self.adopt(&manifest).await?;
             return self.release(manifest).await.map(|()| false);
         }
         let stamp = Stamp { generation, leader_epoch: log.term.leader_epoch.0 };
         let mut change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
-        if log.term.duty == Duty::Reconcile {
+        if log.term.duty == BucketDuty::Reconcile {
             return self.reconcile(change).await;
         }
         if is_leaving_bucket(&log.partition.config()) && !self.status().await?.is_adopted {

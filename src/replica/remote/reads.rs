@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::download::ChunkSource;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::error::{ReplicaError, RetriableReplicaError};
-use crate::partition::{Duty, ListedOffset, OffsetSpec, Partition};
+use crate::partition::{BucketDuty, ListedOffset, OffsetSpec, Partition};
 use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, lock};
 use ottla_base::env::Instant;
 use ottla_base::telemetry::RateLimit;
@@ -223,10 +223,10 @@ impl RemoteStorage {
         let attempt = |is_suspect| async move {
             let manifest = self.manifest_until(log, local_start, is_suspect).await?;
             // The owner has compacted records away in favour of some beyond the end that was opened.
-            if log.term.duty == Duty::Read
+            if log.term.duty == BucketDuty::Read
                 && manifest.compaction.first_dirty_offset.min(manifest.end_offset) > local_start
             {
-                log.partition.await_bucket(self.env.clock.now());
+                log.partition.await_bucket();
             }
             if offset < manifest.start_offset {
                 // The reader learns from the log's start that retention was faster.

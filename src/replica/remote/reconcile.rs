@@ -243,12 +243,11 @@ impl Job<'_> {
 
     async fn lead(&self, bucket_end: Offset) -> Result<(), TierError> {
         let (partition, epoch) = (self.log.partition.clone(), self.log.term.leader_epoch);
-        let now = self.storage.env.clock.now();
         if self.position().await?.end_offset < bucket_end {
             return Err(TierError::Postponed);
         }
         let leading = self.storage.on_disk(partition.dir_index(), move || {
-            partition.lead_after_reconciling(epoch, bucket_end, now);
+            partition.lead_after_reconciling(epoch, bucket_end);
             partition.store_state()
         });
         leading.await

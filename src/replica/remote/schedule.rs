@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 
 use super::job::{Job, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
-use crate::partition::{Duty, TierStatus};
+use crate::partition::{BucketDuty, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_base::env::Instant;
 use ottla_config::TopicConfig;
@@ -68,7 +68,7 @@ impl RemoteStorage {
         let deadline = self.env.clock.deadline_in(10 * TICK_MAX);
         for partition in Vec::from_iter(self.topics.responsive_partitions()) {
             while self.env.clock.now() < deadline
-                && partition.tier_term().is_some_and(|it| it.duty == Duty::Reconcile)
+                && partition.tier_term().is_some_and(|it| it.duty == BucketDuty::Reconcile)
             {
                 self.env.clock.sleep(TICK_MIN).await;
             }
@@ -86,7 +86,7 @@ impl RemoteStorage {
         let deadline = self.env.clock.deadline_in(10 * TICK_MAX);
         let logs =
             Vec::from_iter(self.topics.responsive_partitions().filter_map(|it| self.log_of(&it)));
-        for duty in [Duty::Lead, Duty::Follow] {
+        for duty in [BucketDuty::Lead, BucketDuty::Follow] {
             for log in &logs {
                 let _turn = log.turn.lock().await;
                 while log.term.duty == duty
@@ -149,9 +149,11 @@ impl RemoteStorage {
     fn has_work(&self, log: &RemoteLog, urgency: Urgency) -> Result<bool, DiskError> {
         let (partition, term, now) = (&log.partition, log.term, self.env.clock.now());
         let (config, is_crowded) = (partition.config(), urgency == Urgency::CrowdedDisk);
-        if term.duty == Duty::Reconcile && !config.is_in_bucket() && !partition.is_behind_restore()
+        if term.duty == BucketDuty::Reconcile
+            && !config.is_in_bucket()
+            && !partition.is_behind_restore()
         {
-            partition.lead_after_reconciling(term.leader_epoch, 0, now);
+            partition.lead_after_reconciling(term.leader_epoch, 0);
         }
         if is_disabled_with_deletion(&config) {
             partition.in_term(term, |log, _| log.advance_start_offset(log.local_start_offset()));
@@ -161,10 +163,10 @@ impl RemoteStorage {
             return Ok(false);
         };
         let is_due = match term.duty {
-            Duty::Reconcile => return Ok(true),
-            Duty::Read => return Ok(false),
-            Duty::Lead => self.has_leader_work(log, &status),
-            Duty::Follow => false,
+            BucketDuty::Reconcile => return Ok(true),
+            BucketDuty::Read => return Ok(false),
+            BucketDuty::Lead => self.has_leader_work(log, &status),
+            BucketDuty::Follow => false,
         };
         let progress = *lock(&log.progress);
         let interval =
@@ -273,7 +275,7 @@ impl RemoteStorage {
         }
         let partition = log.partition.name();
         match (log.term.duty, error) {
-            (Duty::Reconcile, _) => {
+            (BucketDuty::Reconcile, _) => {
                 tracing::error!(%partition, %error, "a replica that may lack records does not lead before it has seen the bucket")
             }
             (

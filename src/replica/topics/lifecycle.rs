@@ -498,7 +498,7 @@ impl ReplicaLifecycle {
     fn apply_role(&self, partition: &Arc<Partition>, change: &PartitionChange<'_>) {
         let role = ReplicaRole::for_broker(change.after, self.broker_id);
         let assigned_id = role.directory_id;
-        partition.apply_role(role, self.clock.now());
+        partition.apply_role(role);
         // The mover must see the new role, which may have ended the replica's damage. A sole replica
         // reports its damage once it has company.
         let dir = self.log_dirs.get(partition.dir_index());

@@ -372,7 +372,7 @@ async fn with_diverged_backup(mirror: Option<PartitionMirror>) -> TieredNode {
 #[tokio::test(start_paused = true)]
 async fn a_backup_that_a_log_has_outlived_stays_but_does_not_win() {
     let it = with_diverged_backup(None).await.restart(|_| {}).await;
-    it.node.partition(0).await_bucket(it.node.env.clock.now());
+    it.node.partition(0).await_bucket();
     assert_eq!([it.read(0).await, it.read_bucket().await], ["abcvwxyz", "abcde"]);
 }
 
@@ -405,7 +405,7 @@ async fn a_backup_from_before_a_mirrors_cut_wins_no_unclean_election() {
         .push(role(9, Some(PartitionMirror { opening_epoch: 9, ..Default::default() })));
     let mut it = it.restart(|_| {}).await;
     it.configure("remote.log.copy.disable", "false");
-    it.node.partition(0).await_bucket(it.node.env.clock.now());
+    it.node.partition(0).await_bucket();
     assert_eq!(it.read(0).await, "xyz");
 }
 

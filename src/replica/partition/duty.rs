@@ -1,0 +1,129 @@
+//! What a replica does, and the one rule that decides it. `docs/internals/partition.md` has the diagram.
+
+use super::followers::Followers;
+use super::mirror::MirrorState;
+use ottla_base::common::Offset;
+
+pub(super) enum Duty {
+    /// Another broker leads, or none does.
+    Follow,
+    /// The replica is elected, and waits for the controller to elect again.
+    Wait(Obstacle),
+    /// The replica is elected, and first makes its log continue the bucket.
+    Reconcile,
+    Lead(Leader),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// Metadata from a backup names an epoch that the log is past.
+    NewerLog,
+    /// Another replica may have the records that this one has lost.
+    Damage,
+}
+
+/// What lasts for one leader epoch.
+#[derive(Default)]
+pub(super) struct Leader {
+    /// Where the log ended when the epoch began.
+    pub epoch_start_offset: Offset,
+    /// Present if there are other replicas.
+    pub followers: Option<Box<Followers>>,
+    /// Present while clients may not write, because of a mirror.
+    pub mirror: Option<Box<MirrorState>>,
+}
+
+/// Where the records that a replica lacks can come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BucketLead {
+    /// The topic is neither tiered nor backed up.
+    NoBucket,
+    /// Unless the log is damaged, it has all that the bucket has.
+    Behind,
+    /// After an unclean election or a restore, the bucket may have more.
+    MaybeAhead,
+}
+
+/// All that a duty depends on.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Facts {
+    pub is_elected: bool,
+    pub is_replicated: bool,
+    pub is_log_newer: bool,
+    pub is_damaged: bool,
+    pub bucket: BucketLead,
+}
+
+impl Duty {
+    pub fn derive(facts: Facts) -> Self {
+        if !facts.is_elected {
+            return Self::Follow;
+        }
+        if facts.is_log_newer {
+            return Self::Wait(Obstacle::NewerLog);
+        }
+        if facts.is_damaged && facts.is_replicated {
+            return Self::Wait(Obstacle::Damage);
+        }
+        match facts.bucket {
+            BucketLead::MaybeAhead => Self::Reconcile,
+            BucketLead::Behind if facts.is_damaged => Self::Reconcile,
+            BucketLead::Behind | BucketLead::NoBucket => Self::Lead(Leader::default()),
+        }
+    }
+
+    #[inline]
+    pub fn leader(&self) -> Option<&Leader> {
+        let Self::Lead(leader) = self else { return None };
+        Some(leader)
+    }
+
+    #[inline]
+    pub fn leader_mut(&mut self) -> Option<&mut Leader> {
+        let Self::Lead(leader) = self else { return None };
+        Some(leader)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn all_facts() -> impl Iterator<Item = Facts> {
+        let buckets = [BucketLead::NoBucket, BucketLead::Behind, BucketLead::MaybeAhead];
+        buckets.into_iter().flat_map(|bucket| {
+            (0..16).map(move |bits| Facts {
+                is_elected: bits & 1 > 0,
+                is_replicated: bits & 2 > 0,
+                is_log_newer: bits & 4 > 0,
+                is_damaged: bits & 8 > 0,
+                bucket,
+            })
+        })
+    }
+
+    #[test]
+    fn a_replica_leads_exactly_if_it_is_elected_and_no_other_copy_may_have_more() {
+        for facts in all_facts() {
+            let has_other_copy = facts.is_replicated || facts.bucket != BucketLead::NoBucket;
+            let may_lack_records =
+                facts.bucket == BucketLead::MaybeAhead || (facts.is_damaged && has_other_copy);
+            let may_lead = facts.is_elected && !facts.is_log_newer && !may_lack_records;
+            assert_eq!(Duty::derive(facts).leader().is_some(), may_lead, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn an_elected_replica_waits_only_for_something_that_can_help_it() {
+        for facts in all_facts() {
+            let can_be_helped = match Duty::derive(facts) {
+                Duty::Follow => !facts.is_elected,
+                Duty::Wait(Obstacle::NewerLog) => facts.is_log_newer,
+                Duty::Wait(Obstacle::Damage) => facts.is_replicated,
+                Duty::Reconcile => facts.bucket != BucketLead::NoBucket,
+                Duty::Lead(_) => true,
+            };
+            assert!(can_be_helped, "{facts:?}");
+        }
+    }
+}
