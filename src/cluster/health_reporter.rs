@@ -41,6 +41,7 @@ impl HealthReporter {
         fetchers: &Arc<ReplicaFetchers>,
         committed_metadata: &Arc<Publisher>,
     ) -> Arc<Self> {
+        lifecycle.controller.stall().replicas.get_or_init(|| Arc::downgrade(replicas));
         Arc::new(Self {
             lifecycle: lifecycle.clone(),
             replicas: replicas.clone(),
@@ -168,7 +169,6 @@ impl HealthReporter {
             let result = controller.submit(report, clock.deadline_in(REQUEST_TIMEOUT)).await;
             let is_handover_open = result.as_ref().is_ok_and(|it| it.is_handover_open);
             result.into_iter().for_each(|result| self.apply(result));
-            log_dirs.set_fenced(controller.stall().is_fenced());
             let is_urgent = is_handover_open || log_dirs.has_slow_dir();
             clock.sleep(if is_urgent { INTERVAL_MIN } else { interval }).await;
         }

@@ -2,15 +2,19 @@
 //! also turns its clients away, which would otherwise wait at partitions that it no longer leads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{OnceLock, Weak};
 
 use ottla_base::common::Offset;
 use ottla_controller::BrokerHeartbeatResult;
+use ottla_replica::Replicas;
 
 /// Whether the controller has fenced this broker for stalled metadata.
 #[derive(Default)]
 pub struct MetadataStall {
     is_fenced: AtomicBool,
     is_log_unwritable: AtomicBool,
+    /// They hold back the writes that the dispatcher still lets through, so they are told first.
+    pub(super) replicas: OnceLock<Weak<Replicas>>,
 }
 
 impl MetadataStall {
@@ -67,6 +71,9 @@ impl StallDetector {
         let is_behind = self.refused_offset == Some(metadata_offset);
         let is_fenced = result.is_fenced && (self.is_log_unwritable() || is_behind);
         stall.is_log_unwritable.store(self.is_log_unwritable(), Ordering::Relaxed);
+        if let Some(replicas) = stall.replicas.get().and_then(Weak::upgrade) {
+            replicas.log_dirs.set_fenced(is_fenced);
+        }
         if stall.is_fenced.swap(is_fenced, Ordering::Relaxed) != is_fenced {
             match stall.explanation() {
                 Some(explanation) => tracing::error!("{explanation}"),
