@@ -210,6 +210,7 @@ impl LogLoader {
         if self.segment_size(segment.base_offset)? == 0 {
             return segment.delete_now();
         }
+        log.has_cut_torn_write = true;
         if let SegmentTail::Torn(label) = tail {
             log.set_segment_aside(&segment, label)?;
             let to = segment.path(FileKind::Log);

@@ -434,21 +434,24 @@ async fn the_bucket_keeps_a_coordinators_old_records_until_it_has_the_new_ones()
     }
 }
 
+const SECOND_SEGMENT: &str = "/data/t-0/00000000000000000003.log";
+const DAMAGES: [fn(&Files); 2] = [
+    |files| edit(files, SECOND_SEGMENT, |log| log[1500] ^= 1),
+    |files| files.remove_file(Path::new(SECOND_SEGMENT)).unwrap(),
+];
+
 #[tokio::test(start_paused = true)]
 async fn uploaded_records_that_a_recovery_takes_for_a_torn_write_come_back() {
-    let it = setup("delete").start().await;
-    it.write("abcde").await;
-    let path = format!("/data/t-0/{:020}.log", 3);
-    let it = it.restart_after_kill(|files| edit(files, &path, |log| log[1500] ^= 1));
-    assert_eq!(it.read(0).await, "abcde");
+    for damage in DAMAGES {
+        let it = setup("delete").start().await;
+        it.write("abcdefgh").await;
+        assert_eq!(it.restart_after_kill(damage).read(0).await, "abcdefgh");
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_sole_replica_repairs_a_corrupt_or_missing_segment_from_its_backup() {
-    const SEGMENT: &str = "/data/t-0/00000000000000000003.log";
-    let flip: fn(&Files) = |files| edit(files, SEGMENT, |log| log[1500] ^= 1);
-    let remove: fn(&Files) = |files| files.remove_file(Path::new(SEGMENT)).unwrap();
-    for damage in [flip, remove] {
+    for damage in DAMAGES {
         let it = setup("delete").start().await;
         it.write("abcdefgh").await;
         let it = it.restart(damage).await;
