@@ -8,18 +8,10 @@ pub(super) enum Duty {
     /// Another broker leads, or none does.
     Follow,
     /// The replica is elected, and waits for the controller to elect again.
-    Wait(Obstacle),
+    Wait,
     /// The replica is elected, and first makes its log continue the bucket.
     Reconcile,
     Lead(Leader),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
-    /// Metadata from a backup names an epoch that the log is past.
-    NewerLog,
-    /// Another replica may have the records that this one has lost.
-    Damage,
 }
 
 /// What lasts for one leader epoch.
@@ -33,7 +25,7 @@ pub(super) struct Leader {
     pub mirror: Option<Box<MirrorState>>,
 }
 
-/// Where the records that a replica lacks can come from.
+/// Whether the bucket has records that the log lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BucketLead {
     /// The topic is neither tiered nor backed up.
@@ -49,6 +41,7 @@ pub(super) enum BucketLead {
 pub(super) struct Facts {
     pub is_elected: bool,
     pub is_replicated: bool,
+    /// Metadata from a backup names an epoch that the log is past.
     pub is_log_newer: bool,
     pub is_damaged: bool,
     pub bucket: BucketLead,
@@ -59,11 +52,8 @@ impl Duty {
         if !facts.is_elected {
             return Self::Follow;
         }
-        if facts.is_log_newer {
-            return Self::Wait(Obstacle::NewerLog);
-        }
-        if facts.is_damaged && facts.is_replicated {
-            return Self::Wait(Obstacle::Damage);
+        if facts.is_log_newer || (facts.is_damaged && facts.is_replicated) {
+            return Self::Wait;
         }
         match facts.bucket {
             BucketLead::MaybeAhead => Self::Reconcile,
@@ -118,8 +108,7 @@ mod tests {
         for facts in all_facts() {
             let can_be_helped = match Duty::derive(facts) {
                 Duty::Follow => !facts.is_elected,
-                Duty::Wait(Obstacle::NewerLog) => facts.is_log_newer,
-                Duty::Wait(Obstacle::Damage) => facts.is_replicated,
+                Duty::Wait => facts.is_log_newer || facts.is_replicated,
                 Duty::Reconcile => facts.bucket != BucketLead::NoBucket,
                 Duty::Lead(_) => true,
             };
