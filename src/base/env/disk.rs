@@ -164,10 +164,19 @@ impl Disk {
 
     /// Like [`Self::wait_for_lock`], but only until the disk is stalled. Workers must not call it.
     pub fn lock_unless_stalled<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
+        self.lock_unless(mutex, || false)
+    }
+
+    /// Like [`Self::lock_unless_stalled`], but it also gives up when the caller `is_late`.
+    pub fn lock_unless<'a, T>(
+        &self,
+        mutex: &'a Mutex<T>,
+        is_late: impl Fn() -> bool,
+    ) -> Option<MutexGuard<'a, T>> {
         let _call = TimedCall::begin(&*self.long_call_timer);
         loop {
             let guard = try_lock(mutex);
-            if guard.is_some() || self.is_stalled() {
+            if guard.is_some() || self.is_stalled() || is_late() {
                 return guard;
             }
             std::thread::sleep(LOCK_PAUSE);

@@ -34,6 +34,8 @@ struct LossQuery {
     idle_producer: Option<(i64, i16)>,
     /// An epoch of that producer that has had only one transaction, and that committed.
     committed_epoch: Option<i16>,
+    /// How long to wait for slow partitions, so that the report of the others still comes in time.
+    patience: Duration,
     /// The producer ids of transactions that may be orphans.
     suspects: Vec<i64>,
 }
@@ -42,7 +44,7 @@ struct LossQuery {
 struct LossReport {
     /// A partition has a later epoch of the idle producer, or an open transaction.
     is_producer_ahead: bool,
-    /// A partition cannot tell that, because its disk is stalled.
+    /// A partition cannot tell that, because it waits for its disk.
     has_gaps: bool,
     /// The partitions of `__transaction_state` that the other fields speak for.
     shards: Vec<i32>,
@@ -70,12 +72,13 @@ impl Broker {
     ) -> Option<ProducerIdAndEpoch> {
         let IdleProducer { producer, last_commit, is_inherited } =
             self.txns.unconfirmed_producer(id)?;
+        let timeout = if is_inherited { INHERITED_TIMEOUT } else { ROUTINE_TIMEOUT };
         let query = LossQuery {
             idle_producer: Some((producer.id.0, producer.epoch.0)),
             committed_epoch: last_commit.map(|it| it.epoch.0),
+            patience: timeout / 2,
             suspects: Vec::new(),
         };
-        let timeout = if is_inherited { INHERITED_TIMEOUT } else { ROUTINE_TIMEOUT };
         let reports = self.ask_all_brokers(&query, timeout).await;
         let has_gaps = || {
             reports.iter().any(|report| report.as_ref().is_none_or(|it| it.has_gaps))
@@ -207,7 +210,7 @@ impl Broker {
     async fn report_losses(&self, query: &LossQuery) -> LossReport {
         if let Some((id, epoch)) = query.idle_producer {
             let producer = ProducerIdAndEpoch::new(id, epoch);
-            return self.settle_producer(producer, query.committed_epoch).await;
+            return self.settle_producer(producer, query).await;
         }
         let mut report = LossReport::default();
         let ids: BTreeSet<_> = query.suspects.iter().copied().map(ProducerId).into_btree_set();
@@ -221,23 +224,21 @@ impl Broker {
         report
     }
 
-    /// Writes the lost markers of the transaction of `committed_epoch`, and reports whether a partition
-    /// is still ahead of a coordinator that has `producer` idle.
-    async fn settle_producer(
-        &self,
-        producer: ProducerIdAndEpoch,
-        committed_epoch: Option<i16>,
-    ) -> LossReport {
-        let doubtful = self.find_doubtful(self.replicas.topics.local_partitions(), producer).await;
+    /// Writes the lost markers of the committed transaction, and reports whether a partition is still
+    /// ahead of a coordinator that has `producer` idle.
+    async fn settle_producer(&self, producer: ProducerIdAndEpoch, query: &LossQuery) -> LossReport {
+        let deadline = self.env.clock.deadline_in(query.patience.min(INHERITED_TIMEOUT));
+        let partitions = self.replicas.topics.local_partitions();
+        let doubtful = self.find_doubtful(partitions, producer, deadline).await;
         let mut commits = Vec::new();
         for (partition, standing) in &doubtful {
             let abort = standing.as_ref().and_then(|it| it.abort);
-            let own = abort.filter(|it| Some(it.producer_epoch.0) == committed_epoch);
+            let own = abort.filter(|it| Some(it.producer_epoch.0) == query.committed_epoch);
             commits.extend(own.map(|it| (partition.name(), TxnEnd { commit: true, ..it })));
         }
         self.write_orphans_markers(commits).await;
-        let rest =
-            self.find_doubtful(doubtful.into_iter().map(|it| it.0).collect(), producer).await;
+        let partitions = doubtful.into_iter().map(|(partition, _)| partition).collect();
+        let rest = self.find_doubtful(partitions, producer, deadline).await;
         LossReport {
             is_producer_ahead: rest.iter().any(|(_, standing)| standing.is_some()),
             has_gaps: rest.iter().any(|(_, standing)| standing.is_none()),
@@ -250,13 +251,14 @@ impl Broker {
         &self,
         partitions: Vec<Arc<Partition>>,
         producer: ProducerIdAndEpoch,
+        deadline: Instant,
     ) -> Vec<(Arc<Partition>, Option<ProducerStanding>)> {
         if partitions.is_empty() {
             return Vec::new();
         }
         let search = self.env.tasks.spawn_blocking(move || {
             let standings = partitions.into_iter().map(|partition| {
-                let standing = partition.standing_of(producer.id, producer.epoch);
+                let standing = partition.standing_of(producer.id, producer.epoch, deadline);
                 (partition, standing)
             });
             standings

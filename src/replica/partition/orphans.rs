@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Partition;
 use super::state::PartitionState;
 use ottla_base::common::{ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::env::Instant;
 
 /// How a log relates to a coordinator that has a producer idle.
 #[derive(Default)]
@@ -37,9 +38,15 @@ impl Partition {
         self.lock_unless_slow().map_or(Vec::new(), |state| aborts(&state).collect())
     }
 
-    /// Waits for a slow disk, so workers must not call it. Returns `None` if that is stalled.
-    pub fn standing_of(&self, id: ProducerId, epoch: ProducerEpoch) -> Option<ProducerStanding> {
-        let state = self.disk().lock_unless_stalled(&self.state)?;
+    /// Waits for a slow disk, so workers must not call it. Returns `None` if that is stalled, or at
+    /// the `deadline`.
+    pub fn standing_of(
+        &self,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        deadline: Instant,
+    ) -> Option<ProducerStanding> {
+        let state = self.disk().lock_unless(&self.state, || self.disks.clock.now() >= deadline)?;
         Some(self.run_locked(state, |state, _| {
             let Some(producer) = state.log().and_then(|log| log.producers().get(id)) else {
                 return ProducerStanding::default();
@@ -53,5 +60,22 @@ impl Partition {
                 abort: aborts(state).find(|it| it.producer_id == id),
             }
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestNode;
+    use ottla_base::common::lock;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_partition_does_not_pass_for_one_that_has_lost_nothing() {
+        let node = TestNode::with_topic(&[]);
+        let (partition, now) = (node.partition(0), node.env.clock.now());
+        let standing = || partition.standing_of(ProducerId(1), ProducerEpoch(0), now);
+        assert!(standing().is_some_and(|it| !it.is_ahead));
+        let _slow_write = lock(&partition.state);
+        assert!(standing().is_none());
     }
 }
