@@ -55,23 +55,24 @@ impl TxnDecider<'_> {
         let id = &request.transactional_id;
         let (next, last_epoch) = self.next_producer_epoch(request, txn)?;
         let is_outdated = request.outdated_producer == Some(txn.producer);
-        let mut replaced_commits = txn.replaced_commits.clone();
         let producer = match (next, request.new_producer_id) {
             (Some(producer), _) if !is_outdated => producer,
             (_, None) => return Ok(TxnAttempt::NeedsProducerId),
             (_, Some(id)) if is_outdated => {
-                replaced_commits.extend(txn.last_commit().map(|it| ReplacedCommit {
-                    producer_id: it.id.0,
-                    producer_epoch: it.epoch.0,
-                    replacement_ms: self.cx.now_ms,
-                }));
-                replaced_commits
-                    .drain(..replaced_commits.len().saturating_sub(REPLACED_COMMITS_MAX));
                 // At epoch 0, Flink takes an id for unused and stops looking for open transactions.
                 ProducerIdAndEpoch { id, epoch: ProducerEpoch(1) }
             }
             (_, Some(id)) => ProducerIdAndEpoch { id, epoch: ProducerEpoch(0) },
         };
+        // The partitions were asked only about the current producer id, and some may not have answered.
+        let unchecked = txn.last_commit().filter(|it| it.id != producer.id);
+        let mut replaced_commits = txn.replaced_commits.clone();
+        replaced_commits.extend(unchecked.map(|it| ReplacedCommit {
+            producer_id: it.id.0,
+            producer_epoch: it.epoch.0,
+            replacement_ms: self.cx.now_ms,
+        }));
+        replaced_commits.drain(..replaced_commits.len().saturating_sub(REPLACED_COMMITS_MAX));
         let record = TxnMetadata {
             producer,
             timeout_ms: request.timeout_ms,

@@ -337,8 +337,11 @@ fn the_commit_that_uses_up_a_producer_id_is_known_under_that_id() {
     fixture.add(last, 2, 0).unwrap();
     fixture.end(last, 2, true).unwrap();
     fixture.write_markers();
-    let outcomes = fixture.submit(DescribeProducersParams { ids: &[last.id].into() });
-    assert_eq!(Vec::from_iter(outcomes.commits), [last]);
+    for _ in 0..2 {
+        let outcomes = fixture.submit(DescribeProducersParams { ids: &[last.id].into() });
+        assert_eq!(Vec::from_iter(outcomes.commits), [last]);
+        fixture.init().unwrap();
+    }
 }
 
 /// With a failover in every state, a prepared transaction still completes exactly once, as
