@@ -138,12 +138,22 @@ pub fn decode_checkpoint(file: &Bytes) -> Result<Vec<JournalRecord>, CheckpointE
     decode(file).map_err(|(position, reason)| CheckpointError { position, reason })
 }
 
-/// Returns the content of a checkpoint file, unless a checksum shows that it has gone bad on its disk.
+/// Returns the content of a checkpoint file, unless it has gone bad on its disk. This is much quicker
+/// than [`decode`].
 pub(super) fn verify(file: Vec<u8>) -> std::io::Result<Bytes> {
     let file = Bytes::from(file);
-    let intact = batch::batches(&file).flatten().filter(|(it, bytes)| compute_crc(bytes) == it.crc);
-    if intact.map(|(_, bytes)| bytes.len()).sum::<usize>() < file.len() {
-        return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "a batch is corrupt"));
+    let (mut intact_bytes, mut ends_with_footer) = (0, false);
+    for (header, bytes) in batch::batches(&file).flatten() {
+        if compute_crc(&bytes) == header.crc {
+            ends_with_footer = header.is_control() && intact_bytes > 0;
+            intact_bytes += bytes.len();
+        }
+    }
+    if intact_bytes < file.len() || !ends_with_footer {
+        return Err(std::io::Error::new(
+            std::io::ErrorKind::InvalidData,
+            "it is corrupt or cut short",
+        ));
     }
     Ok(file)
 }

@@ -45,12 +45,34 @@ pub(super) struct SnapshotBuilder {
 type SavedSnapshot = (SnapshotMeta, Arc<Vec<u8>>);
 
 impl StateMachineStore {
-    /// Waits outside the writer until the disk can take a snapshot of `records`.
-    async fn wait_for_room(&self, records: &[JournalRecord]) {
+    async fn has_room_for(&self, records: &[JournalRecord]) -> bool {
         let size_bytes = records.iter().map(|record| record.size_bytes() as u64 + 30).sum();
-        while let Ok(false) = self.writer.run(move |file| Ok(file.has_room_for(size_bytes))).await {
-            self.clock.sleep(ROOM_CHECK_INTERVAL).await;
+        // A writer that has failed says so at the write.
+        self.writer.run(move |file| Ok(file.has_room_for(size_bytes))).await.unwrap_or(true)
+    }
+
+    /// Stands in for a snapshot file that cannot be read. No entry is applied meanwhile, so a full disk
+    /// is not waited for.
+    async fn replace_snapshot(&self) -> Result<Snapshot<TypeConfig>, RaftStorageError> {
+        let capture = self.state.capture();
+        if self.has_room_for(&capture.records).await {
+            return self.save_capture(capture).await;
         }
+        let content = checkpoint::encode(capture.id, &capture.records, capture.last_timestamp_ms);
+        Ok(to_raft_snapshot(meta_of(&capture), &content))
+    }
+
+    async fn save_capture(
+        &self,
+        capture: StateCapture,
+    ) -> Result<Snapshot<TypeConfig>, RaftStorageError> {
+        let meta = meta_of(&capture);
+        let encode =
+            move || checkpoint::encode(capture.id, &capture.records, capture.last_timestamp_ms);
+        let result = self.save_snapshot(meta, None, encode).await;
+        let (meta, content) =
+            result.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
+        Ok(to_raft_snapshot(meta, &content))
     }
 
     /// Writes the snapshot file, points the WAL at it, and then deletes the previous snapshot. The
@@ -147,19 +169,20 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let already_built = || {
             StorageIOError::write_snapshot(None, AnyError::error("the snapshot was already built"))
         };
-        let StateCapture { last_applied, membership, id, last_timestamp_ms, records } =
-            self.capture.take().ok_or_else(already_built)?;
-        let meta = SnapshotMeta {
-            last_log_id: last_applied,
-            last_membership: membership,
-            snapshot_id: id.file_stem(),
-        };
-        self.store.wait_for_room(&records).await;
-        let encode = move || checkpoint::encode(id, &records, last_timestamp_ms);
-        let result = self.store.save_snapshot(meta, None, encode).await;
-        let (meta, content) =
-            result.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
-        Ok(to_raft_snapshot(meta, &content))
+        let capture = self.capture.take().ok_or_else(already_built)?;
+        // This waits outside the writer, which goes on appending.
+        while !self.store.has_room_for(&capture.records).await {
+            self.store.clock.sleep(ROOM_CHECK_INTERVAL).await;
+        }
+        self.store.save_capture(capture).await
+    }
+}
+
+fn meta_of(capture: &StateCapture) -> SnapshotMeta {
+    SnapshotMeta {
+        last_log_id: capture.last_applied,
+        last_membership: capture.membership.clone(),
+        snapshot_id: capture.id.file_stem(),
     }
 }
 
@@ -232,7 +255,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         });
         match reading.await {
             Ok(snapshot) => Ok(snapshot),
-            Err(_) => self.get_snapshot_builder().await.build_snapshot().await.map(Some),
+            Err(_) => self.replace_snapshot().await.map(Some),
         }
     }
 }
