@@ -66,6 +66,8 @@ impl LogLoader {
         log.verified_from = base_offsets[0];
         log.durability.begin_recovery(recovery_point);
         self.scan_segments(log, &base_offsets, listing.snapshots)?;
+        // The startup that has made such a cut may have ended before it could act on it.
+        log.has_cut_torn_write |= log.set_aside.iter().any(|it| it.base_offset >= log.end_offset);
         log.durability.complete_recovery(log.end_offset);
         Ok(())
     }

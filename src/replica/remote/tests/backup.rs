@@ -450,6 +450,14 @@ async fn uploaded_records_that_a_recovery_takes_for_a_torn_write_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_crash_does_not_hide_that_a_recovery_has_cut_uploaded_records() {
+    let it = setup("delete").start().await;
+    it.write("abcdefgh").await;
+    let it = it.restart_after_kill(DAMAGES[0]).restart_after_kill(|_| {});
+    assert_eq!(it.read(0).await, "abcdefgh");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sole_replica_repairs_a_corrupt_or_missing_segment_from_its_backup() {
     for damage in DAMAGES {
         let it = setup("delete").start().await;
