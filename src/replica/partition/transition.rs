@@ -86,6 +86,7 @@ impl Partition {
             }
             Event::Damaged(offset) => {
                 state.slot.set_damaged_from(Some(offset.min(damaged_from.unwrap_or(offset))));
+                state.waiters.wake_all(wakeups);
             }
             Event::BucketAhead => {}
             Event::Reconciled(bucket_end) => {
