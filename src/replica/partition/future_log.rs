@@ -309,6 +309,7 @@ impl Partition {
             let complete =
                 state.log_and_future().filter(|(_, it)| it.log.end_offset() == end_offset);
             let Some((log, future)) = complete else { return Ok(None) };
+            log.keep_unreturned_cuts(now_ms).map_err(MoveError::in_current)?;
             rename(future)?;
             reached!("move between directories");
             future.log.take_state_from(log);

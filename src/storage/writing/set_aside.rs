@@ -215,6 +215,21 @@ impl Log {
         self.truncate_fully(offset, now_ms)
     }
 
+    /// Call this before a copy in another directory replaces the log. Only committed cuts outlive its
+    /// directory, and the records of a refetch that are not back may be on no other disk.
+    pub fn keep_unreturned_cuts(&mut self, now_ms: i64) -> Result<(), DiskError> {
+        // Their files go with the directory.
+        drop(self.take_obsolete_cuts(now_ms));
+        let refetched = self.set_aside.iter().copied().filter(|it| it.label.time_ms().is_none());
+        for segment in Vec::from_iter(refetched) {
+            // Two cuts may begin at the same offset, so each gets its own time.
+            let label = CutLabel::Committed { time_ms: self.new_cut_time(now_ms) };
+            self.set_segment_aside(&self.cut_files(segment), label)?;
+            self.set_aside.remove(&segment);
+        }
+        Ok(())
+    }
+
     pub fn has_committed_cuts(&self) -> bool {
         self.set_aside.iter().any(SetAsideSegment::is_committed)
     }
@@ -400,6 +415,17 @@ mod tests {
             log.take_obsolete_cuts(NOW).remove().unwrap();
             assert_eq!(data_files(&disk, CUT_SUFFIX), before[kept_from + 1..]);
         }
+    }
+
+    #[test]
+    fn the_records_that_are_not_back_outlive_the_directory_of_a_log_that_has_moved() {
+        let disk = TestDisk::new(small_config());
+        let (_dir, mut log) = three_segments(&disk);
+        log.set_aside_from(5, CutReason::Refetch, NOW).unwrap();
+        fill(&mut log, 5);
+        log.flush().unwrap();
+        log.keep_unreturned_cuts(NOW).unwrap();
+        assert_eq!(offsets_in(&disk, ".committed.cut"), Vec::from_iter(10..15));
     }
 
     #[test]
