@@ -94,7 +94,11 @@ pub fn read_log(disk: &SimFiles, log: &Log, offsets: Range<Offset>) -> Vec<Batch
         let path = dir.join(format!("{:020}.log", segment.base_offset));
         let mut bytes = disk.peek(&path, Bytes::copy_from_slice).unwrap_or_default();
         bytes.truncate(segment.size_bytes as usize);
-        found.extend(Batch::split(&bytes).into_iter().filter(|it| overlaps(it.offsets())));
+        let mut batches = Batch::split(&bytes);
+        // A log goes on appending behind a broken header that nobody has read yet.
+        let framed_bytes: usize = batches.iter().map(|it| it.bytes.len()).sum();
+        batches.extend(Batch::salvage(&bytes[framed_bytes..]));
+        found.extend(batches.into_iter().filter(|it| overlaps(it.offsets())));
     }
     found
 }

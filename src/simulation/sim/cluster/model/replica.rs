@@ -205,7 +205,9 @@ impl PartitionModel {
         // A sole replica asks its bucket instead.
         let is_whole = log.end_offset() >= self.history.end() && self.permitted_loss().is_none();
         let is_sole = self.registration.replicas.len() == 1;
-        let is_marked = seen.snapshot.is_damaged && is_sole && is_whole && first.base_offset > 0;
+        // Damage from the end on is about a torn write.
+        let lacks_start = log.damaged_from().is_some_and(|from| from < log.end_offset());
+        let is_marked = lacks_start && is_sole && is_whole && first.base_offset > 0;
         let disk = if replica.has_had_full_disk { "full" } else { "sound" };
         assert!(
             !has_stand_in && !is_marked,

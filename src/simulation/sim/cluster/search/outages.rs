@@ -253,7 +253,12 @@ impl Run<'_> {
         self.settle().await;
         self.expect_failovers();
         let time = |choices_ms: &[u64]| Duration::from_millis(pick(&self.random, choices_ms));
+        let replication = &self.cluster.topology.replication;
         let slowness = match fault {
+            // A roll takes several syncs, which must fit into the plan's short `replica.lag.time.max.ms`.
+            Fault::SlowSyncs if replication.flushes_every_append => {
+                Slowness::Syncs(time(&[20, 50, 500, 1_000]).min(replication.lag_max / 4))
+            }
             Fault::SlowSyncs => Slowness::Syncs(time(&[20, 50, 500, 1_000])),
             Fault::SlowLookups => Slowness::Lookups(time(&[50, 100, 700, 5_000])),
             _ if self.random.below(2) == 0 => Slowness::RoundTrips(time(&[100, 300])),
