@@ -22,7 +22,9 @@ use ottla_protocol::batch::{
 };
 use ottla_protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse, fetch, produce};
 use ottla_protocol::wire::{ResponseChunks, ResponseRecords, WireRequest, WireResponse};
-use ottla_storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
+use ottla_storage::{
+    Cut, CutOutcome, LocalBase, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner,
+};
 use support::{NOW_MS, PRODUCE_VERSION, TOPIC, batch, produce_frame};
 
 /// The number of 100-byte records in a Java producer's default batch.
@@ -192,7 +194,8 @@ fn validate(batch: &Bytes) -> CheckedBatch {
 
 fn append(log: &mut Log, batch: &CheckedBatch) {
     if log.size_bytes() > LOG_BYTES_MAX {
-        log.truncate_fully(0, NOW_MS).expect("the bench's log is accessible");
+        let skip = Cut::Skip(LocalBase::at_start(log.end_offset()));
+        assert!(matches!(log.cut(&skip, NOW_MS), Ok(CutOutcome::Done)));
     }
     log.append(batch, VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None)
         .expect("the disk has space");

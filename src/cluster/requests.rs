@@ -217,6 +217,7 @@ impl NodeRequest for ReportLogsParams {
                 high_watermark: log.high_watermark,
                 end_offset: log.end_offset,
                 is_damaged: log.is_damaged,
+                completeness: log.completeness as i8,
                 last_epochs: epochs.collect(),
             }
         });

@@ -75,7 +75,7 @@ pub use keys::known::{broker_key, may_be_secret, nearest_broker_key};
 pub use keys::share_settings::{ShareOffsetReset, ShareSettings};
 pub use keys::streams_settings::StreamsSettings;
 pub use keys::subscription::SubscriptionConfig;
-pub use keys::tiering::BucketUse;
+pub use keys::tiering::{BucketMode, BucketUse};
 pub use keys::topic::{self, TopicConfig, is_throttled_replica};
 pub use keys::value::{ClientAuth, CompressionType, MigrationPolicy, TimestampType};
 pub use per_listener::HTTP_LISTENER;

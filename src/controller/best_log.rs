@@ -5,7 +5,7 @@
 //! and have since returned from a crash or with damage. The last leader comes first.
 
 use ottla_base::common::BrokerId;
-use ottla_metadata::{LOST_DIRECTORY_ID, LogReport, PartitionRegistration};
+use ottla_metadata::{LOST_DIRECTORY_ID, LogCompleteness, LogReport, PartitionRegistration};
 
 /// What the controller knows of one replica's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +62,20 @@ impl<'a> LogSurvey<'a> {
 
     /// The leader for a topic that allows unclean elections. Damaged replicas alone elect nobody.
     pub fn unclean_leader(&self) -> Option<BrokerId> {
-        self.best().filter(|_| !self.has_pending() && self.first_whole().is_some())
+        self.best_despite_loss().filter(|_| !self.has_pending() && self.first_whole().is_some())
+    }
+
+    /// Like [`Self::best`], where the partition may lose records. A log whose compaction has relied on
+    /// records that it lacks then gives way to a shorter one that has all its keys.
+    pub fn best_despite_loss(&self) -> Option<BrokerId> {
+        let best = self.best()?;
+        let with = |wanted| self.reports().filter(move |(_, log)| log.completeness == wanted);
+        if !with(LogCompleteness::Incomplete).any(|(id, _)| id == best) {
+            return Some(best);
+        }
+        let complete = with(LogCompleteness::Complete).rev();
+        let longest = complete.max_by_key(|(_, log)| (log.position(), !log.is_damaged));
+        Some(longest.map_or(best, |(id, _)| id))
     }
 
     /// The replicas that have not answered and may have more than those that have.

@@ -118,7 +118,9 @@ impl ElectLeadersParams {
             if self.waits_for_logs && survey.has_pending() {
                 return Ok(None);
             }
-            let leader = survey.best().ok_or(PartitionRequestError::EligibleLeadersNotAvailable)?;
+            let leader = survey
+                .best_despite_loss()
+                .ok_or(PartitionRequestError::EligibleLeadersNotAvailable)?;
             change.set_unclean_leader(leader);
         }
         Ok(Some(change.build_even_if_empty().into()))

@@ -41,7 +41,7 @@ pub use image::{
     REPLICATION_FEATURE, SCHEMAS_TOPIC, SECURITY_FEATURE, SHARE_TOPIC, STREAMS_FEATURE,
     TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
-pub use log_report::LogReport;
+pub use log_report::{LogCompleteness, LogReport};
 pub use node_marks::{MAINTENANCE_KEY, NodeMarks, RETIRED_KEY, parse_node_ids};
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
 pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY};

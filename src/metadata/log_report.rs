@@ -15,8 +15,29 @@ pub struct LogReport {
     /// Where the log ends or its damage begins, or -1 if the replica has no log.
     pub end_offset: Offset,
     pub is_damaged: bool,
+    /// That of the records below `end_offset`.
+    pub completeness: LogCompleteness,
     /// The last epochs below `end_offset` with their end offsets, the newest first.
     pub last_epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+/// Whether a log has all that its compaction has relied on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogCompleteness {
+    Incomplete = -1,
+    /// The log is empty, or its broker is of a release that does not say.
+    Unknown = 0,
+    Complete = 1,
+}
+
+impl LogCompleteness {
+    pub fn from_number(number: i8) -> Self {
+        match number {
+            -1 => Self::Incomplete,
+            1 => Self::Complete,
+            _ => Self::Unknown,
+        }
+    }
 }
 
 impl LogReport {

@@ -235,10 +235,6 @@ impl Manifest {
         self.epoch_for_offset(self.end_offset - 1)
     }
 
-    pub fn has_open_txn_below(&self, offset: Offset) -> bool {
-        self.open_txns.iter().any(|it| it.first_offset < offset)
-    }
-
     /// The batches that abort the open transactions, from the end on.
     pub fn abort_markers(&self, epoch: LeaderEpoch, now_ms: i64) -> Bytes {
         let markers = self.open_txns.iter().zip(self.end_offset..).flat_map(|(txn, offset)| {

@@ -72,11 +72,12 @@ pub use log_dirs::{
     ReportFailedDirsCallback, is_assigned_directory,
 };
 pub use memory::ReplicaMemoryLimits;
+pub use ottla_storage::Reliance;
 pub use partition::{
     CopyPosition, FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel,
     IsrProposal, LeaderRecords, ListedOffset, LogDescription, LogReadInfo, MirrorAppendParams,
     MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProducerStanding, ProposalOutcome,
-    Truncation, VerificationParams,
+    Truncation, VerificationParams, encode_reliance,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use partition::{ReplicaChange, ReplicaSnapshot};

@@ -47,7 +47,7 @@ mod tests;
 
 pub use clean::{
     CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, CleanedSegment,
-    CleanerHooks, clean,
+    CleanerHooks, Completeness, LogCopy, Reliance, Sequel, clean,
 };
 pub use directory::cut_records::CUT_RECORDS_DIR_NAME;
 pub use directory::dir_checkpoints::CheckpointRow;
@@ -70,9 +70,9 @@ pub use repair::rewrite::{OfferOutcome, RepairStep, SegmentRepair};
 #[cfg(any(test, feature = "testing"))]
 pub use startup::foreign_records::legacy_message;
 pub use startup::load_dir::{LoadLogsParams, LoadedLog};
+pub use writing::cut::{Cut, CutCause, CutOutcome};
 pub use writing::flush::{FlushPlan, run_flush_plans};
 pub use writing::local_base::LocalBase;
 pub use writing::log::{Log, LogAppendInfo, LogConfig};
 pub use writing::producer_state::{ProducerEntry, VerificationEntry};
-pub use writing::set_aside::CutReason;
 pub use writing::truncation::{DeletedSegments, SegmentInfo};

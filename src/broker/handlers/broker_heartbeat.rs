@@ -13,7 +13,7 @@ use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, DiskReport,
     FailDirectoriesParams, RaiseSchemaIdsParams, ReportHealthParams, ReportLogsParams,
 };
-use ottla_metadata::LogReport;
+use ottla_metadata::{LogCompleteness, LogReport};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::registration::{BrokerClock, BrokerDisks, BrokerHealth, ReplicaLog};
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -130,6 +130,7 @@ fn to_log_report(log: &ReplicaLog) -> LogReport {
         high_watermark: log.high_watermark,
         end_offset: log.end_offset,
         is_damaged: log.is_damaged,
+        completeness: LogCompleteness::from_number(log.completeness),
         last_epochs: epochs.map(|it| (LeaderEpoch(it.epoch), it.end_offset)).collect(),
     }
 }

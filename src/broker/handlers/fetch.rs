@@ -24,8 +24,8 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
-    FollowerFetch, IsolationLevel, LogReadInfo, ParkingLimits, ParkingTerms, ReplicaClientError,
-    ReplicaError, SessionTicket, TopicRef,
+    FollowerFetch, IsolationLevel, LogReadInfo, ParkingLimits, ParkingTerms, Reliance,
+    ReplicaClientError, ReplicaError, SessionTicket, TopicRef, encode_reliance,
 };
 
 /// The least that a partition with records adds to a response besides them, in any version.
@@ -206,6 +206,10 @@ fn session_params<'a>(
             partition_max_bytes: partition.partition_max_bytes,
             current_leader_epoch: known_epoch(partition.current_leader_epoch),
             last_fetched_epoch: known_epoch(partition.last_fetched_epoch),
+            reliance: Reliance {
+                until: partition.relied_on.end_offset,
+                epoch: known_epoch(partition.relied_on.epoch),
+            },
             log_start_offset: partition.log_start_offset,
             high_watermark: partition.high_watermark,
         }));
@@ -441,6 +445,7 @@ fn partition_data(
         log_start_offset: read.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
         purged_below: read.purged_below,
+        relied_on: encode_reliance(read.reliance),
         aborted_transactions: aborted,
         preferred_read_replica: read.preferred_replica.map_or(-1, |id| id.0),
         records: Some(records),

@@ -221,17 +221,17 @@ fn accept_report(
         partition.record_mirror_report(source_end, failure, broker.env.clock.now());
     }
     let (batches, source_start) = (request.batches.clone(), request.source_start);
-    Ok(MirrorAppendParams { partition, position, batches, source_start })
+    Ok(MirrorAppendParams { partition, position, batches, source_start, source_end })
 }
 
 fn truncation_of(request: &MirrorAppend) -> Option<Truncation> {
     let MirrorAppend { restart_offset, cut_offset, cut_epoch, end_offset, .. } = *request;
     if end_offset < restart_offset && restart_offset < COPIED_OFFSET_MAX {
-        Some(Truncation::RestartAt(restart_offset))
+        Some(Truncation::skip_to_start(restart_offset))
     } else if cut_offset >= 0 && cut_epoch >= 0 {
         Some(Truncation::Diverged { epoch: LeaderEpoch(cut_epoch), end_offset: cut_offset })
     } else {
-        (0..end_offset).contains(&cut_offset).then_some(Truncation::To(cut_offset))
+        (0..end_offset).contains(&cut_offset).then_some(Truncation::DivergedAt(cut_offset))
     }
 }
 

@@ -22,11 +22,14 @@ use ottla_base::env::Instant;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::fetch_session::FetchSession;
-use ottla_protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
+use ottla_protocol::messages::fetch::{
+    EpochEndOffset, FetchPartition, PartitionData, ReplicaState,
+};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
-    FetchPosition, FollowerStep, LeaderRecords, Partition, PendingTruncation, Truncation,
+    FetchPosition, FollowerStep, LeaderRecords, Partition, PendingTruncation, Reliance, Truncation,
+    encode_reliance,
 };
 
 /// Later releases must keep serving this version, or a rolling upgrade would stop replication.
@@ -267,9 +270,9 @@ impl Fetcher {
     }
 
     fn take_step(&mut self, key: PartitionKey, partition: Arc<Partition>, step: FollowerStep) {
-        let FollowerStep::Fetch { position, start_offset, high_watermark } = step else {
+        let FollowerStep::Fetch { position, start_offset, high_watermark, awaited } = step else {
             if let FollowerStep::Repair { position, offset } = step {
-                let truncation = Truncation::To(offset);
+                let truncation = Truncation::Refetch(offset);
                 self.truncations.push(PendingTruncation { partition, position, truncation });
             }
             return self.pause(key);
@@ -285,6 +288,7 @@ impl Fetcher {
             current_leader_epoch: position.leader_epoch.0,
             fetch_offset: position.end_offset,
             last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
+            relied_on: encode_reliance(awaited),
             log_start_offset: start_offset,
             partition_max_bytes: config.replication.replica_fetch_max_bytes,
             high_watermark: if wants_high_watermark { high_watermark } else { Offset::MAX },
@@ -345,16 +349,7 @@ impl Fetcher {
                     Some(ResponseRecords::InMemory(batches)) => batches,
                     _ => &Bytes::new(),
                 };
-                let goes_on = if data.error_code == ErrorCode::OffsetMovedToTieredStorage as i16 {
-                    let partition = self.partitions[&key].partition.clone();
-                    Box::pin(
-                        self.context.replicas.follower.skip_history(partition, position, batches),
-                    )
-                    .await
-                } else {
-                    self.apply_partition(key, position, &data, batches)
-                };
-                if !goes_on {
+                if !self.apply_partition(key, position, &data, batches) {
                     self.pause(key);
                 }
                 lag = lag.max(data.high_watermark - position.end_offset);
@@ -403,12 +398,13 @@ impl Fetcher {
             },
             // Replicas share the bounds of their batches, so an offset in this log is corrupt.
             Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
-                Truncation::To(first_offset)
+                Truncation::DivergedAt(first_offset)
             }
-            Ok(()) if has_restarted_alone(&partition, position, data) => Truncation::To(0),
+            Ok(()) if has_restarted_alone(&partition, position, data) => Truncation::DivergedAt(0),
             Ok(()) => {
                 let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
-                let records = LeaderRecords { batches, high_watermark, start_offset };
+                let reliance = reliance_of(data);
+                let records = LeaderRecords { batches, high_watermark, start_offset, reliance };
                 if matches!(self.id.lane, FetcherLane::CatchingUp(_) | FetcherLane::Throttled)
                     && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false)
                 {
@@ -422,12 +418,16 @@ impl Fetcher {
             }
             // With this error, the two fields hold the start and the end of the leader's log.
             Err(ErrorCode::OffsetOutOfRange) if data.log_start_offset > position.end_offset => {
-                Truncation::RestartAt(data.log_start_offset)
+                Truncation::skip_to_start(data.log_start_offset)
             }
             Err(ErrorCode::OffsetOutOfRange)
                 if (0..position.end_offset).contains(&data.high_watermark) =>
             {
-                Truncation::To(data.high_watermark)
+                Truncation::DivergedAt(data.high_watermark)
+            }
+            Err(ErrorCode::OffsetMovedToTieredStorage) => {
+                let Some(skip) = Truncation::skip_history(batches, position) else { return false };
+                skip
             }
             Err(code) => {
                 if !is_metadata_lag(code) {
@@ -440,6 +440,16 @@ impl Fetcher {
         };
         self.truncations.push(PendingTruncation { partition, position, truncation });
         true
+    }
+}
+
+/// A leader of a release before 0.5.0 does not say what its compaction has relied on.
+fn reliance_of(data: &PartitionData) -> Reliance {
+    match data.relied_on {
+        EpochEndOffset { end_offset: ..0, .. } => Reliance::assumed(data.high_watermark),
+        EpochEndOffset { epoch, end_offset } => {
+            Reliance { until: end_offset, epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) }
+        }
     }
 }
 

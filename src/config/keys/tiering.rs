@@ -19,6 +19,33 @@ pub enum BucketUse {
     ReadOnly,
 }
 
+/// What a topic's settings and its broker's make of the bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BucketMode {
+    Off,
+    /// The bucket gets a copy of records that all stay on the disks.
+    Backup,
+    Tiered,
+    /// The topic is tiered, but nothing is uploaded or evicted.
+    Paused,
+    /// The topic is no longer tiered, and its objects are to be deleted (KIP-950).
+    Leaving,
+    /// The node only reads another cluster's bucket.
+    ReadOnly,
+}
+
+impl BucketMode {
+    /// Whether records may be in the bucket alone.
+    pub fn is_tiered(self) -> bool {
+        matches!(self, Self::Tiered | Self::Paused | Self::ReadOnly)
+    }
+
+    /// Whether the bucket has records of the topic, and wins over a log that lacks them.
+    pub fn has_copy(self) -> bool {
+        self.is_tiered() || self == Self::Backup
+    }
+}
+
 impl RemoteKeys {
     /// Whether the metadata is to come from the bucket.
     pub fn starts_from_bucket(&self) -> bool {
@@ -87,15 +114,22 @@ impl TieringLimits {
 }
 
 impl TopicConfig {
-    /// Whether the bucket gets a copy of records that all stay on the disks.
-    pub fn is_backed_up(&self) -> bool {
-        self.bucket_use == BucketUse::Backup
-            && !self.remote_storage_enable
-            && !self.remote_log_copy_disable
+    pub fn bucket_mode(&self) -> BucketMode {
+        let is_copied = !self.remote_log_copy_disable;
+        match (self.bucket_use, self.remote_storage_enable) {
+            (BucketUse::ReadOnly, true) => BucketMode::ReadOnly,
+            (BucketUse::ReadOnly, false) => BucketMode::Off,
+            (_, true) if is_copied => BucketMode::Tiered,
+            (_, true) => BucketMode::Paused,
+            (BucketUse::Backup, false) if is_copied => BucketMode::Backup,
+            _ if self.remote_log_delete_on_disable => BucketMode::Leaving,
+            _ => BucketMode::Off,
+        }
     }
 
-    pub fn is_in_bucket(&self) -> bool {
-        self.remote_storage_enable || self.is_backed_up()
+    /// Only this pair of settings gives up the evicted records, also while a backup goes on (KIP-950).
+    pub fn gives_up_evicted_records(&self) -> bool {
+        !self.remote_storage_enable && self.remote_log_delete_on_disable
     }
 
     /// A negative value means no limit.

@@ -3,7 +3,7 @@
 use super::replication::fixture;
 use super::*;
 use ottla_base::common::LeaderEpoch;
-use ottla_metadata::{LogReport, REMOTE_STORAGE_KEY};
+use ottla_metadata::{LogCompleteness, LogReport, REMOTE_STORAGE_KEY};
 use ottla_protocol::records::metadata::ConfigRecord;
 
 impl ControllerFixture {
@@ -20,6 +20,7 @@ impl ControllerFixture {
             high_watermark: 0,
             end_offset,
             is_damaged: false,
+            completeness: LogCompleteness::Complete,
             last_epochs,
         }
     }
@@ -132,6 +133,29 @@ fn the_wait_names_the_missing_node_and_the_command_that_ends_it() {
     );
     assert_eq!(fixture.elect(1), 0);
     assert_eq!((fixture.leader(), fixture.waits()), (Some(2), String::new()));
+}
+
+#[test]
+fn only_an_unclean_election_prefers_a_shorter_log_that_has_all_its_keys() {
+    use LogCompleteness::{Complete, Incomplete, Unknown};
+    // Node 2 has more than node 1, but lacks records that its compaction has relied on.
+    for (shorter, is_unclean, leader) in
+        [(Complete, true, 1), (Incomplete, true, 2), (Unknown, true, 2), (Complete, false, 2)]
+    {
+        let mut fixture = stopped_cluster("2");
+        for (id, end_offset, completeness) in [(1, 10, shorter), (2, 100, Incomplete)] {
+            fixture.register_again(id);
+            fixture.report(id, LogReport { completeness, ..fixture.log(&[(0, end_offset)]) });
+            fixture.keep_alive(&[id]);
+        }
+        if is_unclean {
+            fixture.fence(3);
+            assert_eq!(fixture.elect(1), 0);
+        } else {
+            fixture.return_from_crash(3, 10);
+        }
+        assert_eq!(fixture.leader(), Some(leader), "{shorter:?} {is_unclean}");
+    }
 }
 
 #[test]

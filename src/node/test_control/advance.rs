@@ -67,6 +67,10 @@ impl TestControl {
         };
         let expired_offsets = sweep(&running, "expire offsets and members", expire).await?;
         share_high_watermarks(&running);
+        if self.has_bucket() {
+            // The cleaner keeps the tombstones that a backup lacks.
+            sweep(&running, "upload", move |it| sweep_bucket(it, 0)).await?;
+        }
         let deleted_segments =
             sweep(&running, "sweep the logs", move |it| sweep_logs(it, ahead_ms)).await?;
         if self.has_bucket() {

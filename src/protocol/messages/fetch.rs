@@ -33,7 +33,8 @@ messages! {
     }
 
     /// `last_batch_crc` is Ottla's own field, read by controllers only. It is the checksum of the
-    /// batch of metadata that ends at `fetch_offset`, or -1.
+    /// batch of metadata that ends at `fetch_offset`, or -1. So is `relied_on`, with which a follower
+    /// asks whether the leader has the records beyond its end that its gaps have given way to.
     struct FetchPartition {
         partition: int32, "0+";
         current_leader_epoch: int32, "9+" = -1;
@@ -44,6 +45,7 @@ messages! {
         replica_directory_id: uuid, "17+", tag 0;
         high_watermark: int64, "18+", tag 1 = i64::MAX;
         last_batch_crc: int64, "17+", tag 20000 = -1;
+        relied_on: EpochEndOffset, "17+", tag 20011;
     }
 
     struct ForgottenTopic {
@@ -66,8 +68,9 @@ messages! {
         partitions: [PartitionData], "0+";
     }
 
-    /// `purged_below` is Ottla's own field, sent to followers only. Compaction has removed
-    /// tombstones or markers below this offset from the leader's log.
+    /// `purged_below` and `relied_on` are Ottla's own fields, sent to followers only. Compaction has
+    /// removed tombstones or markers below the first from the leader's log, and other records in
+    /// favour of some below the second.
     struct PartitionData {
         partition_index: int32, "0+";
         error_code: int16, "0+";
@@ -78,6 +81,7 @@ messages! {
         current_leader: LeaderIdAndEpoch, "12+", tag 1;
         snapshot_id: SnapshotId, "12+", tag 2;
         purged_below: int64, "17+", tag 20010;
+        relied_on: EpochEndOffset, "17+", tag 20011;
         aborted_transactions: [AbortedTransaction], "4+", null "4+";
         preferred_read_replica: int32, "11+" = -1;
         records: stored, "0+", null "0+" = None;

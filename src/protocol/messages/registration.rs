@@ -87,7 +87,8 @@ messages! {
         size_bytes: int64, "2+";
     }
 
-    /// What a replica's log holds while its partition is in `leader_epoch`.
+    /// What a replica's log holds while its partition is in `leader_epoch`. `completeness` is 1 if it has
+    /// all that its compaction has relied on, -1 if not, and 0 if it is empty.
     struct ReplicaLog {
         topic_id: uuid, "2+";
         partition_index: int32, "2+";
@@ -97,6 +98,7 @@ messages! {
         end_offset: int64, "2+";
         is_damaged: bool, "2+";
         last_epochs: [EpochEnd], "2+";
+        completeness: int8, "2+", tag 0;
     }
 
     struct EpochEnd {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{LogCleaner, LogToClean};
 use crate::log_dirs::DeletedFiles;
-use crate::partition::Partition;
-use ottla_base::common::{BrokerId, lock, millis};
+use crate::partition::{Partition, PurgeLimit, PurgeWait};
+use ottla_base::common::{Offset, lock, millis};
 use ottla_base::env::JobThread;
 use ottla_base::reached;
 use ottla_storage::{
@@ -28,6 +28,7 @@ impl LogCleaner {
     ) -> Option<CleanStats> {
         let partition = &selected.partition;
         let _permit = partition.try_rewrite()?;
+        let committed_end = partition.high_watermark();
         // The markers of the transactions that displace older values may be in the active segment.
         // If a power loss took them, neither the old nor the new values would be committed.
         if !self.log_dirs.flush_now(partition) {
@@ -41,22 +42,23 @@ impl LogCleaner {
         thread.give_way();
         let (view, context) =
             partition.with_log(|log| (log.clean_view(), log.clean_context())).ok()?;
-        // A cut since the selection may have made more of the log dirty.
-        if selected.cleanable.first_dirty_offset > view.dirty_from() {
+        if !view.has_range(&selected.cleanable) {
             return None;
         }
         let mut pass = PartitionPass { cleaner: self, partition, thread };
-        let awaited = partition.replicas_out_of_sync();
         let now_ms = selected.expiry_ms.unwrap_or(self.env.clock.wall_ms());
-        // A test that skips ahead uploads afterwards.
-        let awaits_backup = ahead_ms == 0 && partition.backup_lacks_tombstones();
-        let may_purge = selected.expiry_ms.is_some()
-            && !awaits_backup
-            && partition.may_begin_purge(self.env.clock.now() + millis(ahead_ms));
-        let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, may_purge) };
+        let purges = match selected.expiry_ms {
+            Some(_) => partition.purge_limit(self.env.clock.now() + millis(ahead_ms)),
+            None => PurgeLimit::NONE,
+        };
+        let limits = CleanLimits {
+            committed_end,
+            now_ms,
+            ahead_ms,
+            ..self.limits(partition, purges.end_offset)
+        };
         let result = clean(&view, &context, &selected.cleanable, &limits, &mut pass);
         thread.give_way();
-        partition.note_pass_range(selected.cleanable.end_offset);
         match result {
             Ok(stats) => {
                 let (topic, index) = (&*partition.topic, partition.index);
@@ -69,11 +71,8 @@ impl LogCleaner {
                 partition.complete_pass(&view, stats.clean_until);
                 self.log_dirs.store_state(partition);
                 self.log_dirs.write_checkpoints_in(partition.dir_index());
-                if stats.purges_withheld > 0 && !awaited.is_empty() {
-                    self.warn_about_awaited(partition, &awaited);
-                }
-                if stats.purges_withheld > 0 && awaits_backup {
-                    self.warn_about_backup(partition);
+                if let Some(wait) = purges.wait.filter(|_| stats.purges_withheld > 0) {
+                    self.warn_about_wait(partition, &wait);
                 }
                 Some(stats)
             }
@@ -100,19 +99,7 @@ impl LogCleaner {
         }
     }
 
-    fn warn_about_backup(&self, partition: &Partition) {
-        reached!("purge withheld for the backup");
-        if self.waiting_warnings.try_acquire(self.env.clock.now().0).is_some() {
-            let (topic, index) = (&*partition.topic, partition.index);
-            tracing::warn!(
-                topic,
-                index,
-                "compaction keeps expired tombstones until the bucket has them"
-            );
-        }
-    }
-
-    pub(super) fn limits(&self, partition: &Partition, may_purge: bool) -> CleanLimits {
+    pub(super) fn limits(&self, partition: &Partition, purgeable_end: Offset) -> CleanLimits {
         let settings = self.settings.borrow().clone();
         let threads = i64::from(settings.threads.max(1));
         let io_bytes = i64::from(settings.io_buffer_size) / threads / 2;
@@ -121,7 +108,8 @@ impl LogCleaner {
             load_factor: settings.io_buffer_load_factor,
             io_bytes: usize::try_from(io_bytes).unwrap_or(0),
             delete_retention_ms: partition.config().delete_retention_ms,
-            may_purge,
+            purgeable_end,
+            committed_end: Offset::MAX,
             now_ms: self.env.clock.wall_ms(),
             ahead_ms: 0,
         }
@@ -147,15 +135,11 @@ impl LogCleaner {
         }
     }
 
-    fn warn_about_awaited(&self, partition: &Partition, brokers: &[BrokerId]) {
-        reached!("purge withheld for a replica");
+    fn warn_about_wait(&self, partition: &Partition, wait: &PurgeWait) {
+        reached!("purge withheld for a replica", *wait != PurgeWait::Bucket);
+        reached!("purge withheld for the backup", *wait == PurgeWait::Bucket);
         if let Some(suppressed) = self.waiting_warnings.try_acquire(self.env.clock.now().0) {
-            let brokers = Vec::from_iter(brokers.iter().map(ToString::to_string)).join(", ");
-            tracing::warn!(
-                partition = %partition.name(), suppressed,
-                "compaction keeps expired tombstones and markers until broker {brokers} is in sync; \
-                 start it, or move its replicas away with `ottla tools rebalance --drain`"
-            );
+            tracing::warn!(partition = %partition.name(), suppressed, "{wait}");
         }
     }
 

@@ -3,14 +3,15 @@
 use super::*;
 use crate::fetch::FetchParams;
 use crate::testing::*;
-use crate::{FollowerStep, LeaderRecords, PendingTruncation, Truncation};
+use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
-use ottla_config::{BucketUse, TopicConfig};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
 const UNCHANGED: i32 = -2;
+/// What the leader says with any gap.
+const LEADER_RELIES_UNTIL: Offset = 7;
 const DIRS: [&str; 2] = ["/a", "/b"];
 
 /// Broker 1 with a replica of the compacted partition `t-0`, whose replicas are 1, 2 and 3.
@@ -40,7 +41,8 @@ fn replicate_batch(node: &TestNode, batch_at: impl FnOnce(Offset) -> BatchBuilde
     };
     let builder = batch_at(position.end_offset).leader_epoch(LeaderEpoch(0));
     let (batches, high_watermark) = (&builder.build(), position.end_offset + 1);
-    let records = LeaderRecords { batches, high_watermark, start_offset: 0 };
+    let reliance = Reliance { until: LEADER_RELIES_UNTIL, epoch: Some(LeaderEpoch(0)) };
+    let records = LeaderRecords { batches, high_watermark, start_offset: 0, reliance };
     assert!(node.replicas.follower.append(&partition, position, &records));
 }
 
@@ -129,7 +131,7 @@ async fn a_pass_purges_nothing_after_a_replica_has_left_the_isr() {
     replicate(&node, "filler", Some("v"));
     let (view, cleanable) = cleaner.measure_log(&partition, NOW_MS).unwrap();
     let context = partition.with_log(|log| log.clean_context()).unwrap();
-    let (limits, mut hooks) = (cleaner.limits(&partition, true), ShrinkingIsr(node));
+    let (limits, mut hooks) = (cleaner.limits(&partition, Offset::MAX), ShrinkingIsr(node));
     let result = ottla_storage::clean(&view, &context, &cleanable.unwrap(), &limits, &mut hooks);
     assert!(matches!(result, Err(ottla_storage::CleanError::Aborted)));
     assert_eq!(offsets_of_key(&hooks.0), [0]);
@@ -148,7 +150,7 @@ async fn cut_whole_log(node: &TestNode) {
     let FollowerStep::Repair { position, offset: 0 } = follower.next_step(&partition) else {
         panic!("the log stays")
     };
-    let cut = PendingTruncation { partition, position, truncation: Truncation::To(0) };
+    let cut = PendingTruncation { partition, position, truncation: Truncation::Refetch(0) };
     assert!(follower.truncate(vec![cut]).await);
     assert!(offsets_of_key(node).is_empty());
 }
@@ -205,6 +207,8 @@ async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     compact(&node);
 
     let node = restart(node, &DIRS).await;
+    assert!(node.partition(0).read_for_future(1 << 20, NOW_MS).is_err(), "it needs a checkpoint");
+    assert!(node.replicas.log_dirs.write_checkpoints());
     let last = std::iter::repeat_with(|| copy_step(&node)).find(|it| it.batches.is_empty());
     let partition = node.partition(0);
     assert!(partition.flush_caught_up_future(&last.unwrap(), &node.env.files).is_ok());
@@ -248,14 +252,9 @@ fn divergence_at(end_offset: Offset) -> Truncation {
     Truncation::Diverged { epoch: LeaderEpoch(0), end_offset }
 }
 
-/// Turns the backup on, and follows an unclean leader.
-async fn cut_backed_up_log(node: &mut TestNode, truncation: Truncation) {
-    let defaults = TopicConfig { bucket_use: BucketUse::Backup, ..TopicConfig::default() };
-    node.replicas.lifecycle.set_topic_defaults(defaults);
-    node.apply([
-        config_record("t", "remote.log.copy.disable", Some("false")),
-        partition_change(1, 0, 3, Some(&[3])),
-    ]);
+/// Follows an unclean leader.
+async fn cut_log(node: &mut TestNode, truncation: Truncation) {
+    node.apply([partition_change(1, 0, 3, Some(&[3]))]);
     let (partition, follower) = (node.partition(0), &node.replicas.follower);
     let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
         panic!("the replica does not follow")
@@ -264,49 +263,96 @@ async fn cut_backed_up_log(node: &mut TestNode, truncation: Truncation) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displacing_transaction() {
-    for truncation in [divergence_at(3), Truncation::To(3)] {
+async fn a_log_is_fetched_anew_if_a_cut_takes_the_marker_of_a_displacing_transaction() {
+    for truncation in [divergence_at(3), Truncation::DivergedAt(3)] {
         let mut node = with_displacing_transaction();
         node.partition(0).with_log_mut(|log| log.expire_producers(2 * NOW_MS));
-        cut_backed_up_log(&mut node, truncation).await;
+        cut_log(&mut node, truncation).await;
         cut_whole_log(&node).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backed_up_log_is_fetched_anew_if_a_cut_follows_an_interrupted_first_pass() {
+async fn a_log_is_fetched_anew_if_a_cut_follows_an_interrupted_first_pass() {
     let mut node = with_displacing_transaction();
     node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(0));
-    cut_backed_up_log(&mut node, divergence_at(1)).await;
+    cut_log(&mut node, divergence_at(1)).await;
     cut_whole_log(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backed_up_log_is_fetched_anew_if_a_cut_takes_what_its_leader_has_compacted() {
+async fn a_log_is_fetched_anew_if_a_cut_takes_what_its_leader_has_compacted() {
     let mut node = with_displacing_transaction();
     replicate_batch(&node, |offset| record(offset + 1, "after a gap", Some("v")));
     for key in ["displacing", "filler"] {
         replicate_batch(&node, |offset| record(offset, key, Some("v")));
     }
-    cut_backed_up_log(&mut node, divergence_at(6)).await;
+    cut_log(&mut node, divergence_at(6)).await;
     cut_whole_log(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backed_up_log_that_lacks_its_tail_is_fetched_anew_after_such_a_cut_too() {
+async fn a_log_that_lacks_its_tail_is_fetched_anew_after_such_a_cut_too() {
     let mut node = with_displacing_transaction();
     node.partition(0).with_log_mut(|log| log.roll(NOW_MS).unwrap());
     assert!(node.partition(0).give_up_corrupt_records(4));
-    cut_backed_up_log(&mut node, divergence_at(1)).await;
+    cut_log(&mut node, divergence_at(1)).await;
     cut_whole_log(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backed_up_log_that_was_never_compacted_stays_after_a_cut() {
+async fn a_log_that_was_never_compacted_stays_after_a_cut() {
     let mut node = start_empty(2, &[1, 2, 3]);
     replicate(&node, "k", Some("old"));
     replicate(&node, "k", Some("new"));
-    cut_backed_up_log(&mut node, divergence_at(1)).await;
+    cut_log(&mut node, divergence_at(1)).await;
     replicate(&node, "filler", Some("v"));
     assert_eq!(offsets_of_key(&node), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_log_stays_after_a_cut_of_records_that_no_pass_has_used() {
+    let mut node = with_displacing_transaction();
+    replicate(&node, "k", Some("newest"));
+    cut_log(&mut node, divergence_at(4)).await;
+    replicate(&node, "filler", Some("v"));
+    assert_eq!(offsets_of_key(&node), [1]);
+}
+
+/// The follower has nothing that the leader lacks, so no comparison of epochs shows the loss.
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_is_under_way_starts_anew_if_the_leader_lacks_what_its_gaps_gave_way_to() {
+    let mut follower = start_empty(2, &[2]);
+    replicate_batch(&follower, |_| record(1, "after a gap", Some("v")));
+    let step = follower.replicas.follower.next_step(&follower.partition(0));
+    let FollowerStep::Fetch { awaited, .. } = step else { panic!("{step:?}") };
+    for (leader_end, is_lost) in [(LEADER_RELIES_UNTIL, false), (3, true)] {
+        let mut leader = start_empty(2, &[1, 2]);
+        (0..leader_end).for_each(|_| replicate(&leader, "k", Some("v")));
+        leader.apply([partition_change(1, 0, 1, Some(&[1]))]);
+        // Its own records reach as far.
+        leader.append(record(0, "a", Some("v")).build()).await;
+        let mut params = leader.fetch_params(&[(0, 2, 1 << 20)]);
+        params.reader = leader.follower_reader(3);
+        params.partitions[0].last_fetched_epoch = Some(LeaderEpoch(0));
+        params.partitions[0].reliance =
+            Reliance { until: awaited.until.min(leader_end + 1), ..awaited };
+        let read = leader.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
+        assert_eq!(read.diverging_epoch, is_lost.then_some((LeaderEpoch(0), 2)));
+    }
+    cut_log(&mut follower, divergence_at(2)).await;
+    cut_whole_log(&follower).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_incomplete_copy_says_so_and_leads_all_the_same() {
+    let mut node = start_empty(2, &[2]);
+    node.apply([partition_change(1, 0, 3, None)]);
+    replicate_batch(&node, |_| record(1, "k", Some("v")));
+    node.apply([partition_change(1, 0, -1, None)]);
+    let report = node.partition(0).log_report().unwrap();
+    assert_eq!(report.completeness, ottla_metadata::LogCompleteness::Incomplete);
+    node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+    assert!(node.partition(0).is_leading());
+    assert_eq!(node.partition(0).with_log(|log| log.reliance().until).unwrap(), 2);
 }

@@ -263,7 +263,7 @@ async fn records_that_replace_those_of_a_truncation_are_cleaned() {
     let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
         panic!("the replica does not follow")
     };
-    let cut = PendingTruncation { partition, position, truncation: Truncation::To(0) };
+    let cut = PendingTruncation { partition, position, truncation: Truncation::DivergedAt(0) };
     assert!(node.replicas.follower.truncate(vec![cut]).await);
     node.apply([partition_change(1, 0, 1, None)]);
     for index in 0..6 {

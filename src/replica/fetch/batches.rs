@@ -15,7 +15,7 @@ use crate::partition::{
 use ottla_base::common::Offset;
 use ottla_protocol::batch::{batches, records};
 use ottla_protocol::wire::ResponseRecords;
-use ottla_storage::{DiskError, LogClientError, LogSlices, ReadPlan};
+use ottla_storage::{DiskError, LogClientError, LogSlices, ReadPlan, Reliance};
 
 /// Headers are read on the connection's thread, so only this far where they may come from the disk.
 const COLD_BYTES_MAX: usize = 1 << 20;
@@ -78,6 +78,7 @@ impl BatchReadParams {
             max_bytes: self.max_bytes,
             current_leader_epoch: None,
             last_fetched_epoch: None,
+            reliance: Reliance::NONE,
             high_watermark: Offset::MAX,
         };
         match partition.plan_read(&params, None) {

@@ -109,7 +109,9 @@ impl ReplicaReader {
         }
         match self.topics.partition(fetched.topic.name(), fetched.partition) {
             // The records may only have been evicted.
-            Some(partition) if error.is_deleted() && partition.config().remote_storage_enable => {
+            Some(partition)
+                if error.is_deleted() && partition.config().bucket_mode().is_tiered() =>
+            {
                 RetriableReplicaError::RemoteUnavailable.into()
             }
             Some(partition) => self.handle_read_error(&partition, error),

@@ -15,7 +15,7 @@ use crate::partition::{
 };
 use crate::topics::TopicRef;
 use ottla_base::common::{LeaderEpoch, Offset};
-use ottla_storage::{DiskError, ReadPlan};
+use ottla_storage::{DiskError, ReadPlan, Reliance};
 
 /// A task yields after 128 units of tokio's budget, and locating records takes one.
 const IDLE_READS_PER_BUDGET_UNIT: usize = 16;
@@ -47,6 +47,8 @@ pub struct FetchPartition {
     pub current_leader_epoch: Option<LeaderEpoch>,
     /// The epoch of the record before `fetch_offset`, if the client sent one (KIP-595).
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// What a follower's gaps have given way to, if that lies beyond its end.
+    pub reliance: Reliance,
     /// A follower's log start offset, or -1.
     pub log_start_offset: Offset,
     /// The fetch of a follower ends once the high watermark is above this (KIP-1166).
@@ -72,6 +74,7 @@ impl FetchPartition {
             max_bytes,
             current_leader_epoch: self.current_leader_epoch,
             last_fetched_epoch: self.last_fetched_epoch,
+            reliance: self.reliance,
             high_watermark: self.high_watermark,
         }
     }

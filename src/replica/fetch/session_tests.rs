@@ -1,6 +1,7 @@
 //! Tests of incremental fetch sessions (KIP-227, C016).
 
 use super::*;
+use crate::Reliance;
 use crate::error::ReplicaError;
 use crate::partition::LogReadInfo;
 use ottla_base::common::Offset;
@@ -23,6 +24,7 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
         partition_max_bytes: 1000,
         current_leader_epoch: None,
         last_fetched_epoch: None,
+        reliance: Reliance::NONE,
         log_start_offset: -1,
         high_watermark: Offset::MAX,
     }
@@ -60,6 +62,7 @@ fn empty_read(
         preferred_replica: None,
         is_throttled: false,
         purged_below: 0,
+        reliance: Reliance::NONE,
         is_evicted: false,
     })
 }

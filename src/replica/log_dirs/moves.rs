@@ -300,6 +300,12 @@ impl ReplicaMover {
             MoveError::Current(StorageError::Disk(error)) if error.is_deleted() => {
                 MoveProgress::Copying
             }
+            MoveError::NeedsCheckpoint { dir_index } => {
+                match self.log_dirs.write_checkpoints_in(dir_index) {
+                    true => MoveProgress::Copying,
+                    false => MoveProgress::Postponed,
+                }
+            }
             error => {
                 self.abandon_move(partition, error);
                 MoveProgress::Finished
@@ -396,6 +402,7 @@ impl ReplicaMover {
             }
             (MoveError::Current(error), Some(future)) => (partition.dir_index(), error, future),
             (MoveError::Future(error), Some(future)) => (future.dir_index(), error, future),
+            (MoveError::NeedsCheckpoint { .. }, _) => unreachable!("that ends no move"),
             (_, None) => return,
         };
         let to = self.dir(future.dir_index()).absolute_path();

@@ -16,6 +16,7 @@ use ottla_base::env::{FileOp, Files, SimFiles};
 use ottla_config::TopicConfig;
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
+use ottla_storage::Reliance;
 
 const DIRS: [&str; 2] = ["/a", "/b"];
 
@@ -259,11 +260,12 @@ async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_re
         let records = || [topic_record(), partition_record(1, 0, 2, &[1, 2])];
         let mut node = two_dirs();
         node.apply(records());
-        node.partition(0).with_log_mut(|log| log.append_copied(&batch(&["a"]), NOW_MS).unwrap());
+        node.partition(0)
+            .with_log_mut(|log| log.append_copied(&batch(&["a"]), Reliance::NONE, NOW_MS).unwrap());
         node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
         assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
         if is_cut {
-            node.partition(0).with_log_mut(|log| log.truncate_to(0, NOW_MS).unwrap());
+            node.partition(0).with_log_mut(|log| log.lose_records_from(0, NOW_MS).unwrap());
         }
         node.replicas.lifecycle.close(7).unwrap();
 
@@ -280,7 +282,8 @@ async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
     node.create_topic("t", 1, 1, &configs);
     for offset in [0_i64, 2, 3, 4] {
         let moved = [&offset.to_be_bytes(), &batch(&["a"])[8..]].concat().into();
-        node.partition(0).with_log_mut(|log| log.append_copied(&moved, NOW_MS).unwrap());
+        node.partition(0)
+            .with_log_mut(|log| log.append_copied(&moved, Reliance::NONE, NOW_MS).unwrap());
     }
     node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     for _ in 0..4 {
@@ -303,7 +306,8 @@ async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
 fn moving_follower() -> TestNode {
     let mut node = two_dirs();
     node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
-    node.partition(0).with_log_mut(|log| log.append_copied(&batch(&["a"]), NOW_MS).unwrap());
+    node.partition(0)
+        .with_log_mut(|log| log.append_copied(&batch(&["a"]), Reliance::NONE, NOW_MS).unwrap());
     node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
     node
@@ -331,7 +335,7 @@ async fn a_copy_that_cannot_be_cut_takes_only_its_own_directory_offline() {
     let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
         panic!("the follower does not fetch")
     };
-    let pending = PendingTruncation { partition, position, truncation: Truncation::To(0) };
+    let pending = PendingTruncation { partition, position, truncation: Truncation::DivergedAt(0) };
     assert!(node.replicas.follower.truncate(vec![pending]).await);
     assert_eq!([0, 1].map(|index| node.replicas.log_dirs.is_offline(index)), [false, true]);
 }
@@ -344,7 +348,9 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
         node
     };
     let mut node = start(Files::Sim(Default::default()));
-    node.partition(0).with_log_mut(|log| log.append_copied(&batch(&["a", "b"]), NOW_MS).unwrap());
+    node.partition(0).with_log_mut(|log| {
+        log.append_copied(&batch(&["a", "b"]), Reliance::NONE, NOW_MS).unwrap()
+    });
     for _ in 0..2 {
         node.replicas.lifecycle.close(7).unwrap();
         let files = node.stop().await;

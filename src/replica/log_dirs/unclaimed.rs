@@ -19,12 +19,11 @@ use super::creation::NewLog;
 use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
-use crate::partition::{FutureLog, PartitionLogs, SharedLogConfig};
+use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogConfig, Writer};
 use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
-use ottla_protocol::records::metadata::PartitionMirror;
-use ottla_storage::{CutReason, Log};
+use ottla_storage::{Cut, CutCause, CutOutcome, DiskError, Log, Sequel};
 
 /// A log that was loaded at startup and does not belong to a replica yet.
 pub(super) struct UnclaimedLog {
@@ -57,9 +56,8 @@ impl LogDirectories {
 
     /// Keeps the records of a log that an operator has given up as lost, and removes the log.
     pub(crate) fn set_aside_log(&self, dir_index: usize, name: &TopicPartition, log: &mut Log) {
-        let offset = log.segment_base_for(0);
-        log.prepare_truncation(offset);
-        if let Err(error) = log.set_aside_from(offset, CutReason::Committed, self.now_ms()) {
+        let cut = Cut::End { offset: log.segment_base_for(0), cause: CutCause::GivenUp };
+        if let Err(error) = log.cut(&cut, self.now_ms()) {
             // Only a startup can tell how far the cut got.
             return self.take_offline(dir_index, &error.to_string());
         }
@@ -162,20 +160,23 @@ impl UnclaimedLogs {
         let may_be_offline =
             created.is_none() && claim.may_be_offline(self.changes.has_missing_dir);
         let mut candidates = self.logs.remove(&claim.name).unwrap_or_default();
-        if may_be_offline && !claim.is_replicated {
+        if may_be_offline && !claim.is_replicated() {
             claim.discard_abandoned(&mut candidates);
         }
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
-            // The bucket has what a sole replica gives up here, and must not delete that too.
-            let lost_start = log
-                .lost_start()
-                .filter(|_| claim.is_in_bucket && !claim.is_tiered && !claim.is_replicated);
-            *damaged_from = lost_start.or(*damaged_from);
+            // The copy has what a sole replica gives up here, and must not delete that too.
+            if claim.policy.refill == Refill::Download {
+                *damaged_from = log.lost_start().or(*damaged_from);
+            }
             *damaged_from =
-                log.settle_lost_start(claim.is_replicated, log_dirs.now_ms()).or(*damaged_from);
+                log.settle_lost_start(claim.is_replicated(), log_dirs.now_ms()).or(*damaged_from);
         }
-        current.iter_mut().for_each(|current| claim.cut_damaged_mirror(current));
+        if let Some(current) = &mut current
+            && let Err(error) = claim.cut_for_source(current)
+        {
+            log_dirs.handle_dir_error(current.dir_index, &error);
+        }
 
         let configure = |mut log: Box<Log>| {
             log.set_config(log_config.clone());
@@ -184,13 +185,13 @@ impl UnclaimedLogs {
         let high_watermark = current.as_ref().map_or(0, |current| current.high_watermark);
         let has_vanished = self.vanished.remove(&claim.name) && claim.is_startup;
         let damaged_from = match &current {
-            _ if !claim.is_replicated => claim.find_sole_damage(current.as_ref()),
+            _ if !claim.is_replicated() => claim.find_sole_damage(current.as_ref()),
             Some(current) => claim.find_damage(current, &self.changes),
             // The log may have been in a directory that is gone, and no other can bring it back.
             None if may_be_offline && !log_dirs.has_offline_dirs() => Some(0),
             None => (claim.is_dir_gone() || has_vanished).then_some(0),
         };
-        let is_damaged = damaged_from.is_some() && claim.is_replicated;
+        let is_damaged = damaged_from.is_some() && claim.is_replicated();
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),
             None if may_be_offline && (!is_damaged || log_dirs.has_offline_dirs()) => {
@@ -261,20 +262,19 @@ pub struct LogClaim<'a> {
     pub assigned_id: Uuid,
     /// The replica is part of the first image. Otherwise it is new and has never had a log.
     pub is_startup: bool,
-    /// Other brokers have replicas too.
-    pub is_replicated: bool,
+    pub policy: LogPolicy,
     pub has_other_leader: bool,
-    pub is_tiered: bool,
-    /// It is tiered or backed up.
-    pub is_in_bucket: bool,
     pub is_restored: bool,
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
     pub has_restarted: bool,
     pub epoch_floor: LeaderEpoch,
-    pub mirror: Option<Arc<PartitionMirror>>,
 }
 
 impl LogClaim<'_> {
+    fn is_replicated(&self) -> bool {
+        self.policy.refill == Refill::Replicas
+    }
+
     fn assigned_index(&self) -> Option<usize> {
         self.log_dirs.index_of(self.assigned_id)
     }
@@ -323,31 +323,34 @@ impl LogClaim<'_> {
         offsets.into_iter().flatten().min()
     }
 
-    /// A sole replica goes on with what it has, unless the bucket may have more.
+    /// A sole replica goes on with what it has, unless another copy may have more.
     fn find_sole_damage(&self, current: Option<&UnclaimedLog>) -> Option<Offset> {
-        let Some(current) = current else {
+        let is_refilled = self.policy.refill != Refill::Nothing;
+        let Some(UnclaimedLog { log, damaged_from, .. }) = current else {
             // The first log after a restore has lost nothing, and its restore point has it wait.
             let is_first = !self.is_startup || (self.is_restored && self.assigned_id.is_nil());
-            return (self.is_in_bucket && !is_first).then_some(0);
+            return (is_refilled && !is_first).then_some(0);
         };
-        let may_be_short = self.is_in_bucket && current.log.has_cut_torn_write();
-        let from = current.damaged_from.or(may_be_short.then(|| current.log.end_offset()))?;
+        let is_incomplete = self.policy.writer == Writer::Clients
+            && log.as_copy().completeness(Sequel::NONE).is_lacking();
+        let may_be_short = is_refilled && (log.has_cut_torn_write() || is_incomplete);
+        let from = damaged_from.or(may_be_short.then(|| log.end_offset()))?;
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
-        self.is_in_bucket.then_some(from)
+        is_refilled.then_some(from)
     }
 
-    /// The sole replica of a closed mirror gets lost records back from the source, but only at its end.
-    fn cut_damaged_mirror(&self, current: &mut UnclaimedLog) {
-        let is_closed = self.mirror.as_ref().is_some_and(|mirror| mirror.is_closed());
-        let Some(from) = current.damaged_from.filter(|_| is_closed && !self.is_replicated) else {
-            return;
-        };
-        current.log.prepare_truncation(from);
-        if let Err(error) =
-            current.log.set_aside_from(from, CutReason::Refetch, self.log_dirs.now_ms())
-        {
-            self.log_dirs.take_offline(current.dir_index, &error.to_string());
+    /// A sole replica that continues a source gets lost records back from there, but only at its end.
+    fn cut_for_source(&self, current: &mut UnclaimedLog) -> Result<(), DiskError> {
+        let is_cut = self.policy.writer == Writer::Source && !self.is_replicated();
+        let Some(offset) = current.damaged_from.filter(|_| is_cut) else { return Ok(()) };
+        let log = &mut current.log;
+        let cut = Cut::End { offset: log.refetch_offset(offset), cause: CutCause::Refetch };
+        while matches!(log.cut(&cut, self.log_dirs.now_ms())?, CutOutcome::NeedsCheckpoint) {
+            let high_watermark = current.high_watermark.min(cut.end_offset());
+            let row = log.checkpoint_row(self.name.clone(), high_watermark);
+            self.log_dirs.opened()[current.dir_index].storage().write_checkpoint_row(&row)?;
         }
+        Ok(())
     }
 
     /// Whether the replica may have a log in a directory that is offline or no longer configured.
@@ -371,11 +374,7 @@ impl LogClaim<'_> {
         may_be_offline: bool,
     ) -> (Option<UnclaimedLog>, Option<UnclaimedLog>) {
         let is_this_topic = |log: &UnclaimedLog| {
-            let is_other_copy = log
-                .log
-                .copy_id()
-                .zip(self.mirror.as_ref())
-                .is_some_and(|(id, mirror)| id < mirror.creation_offset);
+            let is_other_copy = log.log.copy_id().is_some_and(|id| Some(id) < self.policy.copy_id);
             !is_other_copy
                 && log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
         };
@@ -412,11 +411,11 @@ impl LogClaim<'_> {
             let is_surplus = |copy: &mut UnclaimedLog| {
                 copy.dir_index == current.dir_index
                     || copy.damaged_from.is_some()
-                    || (self.is_replicated && copy.log.end_offset() > current.log.end_offset())
+                    || (self.is_replicated() && copy.log.end_offset() > current.log.end_offset())
             };
             if let Some(surplus) = future.take_if(is_surplus) {
                 // The only log may have a hole too, which its last batches do not show.
-                let may_be_needed = surplus.damaged_from.is_some() && !self.is_replicated;
+                let may_be_needed = surplus.damaged_from.is_some() && !self.is_replicated();
                 self.discard(&surplus, (!may_be_needed).then_some(current));
             }
             self.repair_topic_id(current);
@@ -444,8 +443,9 @@ impl LogClaim<'_> {
             |it: &UnclaimedLog| !it.is_future && self.assigned_index() == Some(it.dir_index);
         let has_assigned = logs.iter().any(is_assigned);
         let is_given_up = |it: &mut UnclaimedLog| {
-            // The new log gets old epochs too, if a bucket or a mirror's source fills it.
-            let is_refilled = is_assigned(it) && (self.is_in_bucket || it.log.copy_id().is_some());
+            // The new log gets old epochs too, if a copy from outside fills it.
+            let is_refilled =
+                is_assigned(it) && (self.policy.has_outside_copy() || it.log.copy_id().is_some());
             it.log.last_epoch().is_some_and(|last| last < self.epoch_floor)
                 && !is_refilled
                 && (self.has_restarted || (has_assigned && !is_assigned(it)))
@@ -499,8 +499,11 @@ impl LogClaim<'_> {
                 "the topic id in partition.metadata is corrupt, rewriting it"
             );
         }
-        // With its state, a tiered log has lost its start. Leading would make the first segment's count.
-        if self.is_tiered && current.log.history().is_none() && current.log.start_offset() > 0 {
+        // With its state, a log that evicts has lost its start. Leading would make the first segment's count.
+        if self.policy.may_evict()
+            && current.log.history().is_none()
+            && current.log.start_offset() > 0
+        {
             current.damaged_from = Some(0);
             current.log.set_damaged_from(Some(0));
         }

@@ -10,7 +10,7 @@ use super::state::PartitionState;
 use ottla_base::common::{Offset, TopicId, lock};
 use ottla_base::env::SimProcess;
 use ottla_metadata::PartitionRegistration;
-use ottla_storage::Log;
+use ottla_storage::{Log, Reliance};
 
 /// Tells the observer of a simulated process that a replica has changed.
 pub struct ReplicaChange {
@@ -27,6 +27,7 @@ struct LogShape {
     local_start: Offset,
     first_dirty_offset: Offset,
     purged_below: Offset,
+    reliance: Reliance,
 }
 
 impl Partition {
@@ -56,6 +57,7 @@ impl Partition {
             local_start: log.local_start_offset(),
             first_dirty_offset: log.first_dirty_offset(),
             purged_below: log.purged_below(),
+            reliance: log.reliance(),
         })
     }
 

@@ -1,5 +1,5 @@
-//! A follower's steps: saying where its log ends, appending what the leader sends, and cutting what
-//! the leader does not have.
+//! A follower's steps: saying where its log ends, and appending what the leader sends. `cut.rs` takes
+//! what the leader does not have.
 //!
 //! The lock is released while a fetch is under way. Each step therefore takes the position that was
 //! fetched, and does nothing if the replica has since moved on from it.
@@ -14,11 +14,11 @@ use super::slot::LogSlot;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
-use ottla_config::TopicConfig;
 use ottla_metadata::is_internal_topic;
-use ottla_storage::{CutReason, DiskError, Log};
+use ottla_protocol::messages::fetch::EpochEndOffset;
+use ottla_storage::{DiskError, Log, Reliance, Sequel};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,14 +37,13 @@ pub enum FollowerStep {
         position: FetchPosition,
         start_offset: Offset,
         high_watermark: Offset,
+        /// What the log's gaps have given way to, if that lies beyond its end.
+        awaited: Reliance,
     },
     /// With `flush.messages=1`, fetching from the log end would acknowledge unflushed records.
     Flush,
     /// The log is corrupt from `offset` on.
-    Repair {
-        position: FetchPosition,
-        offset: Offset,
-    },
+    Repair { position: FetchPosition, offset: Offset },
     /// The replica leads, has no log, waits for its disk, or is damaged but still in the ISR or
     /// the ELR.
     Idle,
@@ -55,26 +54,8 @@ pub struct LeaderRecords<'a> {
     pub batches: &'a Bytes,
     pub high_watermark: Offset,
     pub start_offset: Offset,
-}
-
-/// How a follower's log has to be cut.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Truncation {
-    /// The leader's last epoch that this log may share, and where it ends on the leader.
-    Diverged {
-        epoch: LeaderEpoch,
-        end_offset: Offset,
-    },
-    To(Offset),
-    /// The leader has deleted all that this log has, and starts at this offset.
-    RestartAt(Offset),
-}
-
-/// A cut that has failed in the current or in the future log.
-#[derive(Debug)]
-pub struct TruncationError {
-    pub dir_index: usize,
-    pub source: DiskError,
+    /// What the gaps among the batches have given way to.
+    pub reliance: Reliance,
 }
 
 /// The work that remains after a follower's append.
@@ -125,6 +106,7 @@ impl Partition {
                     position,
                     start_offset: log.start_offset(),
                     high_watermark: state.high_watermark(),
+                    awaited: awaited_records(state, log, self.broker_id),
                 },
             }
         })
@@ -160,7 +142,12 @@ impl Partition {
                 log.reserve_for_replicated(records.batches, is_internal_topic(&self.topic));
             let segment = log.active_base_offset();
             let result = reserved.and_then(|()| {
-                log.append_replicated(records.batches, position.leader_epoch, now_ms)
+                log.append_replicated(
+                    records.batches,
+                    position.leader_epoch,
+                    records.reliance,
+                    now_ms,
+                )
             });
             let end_offset = log.end_offset();
             let has_rolled = log.active_base_offset() != segment;
@@ -184,91 +171,6 @@ impl Partition {
             result.map(|()| ReplicatedAppend { due_flush, is_repaired })
         })
     }
-
-    /// The first half of [`Partition::truncate`]. Returns the indexes of the directories whose
-    /// checkpoints must be written before the second.
-    pub(crate) fn prepare_truncation(
-        &self,
-        position: FetchPosition,
-        truncation: Truncation,
-    ) -> Vec<usize> {
-        self.with_state(|state, _| {
-            let mut dirs = vec![self.dir_index()];
-            let truncation = widen_for_leader(state, &self.config(), truncation);
-            let Some(log) = log_at(state, position) else { return dirs };
-            let offset = cut_offset(log, truncation);
-            log.prepare_truncation(offset);
-            if let Some(future) = state.future_mut() {
-                future.prepare_truncation(offset);
-                dirs.push(future.dir_index());
-            }
-            dirs
-        })
-    }
-
-    /// Cuts the log, unless the replica has left `position`. Returns `false` if the cut is still to
-    /// be made. Blocks on the disk.
-    pub(crate) fn truncate(
-        &self,
-        position: FetchPosition,
-        truncation: Truncation,
-        now_ms: i64,
-    ) -> Result<bool, TruncationError> {
-        let _call = self.disk().begin_long_call();
-        self.with_state(|state, wakeups| {
-            let high_watermark = state.high_watermark();
-            let (damaged_from, committed_offset) = (state.damaged_from(), state.committed_offset());
-            let truncation = widen_for_leader(state, &self.config(), truncation);
-            let needs_refetch = loses_keys(state, &self.config(), truncation) && !state.is_leader();
-            let Some(log) = log_at(state, position) else { return Ok(true) };
-            let offset = cut_offset(log, truncation);
-            // A queued flush has run since the preparation, and a checkpoint may have its offset.
-            if !log.is_prepared_for_truncation(offset) {
-                reached!("flush between a cut and its checkpoint");
-                return Ok(false);
-            }
-            let reason = match truncation {
-                Truncation::To(_) if damaged_from == Some(offset) => CutReason::Refetch,
-                // A damaged replica's high watermark has sunk with its log.
-                _ if offset < committed_offset || damaged_from.is_some() => CutReason::Committed,
-                _ => CutReason::Unconfirmed,
-            };
-            let damaged_from = needs_refetch.then(|| log.segment_base_for(0)).or(damaged_from);
-            log.set_damaged_from(damaged_from);
-            let cut = match truncation {
-                Truncation::RestartAt(_) => log.restart_at(offset, now_ms),
-                _ => log.set_aside_from(offset, reason, now_ms),
-            };
-            cut.map_err(|source| TruncationError { dir_index: self.dir_index(), source })?;
-            let (partition, from, to) = (self.name(), position.end_offset, log.end_offset());
-            // A full disk has put the cut off.
-            if to > offset {
-                return Ok(false);
-            }
-            reached!("cut");
-            reached!("cut of committed records", reason == CutReason::Committed);
-            reached!("cut for a refetch", reason == CutReason::Refetch);
-            reached!("cut that loses keys", needs_refetch);
-            reached!("cut inside a pass", self.is_rewriting());
-            reached!("cut inside a move", state.future().is_some());
-            reached!("cut on a mirror's leader", state.is_leader());
-            reached!("restart at the leader's start", to > from);
-            match to < high_watermark && damaged_from.is_none() {
-                true => tracing::warn!(%partition, from, to, high_watermark, "cutting committed records that the leader lacks"),
-                false => tracing::info!(%partition, from, to, "the log now ends where the leader's continues it"),
-            }
-            state.set_high_watermark(high_watermark);
-            state.set_damaged_from(damaged_from.map(|offset| if to > from { to } else { offset.min(to) }));
-            state.lead_after_cut();
-            state.waiters_mut().wake_all(wakeups);
-            let Some(future) = state.future_mut() else { return Ok(true) };
-            let dir_index = future.dir_index();
-            let Err(source) = future.truncate_to(to, now_ms) else { return Ok(true) };
-            // The move must not go on with a copy that is partly cut.
-            state.take_future();
-            Err(TruncationError { dir_index, source })
-        })
-    }
 }
 
 /// The leader of a closed mirror follows too, namely its source.
@@ -287,48 +189,25 @@ pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Opt
     state.log_mut().filter(|_| is_current)
 }
 
-/// Whether the cut of a mirror or a backed-up log takes records in favour of which compaction has removed
-/// earlier ones. The source or the leader still has those, so the whole log has to be fetched again.
-fn loses_keys(state: &PartitionState, config: &TopicConfig, truncation: Truncation) -> bool {
-    let has_other_copy = state.role().partition.mirror.is_some() || config.is_in_bucket();
-    // What a repair cuts is fetched again.
-    let is_repair =
-        state.damaged_from().is_some() && !matches!(truncation, Truncation::Diverged { .. });
-    let log = state.log().filter(|_| has_other_copy && !is_repair);
-    log.is_some_and(|log| {
-        let offset = cut_offset(log, truncation);
-        let committed_offset =
-            state.committed_offset().min(log.end_offset()).max(log.first_dirty_offset());
-        (log.start_offset() + 1..committed_offset).contains(&offset)
-            && log.may_have_displaced_records()
-    })
+/// What the leader must confirm that it has. A member of the ISR has all that there is, and the leader
+/// of a closed mirror is itself still copying.
+fn awaited_records(state: &PartitionState, log: &Log, broker_id: BrokerId) -> Reliance {
+    let role = state.role();
+    let is_awaiting = log.reliance().until > log.end_offset()
+        && log.as_copy().completeness(Sequel::NONE).is_lacking()
+        && !role.isr().contains(&broker_id)
+        && !role.partition.is_closed();
+    if is_awaiting { log.reliance() } else { Reliance::NONE }
 }
 
-/// A leader has nobody to hand over to while it counts as damaged, so it starts over at once.
-fn widen_for_leader(
-    state: &PartitionState,
-    config: &TopicConfig,
-    truncation: Truncation,
-) -> Truncation {
-    if state.is_leader() && loses_keys(state, config, truncation) {
-        Truncation::To(0)
-    } else {
-        truncation
+/// The form of a reliance in a Fetch and in its response, where none is left out.
+#[inline]
+pub fn encode_reliance(reliance: Reliance) -> EpochEndOffset {
+    if reliance.until == 0 {
+        return EpochEndOffset::default();
     }
-}
-
-/// If this log does not have the leader's epoch, it is cut to the end of the one before, and the
-/// next fetch compares that. Nothing can be compared among deleted records, so a log that diverges
-/// there starts anew.
-fn cut_offset(log: &Log, truncation: Truncation) -> Offset {
-    match truncation {
-        Truncation::Diverged { epoch, end_offset } => {
-            let own_end = log.end_offset_for_epoch(epoch).map_or(log.end_offset(), |it| it.1);
-            let offset = own_end.min(end_offset);
-            let is_among_deleted = log.epoch_for_offset(offset - 1) > Some(epoch)
-                || (offset < log.end_offset() && log.epoch_for_offset(offset).is_none());
-            if is_among_deleted { 0 } else { offset }
-        }
-        Truncation::To(offset) | Truncation::RestartAt(offset) => offset,
+    EpochEndOffset {
+        epoch: reliance.epoch.unwrap_or(LeaderEpoch::NONE).0,
+        end_offset: reliance.until,
     }
 }

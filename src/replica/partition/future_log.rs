@@ -13,7 +13,10 @@ use crate::error::ReplicaError;
 use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_base::reached;
-use ottla_storage::{DiskError, Log, LogClientError, ReadPlan, StorageError};
+use ottla_storage::{
+    Cut, CutOutcome, DiskError, LocalBase, Log, LogClientError, ReadPlan, Reliance, Sequel,
+    StorageError,
+};
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
 const FINAL_COPY_BYTES_MAX: usize = 1 << 20;
@@ -46,34 +49,33 @@ impl FutureLog {
         (self.dir_index, self.log)
     }
 
-    pub(super) fn prepare_truncation(&mut self, offset: Offset) {
-        self.log.prepare_truncation(offset);
-    }
-
-    /// Follows a truncation of the current log, and voids a chunk that was read before it.
-    pub(super) fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
-        self.log.prepare_truncation(offset);
-        self.log.truncate_to(offset, now_ms).map(drop)
-    }
-
     fn is_continued_by(&self, chunk: &FutureLogChunk) -> bool {
         self.log.end_offset() == chunk.future_end_offset
             && self.log.truncation_count() == chunk.truncation_count
+    }
+
+    fn skip_to(&mut self, base: LocalBase, now_ms: i64) -> Result<(), MoveError> {
+        match self.log.cut(&Cut::Skip(base), now_ms).map_err(MoveError::in_future)? {
+            CutOutcome::Done => Ok(()),
+            CutOutcome::NeedsCheckpoint => {
+                Err(MoveError::NeedsCheckpoint { dir_index: self.dir_index })
+            }
+            CutOutcome::Postponed(error) => Err(MoveError::in_future(error)),
+        }
     }
 
     /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks.
     fn plan_copy(&mut self, current: &Log, now_ms: i64) -> Result<ReadPlan, MoveError> {
         let start_offset = current.start_offset();
         // Compaction waits for a move, but not for a copy whose directory is away.
-        let misses_purges = self.log.size_bytes() > 0
-            && self.log.end_offset().max(self.log.purged_below()) < current.purged_below();
+        let sequel = Sequel::of_same_log(current.purged_below());
+        let misses_purges = self.log.as_copy().completeness(sequel).is_lacking();
         if current.has_evicted_records() && current.local_start_offset() > self.log.end_offset() {
             let base = current.local_base_at(current.local_start_offset());
             let evicted = || MoveError::in_current(LogClientError::Evicted(self.log.end_offset()));
-            let base = base.map_err(MoveError::in_current)?.ok_or_else(evicted)?;
-            self.log.skip_to(&base, now_ms).map_err(MoveError::in_future)?;
+            self.skip_to(base.map_err(MoveError::in_current)?.ok_or_else(evicted)?, now_ms)?;
         } else if start_offset > self.log.end_offset() || misses_purges {
-            self.log.restart_copy(start_offset, now_ms).map_err(MoveError::in_future)?;
+            self.skip_to(LocalBase::at_start(start_offset), now_ms)?;
         } else {
             self.log.advance_start_offset(start_offset).map_err(MoveError::in_future)?;
         }
@@ -95,6 +97,7 @@ pub struct FutureLogChunk {
     /// The end offset of the future log when the batches were read.
     future_end_offset: Offset,
     truncation_count: u32,
+    reliance: Reliance,
     pub batches: Bytes,
 }
 
@@ -102,6 +105,10 @@ pub struct FutureLogChunk {
 pub enum MoveError {
     Current(StorageError),
     Future(StorageError),
+    /// The move goes on when the target's checkpoints are written.
+    NeedsCheckpoint {
+        dir_index: usize,
+    },
     /// The move has ended. A job of the target directory can take its future log.
     TargetStalled {
         dir_index: usize,
@@ -205,14 +212,16 @@ impl Partition {
         let planned = self.with_state(|state, _| {
             let (log, future) = state.log_and_future()?;
             let plan = future.plan_copy(log, now_ms);
-            Some((plan, future.log.end_offset(), future.log.truncation_count()))
+            let chunk = FutureLogChunk {
+                future_end_offset: future.log.end_offset(),
+                truncation_count: future.log.truncation_count(),
+                reliance: log.reliance(),
+                batches: Bytes::new(),
+            };
+            Some((plan, chunk))
         });
-        let Some((plan, future_end_offset, truncation_count)) = planned else { return Ok(None) };
-        Ok(Some(FutureLogChunk {
-            future_end_offset,
-            truncation_count,
-            batches: read_batches(&plan?, bytes_max)?,
-        }))
+        let Some((plan, chunk)) = planned else { return Ok(None) };
+        Ok(Some(FutureLogChunk { batches: read_batches(&plan?, bytes_max)?, ..chunk }))
     }
 
     pub(crate) fn append_to_future(
@@ -223,7 +232,8 @@ impl Partition {
         self.with_state(|state, _| {
             if state.future().is_some_and(|future| future.is_continued_by(chunk)) {
                 let batches = chunk.batches.clone();
-                self.write_future(state, move |log| log.append_copied(&batches, now_ms))?;
+                let reliance = chunk.reliance;
+                self.write_future(state, move |log| log.append_copied(&batches, reliance, now_ms))?;
             }
             Ok(())
         })
@@ -297,13 +307,15 @@ impl Partition {
             }
             let batches = read_batches(&future.plan_copy(log, now_ms)?, FINAL_COPY_BYTES_MAX)?;
             let end_offset = log.end_offset();
+            let reliance = log.reliance();
             self.write_future(state, move |copy| {
-                copy.append_copied(&batches, now_ms)?;
+                copy.append_copied(&batches, reliance, now_ms)?;
                 if copy.end_offset() != end_offset {
                     return Ok(());
                 }
                 copy.flush()?;
                 copy.set_damaged_from(damaged_from);
+                copy.set_reliance(reliance);
                 copy.store_state()
             })?;
             let complete =

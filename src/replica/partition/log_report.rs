@@ -2,8 +2,8 @@
 
 use super::Partition;
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset};
-use ottla_metadata::LogReport;
-use ottla_storage::Log;
+use ottla_metadata::{LogCompleteness, LogReport};
+use ottla_storage::{Completeness, Log, Sequel};
 
 impl Partition {
     /// Returns `None` if the controller needs no report: the partition has a leader or no other
@@ -24,9 +24,19 @@ impl Partition {
                 high_watermark: state.committed_offset(),
                 end_offset,
                 is_damaged: state.damaged_from().is_some(),
+                completeness: log
+                    .map_or(LogCompleteness::Unknown, |log| completeness(log, end_offset)),
                 last_epochs: log.map_or(Vec::new(), |log| last_epochs(log, end_offset)),
             })
         })
+    }
+}
+
+fn completeness(log: &Log, end_offset: Offset) -> LogCompleteness {
+    match log.as_copy().below(end_offset).completeness(Sequel::NONE) {
+        Completeness::Empty => LogCompleteness::Unknown,
+        Completeness::Complete => LogCompleteness::Complete,
+        Completeness::LacksValues | Completeness::LacksTombstones => LogCompleteness::Incomplete,
     }
 }
 

@@ -16,7 +16,7 @@ use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{Log, StorageError};
+use ottla_storage::{Log, Reliance, StorageError};
 
 /// The tool reports every one to five seconds. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -52,6 +52,7 @@ pub struct MirrorAppendParams {
     pub position: FetchPosition,
     pub batches: Bytes,
     pub source_start: Offset,
+    pub source_end: Option<Offset>,
 }
 
 /// The work that remains after the lock is released. Batches may be written despite an error.
@@ -151,7 +152,7 @@ impl Partition {
         now_ms: i64,
         notify: &mut Option<Arc<Notify>>,
     ) -> Result<MirroredAppend, ReplicaError> {
-        let MirrorAppendParams { position, batches, source_start, .. } = params;
+        let MirrorAppendParams { position, batches, source_start, source_end, .. } = params;
         let config = self.config();
         self.check_disk()?;
         self.with_disk(|state, wakeups| {
@@ -169,7 +170,8 @@ impl Partition {
                 return Err(RetriableReplicaError::NotEnoughReplicas { in_sync, needed }.into());
             }
             let segment = log.active_base_offset();
-            let error = log.append_mirrored(batches, position.leader_epoch, now_ms).err();
+            let reliance = Reliance::assumed(source_end.unwrap_or(0));
+            let error = log.append_mirrored(batches, position.leader_epoch, reliance, now_ms).err();
             let (end_offset, has_rolled) = (log.end_offset(), log.active_base_offset() != segment);
             let count = (end_offset - position.end_offset).clamp(0, i32::MAX.into()) as i32;
             let due_flush = state.record_append(count, batches.len(), has_rolled, &config);

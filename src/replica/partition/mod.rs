@@ -2,7 +2,8 @@
 //!
 //! The mutable state is in `state.rs`, behind the lock of `locking.rs`. It has a `slot.rs` for the log,
 //! the `role.rs` that the metadata gives it, and the `duty.rs` that follows from both. Only
-//! `transition.rs` changes those three, for the events of this file.
+//! `transition.rs` changes those three, for the events of this file. `policy.rs` says what may happen to the
+//! records, and `cut.rs` is the way to take any from the log's end.
 //!
 //! Each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
@@ -28,6 +29,7 @@
 //! a directory offline locks every partition.
 
 mod append;
+mod cut;
 mod duty;
 #[cfg(any(test, feature = "testing"))]
 mod exposure;
@@ -41,6 +43,7 @@ mod maintenance;
 mod mirror;
 mod offsets;
 mod orphans;
+mod policy;
 mod purges;
 mod read;
 mod repair;
@@ -83,7 +86,9 @@ pub use append::VerificationParams;
 pub(super) use append::{
     AppendError, AppendParams, AppendSource, AppendedBatch, PendingAck, RequiredAcks,
 };
-pub use follow::{FetchPosition, FollowerStep, LeaderRecords, Truncation};
+pub use cut::Truncation;
+pub(super) use cut::TruncationProgress;
+pub use follow::{FetchPosition, FollowerStep, LeaderRecords, encode_reliance};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, MoveError};
 pub use isr::{IsrProposal, ProposalOutcome};
@@ -91,6 +96,7 @@ pub(super) use maintenance::{FlushRound, FlushScope};
 pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 pub use orphans::ProducerStanding;
+pub(super) use policy::{LogPolicy, PurgeLimit, PurgeWait, Refill, Writer};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};

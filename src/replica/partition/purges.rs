@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use super::Partition;
 use super::follow::{FetchPosition, log_at};
+use super::policy::PurgeLimit;
 use super::state::PartitionState;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::Instant;
 use ottla_base::reached;
+use ottla_storage::{LogCopy, Sequel};
 
 /// How long the ISR must have been complete. A replica that has just returned gets tombstones that
 /// have long expired, and would drop them before its consumers or its disk have seen them.
@@ -25,15 +27,14 @@ pub(super) struct CopySource {
 }
 
 impl Partition {
-    /// The brokers whose replicas may lack committed records.
-    pub(crate) fn replicas_out_of_sync(&self) -> Vec<BrokerId> {
-        self.with_state(|state, _| out_of_sync(state).collect())
-    }
-
-    /// Whether a pass of the cleaner that begins `now` may purge.
-    pub(crate) fn may_begin_purge(&self, now: Instant) -> bool {
+    /// How far a pass of the cleaner that begins `now` may purge.
+    pub(crate) fn purge_limit(&self, now: Instant) -> PurgeLimit {
         self.with_state(|state, _| {
-            may_purge(state) && state.last_out_of_sync.is_none_or(|at| at + SETTLING_TIME <= now)
+            let policy = state.policy(&self.config());
+            let limit =
+                policy.purge_limit(out_of_sync(state).collect(), state.tier.uploads.end_offset);
+            let is_settling = state.last_out_of_sync.is_some_and(|at| now < at + SETTLING_TIME);
+            if is_settling && limit.end_offset > 0 { PurgeLimit::NONE } else { limit }
         })
     }
 
@@ -48,7 +49,10 @@ impl Partition {
             let source = Some(CopySource { leader: state.role().partition.leader, purged_below });
             let is_same_source = state.copy_source == source;
             let Some(log) = log_at(state, position) else { return true };
-            if log.size_bytes() > 0 && !is_same_source {
+            // Another source may have purged other markers below the same offset.
+            let known_purges = if is_same_source { purged_below } else { 0 };
+            let copy = LogCopy { purged_below: known_purges, ..log.as_copy() };
+            if copy.completeness(Sequel::of_same_log(purged_below)).is_lacking() {
                 tracing::warn!(
                     partition = %self.name(), end = position.end_offset, purged_below,
                     "fetching the whole log anew, because the leader has compacted away tombstones \

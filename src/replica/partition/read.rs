@@ -14,9 +14,10 @@ use super::waiters::{WaitCondition, WaiterRegistration};
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::env::{Instant, try_lock};
+use ottla_base::reached;
 use ottla_config::is_throttled_replica;
 use ottla_metadata::BrokerRegistration;
-use ottla_storage::{AbortedTxn, Log, LogSlices, ReadPlan};
+use ottla_storage::{AbortedTxn, Log, LogCopy, LogSlices, ReadPlan, Reliance};
 
 /// How often a read is attempted if its segment keeps being deleted before it is opened.
 pub const READ_ATTEMPTS_MAX: usize = 4;
@@ -83,6 +84,8 @@ pub struct PartitionReadParams<'a> {
     pub max_bytes: usize,
     pub current_leader_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// What a follower's gaps have given way to, if that lies beyond its end.
+    pub reliance: Reliance,
     /// A follower's own high watermark if it wants to learn of a higher one at once, else the
     /// largest offset.
     pub high_watermark: Offset,
@@ -109,6 +112,8 @@ pub struct LogReadInfo {
     pub is_throttled: bool,
     /// See [`Log::purged_below`]. It is 0 unless another replica reads from an earlier offset.
     pub purged_below: Offset,
+    /// The same for [`Log::reliance`].
+    pub reliance: Reliance,
     /// The records are only in the bucket, so the log has no plan for them.
     pub is_evicted: bool,
 }
@@ -132,6 +137,7 @@ impl LogReadInfo {
             preferred_replica: None,
             is_throttled: false,
             purged_below: 0,
+            reliance: Reliance::NONE,
             is_evicted: false,
         }
     }
@@ -334,11 +340,13 @@ impl Partition {
         };
         let is_peer = matches!(reader, FetchReader::Follower(_) | FetchReader::Repair);
         let is_purged = is_peer && log.purged_below() > fetch_offset;
+        let may_have_gaps = is_peer && log.reliance().until > fetch_offset;
         let read = LogReadInfo {
             diverging_epoch: check_position(log, params, copied_below)?,
             preferred_replica,
             is_throttled,
             purged_below: if is_purged { log.purged_below() } else { 0 },
+            reliance: if may_have_gaps { log.reliance() } else { Reliance::NONE },
             is_evicted: fetch_offset < log.local_start_offset(),
             ..LogReadInfo::without_records(log, params, high_watermark)
         };
@@ -446,8 +454,27 @@ fn check_position(
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));
         }
+        if params.reliance.until > offset && !can_complete(log, params) {
+            return Ok(Some((last_fetched_epoch, offset)));
+        }
     }
     if offset > end { Err(out_of_range()) } else { Ok(None) }
+}
+
+/// Whether `log` has the records that a follower's gaps have given way to. An unclean election may have
+/// lost them, although the follower has nothing that `log` lacks.
+#[cold]
+fn can_complete(log: &Log, params: &PartitionReadParams<'_>) -> bool {
+    let copy = LogCopy {
+        start_offset: 0,
+        end_offset: params.fetch_offset,
+        relied_on_until: params.reliance.until,
+        // The follower itself judges whether it has missed a purge.
+        purged_below: Offset::MAX,
+    };
+    let is_lost = copy.completeness(log.as_sequel(params.reliance)).is_lacking();
+    reached!("follower that has relied on lost records", is_lost);
+    !is_lost
 }
 
 /// The most advanced follower in sync among `rack_brokers` that has `offset`.

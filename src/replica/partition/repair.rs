@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::Partition;
 use super::transition::Event;
 use ottla_base::common::{BrokerId, Offset};
-use ottla_config::BucketUse;
 use ottla_storage::{DeletedSegments, DiskError, SegmentCheck, SegmentRepair};
 
 #[derive(Default)]
@@ -80,11 +79,7 @@ impl Partition {
             let (in_sync, behind): (Vec<_>, Vec<_>) =
                 others.partition(|id| role.isr().contains(id));
             let replicas = in_sync.iter().chain(&behind).copied().map(RepairSource::Replica);
-            // A mirror's source may have cut records that its backup still has.
-            let config = self.config();
-            let has_bucket = config.is_in_bucket()
-                && config.bucket_use != BucketUse::ReadOnly
-                && !role.partition.is_closed();
+            let has_bucket = state.policy(&self.config()).repairs_from_bucket();
             RepairSources {
                 in_sync_count: in_sync.len(),
                 copies: replicas.chain(has_bucket.then_some(RepairSource::Bucket)).collect(),

@@ -69,16 +69,10 @@ impl Partition {
         now_ms: i64,
         expiry_ms: i64,
     ) -> Result<DeletedSegments, StorageError> {
-        let mut retention = Retention::total(&self.config());
         let _call = self.disk().begin_long_call();
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
-            if state.role().partition.is_closed()
-                || state.mirror().is_some()
-                || state.is_reconciling()
-            {
-                retention = Retention::UNLIMITED;
-            }
+            let mut retention = state.policy(&self.config()).retention();
             state.tier.expiry_ms = (retention != Retention::UNLIMITED).then_some(expiry_ms);
             let Some(log) = state.log_mut() else { return Ok(DeletedSegments::default()) };
             // Deleting a segment deletes all evicted records too, which may have later timestamps.

@@ -7,6 +7,7 @@ use super::followers::Followers;
 use super::future_log::FutureLog;
 use super::maintenance::{FlushRound, FlushScope};
 use super::mirror::{MirrorState, update_mirror_state};
+use super::policy::{LogPolicy, Writer};
 use super::purges::CopySource;
 use super::role::ReplicaRole;
 use super::slot::LogSlot;
@@ -95,6 +96,17 @@ impl PartitionState {
         matches!(self.duty, Duty::Lead(_))
     }
 
+    pub fn policy(&self, config: &TopicConfig) -> LogPolicy {
+        let mut policy = LogPolicy::new(config, &self.role.partition);
+        if self.mirror().is_some() {
+            // The copied transactions of an opened mirror have yet to be aborted.
+            policy.writer = Writer::Source;
+        } else if self.is_reconciling() && policy.writer == Writer::Clients {
+            policy.writer = Writer::Bucket;
+        }
+        policy
+    }
+
     pub fn is_reconciling(&self) -> bool {
         matches!(self.duty, Duty::Reconcile)
     }
@@ -123,6 +135,10 @@ impl PartitionState {
         };
         // The log may have been cut, and nothing has been purged of what it gets from now on.
         log.set_purged_below(log.purged_below().min(log.end_offset()));
+        // The leader of a mirror still gets the rest from its source.
+        if !self.role.partition.is_closed() {
+            log.give_up_missing_records();
+        }
         log.assign_epoch(self.role.leader_epoch);
         leader.epoch_start_offset = log.end_offset();
     }
@@ -142,6 +158,10 @@ impl PartitionState {
         invariant!(!self.is_leader() || self.damaged_from().is_none(), "a damaged replica leads");
         let has_followers = self.is_leader() && self.role.is_replicated();
         invariant!(self.followers().is_some() == has_followers, "the followers are not the role's");
+        let Some(log) = self.log() else { return };
+        let serves_clients = self.is_leader() && !self.role.partition.is_closed();
+        let is_complete = log.reliance().until <= log.end_offset();
+        invariant!(!serves_clients || is_complete, "a leader awaits records that it has relied on");
     }
 
     pub fn install_log(&mut self, log: Box<Log>) {

@@ -6,18 +6,17 @@
 use std::sync::Arc;
 
 use super::Partition;
-use super::follow::{FetchPosition, fetch_position, log_at};
+use super::follow::{FetchPosition, fetch_position};
 use super::read::{FetchReader, PartitionReadParams};
-use super::retention::Retention;
 use super::role::ReplicaRole;
 use super::state::{PartitionState, last_stable_offset};
 use super::transition::Event;
 use crate::error::ReplicaError;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::reached;
-use ottla_config::{BucketUse, TopicConfig};
+use ottla_config::{BucketMode, BucketUse, TopicConfig};
 use ottla_remote::Compaction;
-use ottla_storage::{DiskError, LocalBase, Log};
+use ottla_storage::{DiskError, Log};
 
 #[derive(Default)]
 pub(super) struct TierState {
@@ -26,8 +25,6 @@ pub(super) struct TierState {
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
-    /// See [`cleaned_end`].
-    unrecorded_pass_end: Option<Offset>,
 }
 
 /// Whether `log` lacks records that the bucket had when the cluster was restored.
@@ -45,7 +42,7 @@ pub(super) fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
 /// What a leader needs to know of the bucket for its followers and its cleaner.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Uploads {
-    end_offset: Offset,
+    pub end_offset: Offset,
     /// `follower.fetch.last.tiered.offset.enable` (KIP-1023)
     are_skipped: bool,
 }
@@ -53,7 +50,6 @@ pub(super) struct Uploads {
 impl TierState {
     pub fn begin_epoch(&mut self) {
         self.uploads = Uploads::default();
-        self.unrecorded_pass_end = None;
     }
 }
 
@@ -93,21 +89,6 @@ fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
     })
 }
 
-/// The records of a leader below this may have displaced earlier ones in passes that are over.
-///
-/// A log does not record how far an interrupted pass came, nor a pass over the log that it copied.
-/// A leader assumes the worst once, so that its uploads can get past that offset.
-fn cleaned_end(state: &mut PartitionState, config: &TopicConfig) -> Option<Offset> {
-    term_of(state, config).filter(|it| it.duty == BucketDuty::Lead)?;
-    let high_watermark = state.high_watermark();
-    let log = state.log_mut()?;
-    let (recorded_end, end_offset) = (log.first_dirty_offset(), log.end_offset());
-    // After a restart, the stable offset may be lower than the cleaner saw it.
-    let worst_end = last_stable_offset(log, high_watermark).max(log.active_base_offset());
-    let unrecorded_end = *state.tier.unrecorded_pass_end.get_or_insert(worst_end);
-    Some(unrecorded_end.max(recorded_end).min(end_offset))
-}
-
 /// How far a log may be uploaded and evicted, whatever the bucket has.
 #[derive(Debug, Clone, Copy)]
 pub struct TierStatus {
@@ -121,8 +102,9 @@ pub struct TierStatus {
     pub has_retention_check: bool,
     /// Only a backed-up log that is or was compacted has this.
     pub compaction: Option<Compaction>,
-    /// The records below this may have displaced earlier ones.
-    pub cleaned_end: Offset,
+    /// See [`Log::reliance`].
+    pub relied_on_until: Offset,
+    pub high_watermark: Offset,
     pub is_corrupt: bool,
     /// See [`ReplicaRole::copied_epochs_end`].
     pub copied_epochs_end: LeaderEpoch,
@@ -133,40 +115,10 @@ fn backed_up_compaction(log: &Log, config: &TopicConfig) -> Option<Compaction> {
         first_dirty_offset: log.first_dirty_offset(),
         purged_below: log.purged_below(),
     };
-    let is_compacted = config.cleanup_policy.compact || compaction != Compaction::default();
-    (is_compacted && config.is_backed_up()).then_some(compaction)
-}
-
-/// Also evicts corrupt segments, whose records the bucket has intact.
-fn evictable_end(
-    log: &Log,
-    config: &TopicConfig,
-    stable_offset: Offset,
-    now_ms: i64,
-) -> Result<Offset, DiskError> {
-    let retention = Retention {
-        bytes: config.effective_local_retention_bytes(),
-        ms: config.effective_local_retention_ms(),
-    };
-    let corrupt_end = log.corrupt_segments().last().and_then(|base| {
-        let segment = log.segments().into_iter().find(|it| it.base_offset == *base)?;
-        Some(segment.next_base_offset.min(stable_offset))
-    });
-    Ok(retention.exceeded_until(log, stable_offset, now_ms)?.max(corrupt_end).unwrap_or(0))
-}
-
-fn uploadable_end(
-    log: &Log,
-    config: &TopicConfig,
-    stable_offset: Offset,
-    now_ms: i64,
-) -> Result<Offset, DiskError> {
-    let lag =
-        Retention { bytes: config.effective_copy_lag_bytes(), ms: config.effective_copy_lag_ms() };
-    if lag.bytes == 0 || lag.ms == 0 {
-        return Ok(stable_offset);
-    }
-    Ok(lag.exceeded_until(log, stable_offset, now_ms)?.unwrap_or(0))
+    let is_compacted = config.cleanup_policy.compact
+        || compaction != Compaction::default()
+        || log.reliance().until > 0;
+    (is_compacted && config.bucket_mode() == BucketMode::Backup).then_some(compaction)
 }
 
 impl Partition {
@@ -175,12 +127,11 @@ impl Partition {
     pub(crate) fn tier_term(&self) -> Option<Term> {
         let config = self.config();
         self.with_state(|state, _| {
-            let is_tiered = config.remote_storage_enable || state.log()?.history().is_some();
+            let mode = config.bucket_mode();
+            let is_tiered = mode.is_tiered() || state.log()?.history().is_some();
             term_of(state, &config).filter(|term| match term.duty {
                 BucketDuty::Follow | BucketDuty::Read => is_tiered,
-                BucketDuty::Lead => {
-                    is_tiered || config.is_backed_up() || config.remote_log_delete_on_disable
-                }
+                BucketDuty::Lead => is_tiered || mode != BucketMode::Off,
                 BucketDuty::Reconcile => true,
             })
         })
@@ -212,7 +163,6 @@ impl Partition {
         })
     }
 
-    /// On a disk that `is_crowded`, no segment waits for the local retention or the copy lag.
     pub(crate) fn tier_status(
         &self,
         term: Term,
@@ -224,60 +174,29 @@ impl Partition {
             let is_in_term = term_of(state, &config) == Some(term);
             let Some(log) = state.log().filter(|_| is_in_term) else { return Ok(None) };
             let compaction = backed_up_compaction(log, &config);
-            let cleaned_end = compaction.and_then(|_| cleaned_end(state, &config)).unwrap_or(0);
+            let policy = state.policy(&config);
             let has_retention_check = state.tier.expiry_ms.is_some();
             let copied_epochs_end = state.role().copied_epochs_end();
             let high_watermark = state.high_watermark();
             let log = state.log_mut().expect("a term has a log");
             let stable_offset = last_stable_offset(log, high_watermark);
-            let (uploadable_end, evictable_end) = if config.is_backed_up() {
-                (stable_offset, 0)
-            } else if !config.remote_storage_enable || config.remote_log_copy_disable {
-                (0, 0)
-            } else if is_crowded {
-                (stable_offset, stable_offset)
-            } else {
-                (
-                    uploadable_end(log, &config, stable_offset, now_ms)?,
-                    evictable_end(log, &config, stable_offset, now_ms)?,
-                )
-            };
+            let limits = policy.bucket_limits(log, stable_offset, now_ms, is_crowded)?;
             Ok(Some(TierStatus {
                 compaction,
-                cleaned_end,
+                relied_on_until: log.reliance().until,
+                high_watermark,
                 is_corrupt: compaction.is_some() && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
                 end_offset: log.end_offset(),
-                uploadable_end: uploadable_end.max(evictable_end),
-                evictable_end,
+                uploadable_end: limits.uploadable_end,
+                evictable_end: limits.evictable_end,
                 copied_epochs_end,
                 active_base: log.active_base_offset(),
                 is_adopted: log.history().is_some(),
                 has_retention_check: has_retention_check && log.has_evicted_records(),
             }))
         })
-    }
-
-    /// A pass that is interrupted, or whose offset map is full, changes records beyond the end that it stores.
-    pub(crate) fn note_pass_range(&self, end_offset: Offset) {
-        self.with_state(|state, _| {
-            if let Some(end) = &mut state.tier.unrecorded_pass_end {
-                *end = end_offset.max(*end);
-            }
-        });
-    }
-
-    /// A sole replica fills a hole from its backup, whose keys would return without their tombstones.
-    pub(crate) fn backup_lacks_tombstones(&self) -> bool {
-        let config = self.config();
-        config.is_backed_up()
-            && self.with_state(|state, _| {
-                !state.role().is_replicated()
-                    && state.mirror().is_none()
-                    && cleaned_end(state, &config)
-                        .is_none_or(|end| state.tier.uploads.end_offset < end)
-            })
     }
 
     pub(crate) fn take_retention_check(&self) -> Option<i64> {
@@ -324,33 +243,6 @@ impl Partition {
     pub(crate) fn reconciling_position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
         self.with_state(|state, _| {
             fetch_position(state).filter(|it| it.leader_epoch == epoch && state.is_reconciling())
-        })
-    }
-
-    /// Marks a damaged log as damaged from its start, and stores that.
-    pub(crate) fn widen_damage(&self) -> Result<(), DiskError> {
-        self.with_state(|state, _| state.set_damaged_from(state.damaged_from().and(Some(0))));
-        self.store_state()
-    }
-
-    /// See [`Log::skip_to`]. Does nothing if the replica has left `position`.
-    pub(crate) fn skip_to(
-        &self,
-        position: FetchPosition,
-        base: &LocalBase,
-        now_ms: i64,
-    ) -> Result<(), DiskError> {
-        let _call = self.disk().begin_long_call();
-        self.with_state(|state, wakeups| {
-            let Some(log) = log_at(state, position) else { return Ok(()) };
-            let result = log.skip_to(base, now_ms);
-            let (from, to) = (position.end_offset, log.end_offset());
-            tracing::info!(partition = %self.name(), from, to, "the log goes on after records that the bucket has");
-            reached!("skip of evicted records");
-            state.set_high_watermark(to);
-            state.set_damaged_from(state.damaged_from().and(Some(to)));
-            state.waiters_mut().wake_all(wakeups);
-            result
         })
     }
 

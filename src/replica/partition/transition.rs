@@ -99,7 +99,7 @@ impl Partition {
             }
             Event::LogCreated(log) => state.install_log(log),
             Event::LogGivenUp => {
-                let is_damaged = damaged_from.is_some() || self.config().is_in_bucket();
+                let is_damaged = damaged_from.is_some() || self.config().bucket_mode().has_copy();
                 state.high_watermark = 0;
                 state.slot = LogSlot::Wanted { is_damaged };
             }
@@ -127,7 +127,7 @@ impl Partition {
         let is_uncleanly_elected = role.is_elected
             && state.role.directory_id == LOST_DIRECTORY_ID
             && role.directory_id.is_nil();
-        let has_other_copy = role.is_replicated() || self.config().is_in_bucket();
+        let has_other_copy = role.is_replicated() || self.config().bucket_mode().has_copy();
         if is_uncleanly_elected || !has_other_copy {
             state.slot.set_damaged_from(None);
         }
@@ -156,7 +156,7 @@ impl Partition {
             role.partition.is_recovering && (role.is_replicated() || old_role.is_replicated());
         let bucket = if is_new_leader && is_behind_restore(state.log(), role) {
             BucketLead::MaybeAhead
-        } else if !self.config().is_in_bucket() {
+        } else if !self.config().bucket_mode().has_copy() {
             BucketLead::NoBucket
         } else if suspects_bucket || (is_new_leader && is_unclean) {
             BucketLead::MaybeAhead

@@ -11,6 +11,7 @@ use crate::partition::TierStatus;
 use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_remote::{Manifest, ManifestChange};
+use ottla_storage::{Completeness, LogCopy, Sequel};
 
 const MARKER_POLL: Duration = Duration::from_secs(1);
 
@@ -31,10 +32,12 @@ impl RemoteStorage {
     }
 }
 
-/// A restore aborts a transaction without its marker, whose records may have displaced others below
-/// `cleaned_end`. Such a manifest must not land.
-fn lacks_markers(change: &ManifestChange<'_>, cleaned_end: Offset) -> bool {
-    change.manifest().has_open_txn_below(cleaned_end)
+/// What the bucket would be with the log's records below `end_offset`, as they were before `status`.
+fn completeness(manifest: &Manifest, end_offset: Offset, status: &TierStatus) -> Completeness {
+    let Manifest { start_offset, compaction, .. } = *manifest;
+    let relied_on_until = status.relied_on_until;
+    let purged_below = compaction.purged_below;
+    LogCopy { start_offset, end_offset, relied_on_until, purged_below }.completeness(Sequel::NONE)
 }
 
 impl Job<'_> {
@@ -44,13 +47,16 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         status: TierStatus,
     ) -> Result<(), TierError> {
-        let is_torn = status.uploadable_end < status.cleaned_end
-            || lock(&self.log.progress).torn_end == Some(status.uploadable_end);
-        if status.compaction.is_some() && is_torn {
+        let is_replaced = self.storage.is_replacement_due(self.log, change.manifest(), &status);
+        // A replacement keeps the cleaner away while it waits for open transactions, so it cannot starve.
+        let reach = if is_replaced { status.high_watermark } else { status.uploadable_end };
+        if status.compaction.is_some()
+            && completeness(change.manifest(), reach, &status).is_lacking()
+        {
             change.abandon();
             return Err(TierError::Postponed);
         }
-        let result = if self.storage.is_replacement_due(self.log, change.manifest(), &status) {
+        let result = if is_replaced {
             self.replace_chunks(change).await
         } else if status.compaction.is_some() {
             self.extend_chunks(change, status).await
@@ -69,7 +75,7 @@ impl Job<'_> {
             self.storage.replacement_permits.try_acquire().map_err(|_| TierError::Postponed)?;
         // This keeps the cleaner away.
         let _permit = self.log.partition.try_rewrite().ok_or(TierError::Postponed)?;
-        let status = self.status().await?;
+        let mut status = self.status().await?;
         let mut compaction = status.compaction.ok_or(TierError::Postponed)?;
         // This leader may have purged less than the one before it, whose chunks a replica may have.
         compaction.purged_below =
@@ -77,12 +83,11 @@ impl Job<'_> {
         let bucket_end = change.manifest().end_offset;
         change.begin_anew(change.manifest().start_offset, compaction).await?;
         self.upload_all(change, status.uploadable_end).await?;
-        while change.manifest().end_offset < status.end_offset
-            && lacks_markers(change, status.cleaned_end)
-        {
+        while completeness(change.manifest(), status.uploadable_end, &status).is_lacking() {
             self.storage.env.clock.sleep(MARKER_POLL).await;
-            let status = Some(self.status().await?).filter(|it| it.compaction.is_some());
-            self.upload_all(change, status.ok_or(TierError::Postponed)?.uploadable_end).await?;
+            status = self.status().await?;
+            status.compaction.ok_or(TierError::Postponed)?;
+            self.upload_all(change, status.uploadable_end).await?;
         }
         reached!("upload of a whole compacted log");
         if change.manifest().end_offset < bucket_end {
@@ -99,35 +104,33 @@ impl Job<'_> {
     ) -> Result<(), TierError> {
         let Manifest { end_offset, compaction, .. } = *change.manifest();
         // A small last chunk is read again.
-        let first_offset = change.manifest().last_chunk().map_or(end_offset, |it| it.base_offset);
-        let purged_below_max = compaction.purged_below.max(first_offset);
-        let mut until = end_offset;
-        let mut cleaned_end = 0;
-        let mut needed_end = status.uploadable_end;
+        let end_offset = change.manifest().last_chunk().map_or(end_offset, |it| it.base_offset);
+        // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
+        let kept = LogCopy {
+            start_offset: Offset::MIN,
+            end_offset,
+            relied_on_until: 0,
+            purged_below: compaction.purged_below,
+        };
+        let mut until = None;
         loop {
-            if status.compaction.is_none_or(|it| it.purged_below > purged_below_max) {
+            let purged_below = status.compaction.ok_or(TierError::Postponed)?.purged_below;
+            if kept.completeness(Sequel::of_same_log(purged_below)).is_lacking() {
                 return Err(TierError::Postponed);
             }
-            if until >= needed_end {
-                // A later upload includes the markers.
-                let is_torn = |end| end > first_offset && lacks_markers(change, end);
-                if !is_torn(cleaned_end) {
-                    return Ok(());
-                }
+            // A pass stores what it relies on before it changes a record.
+            let is_lacking = |end| completeness(change.manifest(), end, &status).is_lacking();
+            if until.is_some_and(|end| !is_lacking(end)) {
+                return Ok(());
+            }
+            if is_lacking(status.uploadable_end) {
                 reached!("upload that lacks markers");
-                // A pass that is under way may end earlier than was assumed.
-                lock(&self.log.progress).torn_end = is_torn(status.cleaned_end).then_some(until);
                 return Err(TierError::Postponed);
             }
-            until = status.uploadable_end;
-            self.upload_all(change, until).await?;
-            let is_in_pass = self.log.partition.is_rewriting();
-            reached!("upload inside a pass", is_in_pass);
+            until = Some(status.uploadable_end);
+            self.upload_all(change, status.uploadable_end).await?;
+            reached!("upload inside a pass", self.log.partition.is_rewriting());
             status = self.status().await?;
-            let pass_end = if is_in_pass { status.active_base } else { 0 };
-            cleaned_end = status.cleaned_end.max(pass_end);
-            // Records may have given way to any in a sealed segment.
-            needed_end = status.active_base.min(status.uploadable_end);
         }
     }
 

@@ -80,7 +80,9 @@ impl RemoteStorage {
 
     fn uploading_logs(&self) -> Vec<Arc<RemoteLog>> {
         let mut logs = Vec::from_iter(lock(&self.logs).values().cloned());
-        logs.retain(|it| it.term.duty == BucketDuty::Lead && it.partition.config().is_in_bucket());
+        logs.retain(|it| {
+            it.term.duty == BucketDuty::Lead && it.partition.config().bucket_mode().has_copy()
+        });
         logs
     }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::schedule::is_leaving_bucket;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{BucketDuty, FlushScope, TierStatus};
 use ottla_base::common::RetryBackoff;
 use ottla_base::reached;
+use ottla_config::BucketMode;
 use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
@@ -21,6 +21,12 @@ pub(super) enum Urgency {
     CrowdedDisk,
     /// A test pretends that this many milliseconds have passed.
     Ahead(i64),
+}
+
+impl Urgency {
+    fn ahead_ms(self) -> i64 {
+        if let Self::Ahead(ms) = self { ms } else { 0 }
+    }
 }
 
 pub(super) struct Job<'a> {
@@ -56,7 +62,7 @@ impl Job<'_> {
         if log.term.duty == BucketDuty::Reconcile {
             return self.reconcile(change).await;
         }
-        if is_leaving_bucket(&log.partition.config()) && !self.status().await?.is_adopted {
+        if log.mode() == BucketMode::Leaving && !self.status().await?.is_adopted {
             return self.finish_deletion(&mut change).await.map(|()| false);
         }
         self.replace_backup_of_cut_mirror(&mut change).await?;
@@ -70,8 +76,7 @@ impl Job<'_> {
 
     pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
         let (partition, term) = (self.log.partition.clone(), self.log.term);
-        let ahead_ms = if let Urgency::Ahead(ms) = self.urgency { ms } else { 0 };
-        let now_ms = self.storage.env.clock.wall_ms().saturating_add(ahead_ms);
+        let now_ms = self.storage.env.clock.wall_ms().saturating_add(self.urgency.ahead_ms());
         let is_crowded = self.urgency == Urgency::CrowdedDisk;
         let status = self.storage.on_disk(partition.dir_index(), move || {
             partition.tier_status(term, now_ms, is_crowded)
@@ -90,7 +95,7 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
         let (partition, manifest) = (&self.log.partition, change.landed().clone());
-        if !partition.config().is_backed_up() || !self.was_mirror_since(&manifest).await? {
+        if self.log.mode() != BucketMode::Backup || !self.was_mirror_since(&manifest).await? {
             return Ok(());
         }
         let start = self.storage.with_log(self.log, move |log, _| {
@@ -114,7 +119,7 @@ impl Job<'_> {
 
     async fn check_agreement(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
         let (manifest, bucket_end) = (manifest.clone(), manifest.end_offset);
-        if is_leaving_bucket(&self.log.partition.config()) {
+        if self.log.mode() == BucketMode::Leaving {
             return Ok(());
         }
         let problem = self.storage.with_log(self.log, move |log, _| {
@@ -141,7 +146,7 @@ impl Job<'_> {
     pub(super) async fn adopt(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
         self.log.replace_manifest(manifest.clone());
         let manifest = manifest.clone();
-        let is_enabled = self.log.partition.config().remote_storage_enable;
+        let is_enabled = self.log.mode().is_tiered();
         let adoption = self.storage.with_log(self.log, move |log, stable_offset| {
             // An empty manifest may be left from an earlier time of tiering.
             let limit = if manifest.is_empty() { log.local_start_offset() } else { stable_offset };
@@ -185,10 +190,10 @@ impl Job<'_> {
         let has_evicted = status.start_offset < status.local_start;
         let config = Arc::clone(&log.partition.config());
         // Any replica may be the leader that has to finish the deletion.
-        if !config.remote_storage_enable
+        if !config.bucket_mode().is_tiered()
             && status.is_adopted
             && !has_evicted
-            && (config.is_backed_up()
+            && (config.bucket_mode() == BucketMode::Backup
                 || (manifest.is_empty() && !log.folder.has_orphans(&manifest).await?))
         {
             self.flush(Log::has_flushed_start).await?;

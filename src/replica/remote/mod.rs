@@ -3,7 +3,7 @@
 //! - `schedule.rs` looks at each directory's replicas every second, and starts a `job.rs` for those
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
-//!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`).
+//!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`, `stand_in.rs`).
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
 //!   only opened the bucket needs no token, because its jobs change nothing but its own logs.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
@@ -11,7 +11,7 @@
 //! - `gauges.rs` has the metrics, and the sizes for the console.
 //!
 //! # Invariants
-//! - Only flushed records below the last stable offset are uploaded. The exception is a sole replica with
+//! - Only flushed records below the last stable offset are uploaded. The exception is an elected replica with
 //!   a hole, which uploads its whole tail before it downloads the log again.
 //! - A replica evicts only what a manifest that it has just read or written has, with the same epochs.
 
@@ -25,6 +25,7 @@ mod reads;
 mod reconcile;
 mod repair;
 mod schedule;
+mod stand_in;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -51,7 +52,7 @@ use crate::topics::TopicTable;
 use ottla_base::common::{Offset, TopicId, lock};
 use ottla_base::env::Env;
 use ottla_base::telemetry::RateLimit;
-use ottla_config::BrokerConfig;
+use ottla_config::{BrokerConfig, BucketMode};
 use ottla_metadata::Publisher;
 use ottla_remote::{Bucket, Manifest, PartitionFolder, RemoteError};
 use ottla_storage::{DiskError, Log};
@@ -112,6 +113,10 @@ struct RemoteLog {
 }
 
 impl RemoteLog {
+    fn mode(&self) -> BucketMode {
+        self.partition.config().bucket_mode()
+    }
+
     fn manifest(&self) -> Option<Arc<Manifest>> {
         lock(&self.manifest).clone()
     }

@@ -265,7 +265,7 @@ impl RemoteStorage {
             self.retry(&log, |is_suspect| self.manifest_until(&log, local_start, is_suspect));
         let timestamp = match spec {
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload
-                if partition.config().remote_storage_enable =>
+                if partition.config().bucket_mode().is_tiered() =>
             {
                 let manifest = manifest.await?;
                 return partition.with_log(|log| upload_offset(log, &manifest, spec));

@@ -13,8 +13,10 @@ use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::reached;
+use ottla_config::BucketMode;
+use ottla_metadata::is_internal_topic;
 use ottla_remote::{Manifest, ManifestChange, RemoteError};
-use ottla_storage::{History, LocalBase, Log};
+use ottla_storage::{Completeness, History, LocalBase, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
 fn common_end(log: &Log, manifest: &Manifest) -> Offset {
@@ -29,13 +31,46 @@ fn common_end(log: &Log, manifest: &Manifest) -> Offset {
     0
 }
 
-/// Where a damaged log lacks records before its end, if the bucket has all from there on or can get them.
+/// What the bucket can add to a log that has relied on `reliance`.
+fn bucket_sequel(manifest: &Manifest, reliance: Reliance) -> Sequel {
+    let Reliance { until, epoch } = reliance;
+    let has_all = until <= manifest.end_offset
+        && epoch.is_some()
+        && manifest.epoch_for_offset(until - 1) == epoch;
+    Sequel {
+        end_offset: if has_all { until } else { 0 },
+        purged_below: manifest.compaction.purged_below,
+    }
+}
+
+/// From where the log lacks records before its end that the bucket may have. One that has relied on
+/// records which neither has may lack any.
 fn fillable_hole(log: &Log, manifest: &Manifest) -> Option<Offset> {
-    let from = log.damaged_from().filter(|it| *it < log.end_offset().min(manifest.end_offset))?;
-    // A compacted log cannot tell where its hole is, and says 0.
-    let has_more =
-        from == 0 || from >= log.start_offset() || manifest.start_offset < log.start_offset();
-    (has_more && log.start_offset() <= manifest.end_offset).then_some(from)
+    let completeness = log.as_copy().completeness(bucket_sequel(manifest, log.reliance()));
+    let from = if completeness == Completeness::LacksValues { 0 } else { log.damaged_from()? };
+    let overlaps = !manifest.is_empty() && log.start_offset() <= manifest.end_offset;
+    (overlaps && from < log.end_offset().min(manifest.end_offset)).then_some(from)
+}
+
+/// Whether deleted keys would return if the bucket's records were continued with the log's.
+fn has_purged_beyond(log: &Log, manifest: &Manifest) -> bool {
+    let Manifest { start_offset, end_offset, compaction, .. } = *manifest;
+    let copy = LogCopy {
+        start_offset,
+        end_offset,
+        relied_on_until: 0,
+        purged_below: compaction.purged_below,
+    };
+    copy.completeness(Sequel::of_same_log(log.purged_below())).is_lacking()
+}
+
+/// The records below this were deleted on purpose, which the bucket may not have heard of.
+fn deleted_end(log: &Log, manifest: &Manifest) -> Offset {
+    let start_offset = log.start_offset().min(log.damaged_from().unwrap_or(Offset::MAX));
+    let common_end = common_end(log, manifest);
+    let has_diverged =
+        log.last_epoch().is_some() && common_end < log.end_offset().min(manifest.end_offset);
+    if has_diverged { start_offset.min(common_end) } else { start_offset }
 }
 
 /// Whether a later leader than the bucket's has gone on with other records, as while the backup was off.
@@ -49,14 +84,19 @@ fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest) -> bool {
     from < stable_offset && !continues(log, manifest)
 }
 
-/// What `log` can keep. If either side has compacted beyond that, keys would vanish or return.
-fn usable_end(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> Offset {
+/// What `log` can keep, and why it has to give up the rest.
+fn plan_truncation(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> (Offset, Truncation) {
     let common_end = common_end(log, manifest);
-    let end = common_end.min(hole.unwrap_or(Offset::MAX));
-    let misses_tombstones = manifest.compaction.purged_below > end.max(log.purged_below());
-    // The records between a hole and the common end come back from the bucket.
-    let loses_keys = common_end < log.end_offset() && log.may_have_displaced_records();
-    if misses_tombstones || loses_keys || log.first_dirty_offset() > end { 0 } else { end }
+    let kept = log.as_copy().below(common_end.min(hole.unwrap_or(Offset::MAX)));
+    // The bucket may have got what follows a hole from this very log.
+    let reliance = if hole.is_some() { Reliance::NONE } else { log.reliance() };
+    let is_lacking = kept.completeness(bucket_sequel(manifest, reliance)).is_lacking();
+    let offset = if is_lacking { 0 } else { kept.end_offset };
+    if common_end < log.end_offset() {
+        (offset, Truncation::DivergedAt(offset))
+    } else {
+        (offset, Truncation::Refetch(offset))
+    }
 }
 
 impl Job<'_> {
@@ -67,7 +107,7 @@ impl Job<'_> {
     ) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
         let (manifest, partition) = (change.landed().clone(), log.partition.clone());
-        let is_backed_up = partition.config().is_backed_up();
+        let is_backed_up = log.mode() == BucketMode::Backup;
         let compared = manifest.clone();
         let may_be_cut = self.was_mirror_since(&manifest).await?;
         let is_newer = storage.with_log(log, move |log, stable_offset| {
@@ -80,44 +120,50 @@ impl Job<'_> {
         }
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
         storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
+        let hole = if is_backed_up { self.find_hole(&mut change).await? } else { None };
+        let compared = change.manifest().clone();
         let comparison = storage.with_log(log, move |log, _| {
-            let hole = fillable_hole(log, &manifest).filter(|_| is_backed_up);
-            Ok((continues(log, &manifest).then(|| log.end_offset()), hole))
+            Ok((continues(log, &compared), deleted_end(log, &compared)))
         });
-        let (own_end, mut hole) = comparison.await?;
-        // Filling a hole replaces all after it, so the bucket must have that first.
-        if let Some(end_offset) = own_end.filter(|_| hole.is_some()) {
-            match self.upload_all(&mut change, end_offset).await {
-                Err(TierError::Disk(error)) if error.is_corruption() => {
-                    change.abandon();
-                    hole = None;
-                }
-                result => result?,
-            }
-        }
-        if own_end.is_none() || hole.is_some() {
-            if is_backed_up && self.may_have_lost_commit(change.manifest()).await? {
-                reached!("commit marker lost to damage");
-                // This is stored first, because the manifest shows the transactions only until the swap.
-                let partition = log.partition.clone();
-                storage.on_disk(partition.dir_index(), move || partition.widen_damage()).await?;
-                hole = Some(0);
-            }
+        let (is_continued, deleted_end) = comparison.await?;
+        if !is_continued || hole.is_some() {
             reached!("hole filled from the bucket", hole.is_some());
+            // The records that have replaced a coordinator's deleted ones may be among the lost.
+            if is_backed_up && !is_internal_topic(&log.partition.topic) {
+                change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
+            }
             change.abort_open_txns().await?;
         }
         change.swap().await?;
         self.catch_up(change.landed(), hole).await
     }
 
-    /// Whether damage may have taken the marker of a transaction that is open in `manifest`, after
-    /// its records had displaced others. If it is aborted, only the bucket has the values that count.
-    async fn may_have_lost_commit(&self, manifest: &Manifest) -> Result<bool, TierError> {
-        let suspect_end = self.storage.with_log(self.log, |log, _| {
-            let is_suspect = log.damaged_from().is_some() && log.may_have_displaced_records();
-            Ok(is_suspect.then(|| log.end_offset()))
+    /// Returns from where the log is to be filled from its backup. That replaces all later records, so
+    /// `change` gets those that only the log has.
+    async fn find_hole(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<Option<Offset>, TierError> {
+        let manifest = change.landed().clone();
+        let comparison = self.storage.with_log(self.log, move |log, _| {
+            let hole = fillable_hole(log, &manifest);
+            Ok(match hole {
+                Some(_) if !continues(log, &manifest) => (hole, None),
+                Some(_) if !has_purged_beyond(log, &manifest) => (hole, Some(log.end_offset())),
+                // A repair must not cost the later records. After an election, the complete copy wins.
+                Some(_) if log.damaged_from().is_none() => (hole, None),
+                _ => (None, None),
+            })
         });
-        Ok(suspect_end.await?.is_some_and(|end| manifest.has_open_txn_below(end)))
+        let (hole, own_end) = comparison.await?;
+        let Some(end_offset) = own_end else { return Ok(hole) };
+        match self.upload_all(change, end_offset).await {
+            Err(TierError::Disk(error)) if error.is_corruption() => {
+                change.abandon();
+                Ok(None)
+            }
+            result => result.map(|()| hole),
+        }
     }
 
     /// Like [`Self::reconcile`], but it changes only the log.
@@ -129,20 +175,23 @@ impl Job<'_> {
         let compared = manifest.clone();
         let comparison = self.storage.with_log(self.log, move |log, _| {
             Ok((hole.is_some() || !continues(log, &compared)).then(|| {
-                (log.history().map_or(0, |it| it.start_offset), usable_end(log, &compared, hole))
+                (
+                    log.history().map_or(0, |it| it.start_offset),
+                    plan_truncation(log, &compared, hole),
+                )
             }))
         });
-        let Some((own_start, usable_end)) = comparison.await? else {
+        let Some((own_start, (usable_end, truncation))) = comparison.await? else {
             self.adopt(manifest).await?;
             return self.lead_when_flushed(manifest.end_offset).await.map(|()| false);
         };
         let mut history = history_of(manifest);
         history.start_offset = history.start_offset.max(own_start.min(usable_end));
-        let is_tiered = self.log.partition.config().remote_storage_enable;
+        let is_tiered = self.log.mode().is_tiered();
         let position = self.position().await?;
         let is_blank = position.end_offset == history.start_offset && position.last_epoch.is_none();
         if usable_end < position.end_offset && !is_blank {
-            self.cut(position, usable_end).await?;
+            self.cut(position, truncation).await?;
         }
         if is_tiered {
             self.skip_to(history, manifest).await?;
@@ -154,22 +203,16 @@ impl Job<'_> {
         self.download(manifest).await
     }
 
-    async fn cut(&self, position: FetchPosition, offset: Offset) -> Result<(), TierError> {
-        let (partition, truncation) = (self.log.partition.clone(), Truncation::To(offset));
-        self.storage
-            .follower
-            .truncate(vec![PendingTruncation { partition, position, truncation }])
-            .await;
-        if offset < self.position().await?.end_offset { Err(TierError::Postponed) } else { Ok(()) }
+    async fn cut(&self, position: FetchPosition, truncation: Truncation) -> Result<(), TierError> {
+        let pending =
+            PendingTruncation { partition: self.log.partition.clone(), position, truncation };
+        let is_done = self.storage.follower.truncate(vec![pending]).await;
+        if is_done { Ok(()) } else { Err(TierError::Postponed) }
     }
 
     async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
         let base = LocalBase::without_producers(history, manifest.epochs());
-        let (partition, now_ms) = (self.log.partition.clone(), self.storage.env.clock.wall_ms());
-        let position = self.position().await?;
-        self.storage
-            .on_disk(partition.dir_index(), move || partition.skip_to(position, &base, now_ms))
-            .await
+        self.cut(self.position().await?, Truncation::Skip(base)).await
     }
 
     /// Returns whether more is to be downloaded, after other partitions have had their turn.
@@ -184,14 +227,14 @@ impl Job<'_> {
         preparation.await?;
         for _ in 0..CHUNKS_PER_SWAP_MAX {
             let offset = self.position().await?.end_offset;
-            if let Some(entry) = log.folder.find_chunk(manifest, offset, i64::MIN).await? {
-                let size_bytes = storage.chunk_bytes.min(entry.size_bytes as usize);
-                let _memory = storage.upload_memory.acquire_many(size_bytes as u32).await;
-                self.append(log.folder.read(manifest, &entry).await?.batches, manifest).await?;
-                storage.count(&log.partition, |counts| {
-                    counts.fetch_requests += 1;
-                    counts.fetch_bytes += entry.size_bytes;
-                });
+            match self.download_chunk(manifest, offset).await {
+                Err(TierError::Remote(
+                    loss @ (RemoteError::Missing(_) | RemoteError::Unreadable { .. }),
+                )) => {
+                    self.append(self.stand_in_for_chunk(manifest, offset, loss).await?, manifest)
+                        .await?;
+                }
+                result => result?,
             }
             match self.position().await?.end_offset {
                 end if end >= manifest.end_offset => {
@@ -203,6 +246,21 @@ impl Job<'_> {
             }
         }
         Ok(true)
+    }
+
+    async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        let Some(entry) = log.folder.find_chunk(manifest, offset, i64::MIN).await? else {
+            return Ok(());
+        };
+        let size_bytes = storage.chunk_bytes.min(entry.size_bytes as usize);
+        let _memory = storage.upload_memory.acquire_many(size_bytes as u32).await;
+        self.append(log.folder.read(manifest, &entry).await?.batches, manifest).await?;
+        storage.count(&log.partition, |counts| {
+            counts.fetch_requests += 1;
+            counts.fetch_bytes += entry.size_bytes;
+        });
+        Ok(())
     }
 
     async fn finish_download(&self, manifest: &Manifest) -> Result<(), TierError> {
@@ -218,8 +276,11 @@ impl Job<'_> {
         let Manifest { start_offset, end_offset: high_watermark, .. } = *manifest;
         let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
         let position = self.position().await?;
+        // Only a complete copy is published, so it has all that it has relied on.
+        let reliance = Reliance { until: manifest.end_offset, epoch: manifest.last_epoch() };
         let appending = storage.on_disk(partition.dir_index(), move || {
-            let records = LeaderRecords { batches: &batches, high_watermark, start_offset };
+            let records =
+                LeaderRecords { batches: &batches, high_watermark, start_offset, reliance };
             partition.append_replicated(position, &records, now_ms)
         });
         if let Some(scope) = appending.await?.due_flush {

@@ -10,7 +10,7 @@ use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{BucketDuty, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_base::env::Instant;
-use ottla_config::TopicConfig;
+use ottla_config::BucketMode;
 use ottla_remote::{Cleanup, RemoteError};
 use ottla_storage::DiskError;
 
@@ -28,8 +28,6 @@ pub(super) struct Progress {
     has_deletions: bool,
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
-    /// An upload to this offset was discarded, because it lacked the marker of a transaction.
-    pub torn_end: Option<Offset>,
     last_job: Option<Instant>,
     backoff: Duration,
 }
@@ -42,7 +40,6 @@ impl Progress {
             has_deletions: false,
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
-            torn_end: None,
             last_job: None,
             backoff: Duration::ZERO,
         }
@@ -51,15 +48,6 @@ impl Progress {
     fn has_rested_for(&self, time: Duration, now: Instant) -> bool {
         self.last_job.is_none_or(|last| last + time <= now)
     }
-}
-
-/// Only this pair of settings gives up the evicted records (KIP-950).
-fn is_disabled_with_deletion(config: &TopicConfig) -> bool {
-    !config.remote_storage_enable && config.remote_log_delete_on_disable
-}
-
-pub(super) fn is_leaving_bucket(config: &TopicConfig) -> bool {
-    is_disabled_with_deletion(config) && !config.is_backed_up()
 }
 
 impl RemoteStorage {
@@ -87,12 +75,16 @@ impl RemoteStorage {
         let logs =
             Vec::from_iter(self.topics.responsive_partitions().filter_map(|it| self.log_of(&it)));
         for duty in [BucketDuty::Lead, BucketDuty::Follow] {
-            for log in &logs {
+            for log in logs.iter().filter(|log| log.term.duty == duty) {
                 let _turn = log.turn.lock().await;
-                while log.term.duty == duty
-                    && !self.run_job(log, Urgency::Ahead(ahead_ms)).await
-                    && self.env.clock.now() < deadline
-                {
+                loop {
+                    if self.run_job(log, Urgency::Ahead(ahead_ms)).await {
+                        self.note_uploads(log, log.manifest().map_or(0, |it| it.end_offset));
+                        break;
+                    }
+                    if self.env.clock.now() >= deadline {
+                        break;
+                    }
                     self.env.clock.sleep(10 * TICK_MIN).await;
                 }
             }
@@ -150,12 +142,12 @@ impl RemoteStorage {
         let (partition, term, now) = (&log.partition, log.term, self.env.clock.now());
         let (config, is_crowded) = (partition.config(), urgency == Urgency::CrowdedDisk);
         if term.duty == BucketDuty::Reconcile
-            && !config.is_in_bucket()
+            && !config.bucket_mode().has_copy()
             && !partition.is_behind_restore()
         {
             partition.lead_after_reconciling(term.leader_epoch, 0);
         }
-        if is_disabled_with_deletion(&config) {
+        if config.gives_up_evicted_records() {
             partition.in_term(term, |log, _| log.advance_start_offset(log.local_start_offset()));
         }
         let Some(status) = partition.tier_status(term, self.env.clock.wall_ms(), is_crowded)?
@@ -171,9 +163,9 @@ impl RemoteStorage {
         let progress = *lock(&log.progress);
         let interval =
             if is_crowded { Duration::ZERO } else { self.config.load().remote.task_interval };
-        let has_chore = (config.remote_storage_enable && !status.is_adopted)
+        let has_chore = (config.bucket_mode().is_tiered() && !status.is_adopted)
             || status.evictable_end > status.local_start
-            || (is_disabled_with_deletion(&config) && status.is_adopted);
+            || (config.gives_up_evicted_records() && status.is_adopted);
         let is_due = is_due || (has_chore && progress.has_rested_for(interval, now));
         Ok(is_due && progress.has_rested_for(progress.backoff, now))
     }
@@ -181,7 +173,6 @@ impl RemoteStorage {
     /// Also measures the lag, which must go on while the store is away.
     fn has_leader_work(&self, log: &RemoteLog, status: &TierStatus) -> bool {
         let (manifest, now) = (log.manifest(), self.env.clock.now());
-        let keys = &self.config.load().remote;
         let bucket_end = manifest.as_ref().map_or(0, |it| it.end_offset).max(status.local_start);
         let pending_bytes = log
             .partition
@@ -203,10 +194,10 @@ impl RemoteStorage {
         if manifest.is_none() || progress.last_job.is_none() || !progress.backoff.is_zero() {
             return true;
         }
-        if is_leaving_bucket(&log.partition.config()) && !status.is_adopted {
+        if log.mode() == BucketMode::Leaving && !status.is_adopted {
             return progress.next_sweep <= now;
         }
-        log.partition.note_uploads(log.term, bucket_end, keys.follower_fetch_last_tiered_offset);
+        self.note_uploads(log, bucket_end);
         let cleanup = Some(Cleanup::of(&log.partition.config()));
         self.is_upload_due(&progress, status, bucket_end)
             || manifest.is_some_and(|it| {
@@ -216,6 +207,12 @@ impl RemoteStorage {
             || progress.has_deletions
             || status.has_retention_check
             || progress.next_sweep <= now
+    }
+
+    /// Tells the leader's followers and its cleaner that the bucket has the records below `end_offset`.
+    fn note_uploads(&self, log: &RemoteLog, end_offset: Offset) {
+        let are_skipped = self.config.load().remote.follower_fetch_last_tiered_offset;
+        log.partition.note_uploads(log.term, end_offset, are_skipped);
     }
 
     pub(super) fn is_upload_due(
@@ -286,7 +283,7 @@ impl RemoteStorage {
             ) => {
                 tracing::error!(%partition, %error, "nothing is uploaded or evicted")
             }
-            _ if is_leaving_bucket(&log.partition.config()) => {
+            _ if log.mode() == BucketMode::Leaving => {
                 tracing::warn!(%partition, %error, "a topic that is no longer tiered stays in the bucket for now")
             }
             _ => tracing::warn!(%partition, %error, "uploads and evictions wait"),

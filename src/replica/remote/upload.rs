@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use super::TierError;
 use super::job::{Job, Urgency};
-use super::schedule::{SWEEP_INTERVAL, is_leaving_bucket};
-use crate::partition::{Retention, TierStatus};
+use super::schedule::SWEEP_INTERVAL;
+use crate::partition::{BucketDuty, Retention, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
+use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
 use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
@@ -49,7 +50,7 @@ impl Job<'_> {
         // This leader or the one before it may have left orphans.
         if is_first_upload
             || matches!(result, Err(TierError::Remote(_)))
-            || is_leaving_bucket(&self.log.partition.config())
+            || self.log.mode() == BucketMode::Leaving
         {
             lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
         }
@@ -91,7 +92,7 @@ impl Job<'_> {
         let (time, status) = (storage.env.clock.now(), self.status().await?);
         let manifest = change.manifest();
         let config = Arc::clone(&log.partition.config());
-        if is_leaving_bucket(&config) {
+        if config.bucket_mode() == BucketMode::Leaving {
             return self.delete_tiered_records(change, status).await.map(|()| false);
         }
         let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
@@ -208,13 +209,12 @@ impl Job<'_> {
             return Ok(ChunkUpload::NothingLeft);
         }
         let small = change.manifest().last_chunk().filter(|it| it.size_bytes < CHUNK_BYTES_MIN);
-        let small_base = small.map(|it| it.base_offset);
+        // The chunk may have records that a log lacks before it leads.
+        let is_leading = log.term.duty == BucketDuty::Lead;
+        let small_base = if is_leading { small.map(|it| it.base_offset) } else { None };
         let position = storage.with_log(log, move |log, _| {
             let floor = log.segment_base_for(bucket_end).max(log.local_start_offset());
-            // The chunk may have records that a damaged log lacks.
-            let is_whole = log.damaged_from().is_none();
-            let base_offset =
-                small_base.filter(|base| is_whole && *base >= floor).unwrap_or(bucket_end);
+            let base_offset = small_base.filter(|base| *base >= floor).unwrap_or(bucket_end);
             Ok((base_offset, log.bytes_from(base_offset)?))
         });
         let (mut base_offset, pending_bytes) = position.await?;

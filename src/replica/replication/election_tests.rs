@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::tests::{fetch_as, node, node_with, position, proposal, replicate, stored, truncate};
+use crate::Reliance;
 use crate::partition::{LeaderRecords, Truncation};
 use crate::testing::{TestNode, batch, config_record, partition_change};
 use ottla_base::common::{LeaderEpoch, TopicId};
@@ -22,8 +23,12 @@ fn follower() -> TestNode {
 
 fn emptied_follower() -> TestNode {
     let node = follower();
-    let records =
-        LeaderRecords { batches: &bytes::Bytes::new(), high_watermark: 4, start_offset: 4 };
+    let records = LeaderRecords {
+        batches: &bytes::Bytes::new(),
+        high_watermark: 4,
+        start_offset: 4,
+        reliance: Reliance::NONE,
+    };
     assert!(node.replicas.follower.append(&node.partition(0), position(&node), &records));
     node
 }
@@ -51,7 +56,7 @@ async fn a_log_that_a_power_loss_has_shortened_reports_what_was_committed() {
 #[tokio::test(start_paused = true)]
 async fn the_records_after_a_cut_of_committed_ones_are_not_committed_by_a_restart() {
     let node = follower();
-    truncate(&node, position(&node), Truncation::To(2)).await;
+    truncate(&node, position(&node), Truncation::DivergedAt(2)).await;
     replicate(&node, position(&node), &[stored(2, 2), stored(3, 2)], 2);
     let node = node_with(node.stop().await, 2, &[2], &[]);
     assert_eq!(node.partition(0).snapshot().unwrap().high_watermark, 2);

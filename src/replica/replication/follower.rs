@@ -8,14 +8,17 @@ use super::throttle::ReplicationThrottle;
 use crate::log_dirs::LogDirectories;
 use crate::partition::{
     FetchPosition, FlushScope, FollowerStep, LeaderRecords, Partition, Truncation,
+    TruncationProgress,
 };
 use ottla_base::common::Offset;
 use ottla_base::env::{Env, JobThread};
+use ottla_base::reached;
 use ottla_base::telemetry::Metrics;
-use ottla_storage::{DiskError, LocalBase};
+use ottla_storage::DiskError;
 
-/// A flush that was already queued can undo the preparation of a cut. Nothing queues another one.
-const TRUNCATION_ATTEMPTS_MAX: usize = 2;
+/// A log and the copy of its move may each need a checkpoint, and a flush that was already queued can
+/// undo either.
+const TRUNCATION_ROUNDS_MAX: usize = 5;
 
 /// A truncation that the leader's response to the fetch at `position` requires.
 pub struct PendingTruncation {
@@ -110,73 +113,41 @@ impl ReplicaFollower {
         truncating.await.unwrap_or(false)
     }
 
-    /// Replaces the log with an empty one after the records that the leader has left to the bucket.
-    /// Returns `false` if that has to be tried again later.
-    pub async fn skip_history(
-        self: &Arc<Self>,
-        partition: Arc<Partition>,
-        position: FetchPosition,
-        base: &[u8],
-    ) -> bool {
-        let base = LocalBase::decode(base).filter(|it| it.history.end_offset > position.end_offset);
-        let Some(base) = base else { return false };
-        let follower = self.clone();
-        let skipping = self.env.tasks.spawn_blocking(move || {
-            let result = partition.skip_to(position, &base, follower.env.clock.wall_ms());
-            result.inspect_err(|error| follower.handle_error(&partition, error)).is_ok()
-        });
-        skipping.await.unwrap_or(false)
-    }
-
+    /// Each round writes a directory's checkpoints once, however many of its logs need that.
     fn truncate_now(
         &self,
         mut truncations: Vec<PendingTruncation>,
         thread: &dyn JobThread,
     ) -> bool {
-        for _ in 0..TRUNCATION_ATTEMPTS_MAX {
-            let prepare = |it: PendingTruncation| {
-                (it.partition.prepare_truncation(it.position, it.truncation), it)
-            };
-            let prepared = Vec::from_iter(truncations.drain(..).map(prepare));
-            let mut ready =
-                BTreeSet::from_iter(prepared.iter().flat_map(|(dirs, _)| dirs).copied());
-            ready.retain(|dir| self.log_dirs.write_checkpoints_in(*dir));
-            if ready.is_empty() {
-                return false;
-            }
-            thread.give_way();
-            let mut outdated = BTreeSet::new();
-            for (dirs, pending) in prepared {
-                let high_watermark = || pending.partition.high_watermark();
-                let (is_ready, before) =
-                    (dirs.iter().all(|dir| ready.contains(dir)), high_watermark());
-                if !is_ready || !self.cut(&pending) {
-                    truncations.push(pending);
-                } else if high_watermark() < before {
-                    outdated.extend(dirs);
-                }
-            }
-            // After a restart, the old high watermark would pass the next records off as committed.
-            for dir in outdated {
-                self.log_dirs.write_checkpoints_in(dir);
-            }
+        for round in 0..TRUNCATION_ROUNDS_MAX {
+            let mut stale_dirs = BTreeSet::new();
+            truncations.retain(|pending| {
+                let progress = self.cut(pending);
+                stale_dirs.extend(progress.stale_dirs);
+                !progress.is_done
+            });
+            reached!(
+                "flush between a cut and its checkpoint",
+                round > 0 && !truncations.is_empty()
+            );
+            stale_dirs.retain(|dir| self.log_dirs.write_checkpoints_in(*dir));
             // A damaged replica may have been cut, which changes what is stored about it.
             self.log_dirs.notify_placement_changed();
-            if truncations.is_empty() {
-                return true;
+            if truncations.is_empty() || stale_dirs.is_empty() {
+                break;
             }
+            thread.give_way();
         }
-        false
+        truncations.is_empty()
     }
 
-    /// Returns `false` if the cut is still to be made.
-    fn cut(&self, pending: &PendingTruncation) -> bool {
+    fn cut(&self, pending: &PendingTruncation) -> TruncationProgress {
         let PendingTruncation { partition, position, truncation } = pending;
-        let result = partition.truncate(*position, *truncation, self.env.clock.wall_ms());
+        let result = partition.truncate(*position, truncation, self.env.clock.wall_ms());
         result.unwrap_or_else(|error| {
             // Whatever the cause, only a startup can tell how far the cut got.
             self.log_dirs.take_offline(error.dir_index, &error.source.to_string());
-            true
+            TruncationProgress { is_done: true, stale_dirs: Vec::new() }
         })
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::tests::*;
+use crate::Reliance;
 use crate::partition::{FollowerStep, LeaderRecords};
 use crate::testing::{TestNode, partition_change};
 use ottla_base::env::{Files, SimFiles};
@@ -59,9 +60,19 @@ async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
     assert!(replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 2));
     disk.set_free_bytes(1 << 20);
     let (before, batches) = (position(&node), stored(2, 0));
-    let records = LeaderRecords { batches: &batches, high_watermark: 3, start_offset: 1 };
+    let records = LeaderRecords {
+        batches: &batches,
+        high_watermark: 3,
+        start_offset: 1,
+        reliance: Reliance::NONE,
+    };
     assert!(!node.replicas.follower.append(&node.partition(0), before, &records));
-    let expected = FollowerStep::Fetch { position: before, start_offset: 1, high_watermark: 2 };
+    let expected = FollowerStep::Fetch {
+        position: before,
+        start_offset: 1,
+        high_watermark: 2,
+        awaited: Reliance::NONE,
+    };
     assert_eq!(node.replicas.follower.next_step(&node.partition(0)), expected);
 }
 

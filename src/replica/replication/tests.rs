@@ -6,6 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::PendingTruncation;
+use crate::Reliance;
 use crate::error::{ReplicaClientError, ReplicaError};
 use crate::fetch::{FetchParams, FetchResult};
 use crate::partition::{
@@ -229,8 +230,12 @@ pub(super) fn replicate(
     batches: &[Bytes],
     high_watermark: Offset,
 ) -> bool {
-    let records =
-        LeaderRecords { batches: &batches.concat().into(), high_watermark, start_offset: 0 };
+    let records = LeaderRecords {
+        batches: &batches.concat().into(),
+        high_watermark,
+        start_offset: 0,
+        reliance: Reliance::NONE,
+    };
     node.replicas.follower.append(&node.partition(0), position, &records)
 }
 
@@ -284,7 +289,7 @@ async fn a_follower_takes_only_valid_batches_of_the_leader_that_it_asked() {
     let second = position(&node);
     node.apply([partition_change(1, 0, 3, None)]);
     replicate(&node, second, &[stored(1, 0)], 2);
-    truncate(&node, second, Truncation::To(0)).await;
+    truncate(&node, second, Truncation::DivergedAt(0)).await;
     assert_eq!(position(&node).end_offset, 1);
 }
 
@@ -310,11 +315,16 @@ async fn a_cut_is_put_off_if_a_flush_has_raised_the_recovery_point_again() {
     let node = node(2, &[1, 2], &[]);
     replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 0);
     let (partition, before) = (node.partition(0), position(&node));
-    partition.prepare_truncation(before, Truncation::To(1));
+    let step = || partition.truncate(before, &Truncation::DivergedAt(1), 0).unwrap().is_done;
+    for _ in 0..2 {
+        partition.with_log_mut(|log| log.flush().unwrap());
+        assert!(!step());
+        assert!(node.replicas.log_dirs.write_checkpoints());
+    }
     partition.with_log_mut(|log| log.flush().unwrap());
-    partition.truncate(before, Truncation::To(1), 0).unwrap();
+    assert!(!step() && !step());
     assert_eq!(position(&node), before);
-    truncate(&node, before, Truncation::To(1)).await;
+    truncate(&node, before, Truncation::DivergedAt(1)).await;
     assert_eq!(position(&node).end_offset, 1);
 }
 
@@ -353,7 +363,7 @@ async fn a_new_replica_flushes_its_copy_if_no_old_one_stays() {
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_is_killed_after_skipping_to_its_leaders_start_fetches_again() {
     let node = node(2, &[2], &[]);
-    truncate(&node, position(&node), Truncation::RestartAt(5)).await;
+    truncate(&node, position(&node), Truncation::skip_to_start(5)).await;
 
     let node = TestNode::with_files(node.stop().await);
     node.use_manual_flusher();
@@ -392,21 +402,6 @@ async fn a_replica_whose_log_was_removed_after_a_clean_shutdown_does_not_lead() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_that_a_flush_has_overtaken_is_not_reported_as_made() {
-    let node = node(2, &[1, 2], &[]);
-    replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 0);
-    let (partition, before, cut) = (node.partition(0), position(&node), Truncation::To(1));
-
-    partition.prepare_truncation(before, cut);
-    partition.with_log_mut(|log| log.flush().unwrap());
-    assert!(!partition.truncate(before, cut, 0).unwrap());
-    assert_eq!(position(&node).end_offset, 2);
-
-    truncate(&node, before, cut).await;
-    assert_eq!(position(&node).end_offset, 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
     let mut node = node(2, &[1, 2], &[]);
     node.use_manual_flusher();
@@ -415,7 +410,7 @@ async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
     let before = position(&node);
     assert!(node.partition(0).give_up_corrupt_records(1));
     node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);
-    truncate(&node, before, Truncation::To(0)).await;
+    truncate(&node, before, Truncation::Refetch(0)).await;
     let kept = node.env.files.read("/data/t-0/00000000000000000000.log.2_0.cut".as_ref());
     assert_eq!(kept.unwrap(), batches.concat());
 
@@ -448,7 +443,7 @@ async fn a_cut_needs_no_checkpoint_of_another_directory() {
     let checkpoint = || node.env.files.read("/b/replication-offset-checkpoint".as_ref()).ok();
     let before = checkpoint();
     replicate(&node, position(&node), &[stored(0, 0)], 0);
-    truncate(&node, position(&node), Truncation::To(0)).await;
+    truncate(&node, position(&node), Truncation::DivergedAt(0)).await;
     assert_eq!(checkpoint(), before);
     assert!(node.replicas.log_dirs.write_checkpoints());
     assert_ne!(checkpoint(), before);
@@ -512,7 +507,12 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
         for (isr, expected) in [(&[1, 2][..], inside), (&[2][..], outside)] {
             let node = node(2, isr, &[]);
             let batches = &[stored(0, 0), stored(1, 0), stored(2, 0)].concat().into();
-            let records = LeaderRecords { batches, high_watermark: 2, start_offset: 1 };
+            let records = LeaderRecords {
+                batches,
+                high_watermark: 2,
+                start_offset: 1,
+                reliance: Reliance::NONE,
+            };
             node.replicas.follower.append(&node.partition(0), position(&node), &records);
             let reader = FetchReader::Consumer { rack_brokers: vec![BrokerId(3)] };
             let params = FetchParams { reader, ..node.fetch_params(&[(0, offset, 1 << 20)]) };
@@ -531,7 +531,8 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
 async fn a_damaged_follower_serves_no_consumer_and_names_the_leader() {
     let mut node = node(2, &[1, 2], &[]);
     let batches = &[stored(0, 0), stored(1, 0)].concat().into();
-    let records = LeaderRecords { batches, high_watermark: 2, start_offset: 0 };
+    let records =
+        LeaderRecords { batches, high_watermark: 2, start_offset: 0, reliance: Reliance::NONE };
     node.replicas.follower.append(&node.partition(0), position(&node), &records);
     assert!(node.partition(0).give_up_corrupt_records(0));
     node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);

@@ -30,6 +30,7 @@ use ottla_base::env::Instant;
 use ottla_base::env::lock_isolated;
 use ottla_config::{ShareOffsetReset, ShareSettings};
 use ottla_protocol::records::share_state::{SharePartitionKey, ShareState};
+use ottla_storage::Reliance;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often a share partition without locks looks whether it has been reset or deleted.
@@ -214,6 +215,7 @@ impl SharePartition {
             max_bytes: 0,
             current_leader_epoch: Some(self.leader_epoch),
             last_fetched_epoch: None,
+            reliance: Reliance::NONE,
             high_watermark: Offset::MAX,
         };
         inner.tickets.push(ticket.clone());

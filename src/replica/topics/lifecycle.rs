@@ -12,7 +12,7 @@ use crate::log_dirs::{
     CleanShutdown, FlushedTopics, LogClaim, LogDirectories, NewLog, ReplicaMover, UnclaimedLogs,
 };
 use crate::partition::{
-    FlushScope, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
+    FlushScope, LogPolicy, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
 };
 use ottla_base::common::{BrokerId, TopicId, TopicPartition, lock};
 use ottla_base::env::{Clock, Env};
@@ -472,11 +472,8 @@ impl ReplicaLifecycle {
             is_startup,
             has_restarted: change.after.restart_epoch().is_some(),
             epoch_floor: change.after.epoch_floor(),
-            mirror: change.after.mirror.clone(),
-            is_tiered: topic.config().remote_storage_enable,
-            is_in_bucket: topic.config().is_in_bucket(),
+            policy: LogPolicy::new(&topic.config(), change.after),
             is_restored: change.after.restore_point.is_some(),
-            is_replicated: change.after.replicas.len() > 1,
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         }
     }
@@ -510,7 +507,7 @@ impl ReplicaLifecycle {
         // Only the uploader has flushed what the bucket has, and an election relies on that copy.
         let mut old_replicas = change.before.into_iter().flat_map(|it| &it.replicas);
         let has_one_left = old_replicas.any(|id| !change.after.replicas.contains(id));
-        if has_one_left && partition.config().is_in_bucket() {
+        if has_one_left && partition.config().bucket_mode().has_copy() {
             self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
         }
         self.flush_if_waiting(partition);

@@ -24,7 +24,7 @@ pub(super) struct BatchFilter<'a> {
     /// The latest delete horizon that counts as past.
     pub expired_until_ms: i64,
     pub delete_retention_ms: i64,
-    pub may_purge: bool,
+    pub purgeable_end: Offset,
     /// The offset after the last tombstone or marker that has expired and was removed, or 0.
     pub purged_below: Offset,
     pub purges_withheld: u64,
@@ -136,11 +136,12 @@ impl BatchFilter<'_> {
 
     /// Returns whether the expired tombstone or marker at `offset` is removed.
     fn purge(&mut self, offset: Offset) -> bool {
-        match self.may_purge {
+        let may_purge = offset < self.purgeable_end;
+        match may_purge {
             true => self.purged_below = offset + 1,
             false => self.purges_withheld += 1,
         }
-        self.may_purge
+        may_purge
     }
 }
 

@@ -9,6 +9,7 @@
 //! - `filter.rs`, `transactions.rs`: which records and markers are retained.
 //! - `segments.rs`: reading the old segments and writing the new one.
 //! - `swap.rs`: the renames (`.cleaned`, `.swap`, `.deleted`).
+//! - `completeness.rs`: what a copy of a compacted log must have.
 //!
 //! Invariants: offsets never change. The old segments stay complete until the last rename of a
 //! swap. A batch with a wrong CRC is never compacted; it fails the pass.
@@ -16,6 +17,7 @@
 //! Scheduling and locking belong to `replica::cleaner`. A swap that a crash interrupted is
 //! completed or rolled back by `startup/startup_cleanup.rs`.
 
+mod completeness;
 mod filter;
 mod offset_map;
 mod segments;
@@ -24,9 +26,13 @@ mod transactions;
 mod view;
 
 #[cfg(test)]
+mod completeness_tests;
+#[cfg(test)]
 mod model_tests;
 #[cfg(test)]
 mod purge_tests;
+#[cfg(test)]
+mod reliance_tests;
 #[cfg(test)]
 mod swap_tests;
 #[cfg(test)]
@@ -43,6 +49,7 @@ use ottla_base::common::Offset;
 use ottla_protocol::batch::RecordScanner;
 use transactions::CleanerTxnTracker;
 
+pub use completeness::{Completeness, LogCopy, Reliance, Sequel};
 pub use segments::CleanedSegment;
 pub(crate) use segments::CleanerReader;
 pub use view::{CleanBounds, CleanContext, CleanView, CleanableRange};
@@ -75,8 +82,10 @@ pub struct CleanLimits {
     pub io_bytes: usize,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
-    /// Whether tombstones and markers are removed when that time has passed.
-    pub may_purge: bool,
+    /// Tombstones and markers below this offset are removed when that time has passed.
+    pub purgeable_end: Offset,
+    /// The transactions in the cleanable range have their markers below this offset, and on disk.
+    pub committed_end: Offset,
     pub now_ms: i64,
     /// Tombstones and markers expire as if this much more time had passed. It is 0 outside tests.
     pub ahead_ms: i64,
@@ -95,7 +104,7 @@ pub struct CleanStats {
     pub records_retained: u64,
     /// The number of records dropped for having no key.
     pub keyless_records: u64,
-    /// The number of expired tombstones and markers that stay for lack of [`CleanLimits::may_purge`].
+    /// The number of expired tombstones and markers that stay for [`CleanLimits::purgeable_end`].
     pub purges_withheld: u64,
     /// The fraction of the offset map's memory limit that was used.
     pub map_utilization: f64,
@@ -125,8 +134,9 @@ pub fn clean(
     limits: &CleanLimits,
     hooks: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
-    let mut pass =
-        CleanerPass { view, context, cleanable, limits, hooks, stats: CleanStats::default() };
+    let stats = CleanStats::default();
+    let relied_on_until = limits.committed_end.min(view.end_offset);
+    let mut pass = CleanerPass { view, context, cleanable, limits, hooks, stats, relied_on_until };
     let map = pass.build_offset_map()?;
     let clean_until = map.latest_offset() + 1;
     let end_offset = cleanable.end_offset;
@@ -140,7 +150,7 @@ pub fn clean(
         now_ms: limits.now_ms,
         expired_until_ms: limits.now_ms + limits.ahead_ms,
         delete_retention_ms: limits.delete_retention_ms,
-        may_purge: limits.may_purge,
+        purgeable_end: limits.purgeable_end,
         purged_below: 0,
         purges_withheld: 0,
         records_read: 0,
@@ -168,6 +178,8 @@ struct CleanerPass<'a> {
     limits: &'a CleanLimits,
     hooks: &'a mut dyn CleanerHooks,
     stats: CleanStats,
+    /// The pass uses only the records and markers below this.
+    relied_on_until: Offset,
 }
 
 impl CleanerPass<'_> {
@@ -194,8 +206,11 @@ impl CleanerPass<'_> {
         let mut txns = CleanerTxnTracker::new(aborted);
         for segment in self.view.segments_between(first_dirty_offset, end_offset) {
             if !self.map_segment(segment, &mut map, &mut txns)? {
-                break;
+                return Ok(map);
             }
+        }
+        if !txns.has_open_txns() {
+            self.relied_on_until = end_offset;
         }
         Ok(map)
     }
@@ -288,6 +303,7 @@ impl CleanerPass<'_> {
         let mut cleaned = CleanedSegment::create(self.view, group, self.limits.now_ms)?;
         let result = self.copy_retained(&mut cleaned, filter).and_then(|()| {
             cleaned.purged_below = std::mem::take(&mut filter.purged_below);
+            cleaned.relied_on_until = self.relied_on_until;
             cleaned.finish()?;
             match self.hooks.swap_in(&cleaned)? {
                 true => Ok(cleaned.sync_dir()?),

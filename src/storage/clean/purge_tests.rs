@@ -18,9 +18,11 @@ fn expired_tombstones_and_markers_stay_while_they_may_not_be_purged() {
         all_batches(log).into_iter().flat_map(|(_, records)| records).map(|it| it.offset).collect()
     };
     run_pass(&mut log, None, NOW);
-    let withholding = CleanLimits { may_purge: false, ..limits(NOW + DAY_MS) };
+    let withholding = CleanLimits { purgeable_end: 0, ..limits(NOW + DAY_MS) };
     assert_eq!(run_pass_with(&mut log, None, &withholding).unwrap().purges_withheld, 2);
     assert_eq!(offsets(&log), [1, 2, 3]);
+    run_pass_with(&mut log, None, &CleanLimits { purgeable_end: 2, ..withholding }).unwrap();
+    assert_eq!(offsets(&log), [2, 3]);
     assert_eq!(run_pass(&mut log, None, NOW + DAY_MS).purges_withheld, 0);
     assert_eq!(offsets(&log), [3]);
 }
@@ -35,6 +37,6 @@ fn a_copy_of_thinned_batches_knows_that_it_is_compacted() {
     log.roll(NOW).unwrap();
     run_pass(&mut log, None, NOW);
     let batches = log.read(0, 8, usize::MAX, true).unwrap().read().unwrap();
-    copy.append_replicated(&batches, EPOCH, NOW).unwrap();
-    assert!(copy.may_have_displaced_records());
+    copy.append_replicated(&batches, EPOCH, log.reliance(), NOW).unwrap();
+    assert_eq!(copy.reliance().until, 8);
 }

@@ -14,10 +14,11 @@ use crate::segments::sealed_segment::SealedSegment;
 use crate::writing::log::Log;
 use crate::writing::truncation::DeletedSegments;
 use ottla_base::env::Files;
+use ottla_base::invariant;
 
 impl Log {
     /// Replaces the source segments of `cleaned` with it. Only a changed state needs an fsync.
-    /// Returns `None` if retention or truncation has removed one of the sources in the meantime.
+    /// Returns `None` if the log was cut, or retention has removed one of the sources, in the meantime.
     ///
     /// # Errors
     /// [`DiskError`] if a rename fails; the log is then unchanged. If the rollback fails too, the
@@ -26,16 +27,21 @@ impl Log {
         &mut self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
-        if self.position_of(cleaned.sources()).is_none() {
+        let is_cut = cleaned.truncation_count != self.truncation_count();
+        if is_cut || self.position_of(cleaned.sources()).is_none() {
             return Ok(None);
         }
+        invariant!(
+            cleaned.relied_on_until <= self.end_offset(),
+            "a pass relies on records that are gone"
+        );
         // A gap that awaits its repair would pass for compaction's from now on.
         if self.is_never_compacted() && !self.corrupt_segments().is_empty() {
             return Ok(None);
         }
         // After a crash, a purge that is not on record would go unnoticed by old copies.
         self.set_purged_below(self.purged_below().max(cleaned.purged_below));
-        self.allow_gaps()?;
+        self.allow_gaps(self.reliance_below(cleaned.relied_on_until))?;
         self.replace_segments(cleaned)
     }
 

@@ -82,7 +82,8 @@ pub(crate) fn limits(now_ms: i64) -> CleanLimits {
         load_factor: 0.9,
         io_bytes: 300,
         delete_retention_ms: DAY_MS,
-        may_purge: true,
+        purgeable_end: Offset::MAX,
+        committed_end: Offset::MAX,
         now_ms,
         ahead_ms: 0,
     }

@@ -70,6 +70,11 @@ impl CleanerTxnTracker {
         }
     }
 
+    /// Whether the marker of any transaction is still to come.
+    pub(super) fn has_open_txns(&self) -> bool {
+        !self.open_committed.is_empty() || !self.open_aborted.is_empty()
+    }
+
     fn open_aborted_up_to(&mut self, offset: Offset) {
         while let Some(txn) = self.upcoming_aborted.pop_if(|txn| txn.first_offset <= offset) {
             self.open_aborted.entry(txn.producer_id).or_insert((txn, false));

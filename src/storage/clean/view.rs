@@ -19,11 +19,11 @@ pub struct CleanView {
     pub(super) location: Arc<LogLocation>,
     pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
     start_offset: Offset,
-    end_offset: Offset,
+    pub(super) end_offset: Offset,
     active_base_offset: Offset,
     /// Segments from this offset on must not be replaced: a flush may still open them by name.
     unsynced_from: Offset,
-    truncation_count: u32,
+    pub(super) truncation_count: u32,
     /// The end of the previous pass, or `None` if the log was never cleaned.
     pub(super) clean_until: Option<Offset>,
 }
@@ -53,6 +53,7 @@ pub struct CleanableRange {
     pub is_checkpoint_reset: bool,
     /// Some sealed segments are excluded because they have not been flushed yet.
     pub awaits_flush: bool,
+    truncation_count: u32,
 }
 
 impl CleanableRange {
@@ -102,6 +103,7 @@ impl CleanView {
             cleanable_bytes: sizes(cleanable),
             overdue_ms: overdue_ms(dirty, bounds)?,
             is_checkpoint_reset: !is_in_range,
+            truncation_count: self.truncation_count,
             // Retention may have deleted the unflushed segments, and no flush makes up for those.
             awaits_flush: self
                 .sealed
@@ -115,9 +117,11 @@ impl CleanView {
         Arc::ptr_eq(&self.sealed, log.sealed())
     }
 
-    /// The offset at which a pass must begin at the latest.
-    pub fn dirty_from(&self) -> Offset {
-        self.clean_until.unwrap_or(0).max(self.start_offset)
+    /// Whether a range that was measured earlier still holds. A cut may have made more of the log dirty,
+    /// or taken what had decided its transactions.
+    pub fn has_range(&self, range: &CleanableRange) -> bool {
+        let dirty_from = self.clean_until.unwrap_or(0).max(self.start_offset);
+        range.truncation_count == self.truncation_count && range.first_dirty_offset <= dirty_from
     }
 
     /// Whether `log` is the one of the snapshot, and has not been cut since.

@@ -141,7 +141,7 @@ fn tree_bytes(files: &Files, dir: &Path) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::CutReason;
+    use crate::CutCause;
     use crate::testing::{NOW, TestDisk, fill, row, small_config};
 
     #[test]
@@ -168,8 +168,8 @@ mod tests {
             let dir = disk.open().unwrap();
             let mut log = disk.create(&dir);
             fill(&mut log, 4);
-            log.set_aside_from(3, CutReason::Committed, NOW).unwrap();
-            log.set_aside_from(2, CutReason::Unconfirmed, NOW).unwrap();
+            log.set_aside_from(3, CutCause::Committed, NOW).unwrap();
+            log.set_aside_from(2, CutCause::Unconfirmed, NOW).unwrap();
             let name = format!("orders-0/{:020}.log.{NOW}.committed.cut", 3);
             let records = disk.files.read(&disk.path.join(&name)).unwrap();
             assert_eq!(dir.cut_records_bytes().unwrap(), 0);

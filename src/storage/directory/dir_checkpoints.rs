@@ -31,6 +31,7 @@ pub struct CheckpointRow {
     pub segment_count: Option<usize>,
     /// The log's state is durable, and not just that of a new log, which may yet be marked as damaged.
     pub(crate) has_stored_marks: bool,
+    pub(crate) lowering_count: u32,
     pub(crate) location: Arc<LogLocation>,
 }
 
@@ -71,6 +72,7 @@ impl Log {
             segment_count: (!self.sealed().is_empty()).then(|| self.filled_segment_count()),
             has_stored_marks: self.is_state_stored()
                 && (self.end_offset() > 0 || self.damaged_from().is_some()),
+            lowering_count: self.location().lowering_count(),
             location: self.location().clone(),
         }
     }
@@ -136,7 +138,33 @@ impl LogDir {
         }
         super::locked_dir::adjust_ballast(&self.context.files, &self.path);
         let rows: Vec<CheckpointRow> = rows.into_iter().collect();
-        self.replace_checkpoints(self.prepare_checkpoints(&rows)?)
+        self.replace_checkpoints(self.prepare_checkpoints(&rows)?)?;
+        rows.iter().for_each(|row| row.location.note_checkpoint(row.lowering_count));
+        Ok(())
+    }
+
+    /// Like [`Self::write_checkpoints`] for one log, at a startup that has yet to claim the others.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn write_checkpoint_row(&self, row: &CheckpointRow) -> Result<(), DiskError> {
+        let _lock = self.lock_checkpoints();
+        let with_row = |(name, offset): (&'static str, Option<Offset>)| {
+            let cache = self.checkpoint_cache();
+            let mut offsets = checkpoint::decode_offsets(&cache.get(name)?.content).ok()?;
+            offsets.remove(&row.partition);
+            offsets.extend(offset.map(|offset| (row.partition.clone(), offset)));
+            Some((name, checkpoint::encode_offsets(&offsets)))
+        };
+        self.sync_deletions(std::slice::from_ref(row))?;
+        let columns = [
+            (RECOVERY_POINT_FILE, Some(row.recovery_point)),
+            (HIGH_WATERMARK_FILE, Some(row.high_watermark)),
+            (LOG_START_FILE, row.start_offset),
+        ];
+        self.replace_checkpoints(columns.into_iter().filter_map(with_row).collect())?;
+        row.location.note_checkpoint(row.lowering_count);
+        Ok(())
     }
 
     /// Returns the checkpoint files that `rows` change, once it is safe to replace them.

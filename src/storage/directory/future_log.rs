@@ -64,14 +64,3 @@ impl LogDir {
         Ok(())
     }
 }
-
-impl Log {
-    /// Discards the copy and restarts it at `offset`, after the source log's start offset has moved
-    /// past everything copied so far.
-    ///
-    /// # Errors
-    /// [`DiskError`] if a file operation fails.
-    pub fn restart_copy(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
-        self.truncate_fully(offset, now_ms)
-    }
-}

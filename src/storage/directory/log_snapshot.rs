@@ -13,6 +13,7 @@ use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 
 use super::log_dir::{DeletedLog, LogDir};
+use crate::clean::Reliance;
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::file_names::{
     FileKind, LogLocation, deleted_dir_name, parse_segment_file, segment_file_name,
@@ -84,8 +85,12 @@ pub struct StageLogParams<'a> {
 impl StageLogParams<'_> {
     fn state_file(&self) -> StateFile {
         let LogSnapshot { may_have_gaps, purged_below, .. } = *self.snapshot;
-        let state =
-            LogState { is_never_compacted: !may_have_gaps, purged_below, ..LogState::default() };
+        let state = LogState {
+            is_never_compacted: !may_have_gaps,
+            purged_below,
+            reliance: may_have_gaps.then(|| Reliance::assumed(self.snapshot.end_offset)),
+            ..LogState::default()
+        };
         StateFile::new(self.topic_id, state)
     }
 }

@@ -1,7 +1,7 @@
 //! Snapshots of one log: what comes back, and that nothing writes to their files.
 
 use super::*;
-use crate::CutReason;
+use crate::CutCause;
 use crate::testing::*;
 use ottla_base::env::FileOp;
 use ottla_base::env::fault_sweep::sweep_faults;
@@ -139,7 +139,7 @@ fn a_cut_into_a_linked_segment_leaves_the_snapshot_unchanged() {
         let snapshot = fixture.snapshot();
         let before = fixture.snapshot_bytes(&snapshot);
         match keeps_cut {
-            true => fixture.log.set_aside_from(offset, CutReason::Unconfirmed, NOW).unwrap(),
+            true => fixture.log.set_aside_from(offset, CutCause::Unconfirmed, NOW).unwrap(),
             false => drop(fixture.log.truncate_to(offset, NOW).unwrap()),
         }
         assert_eq!(append(&mut fixture.log, &batch(&[(NOW + 1, "other")])).unwrap(), offset);

@@ -153,6 +153,10 @@ pub(crate) struct LogLocation {
     state: RwLock<LocationState>,
     /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
     truncation_count: AtomicU32,
+    /// How often the recovery point or the start was lowered for a cut.
+    lowering_count: AtomicU32,
+    /// How many of those times came before the last checkpoint.
+    checkpointed_lowerings: AtomicU32,
     /// A power loss could bring back the segments before the first.
     deletion_unsynced: AtomicBool,
 }
@@ -169,6 +173,8 @@ impl LogLocation {
         Self {
             state,
             truncation_count: AtomicU32::new(0),
+            lowering_count: AtomicU32::new(0),
+            checkpointed_lowerings: AtomicU32::new(0),
             deletion_unsynced: AtomicBool::new(false),
         }
     }
@@ -180,6 +186,23 @@ impl LogLocation {
     /// Call this before any file is cut.
     pub(crate) fn count_truncation(&self) {
         self.truncation_count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn count_lowering(&self) {
+        self.lowering_count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn lowering_count(&self) -> u32 {
+        self.lowering_count.load(Ordering::SeqCst)
+    }
+
+    /// Call this when a row is durable that was taken at `lowering_count`.
+    pub(crate) fn note_checkpoint(&self, lowering_count: u32) {
+        self.checkpointed_lowerings.store(lowering_count, Ordering::SeqCst);
+    }
+
+    pub(crate) fn are_lowerings_checkpointed(&self) -> bool {
+        self.checkpointed_lowerings.load(Ordering::SeqCst) == self.lowering_count()
     }
 
     /// Call this after the segments were renamed.

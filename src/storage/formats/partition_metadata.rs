@@ -4,7 +4,8 @@
 //! one sector. So an update in place needs no free space, and a crash leaves it done or undone.
 
 use super::checkpoint::{MalformedFileError, malformed};
-use ottla_base::common::{Offset, TopicId};
+use crate::clean::Reliance;
+use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 
 /// Formats 5 and 6 have only this as their third line, or none.
 const NEVER_COMPACTED: &str = "ottla_compacted: never";
@@ -13,7 +14,9 @@ const CHECKSUM_KEY: &str = " crc32c=";
 /// Nearly all logs keep this line for life, so it is neither formatted nor parsed for each of them.
 const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000000 \
     purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
-/// Only a mirror has this last line. If it is torn or corrupt, it counts as absent.
+/// Only a log with gaps has this last line. If it is absent, torn or corrupt, a startup assumes the worst.
+const RELIANCE_KEY: &str = "relied_on: ";
+/// Only a mirror has this line. If it is torn or corrupt, it counts as absent.
 const COPY_KEY: &str = "copy_id: ";
 /// Only a tiered log has this line, before that of a mirror. It may be torn only before anything is evicted.
 const TIERED_KEY: &str = "tiered: ";
@@ -28,6 +31,8 @@ pub(crate) struct LogState {
     /// The records from here on may not have been compacted.
     pub first_dirty_offset: Offset,
     pub purged_below: Offset,
+    /// Formats before 11 lack this.
+    pub reliance: Option<Reliance>,
     /// This is the largest offset if the log is merely too short, so that it stays true as that grows.
     pub damaged_from: Option<Offset>,
     /// Which of the mirrors with this topic id the log belongs to.
@@ -75,9 +80,10 @@ pub fn has_evicted_records(file: &str) -> bool {
 
 fn has_corrupt_history(file: &str) -> bool {
     let line = file.as_bytes().get(FILE_BYTES..FILE_BYTES + TIERED_LINE_BYTES);
-    // A crash while the line was being removed leaves a mirror's line, and its rest after that.
-    line.is_some_and(|it| !it.contains(&0) && !it.starts_with(COPY_KEY.as_bytes()))
-        && History::parse(file).is_none()
+    // The later lines begin there if the log is not tiered.
+    let is_later =
+        |line: &[u8]| [COPY_KEY, RELIANCE_KEY].iter().any(|key| line.starts_with(key.as_bytes()));
+    line.is_some_and(|it| !it.contains(&0) && !is_later(it)) && History::parse(file).is_none()
 }
 
 fn numbers_in(line: &str) -> impl Iterator<Item = i64> {
@@ -112,10 +118,11 @@ impl LogState {
             self.purged_below,
             self.damaged_from.unwrap_or(-1),
         );
-        let copy_line = self.copy_id.map(|id| with_checksum(&format!("{COPY_KEY}{id:019}")));
-        let head = encode_partition_metadata(topic_id);
-        let tiered_line = self.history.map(History::to_line).unwrap_or_default();
-        format!("{head}\n{}{tiered_line}{}", with_checksum(&line), copy_line.unwrap_or_default())
+        let mut file = format!("{}\n{}", encode_partition_metadata(topic_id), with_checksum(&line));
+        file.extend(self.history.map(History::to_line));
+        file.extend(self.copy_id.map(|id| with_checksum(&format!("{COPY_KEY}{id:019}"))));
+        file.extend(self.reliance.map(reliance_line));
+        file
     }
 
     pub fn decode(file: &str) -> StateLine {
@@ -127,6 +134,7 @@ impl LogState {
         let line = line.unwrap_or_default().trim_end();
         match Self::parse(line).filter(|_| !has_corrupt_history(file)) {
             Some(state) => StateLine::Intact(Self {
+                reliance: parse_reliance(file),
                 copy_id: parse_copy_id(file),
                 history: History::parse(file),
                 ..state
@@ -144,14 +152,25 @@ impl LogState {
             first_dirty_offset: offsets.next()?,
             purged_below: offsets.next()?,
             damaged_from: Some(offsets.next()?).filter(|offset| *offset >= 0),
-            copy_id: None,
-            history: None,
+            ..Self::default()
         })
     }
 }
 
 fn parse_copy_id(file: &str) -> Option<i64> {
     without_checksum(&file[file.find(COPY_KEY)?..])?.strip_prefix(COPY_KEY)?.parse().ok()
+}
+
+fn reliance_line(reliance: Reliance) -> String {
+    let epoch = reliance.epoch.unwrap_or(LeaderEpoch::NONE).0;
+    with_checksum(&format!("{RELIANCE_KEY}until={:019} epoch={epoch:010}", reliance.until))
+}
+
+fn parse_reliance(file: &str) -> Option<Reliance> {
+    let mut numbers = numbers_in(without_checksum(&file[file.find(RELIANCE_KEY)?..])?);
+    let until = numbers.next()?;
+    let epoch = i32::try_from(numbers.next()?).ok()?;
+    Some(Reliance { until, epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) })
 }
 
 fn with_checksum(line: &str) -> String {
@@ -217,6 +236,29 @@ mod tests {
                 assert!(line == intact || line == StateLine::Corrupt, "bit {bit}");
                 assert_ne!(LogState::decode(&text[..bit / 8]), StateLine::Corrupt);
             }
+        }
+    }
+
+    #[test]
+    fn the_optional_lines_fit_into_one_sector_in_any_combination() {
+        let history = History { start_offset: 1, end_offset: 2, newest_ms: 3 };
+        for (lines, epoch) in (0..8).zip([None, Some(LeaderEpoch(i32::MAX))].into_iter().cycle()) {
+            let state = LogState {
+                reliance: (lines & 4 > 0).then_some(Reliance { until: 9, epoch }),
+                copy_id: (lines & 2 > 0).then_some(5),
+                history: (lines & 1 > 0).then_some(history),
+                ..LogState::default()
+            };
+            let text = state.encode(TopicId::NONE);
+            assert!(text.len() <= 512);
+            assert_eq!(LogState::decode(&text), StateLine::Intact(state));
+            // A crash has kept the file from shrinking when the log stopped being tiered.
+            let plain = LogState { history: None, ..state };
+            let shorter = plain.encode(TopicId::NONE);
+            let torn = format!("{shorter}{}", &text[shorter.len()..]);
+            assert!(
+                shorter.len() == FILE_BYTES || LogState::decode(&torn) == StateLine::Intact(plain)
+            );
         }
     }
 

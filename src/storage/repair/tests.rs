@@ -1,5 +1,6 @@
 //! Checks and repairs of a log on a simulated disk. An equal log on another disk is the replica.
 
+use crate::Reliance;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -53,7 +54,7 @@ impl Replica {
             let Some(value) = value else { continue };
             let mut builder = BatchBuilder::new(offset);
             builder.push(NOW, None, Some(value.as_bytes()), &[]);
-            replica.log.append_replicated(&builder.build(), EPOCH, NOW).unwrap();
+            replica.log.append_replicated(&builder.build(), EPOCH, Reliance::NONE, NOW).unwrap();
         }
         replica
     }
@@ -266,7 +267,7 @@ fn removed_first_segments_return_unless_there_is_no_other_replica() {
 #[test]
 fn a_compacted_log_that_lacks_its_first_data_file_is_damaged_from_its_start() {
     let mut replica = Replica::filled();
-    replica.log.allow_gaps().unwrap();
+    replica.log.allow_gaps(Reliance::NONE).unwrap();
     let path = replica.path(0);
     let mut replica = replica.restart(|disk| disk.files.remove_file(&path).unwrap());
     assert_eq!(replica.log.settle_lost_start(true, NOW), Some(0));
@@ -342,7 +343,7 @@ fn a_gap_is_no_damage_once_the_log_may_have_been_compacted() {
         ("a leader has sent a gap", |replica| {
             let mut builder = BatchBuilder::new(40);
             builder.push(NOW, None, Some(b"v"), &[]);
-            replica.log.append_copied(&builder.build(), NOW).unwrap();
+            replica.log.append_copied(&builder.build(), Reliance::NONE, NOW).unwrap();
         }),
         ("an earlier release has compacted it", |replica| {
             replica.disk.write_checkpoint("cleaner-offset-checkpoint", 7);
@@ -512,7 +513,7 @@ fn a_cut_keeps_what_it_can_read_of_a_tail_with_a_bad_block() {
     let size_bytes = replica.log.segments()[3].size_bytes;
     replica.disk.sim.make_unreadable(&path, size_bytes - 1);
     replica.log.prepare_truncation(offset);
-    replica.log.set_aside_from(offset, crate::CutReason::Committed, NOW).unwrap();
+    replica.log.set_aside_from(offset, crate::CutCause::Committed, NOW).unwrap();
     assert_eq!(replica.log.end_offset(), offset);
 }
 

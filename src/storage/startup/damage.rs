@@ -22,13 +22,6 @@ fn has_marks(log: &Log) -> bool {
     log.purged_below() > 0 || log.damaged_from().is_some()
 }
 
-/// The cleaner sees only decided records. Those that are gone, or have lost their commit marker, may
-/// have displaced any earlier ones.
-fn lacks_what_cleaner_saw(log: &Log) -> bool {
-    let stable_offset = log.producers().ongoing_offsets().next().unwrap_or(log.end_offset());
-    log.first_dirty_offset() > stable_offset && !log.is_never_compacted()
-}
-
 impl LoadLogsResult {
     /// The partitions whose logs have marks, or get one when they are created again.
     fn marked_partitions(&self, params: &LoadLogsParams<'_>) -> BTreeSet<TopicPartition> {
@@ -51,7 +44,7 @@ impl LoadLogsResult {
                 tracing::warn!(%partition, expected, found, "segments are gone since the shutdown");
                 let log = &entry.log;
                 if !log.is_never_compacted() {
-                    entry.damaged_from = Some(0);
+                    entry.damaged_from = Some(log.recorded_start());
                     continue;
                 }
                 let gap_count = log.mark_removed_segments();
@@ -59,7 +52,7 @@ impl LoadLogsResult {
                     entry.damaged_from.get_or_insert(if gap_count > 0 {
                         log.end_offset()
                     } else {
-                        0
+                        log.recorded_start()
                     });
                 }
             }
@@ -78,19 +71,29 @@ impl LogDir {
         let (damaged, purged) = (damaged?, purged?);
         let has_old_files = damaged.is_some() || purged.is_some();
         let (mut damaged, purged) = (damaged.unwrap_or_default(), purged.unwrap_or_default());
-        for LoadedLog { partition, log, damaged_from, is_future, .. } in &mut loaded.logs {
+        for LoadedLog { partition, log, damaged_from, is_future, committed_offset, .. } in
+            &mut loaded.logs
+        {
             log.set_purged_below(
                 log.purged_below().max(purged.get(partition).copied().unwrap_or(0)),
             );
             if !*is_future {
                 let marks = [*damaged_from, log.damaged_from(), damaged.remove(partition)];
                 let mark = marks.into_iter().flatten().min();
-                let has_lost_keys = mark.is_some() && lacks_what_cleaner_saw(log);
                 reached!("damage found at startup", mark.is_some());
-                reached!("damage in the cleaned part", has_lost_keys);
-                log.set_damaged_from(mark.map(|offset| if has_lost_keys { 0 } else { offset }));
+                log.set_damaged_from(mark);
                 *damaged_from = log.damaged_from();
             }
+            // A pass flushes the log and checkpoints the high watermark before it begins.
+            log.assume_missing_reliance(match *committed_offset {
+                0 => log.end_offset(),
+                offset if damaged_from.is_some() => offset,
+                offset => offset.min(log.end_offset()),
+            });
+            reached!(
+                "damage in the cleaned part",
+                damaged_from.is_some_and(|it| it < log.reliance().until)
+            );
             let whole_until = damaged_from.unwrap_or(log.end_offset());
             log.set_first_dirty_offset(log.first_dirty_offset().min(whole_until));
         }

@@ -156,6 +156,11 @@ pub(crate) fn copy_tail_to_stray(
 pub(crate) fn copy_tail(files: &Files, segment: &Path, from: u64, to: &Path) -> io::Result<()> {
     let temporary = segment.with_extension(format!("log{TMP_SUFFIX}"));
     let copy = || {
+        // An earlier attempt may have failed to remove its file.
+        match files.remove_file(&temporary) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result?,
+        }
         copy_readable(files, segment, from, &temporary)?;
         files.rename(&temporary, to)?;
         to.parent().map_or(Ok(()), |dir| files.sync_dir(dir))

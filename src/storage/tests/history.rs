@@ -1,7 +1,8 @@
 //! A tiered log keeps its start, which decides what the bucket may delete.
 
+use crate::Reliance;
 use crate::testing::*;
-use crate::{CutReason, History, LocalBase, Log, LogDir};
+use crate::{CutCause, History, LocalBase, Log, LogDir};
 use ottla_base::common::LeaderEpoch;
 
 pub const EMPTY_BUCKET: History = History { start_offset: 0, end_offset: 0, newest_ms: 0 };
@@ -33,7 +34,7 @@ fn a_start_among_evicted_records_outlasts_lost_segments_and_a_cut() {
     let (_dir, mut log) = disk.reopen(Some(7));
     log.settle_lost_start(true, NOW);
     assert_eq!(offsets(&log), [2, 7, 20]);
-    log.set_aside_from(5, CutReason::Committed, NOW).unwrap();
+    log.set_aside_from(5, CutCause::Committed, NOW).unwrap();
     assert_eq!(offsets(&log), [2, 2, 2]);
 }
 
@@ -66,7 +67,12 @@ fn a_new_replica_knows_the_producers_and_epochs_that_it_has_skipped() {
 fn a_move_whose_first_batch_follows_a_gap_keeps_the_start() {
     let ((_disk, mut log), batch) = (new_replica(), batch(&[(NOW, "v")]));
     let header = batch.patched_header(9, EPOCH, None);
-    log.append_copied(&[&header, &batch.bytes[header.len()..]].concat().into(), NOW).unwrap();
+    log.append_copied(
+        &[&header, &batch.bytes[header.len()..]].concat().into(),
+        Reliance::NONE,
+        NOW,
+    )
+    .unwrap();
     assert_eq!(offsets(&log), [0, 7, 10]);
 }
 
@@ -94,7 +100,12 @@ fn an_epoch_that_begins_after_a_gap_is_not_missing() {
     let (_disk, mut log) = new_replica();
     let batch = batch(&[(NOW, "v")]);
     let header = batch.patched_header(9, LeaderEpoch(EPOCH.0 + 2), None);
-    log.append_copied(&[&header, &batch.bytes[header.len()..]].concat().into(), NOW).unwrap();
+    log.append_copied(
+        &[&header, &batch.bytes[header.len()..]].concat().into(),
+        Reliance::NONE,
+        NOW,
+    )
+    .unwrap();
     assert!(!log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 2)));
     assert!(log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 1)));
 }

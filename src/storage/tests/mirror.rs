@@ -1,5 +1,6 @@
 //! The untrusted batches of another cluster.
 
+use crate::Reliance;
 use crate::testing::{NOW, TestDisk, marker, producer_batch, row, small_config};
 use crate::{Log, LogClientError, StorageError};
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
@@ -25,7 +26,7 @@ fn two_records(offset: Offset, change: fn(&mut BatchHeader)) -> Vec<u8> {
 
 /// Returns why the batches are refused.
 fn append(log: &mut Log, batches: &[u8]) -> Option<&'static str> {
-    match log.append_mirrored(&batches.to_vec().into(), LEADER_EPOCH, NOW).err()? {
+    match log.append_mirrored(&batches.to_vec().into(), LEADER_EPOCH, Reliance::NONE, NOW).err()? {
         StorageError::Client(LogClientError::InvalidCopy { problem, .. }) => Some(problem),
         error => panic!("{error}"),
     }

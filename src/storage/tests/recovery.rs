@@ -1,5 +1,6 @@
 //! Tests of reopening a log after a clean shutdown, a kill or a power loss.
 
+use crate::Reliance;
 use std::path::Path;
 
 use crate::testing::{
@@ -146,7 +147,7 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
-    log.allow_gaps().unwrap();
+    log.allow_gaps(Reliance::NONE).unwrap();
     let bases: Vec<i64> = log.segments().iter().map(|segment| segment.base_offset).collect();
     disk.shut_down(dir, log);
     let at = |base: i64, suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
@@ -297,7 +298,7 @@ fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its
         fill(&mut log, 5);
         log.roll(NOW).unwrap();
         fill(&mut log, 4);
-        log.allow_gaps().unwrap();
+        log.allow_gaps(Reliance::NONE).unwrap();
         if is_flushed {
             log.flush().unwrap();
         }
@@ -326,7 +327,7 @@ fn a_copy_of_a_compacted_log_is_damaged_if_it_loses_a_segments_end_before_its_fi
             }
             let mut builder = BatchBuilder::new(offset);
             builder.push(NOW, Some(b"key"), Some(b"value"), &[]);
-            log.append_replicated(&builder.build(), EPOCH, NOW).unwrap();
+            log.append_replicated(&builder.build(), EPOCH, Reliance::NONE, NOW).unwrap();
         }
         drop((dir, log));
         disk.sim.kill();
@@ -347,8 +348,8 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
     let table = [
         // removed  compacted  damaged from  corrupt segments
         (0,         true,      None,         &[][..]),
-        (5,         true,      Some(0),      &[]),
-        (10,        true,      Some(0),      &[]),
+        (5,         true,      Some(5),      &[]),
+        (10,        true,      Some(5),      &[]),
         (15,        true,      None,         &[]),
         (5,         false,     None,         &[5]),
         (10,        false,     None,         &[5]),
@@ -358,7 +359,7 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         if compacted {
-            log.allow_gaps().unwrap();
+            log.allow_gaps(Reliance::NONE).unwrap();
         }
         for _ in 0..3 {
             fill(&mut log, 5);

@@ -1,6 +1,7 @@
 //! Tests of temporary descriptor and memory shortages: no data is lost, and retries succeed.
 
 use crate::Log;
+use crate::Reliance;
 use crate::error::DiskError;
 use crate::testing::*;
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
@@ -93,7 +94,9 @@ fn a_follower_whose_empty_log_is_half_restarted_goes_offline() {
     let batches = log.read(0, 4, 300, true).unwrap().read().unwrap();
     log.restart_at(2, NOW).unwrap();
     disk.run_out_of_descriptors(0);
-    assert!(log.append_replicated(&batches, EPOCH, NOW).unwrap_err().fails_directory());
+    assert!(
+        log.append_replicated(&batches, EPOCH, Reliance::NONE, NOW).unwrap_err().fails_directory()
+    );
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! What a log remembers across restarts, full disks and upgrades.
 
+use crate::Reliance;
 use crate::testing::*;
-use crate::{CutReason, Log, LogDir};
+use crate::{CutCause, Log, LogDir};
 use ottla_base::env::fault_sweep::{Ending, sweep_faults};
 
 /// A flushed log of 20 records, which the cleaner has passed up to its last segment, at 14.
@@ -12,7 +13,7 @@ fn cleaned_log() -> (TestDisk, LogDir, Log) {
     fill(&mut log, 20);
     log.flush().unwrap();
     log.set_first_dirty_offset(14);
-    log.allow_gaps().unwrap();
+    log.allow_gaps(Reliance::NONE).unwrap();
     dir.write_checkpoints([row(&log)]).unwrap();
     (disk, dir, log)
 }
@@ -20,7 +21,7 @@ fn cleaned_log() -> (TestDisk, LogDir, Log) {
 #[test]
 fn what_was_fetched_after_a_cut_is_dirty_after_a_power_loss() {
     let (disk, _dir, mut log) = cleaned_log();
-    log.set_aside_from(7, CutReason::Refetch, NOW).unwrap();
+    log.set_aside_from(7, CutCause::Refetch, NOW).unwrap();
     fill(&mut log, 20);
     log.flush().unwrap();
     disk.sim.crash(1);

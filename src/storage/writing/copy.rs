@@ -1,6 +1,7 @@
 //! Appending the batches of another log as they are, for followers and for future logs.
 
 use super::log::{BatchRun, Log, LogConfig, parse_txn_marker};
+use crate::clean::Reliance;
 use crate::error::DiskError;
 use bytes::{Buf, Bytes};
 use ottla_base::common::LeaderEpoch;
@@ -8,12 +9,17 @@ use ottla_protocol::batch::{self, BatchHeader, compute_crc};
 
 impl Log {
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
-    /// batch at the end is ignored.
+    /// batch at the end is ignored. With a gap, the log takes on the `reliance` of its source.
     ///
     /// # Errors
     /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
-    pub fn append_copied(&mut self, batches: &Bytes, now_ms: i64) -> Result<(), DiskError> {
-        self.append_batches(batches.clone(), LeaderEpoch(i32::MAX), now_ms)
+    pub fn append_copied(
+        &mut self,
+        batches: &Bytes,
+        reliance: Reliance,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        self.append_batches(batches.clone(), LeaderEpoch(i32::MAX), reliance, now_ms)
     }
 
     /// Whether the log can start elsewhere without giving up a record.
@@ -60,9 +66,10 @@ impl Log {
         &mut self,
         batches: &Bytes,
         leader_epoch: LeaderEpoch,
+        reliance: Reliance,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        let result = self.append_batches(batches.clone(), leader_epoch, now_ms);
+        let result = self.append_batches(batches.clone(), leader_epoch, reliance, now_ms);
         match &result {
             Ok(()) => self.dir.reserve.report_if_recovered(),
             Err(error) => self.dir.reserve.report_if_full(error),
@@ -74,8 +81,13 @@ impl Log {
         &mut self,
         mut batches: Bytes,
         epoch_max: LeaderEpoch,
+        reliance: Reliance,
         now_ms: i64,
     ) -> Result<(), DiskError> {
+        if self.start_offset >= self.end_offset {
+            // What an emptied log had relied on does not concern its new records.
+            self.set_reliance(Reliance::NONE);
+        }
         self.store_state()?;
         let config = self.config.load();
         while let Some(Ok((header, batch))) = batch::batches(&batches).next() {
@@ -93,6 +105,7 @@ impl Log {
                 batches.advance(batch.len());
                 continue;
             }
+            let has_gap = header.base_offset > self.end_offset || header.is_thinned();
             let overlaps = header.base_offset < self.end_offset;
             let is_out_of_reach = header.last_offset() - self.end_offset > i64::from(i32::MAX);
             if (overlaps || is_out_of_reach) && self.is_blank() {
@@ -100,8 +113,8 @@ impl Log {
             } else if overlaps {
                 return corrupt(self, "overlaps the end of the log");
             }
-            if header.base_offset > self.end_offset || header.is_thinned() {
-                self.allow_gaps()?;
+            if has_gap {
+                self.allow_gaps(reliance)?;
             }
             self.roll_if_due(&config, &header, now_ms)?;
             let run = batches.split_to(self.run_bytes(header, &batches, &config, now_ms)?);
@@ -132,7 +145,7 @@ impl Log {
         for (header, batch) in batch::batches(&batches.slice(run.size_bytes..)).flatten() {
             if (header.base_offset, header.leader_epoch) != (next_offset, first.leader_epoch)
                 || header.last_offset() < next_offset
-                || (header.is_thinned() && self.is_never_compacted())
+                || (header.is_thinned() && !first.is_thinned())
                 || self.exceeds_segment(config, run, &header, now_ms)?
                 || compute_crc(&batch) != header.crc
             {
@@ -164,9 +177,9 @@ mod tests {
     fn follow(config: &LogConfig, responses: &[Vec<u8>], epoch: i32) -> Vec<Bytes> {
         let disk = TestDisk::new(config.clone());
         let mut log = disk.create(&disk.open().unwrap());
-        let _ = responses
-            .iter()
-            .try_for_each(|it| log.append_replicated(&it.clone().into(), LeaderEpoch(epoch), NOW));
+        let _ = responses.iter().try_for_each(|it| {
+            log.append_replicated(&it.clone().into(), LeaderEpoch(epoch), Reliance::NONE, NOW)
+        });
         let read =
             |offset| log.read(offset, log.end_offset(), usize::MAX, true).unwrap().read().unwrap();
         (0..log.end_offset()).map(read).collect()
@@ -189,7 +202,7 @@ mod tests {
     fn a_copy_whose_first_records_are_compacted_away_keeps_its_start() {
         let disk = TestDisk::new(LogConfig::default());
         let mut log = disk.create(&disk.open().unwrap());
-        log.append_copied(&leader_batches()[3].clone().into(), NOW).unwrap();
+        log.append_copied(&leader_batches()[3].clone().into(), Reliance::NONE, NOW).unwrap();
         assert_eq!(log.start_offset()..log.end_offset(), 0..4);
     }
 

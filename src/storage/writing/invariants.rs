@@ -61,7 +61,7 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use crate::testing::{NOW, TestDisk, fill, small_config};
-    use crate::{CutReason, Log};
+    use crate::{CutCause, Log};
     use ottla_base::env::fault_sweep::sweep_faults;
 
     /// A flushed log with the segments 0, 7 and 14.
@@ -84,7 +84,7 @@ mod tests {
     #[should_panic(expected = "spans 0..10, is durable until 11")]
     fn a_roll_after_a_cut_notices_durable_records_beyond_the_end() {
         let (_disk, mut log) = filled_log();
-        log.set_aside_from(10, CutReason::Unconfirmed, NOW).unwrap();
+        log.set_aside_from(10, CutCause::Unconfirmed, NOW).unwrap();
         log.durability.note_synced_records(11);
         log.roll(NOW).unwrap();
     }
@@ -94,7 +94,7 @@ mod tests {
         sweep_faults(|case| {
             let (disk, mut log) = filled_log();
             case.begin(&disk.sim);
-            drop(log.set_aside_from(3, CutReason::Unconfirmed, NOW));
+            drop(log.set_aside_from(3, CutCause::Unconfirmed, NOW));
             case.end(&disk.sim);
             log.assert_invariants();
         });

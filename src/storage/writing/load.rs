@@ -85,6 +85,8 @@ impl LogLoader {
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = Some(log.epochs.clone());
         log.lost_start = self.find_lost_start(&listing, &log.epochs);
+        let first_epoch_start = log.epochs.entries().first().map_or(0, |entry| entry.1);
+        log.recorded_start = log.recorded_start.max(first_epoch_start);
         let was_deleting = listing.was_deleting_start();
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
@@ -200,6 +202,7 @@ impl LogLoader {
             verified_from: base_offset,
             has_cut_torn_write: false,
             lost_start: None,
+            recorded_start: self.stored_start(),
             set_aside: BTreeSet::new(),
             state_file: self.state_file,
             unfinished_cuts: 0,

@@ -27,6 +27,12 @@ pub struct LocalBase {
 }
 
 impl LocalBase {
+    /// For a log that has deleted all records below `offset`.
+    pub fn at_start(offset: Offset) -> Self {
+        let history = History { start_offset: offset, end_offset: offset, newest_ms: 0 };
+        Self::without_producers(history, std::iter::empty())
+    }
+
     pub fn without_producers(
         history: History,
         epochs: impl Iterator<Item = (LeaderEpoch, Offset)>,
@@ -90,7 +96,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`]. Unless it is transient, the log must be reloaded.
-    pub fn skip_to(&mut self, base: &LocalBase, now_ms: i64) -> Result<(), DiskError> {
+    pub(crate) fn skip_to(&mut self, base: &LocalBase, now_ms: i64) -> Result<(), DiskError> {
         let History { start_offset, end_offset, .. } = base.history;
         self.restart_at(start_offset, now_ms).map_err(DiskError::into_fatal)?;
         if base.history.is_empty() {

@@ -114,6 +114,8 @@ pub struct Log {
     pub(super) has_cut_torn_write: bool,
     /// Where the log began before its first segments were removed, until [`Log::settle_lost_start`].
     pub(super) lost_start: Option<Offset>,
+    /// See [`Log::recorded_start`].
+    pub(super) recorded_start: Offset,
     pub(super) durability: Durability,
     /// The recovery point with which the log was opened or restored. While an empty segment starts
     /// there, recovery need not scan the one before, which would bring forgotten producers back.

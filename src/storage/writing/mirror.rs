@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::log::{Log, parse_txn_marker};
 use super::producer_state::NO_COORDINATOR_EPOCH;
+use crate::clean::Reliance;
 use crate::error::{DiskError, LogClientError, StorageError};
 use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
@@ -32,12 +33,13 @@ impl Log {
         &mut self,
         batches: &Bytes,
         leader_epoch: LeaderEpoch,
+        reliance: Reliance,
         now_ms: i64,
     ) -> Result<(), StorageError> {
         self.check_mirrored(batches, leader_epoch)?;
         self.dir.reserve.charge(batches.len(), || self.location.dir())?;
         let start_offset = self.start_offset;
-        let result = self.append_replicated(batches, leader_epoch, now_ms);
+        let result = self.append_replicated(batches, leader_epoch, reliance, now_ms);
         // The lower epochs of the batches have displaced the leader's entry.
         self.assign_epoch(leader_epoch);
         // The first batch of a log may begin before its start.

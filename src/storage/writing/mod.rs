@@ -1,7 +1,8 @@
 //! Changing a log. `log` appends and rolls, with `producer_state`, `leader_epochs` and
 //! `preallocation`, and `copy` appends another log's batches, for `mirror` too. `flush` makes them
 //! durable, and `durability` knows what is left to sync.
-//! `truncation` shortens a log at either end, and `set_aside` keeps what is cut. `state` stores
+//! `cut` is the way to take records from a log's end. `truncation` does that and deletes at the start,
+//! `set_aside` keeps what is cut, and `cut_reader` reads it again. `state` stores
 //! what the segments do not show. `history` evicts segments that the bucket has, and `local_base` lets a
 //! new replica begin after them.
 //!
@@ -12,6 +13,8 @@
 //! list of segments through `splice`. `invariants` checks each change of that list.
 
 pub(crate) mod copy;
+pub(crate) mod cut;
+mod cut_reader;
 mod durability;
 pub(crate) mod flush;
 pub(crate) mod history;

@@ -49,6 +49,12 @@ impl Log {
         self.lost_start
     }
 
+    /// The records below this had been deleted on purpose before the startup. Unlike the start offset,
+    /// it does not rise if the first segments are lost.
+    pub(crate) fn recorded_start(&self) -> Offset {
+        self.recorded_start.min(self.start_offset)
+    }
+
     /// Batches below this offset have their CRCs verified when first read.
     #[inline]
     pub(crate) fn verified_from(&self) -> Offset {

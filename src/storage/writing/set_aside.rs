@@ -1,13 +1,14 @@
 //! The records that were cut from the end of a log, in files named `<first offset>.log.….cut`.
 //!
 //! No replica can be sure that what it cuts was not committed: its high watermark lags the leader's,
-//! and after a crash its checkpoint lags too. So every cut is kept, and its reason decides for how
+//! and after a crash its checkpoint lags too. So every cut is kept, and its cause decides for how
 //! long. The file names say all there is to know, so a restart forgets nothing.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use super::cut::CutCause;
 use super::log::Log;
 use super::truncation::DeletedSegments;
 use crate::error::{DiskError, IoContext, unless_corrupt};
@@ -23,18 +24,6 @@ use ottla_base::common::Offset;
 /// How many unconfirmed cuts a log keeps, and for how long.
 const UNCONFIRMED_CUTS_MAX: usize = 16;
 const UNCONFIRMED_AGE_MS_MAX: i64 = 7 * 24 * 3_600_000;
-
-/// Why records are cut.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CutReason {
-    /// A damaged replica fetches them again. Each segment stays until its records are back and
-    /// durable, so that this needs little more space than the log had.
-    Refetch,
-    /// They were committed, and are lost to the partition. Only the operator removes them.
-    Committed,
-    /// They are not known to be committed, as after any failover. They expire.
-    Unconfirmed,
-}
 
 /// What the name of a file says between `.log.` and `.cut`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,38 +89,47 @@ impl SetAsideSegment {
 }
 
 impl Log {
-    /// Like [`Log::truncate_to`], but keeps what it cuts. Does nothing if the disk has no room for
-    /// that.
+    /// Like [`Log::truncate_to`], but keeps what it cuts.
     ///
     /// # Errors
-    /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
-    pub fn set_aside_from(
+    /// [`DiskError`]. After a transient one, nothing is cut. Otherwise the log must be reloaded.
+    pub(crate) fn set_aside_from(
         &mut self,
         offset: Offset,
-        reason: CutReason,
+        cause: CutCause,
         now_ms: i64,
     ) -> Result<(), DiskError> {
         let (dir, end_offset) = (self.location.dir(), self.end_offset);
-        if offset >= end_offset || self.dir.files.free_bytes(&dir).is_ok_and(|it| it == 0) {
+        if offset >= end_offset {
             return Ok(());
         }
-        let time_ms = self.new_cut_time(now_ms);
-        let label = match reason {
-            // Each segment gets its own.
-            CutReason::Refetch => None,
-            CutReason::Committed => Some(CutLabel::Committed { time_ms }),
-            CutReason::Unconfirmed => Some(CutLabel::Unconfirmed { time_ms }),
-        };
-        let prepared = self.store_cut(offset).and_then(|()| self.unshare_segment_at(offset));
-        match prepared.and_then(|()| self.set_partial_segment_aside(offset, label)) {
-            Err(error) if error.is_transient() => return Ok(()),
-            result => result?,
+        if self.dir.files.free_bytes(&dir).is_ok_and(|it| it == 0) {
+            return Err(ErrorKind::StorageFull.into()).context("write", &dir);
         }
+        let time_ms = self.new_cut_time(now_ms);
+        let label = match cause {
+            // Each segment gets its own.
+            CutCause::Refetch => None,
+            CutCause::Committed | CutCause::GivenUp => Some(CutLabel::Committed { time_ms }),
+            CutCause::Unconfirmed | CutCause::Duplicate => Some(CutLabel::Unconfirmed { time_ms }),
+        };
+        self.store_cut(offset)?;
+        self.unshare_segment_at(offset)?;
+        self.set_partial_segment_aside(offset, label)?;
         let files = dir.join(format!("*{}", label.map_or(CUT_SUFFIX.to_owned(), CutLabel::suffix)));
         tracing::warn!(
             files = %files.display(), from = offset, to = end_offset,
             "keeping the records that are cut from a log"
         );
+        self.set_segments_aside(offset, label, now_ms).map_err(DiskError::into_fatal)
+    }
+
+    fn set_segments_aside(
+        &mut self,
+        offset: Offset,
+        label: Option<CutLabel>,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
         self.release_preallocation();
         self.begin_cut();
         // The newest goes first, so that a crash leaves a log without a hole.
@@ -200,7 +198,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
-    pub fn restart_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+    pub(crate) fn restart_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         let label = CutLabel::Unconfirmed { time_ms: self.new_cut_time(now_ms) };
         let is_skipped = |it: &SetAsideSegment| {
             it.label.time_ms().is_none() && (self.end_offset..offset).contains(&it.base_offset)
@@ -239,7 +237,7 @@ impl Log {
         self.set_aside.retain(|it| !it.is_committed());
     }
 
-    fn cut_files(&self, segment: SetAsideSegment) -> Arc<SegmentFiles> {
+    pub(super) fn cut_files(&self, segment: SetAsideSegment) -> Arc<SegmentFiles> {
         let (files, cache) = (self.dir.files.clone(), self.dir.fd_cache.clone());
         let (location, suffix) = (self.location.clone(), segment.label.suffix());
         SegmentFiles::with_suffix(files, location, segment.base_offset, cache, &suffix)
@@ -402,7 +400,7 @@ mod tests {
         let disk = TestDisk::new(small_config());
         let (dir, mut log) = three_segments(&disk);
         let before = data_files(&disk, ".log");
-        log.set_aside_from(5, CutReason::Refetch, NOW).unwrap();
+        log.set_aside_from(5, CutCause::Refetch, NOW).unwrap();
         assert_eq!((log.end_offset(), contents(&log, 0).len()), (5, 5));
         disk.shut_down(dir, log);
 
@@ -421,7 +419,7 @@ mod tests {
     fn the_records_that_are_not_back_outlive_the_directory_of_a_log_that_has_moved() {
         let disk = TestDisk::new(small_config());
         let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(5, CutReason::Refetch, NOW).unwrap();
+        log.set_aside_from(5, CutCause::Refetch, NOW).unwrap();
         fill(&mut log, 5);
         log.flush().unwrap();
         log.keep_unreturned_cuts(NOW).unwrap();
@@ -432,7 +430,7 @@ mod tests {
     fn other_records_at_the_same_offsets_do_not_replace_a_segment() {
         let disk = TestDisk::new(small_config());
         let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(10, CutReason::Refetch, NOW).unwrap();
+        log.set_aside_from(10, CutCause::Refetch, NOW).unwrap();
         let other = batch(&[(NOW, "other"); 5]);
         log.append(&other, VerificationGuard::NotRequired, LeaderEpoch(1), NOW, None).unwrap();
         log.flush().unwrap();
@@ -445,7 +443,7 @@ mod tests {
     fn a_segment_below_the_leaders_start_outlasts_the_repair() {
         let disk = TestDisk::new(small_config());
         let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(0, CutReason::Refetch, NOW).unwrap();
+        log.set_aside_from(0, CutCause::Refetch, NOW).unwrap();
         disk.sim.inject_fault(FileOp::DirChange, 0, ENOSPC);
         assert!(log.restart_at(5, NOW).unwrap_err().is_full());
         log.restart_at(5, NOW).unwrap();
@@ -459,7 +457,7 @@ mod tests {
     fn a_segment_stays_for_good_if_its_epoch_was_used_again_for_other_records() {
         let disk = TestDisk::new(small_config());
         let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(10, CutReason::Refetch, NOW).unwrap();
+        log.set_aside_from(10, CutCause::Refetch, NOW).unwrap();
         for _ in 0..5 {
             append(&mut log, &batch(&[(NOW, "9876543210")])).unwrap();
         }
@@ -477,10 +475,10 @@ mod tests {
     fn a_committed_cut_stays_and_unconfirmed_ones_are_bounded_by_number_and_age() {
         let disk = TestDisk::new(small_config());
         let (dir, mut log) = three_segments(&disk);
-        log.set_aside_from(7, CutReason::Committed, NOW).unwrap();
+        log.set_aside_from(7, CutCause::Committed, NOW).unwrap();
         for offset in 7..27 {
             fill(&mut log, 2);
-            log.set_aside_from(offset + 1, CutReason::Unconfirmed, NOW).unwrap();
+            log.set_aside_from(offset + 1, CutCause::Unconfirmed, NOW).unwrap();
         }
         disk.shut_down(dir, log);
         let (_dir, mut log) = disk.reopen(Some(7));
@@ -521,7 +519,7 @@ mod tests {
         let disk = TestDisk::new(small_config());
         let (_dir, mut log) = three_segments(&disk);
         disk.sim.set_full(true);
-        log.set_aside_from(5, CutReason::Refetch, NOW).unwrap();
+        assert!(log.set_aside_from(5, CutCause::Refetch, NOW).unwrap_err().is_full());
         assert_eq!(log.end_offset(), 15);
     }
 }

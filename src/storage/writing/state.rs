@@ -4,6 +4,7 @@
 //! compacted segments, and the append of another log's batches.
 
 use super::log::Log;
+use crate::clean::{LogCopy, Reliance, Sequel};
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::PARTITION_METADATA;
 use crate::formats::partition_metadata::LogState;
@@ -48,17 +49,80 @@ impl Log {
         self.state_file.state.is_never_compacted
     }
 
-    /// Whether compaction, here or in a log that this one has copied, may have removed records in
-    /// favour of later ones. A cut of any committed record or marker can then lose a key.
-    pub fn may_have_displaced_records(&self) -> bool {
-        // A log of Kafka or of an early format does not know whether it was ever compacted.
-        !self.is_never_compacted() && (self.config().compacted || self.first_dirty_offset() > 0)
+    /// What compaction has relied on, here or in the logs that this one has copied gaps from.
+    #[inline]
+    pub fn reliance(&self) -> Reliance {
+        match self.state_file.state.reliance {
+            Some(reliance) if self.start_offset < self.end_offset => reliance,
+            _ => Reliance::NONE,
+        }
     }
 
-    /// Call this before a gap is made on purpose. After an error, none may be made.
-    pub(crate) fn allow_gaps(&mut self) -> Result<(), DiskError> {
+    pub fn set_reliance(&mut self, reliance: Reliance) {
+        self.state_file.change(|state| {
+            // A log that has never relied on anything keeps its short file.
+            if state.reliance.is_some() || reliance != Reliance::NONE {
+                state.reliance = Some(reliance);
+            }
+        });
+    }
+
+    /// Names the log's own records below `until`.
+    pub(crate) fn reliance_below(&self, until: Offset) -> Reliance {
+        Reliance { until, epoch: self.epoch_for_offset(until - 1) }
+    }
+
+    /// Gives a log of Kafka or of an earlier format the worst case. Its cleaner has used only records
+    /// below `committed_end`.
+    pub(crate) fn assume_missing_reliance(&mut self, committed_end: Offset) {
+        // Such a log does not know whether it was ever compacted.
+        let may_be_compacted = self.config().compacted || self.first_dirty_offset() > 0;
+        if self.state_file.state.reliance.is_none()
+            && !self.is_never_compacted()
+            && may_be_compacted
+        {
+            self.set_reliance(Reliance::assumed(committed_end.max(self.first_dirty_offset())));
+        }
+    }
+
+    /// Call this before a gap is made in favour of `reliance`. After an error, none may be made.
+    pub(crate) fn allow_gaps(&mut self, reliance: Reliance) -> Result<(), DiskError> {
+        if reliance.until > self.reliance().until {
+            self.set_reliance(reliance);
+        }
         self.state_file.change(|state| state.is_never_compacted = false);
         self.store_state()
+    }
+
+    /// Makes the log's records the partition's history, as those of a new leader are. What it lacks of
+    /// the records that were relied on will not come anymore.
+    pub fn give_up_missing_records(&mut self) {
+        let (end, relied_on_until) = (self.end_offset, self.reliance().until);
+        if relied_on_until > end {
+            tracing::warn!(
+                dir = %self.location.dir().display(), end, relied_on_until,
+                "a compacted log leads without records that had displaced earlier ones; keys that \
+                 were written between `end` and `relied_on_until` may have no value or an older one"
+            );
+        }
+        self.set_reliance(self.reliance_below(relied_on_until.min(end)));
+    }
+
+    /// The log, as the rules of completeness see it.
+    pub fn as_copy(&self) -> LogCopy {
+        LogCopy {
+            start_offset: if self.is_blank() { self.end_offset } else { self.start_offset },
+            end_offset: self.end_offset,
+            relied_on_until: self.reliance().until,
+            purged_below: self.purged_below(),
+        }
+    }
+
+    /// What a copy that has relied on `reliance` can get from this log.
+    pub fn as_sequel(&self, reliance: Reliance) -> Sequel {
+        let end_offset =
+            if self.continues(reliance.until, reliance.epoch) { reliance.until } else { 0 };
+        Sequel { end_offset, purged_below: self.purged_below() }
     }
 
     /// Where the last pass of the cleaner ended, or where the log was cut since. It is 0 at first.

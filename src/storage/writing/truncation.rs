@@ -1,5 +1,4 @@
-//! Shortening a log: at the start for DeleteRecords and retention, and at the end to discard
-//! records that the leader does not have.
+//! Shortening a log: at the start for DeleteRecords and retention, and at the end for `cut.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -187,20 +186,6 @@ impl Log {
         Ok(())
     }
 
-    /// Lowers the recovery point to where a truncation to `offset` can cut at the earliest. It also
-    /// lowers a start offset above that, which would hide the new records after a crash.
-    pub fn prepare_truncation(&mut self, offset: Offset) {
-        self.set_start_offset(self.start_offset.min(offset.max(self.first_base_offset())));
-        let base_offset = self.segment_base_for(offset).min(offset);
-        self.durability.prepare_cut(base_offset);
-        self.location.count_truncation();
-    }
-
-    /// Whether no flush has raised the recovery point since [`Log::prepare_truncation`].
-    pub fn is_prepared_for_truncation(&self, offset: Offset) -> bool {
-        self.durable_until() <= self.segment_base_for(offset).min(offset)
-    }
-
     /// The base offset of the segment that holds `offset`, or of the first one.
     pub fn segment_base_for(&self, offset: Offset) -> Offset {
         let bases =
@@ -228,12 +213,9 @@ impl Log {
     /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
     /// the producer state and leader epochs. Returns whether anything was removed.
     ///
-    /// A checkpointed recovery point above the new end would make the next startup trust unflushed
-    /// data, or report a loss. So call [`Log::prepare_truncation`] and write the checkpoints first.
-    ///
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
-    pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
+    pub(crate) fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
         if offset >= self.end_offset {
             return Ok(false);
         }
@@ -288,8 +270,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
-    pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
-        self.restart_history(offset);
+    pub(crate) fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.store_cut(0)?;
         self.begin_cut();
         self.active.file.delete_now()?;
@@ -299,6 +280,12 @@ impl Log {
         // After a crash, the old checkpoint would name an epoch for the records before `offset`.
         let path = self.location.file_path(EPOCH_CHECKPOINT);
         remove_if_exists(&self.dir.files, &path)?;
+        if self.history().is_some() {
+            // With the new history, a startup would take the records before an old segment for lost.
+            self.sync_dir()?;
+            self.restart_history(offset);
+            self.store_state()?;
+        }
         self.preallocation = None;
         self.active = self.create_segment(offset, now_ms)?;
         self.start_offset = offset;

@@ -1,13 +1,14 @@
 //! Logs that stay whole on the disk, and what a node without them makes of the bucket.
 
 use super::*;
+use crate::Reliance;
 use crate::cleaner::LogCleaner;
 use ottla_config::BucketUse;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::batch::records;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
 
-fn setup(policy: &str) -> TieredSetup {
+pub(super) fn setup(policy: &str) -> TieredSetup {
     let mut setup = TieredSetup::default();
     setup.config.topic_defaults.bucket_use = BucketUse::Backup;
     setup.records = vec![
@@ -20,7 +21,7 @@ fn setup(policy: &str) -> TieredSetup {
 
 impl TieredNode {
     /// Each letter is a record's key. A capital one deletes that key.
-    async fn write(&self, keys: &str) {
+    pub(super) async fn write(&self, keys: &str) {
         for key in keys.bytes() {
             let (mut batch, value) = (BatchBuilder::new(0), &[0; 1000][..]);
             let value = key.is_ascii_lowercase().then_some(value);
@@ -30,13 +31,13 @@ impl TieredNode {
         self.settle().await;
     }
 
-    async fn compact(&self) {
+    pub(super) async fn compact(&self) {
         self.node.manual_cleaner().compact_ahead(30 * DAY_MS).await.unwrap();
         self.settle().await;
     }
 
     /// The keys that a consumer gets from `offset` to the end.
-    async fn read(&self, mut offset: Offset) -> String {
+    pub(super) async fn read(&self, mut offset: Offset) -> String {
         let (mut keys, [.., end]) = (String::new(), self.settle().await);
         for _ in 0..30 {
             self.sleep(1).await;
@@ -66,7 +67,7 @@ impl TieredNode {
         setup.start_on(self.store.clone())
     }
 
-    async fn read_bucket(&self) -> String {
+    pub(super) async fn read_bucket(&self) -> String {
         self.restore(BucketUse::ReadOnly).await.read(self.in_bucket().await.start).await
     }
 
@@ -133,7 +134,10 @@ async fn a_cleaned_log_is_replaced_in_one_swap_or_not_at_all() {
     it.store.set_faults(StoreFaults::default());
     it.settle().await;
     assert_eq!(it.manifest().await.version, version + 1);
-    assert_eq!(it.restore(BucketUse::Backup).await.read(0).await, "cdefghbi");
+    assert_eq!(it.restore(BucketUse::Backup).await.read(0).await, "cdefghabi");
+    // The tombstone may go now that the bucket has it.
+    it.compact().await;
+    assert_eq!(it.read_bucket().await, "cdefghbi");
 }
 
 #[tokio::test(start_paused = true)]
@@ -214,7 +218,7 @@ async fn a_long_compacted_log_reaches_a_store_that_fails_now_and_then() {
     assert_eq!(it.in_bucket().await, 0..300);
 }
 
-fn lose_segment(offset: Offset) -> impl FnOnce(&Files) {
+pub(super) fn lose_segment(offset: Offset) -> impl FnOnce(&Files) {
     move |files| files.remove_file(Path::new(&format!("/data/t-0/{offset:020}.log"))).unwrap()
 }
 
@@ -333,14 +337,14 @@ async fn a_tombstone_beyond_a_full_offset_map_waits_for_the_bucket_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upload_that_lacks_a_marker_is_repeated_only_when_it_can_get_further() {
+async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relied_on() {
     let it = setup("compact").start().await;
     it.settle().await;
     it.set_down(true);
     it.begin_txn(1).await;
     it.begin_txn(2).await;
     it.abort_txn(1).await;
-    it.node.partition(0).note_pass_range(1);
+    it.node.partition(0).with_log_mut(|log| log.set_reliance(Reliance::assumed(3)));
     it.set_down(false);
     it.settle().await;
     let puts_before = it.store.counts().puts;

@@ -3,6 +3,7 @@
 mod backup;
 mod damage;
 mod reads;
+mod refill;
 mod uploads;
 
 use std::ops::Range;

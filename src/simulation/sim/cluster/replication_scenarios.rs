@@ -429,10 +429,7 @@ fn the_checks_catch_a_cut_below_the_high_watermark() {
     run_with_planted_fault(async |cluster, topic_id| {
         let (leader, now_ms) = (cluster.leader(), cluster.clock.wall_ms());
         let replica = cluster.replica(leader, topic_id);
-        replica.with_log_mut(|log| {
-            log.prepare_truncation(0);
-            log.truncate_to(0, now_ms).expect("cut");
-        });
+        replica.with_log_mut(|log| log.lose_records_from(0, now_ms).expect("cut"));
         cluster.observer().records.check_replica(leader, &replica, Extent::WholeLog);
     });
 }

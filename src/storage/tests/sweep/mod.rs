@@ -2,16 +2,18 @@
 //!
 //! An operation withdraws promises before it begins, and makes new ones when it has succeeded.
 
+mod cuts;
 mod model;
 mod subject;
 
 use self::model::Promise;
 use self::subject::{Outcome, Subject, epoch_at, sweep, sweep_after, sweep_startup};
 use super::history::EMPTY_BUCKET;
+use crate::Reliance;
 use crate::clean::tests::{limits, plain_batch, run_pass_with};
 use crate::testing::{NOW, abort_marker_offsets, marker, producer_batch, row};
-use crate::{CleanError, CutReason, DiskError, History, LocalBase};
-use ottla_base::common::{LeaderEpoch, Offset};
+use crate::{CleanError, CutCause, DiskError};
+use ottla_base::common::Offset;
 
 fn append_across_a_roll(it: &mut Subject) -> Outcome {
     it.append()?;
@@ -26,16 +28,6 @@ fn compact(it: &mut Subject) -> Outcome {
         result => result.unwrap(),
     };
     Ok(())
-}
-
-fn prepare_cut(it: &mut Subject, offset: Offset) -> Outcome {
-    it.log.prepare_truncation(offset);
-    it.checkpoint()
-}
-
-fn set_aside(it: &mut Subject, offset: Offset, reason: CutReason) -> Outcome {
-    it.model.promise(offset.., Promise::SetAside);
-    Ok(it.log.set_aside_from(offset, reason, NOW).map_err(DiskError::into_fatal)?)
 }
 
 fn shut_down(it: &mut Subject) -> Outcome {
@@ -84,25 +76,27 @@ fn a_copy_from_a_compacted_leader() {
         let header = batch.patched_header(12, epoch_at(12), None);
         let bytes = [&header, &batch.bytes[header.len()..]].concat();
         it.model.add(12, &batch);
-        it.log.append_replicated(&bytes.into(), epoch_at(12), NOW)?;
+        it.log.append_replicated(&bytes.into(), epoch_at(12), Reliance::assumed(13), NOW)?;
         it.model.promise(12.., Promise::Unflushed);
         it.flush()
     });
 }
 
+fn copy_from_another_cluster(it: &mut Subject) -> Outcome {
+    let (batch, mut bytes) = (plain_batch(&[("copied", Some("value"))]), Vec::new());
+    for offset in [8, 9, 12].into_iter().filter(|offset| *offset >= it.log.end_offset()) {
+        let header = batch.patched_header(offset, epoch_at(offset), None);
+        bytes.extend([&header, &batch.bytes[header.len()..]].concat());
+        it.model.add(offset, &batch);
+    }
+    it.log.append_mirrored(&bytes.into(), epoch_at(16), Reliance::assumed(13), NOW)?;
+    it.model.promise(8.., Promise::Unflushed);
+    it.flush()
+}
+
 #[test]
 fn a_copy_from_another_cluster() {
-    sweep(|it| {
-        let (batch, mut bytes) = (plain_batch(&[("copied", Some("value"))]), Vec::new());
-        for offset in [8, 9, 12].into_iter().filter(|offset| *offset >= it.log.end_offset()) {
-            let header = batch.patched_header(offset, epoch_at(offset), None);
-            bytes.extend([&header, &batch.bytes[header.len()..]].concat());
-            it.model.add(offset, &batch);
-        }
-        it.log.append_mirrored(&bytes.into(), LeaderEpoch(1_000), NOW)?;
-        it.model.promise(8.., Promise::Unflushed);
-        it.flush()
-    });
+    sweep(copy_from_another_cluster);
 }
 
 #[test]
@@ -170,36 +164,16 @@ fn an_eviction_of_all_records_ahead_of_the_checkpoint() {
 }
 
 #[test]
-fn a_skip_of_what_the_bucket_has() {
-    sweep(|it| {
-        let history = History { end_offset: 20, ..EMPTY_BUCKET };
-        let base = LocalBase::without_producers(history, (0..20).map(|it| (epoch_at(it), it)));
-        it.model.promise(.., Promise::InBucket);
-        Ok(it.log.skip_to(&base, NOW)?)
-    });
-}
-
-#[test]
 fn compaction() {
     sweep(compact);
 }
 
 #[test]
-fn a_cut_of_committed_records_inside_a_segment() {
-    sweep_after(|it| prepare_cut(it, 1), |it| set_aside(it, 1, CutReason::Committed));
-}
-
-#[test]
 fn the_collection_of_committed_cuts() {
     sweep_after(
-        |it| prepare_cut(it, 1).and_then(|()| set_aside(it, 1, CutReason::Committed)),
+        |it| cuts::cut_end(it, 1, CutCause::Committed),
         |it| Ok(it.dir.collect_committed_cuts(&mut it.log)?),
     );
-}
-
-#[test]
-fn a_cut_of_the_whole_log_to_fetch_it_again() {
-    sweep_after(|it| prepare_cut(it, 0), |it| set_aside(it, 0, CutReason::Refetch));
 }
 
 #[test]
@@ -207,29 +181,6 @@ fn appends_that_follow_a_failed_roll() {
     sweep(|it| match it.log.roll(NOW) {
         Err(error) if error.fails_directory() => Err(error.into()),
         _ => it.append(),
-    });
-}
-
-#[test]
-fn a_truncation() {
-    sweep_after(
-        |it| prepare_cut(it, 4),
-        |it| {
-            it.model.promise(4.., Promise::Nothing);
-            it.log.truncate_to(4, NOW).map_err(DiskError::into_fatal)?;
-            it.model.promise(4.., Promise::Absent);
-            Ok(())
-        },
-    );
-}
-
-#[test]
-fn a_new_start_beyond_the_end() {
-    sweep(|it| {
-        it.model.promise(.., Promise::Nothing);
-        it.log.restart_at(20, NOW).map_err(DiskError::into_fatal)?;
-        it.model.promise(.., Promise::Absent);
-        Ok(())
     });
 }
 

@@ -40,6 +40,15 @@ impl Model {
         self.0.range_mut(offsets).for_each(|(_, entry)| entry.1 = promise);
     }
 
+    /// Puts `promise` in the place of those that say that the log has a batch from `offset` on.
+    pub fn withdraw(&mut self, offset: Offset, promise: Promise) {
+        for (_, entry) in self.0.range_mut(offset..) {
+            if matches!(entry.1, Promise::Unflushed | Promise::Durable) {
+                entry.1 = promise;
+            }
+        }
+    }
+
     pub fn replace(&mut self, old: Promise, new: Promise) {
         self.0.values_mut().filter(|entry| entry.1 == old).for_each(|entry| entry.1 = new);
     }
@@ -54,6 +63,9 @@ impl Model {
             assert!(header.crc == crc || promise == Promise::Nothing, "another batch at {offset}");
             assert_eq!(log.epoch_for_offset(*offset), Some(header.leader_epoch), "at {offset}");
         }
+        // Only the record at 3 displaces the one at 0.
+        let has_displaced = log.local_start_offset() == 0 && headers.keys().next() > Some(&0);
+        assert!(!has_displaced || log.reliance().until > 3, "a gap has outlasted its reliance");
         let set_aside = offsets_set_aside(disk, &disk.path);
         for (offset, (_, promise)) in self.0.iter().filter(|it| !headers.contains_key(it.0)) {
             match promise {

@@ -91,7 +91,7 @@ pub fn sweep(operation: fn(&mut Subject) -> Outcome) {
 
 pub fn sweep_after(
     preparation: fn(&mut Subject) -> Outcome,
-    operation: fn(&mut Subject) -> Outcome,
+    operation: impl Fn(&mut Subject) -> Outcome,
 ) {
     sweep_faults(|case| {
         let mut subject = Subject::new();

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::PartitionKey;
 use super::batch::Batch;
-use super::history::{Flaw, Outcome};
+use super::history::Outcome;
 use super::partition::PartitionModel;
 use ottla_base::common::{Offset, TopicId};
 use ottla_metadata::SHARE_TOPIC;
@@ -130,20 +130,6 @@ impl PartitionModel {
             true => self.history.find_key_flaws(&batches, offsets, end_offset, &self.excused_keys),
             false => Vec::from_iter(self.history.find_flaw(&batches, offsets, false)),
         };
-
-        let (early, others) =
-            flaws.into_iter().partition(|it| self.is_purged_ahead(it, &batches, end_offset));
-        self.report_flaws("the bucket, which ends inside a purged transaction,", early);
-        self.report_flaws("the bucket", others);
-    }
-
-    /// Whether the key was deleted by a transaction that commits after `end` and has left no trace in `copy`.
-    fn is_purged_ahead(&self, flaw: &Flaw, copy: &[Batch], end: Offset) -> bool {
-        let Flaw::LostKey { key, offset } = flaw else { return false };
-        self.history.range(*offset..end.min(self.purged_below)).iter().any(|entry| {
-            matches!(entry.outcome, Outcome::Committed { marker } if marker >= end)
-                && entry.writes.iter().any(|it| it.key == key)
-                && copy.iter().all(|it| it.offsets() != entry.batch.offsets())
-        })
+        self.report_flaws("the bucket", flaws);
     }
 }

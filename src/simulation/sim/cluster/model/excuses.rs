@@ -85,7 +85,6 @@ impl PartitionModel {
     /// All replicas are whole and in sync.
     pub fn end_excuses(&mut self) {
         self.unhealed_loss = None;
-        self.has_unclean_election = false;
         self.replicas.values_mut().for_each(|it| it.has_lagged = false);
     }
 
@@ -114,7 +113,6 @@ impl PartitionModel {
         let ids = self.registration.replicas.iter().filter(|id| candidates.contains(&id.0));
         let ends = ids.map(|id| self.replicas.get(&id.0).map_or(0, |it| it.held_end));
         if let Some(from) = ends.min() {
-            self.has_unclean_election = true;
             self.excuse_loss(Loss { cause: Cause::UncleanElection, from });
         }
     }

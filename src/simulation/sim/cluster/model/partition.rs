@@ -36,8 +36,6 @@ pub struct PartitionModel {
     pub losses: Vec<Loss>,
     /// The last of those, until all replicas are whole again.
     pub(super) unhealed_loss: Option<Cause>,
-    /// An operator or a setting may have elected a replica uncleanly, since all were last whole.
-    pub(super) has_unclean_election: bool,
     /// The batches that faults have taken since the clients' expectations were last renewed.
     pub(super) recently_lost: BTreeMap<(Offset, LeaderEpoch), Batch>,
     /// A part of the history that was cut had gaps.
@@ -88,7 +86,7 @@ impl PartitionModel {
     }
 
     pub fn is_in_bucket(&self) -> bool {
-        self.config.as_ref().is_some_and(|it| it.is_in_bucket())
+        self.config.as_ref().is_some_and(|it| it.bucket_mode().has_copy())
     }
 
     pub fn min_isr(&self) -> usize {
@@ -106,10 +104,7 @@ impl PartitionModel {
             (false, true) => "with a backup",
             (false, false) => "without a backup",
         };
-        let cause = match self.unhealed_loss {
-            Some(Cause::ClusterLoss) if self.has_unclean_election => Some(Cause::UncleanElection),
-            cause => cause,
-        };
+        let cause = self.unhealed_loss;
         format!(
             "{backup}, among {} replicas, after the loss {cause:?}",
             self.registration.replicas.len()

@@ -90,7 +90,7 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
         let config = replica.config();
         let snapshot = replica.snapshot()?;
         let slack = |limit: i64| (limit as u64).saturating_add(config.segment_size_bytes() as u64);
-        let task = if !config.is_in_bucket() {
+        let task = if !config.bucket_mode().has_copy() {
             (!manifest.is_empty()).then_some("deletions")?
         } else if manifest.end_offset.max(snapshot.start_offset) != snapshot.end_offset {
             "uploads"
@@ -100,7 +100,7 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
             || manifest.size_bytes() > slack(config.retention_bytes)
         {
             "deletions"
-        } else if !config.is_backed_up()
+        } else if config.bucket_mode().is_tiered()
             && replica.peek_log(Log::size_bytes)? > slack(config.local_retention_bytes)
         {
             "evictions"

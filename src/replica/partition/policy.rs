@@ -1,0 +1,191 @@
+//! What a log's settings and its partition's record mean for its records: who writes them, what can
+//! bring them back, and how far they may be deleted, uploaded, evicted and purged.
+//!
+//! Retention, eviction, the cleaner and the startup ask this, and know of no feature.
+
+use std::fmt;
+
+use super::retention::Retention;
+use ottla_base::common::{BrokerId, Offset};
+use ottla_config::{BucketMode, TopicConfig};
+use ottla_metadata::PartitionRegistration;
+use ottla_storage::{DiskError, Log};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Writer {
+    Clients,
+    /// The log continues one of another cluster, which also decides where it starts.
+    Source,
+    /// The log is catching up with the bucket.
+    Bucket,
+}
+
+/// What brings back the records that a disk has lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refill {
+    Replicas,
+    /// The bucket has a copy, which is downloaded.
+    Download,
+    /// The bucket has records that need not be on the disk, so the log goes on after them.
+    Skip,
+    Nothing,
+}
+
+#[derive(Clone, Copy)]
+pub struct LogPolicy {
+    pub bucket: BucketMode,
+    pub writer: Writer,
+    pub refill: Refill,
+    /// A log with a lower id is left from an earlier copy of the same topic.
+    pub copy_id: Option<i64>,
+    retention: Retention,
+    local_retention: Retention,
+    copy_lag: Retention,
+}
+
+/// How far a log may be uploaded and evicted, whatever the bucket has.
+#[derive(Default)]
+pub(super) struct BucketLimits {
+    pub uploadable_end: Offset,
+    pub evictable_end: Offset,
+}
+
+/// Expired tombstones and markers may be removed below `end_offset`.
+pub struct PurgeLimit {
+    pub end_offset: Offset,
+    /// What keeps the others, unless that passes by itself.
+    pub wait: Option<PurgeWait>,
+}
+
+#[derive(PartialEq, Eq)]
+pub enum PurgeWait {
+    Replicas(Vec<BrokerId>),
+    Bucket,
+}
+
+impl PurgeLimit {
+    pub const NONE: Self = Self { end_offset: 0, wait: None };
+}
+
+impl fmt::Display for PurgeWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Replicas(ids) => write!(
+                f,
+                "compaction keeps expired tombstones and markers until broker {} is in sync; start \
+                 it, or move its replicas away with `ottla tools rebalance --drain`",
+                Vec::from_iter(ids.iter().map(ToString::to_string)).join(", ")
+            ),
+            Self::Bucket => {
+                write!(f, "compaction keeps expired tombstones until the bucket has them")
+            }
+        }
+    }
+}
+
+impl LogPolicy {
+    pub fn new(config: &TopicConfig, partition: &PartitionRegistration) -> Self {
+        let bucket = config.bucket_mode();
+        let refill = match bucket {
+            _ if partition.replicas.len() > 1 => Refill::Replicas,
+            BucketMode::Backup => Refill::Download,
+            BucketMode::Tiered | BucketMode::Paused | BucketMode::ReadOnly => Refill::Skip,
+            BucketMode::Off | BucketMode::Leaving => Refill::Nothing,
+        };
+        Self {
+            bucket,
+            writer: if partition.is_closed() { Writer::Source } else { Writer::Clients },
+            refill,
+            copy_id: partition.mirror.as_ref().map(|mirror| mirror.creation_offset),
+            retention: Retention::total(config),
+            local_retention: Retention {
+                bytes: config.effective_local_retention_bytes(),
+                ms: config.effective_local_retention_ms(),
+            },
+            copy_lag: Retention {
+                bytes: config.effective_copy_lag_bytes(),
+                ms: config.effective_copy_lag_ms(),
+            },
+        }
+    }
+
+    /// Whether records can come from outside the cluster's disks, with the epochs that they had there.
+    pub fn has_outside_copy(&self) -> bool {
+        self.bucket.has_copy()
+    }
+
+    /// Whether the log may start before its first segment.
+    pub fn may_evict(&self) -> bool {
+        self.bucket.is_tiered()
+    }
+
+    /// Whether the bucket has this very log. A source may have cut records that the bucket still has.
+    pub(super) fn repairs_from_bucket(&self) -> bool {
+        self.bucket.has_copy()
+            && self.bucket != BucketMode::ReadOnly
+            && self.writer != Writer::Source
+    }
+
+    /// A log that continues another deletes only what that one has deleted.
+    pub(super) fn retention(&self) -> Retention {
+        if self.writer == Writer::Clients { self.retention } else { Retention::UNLIMITED }
+    }
+
+    /// On a disk that `is_crowded`, no segment waits for the local retention or the copy lag.
+    pub(super) fn bucket_limits(
+        &self,
+        log: &Log,
+        stable_offset: Offset,
+        now_ms: i64,
+        is_crowded: bool,
+    ) -> Result<BucketLimits, DiskError> {
+        let evictable_end = match self.bucket {
+            BucketMode::Off | BucketMode::Paused | BucketMode::Leaving => {
+                return Ok(BucketLimits::default());
+            }
+            BucketMode::Backup => {
+                return Ok(BucketLimits { uploadable_end: stable_offset, evictable_end: 0 });
+            }
+            BucketMode::Tiered | BucketMode::ReadOnly if is_crowded => stable_offset,
+            BucketMode::Tiered | BucketMode::ReadOnly => {
+                self.evictable_end(log, stable_offset, now_ms)?
+            }
+        };
+        let ripe_end = if self.copy_lag.bytes == 0 || self.copy_lag.ms == 0 {
+            stable_offset
+        } else {
+            self.copy_lag.exceeded_until(log, stable_offset, now_ms)?.unwrap_or(0)
+        };
+        Ok(BucketLimits { uploadable_end: ripe_end.max(evictable_end), evictable_end })
+    }
+
+    /// Also evicts corrupt segments, whose records the bucket has intact.
+    fn evictable_end(
+        &self,
+        log: &Log,
+        stable_offset: Offset,
+        now_ms: i64,
+    ) -> Result<Offset, DiskError> {
+        let corrupt_end = log.corrupt_segments().last().and_then(|base| {
+            let segment = log.segments().into_iter().find(|it| it.base_offset == *base)?;
+            Some(segment.next_base_offset.min(stable_offset))
+        });
+        let expired_end = self.local_retention.exceeded_until(log, stable_offset, now_ms)?;
+        Ok(expired_end.max(corrupt_end).unwrap_or(0))
+    }
+
+    /// Tombstones and markers stay until every copy that could refill the log has them.
+    pub(super) fn purge_limit(
+        &self,
+        out_of_sync: Vec<BrokerId>,
+        uploaded_end: Offset,
+    ) -> PurgeLimit {
+        if !out_of_sync.is_empty() {
+            PurgeLimit { end_offset: 0, wait: Some(PurgeWait::Replicas(out_of_sync)) }
+        } else if self.refill == Refill::Download && self.writer != Writer::Source {
+            PurgeLimit { end_offset: uploaded_end, wait: Some(PurgeWait::Bucket) }
+        } else {
+            PurgeLimit { end_offset: Offset::MAX, wait: None }
+        }
+    }
+}

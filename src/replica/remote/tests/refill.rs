@@ -1,0 +1,103 @@
+//! A repair from the backup leaves no less to read than there was, and no more than was not deleted.
+
+use super::backup::{lose_segment, setup};
+use super::*;
+use crate::{FollowerStep, LeaderRecords, Reliance};
+use ottla_base::common::LeaderEpoch;
+use ottla_protocol::records::metadata::MetadataRecord;
+
+impl TieredNode {
+    fn lose_chunk(&self, offset: Offset) {
+        let has_offset = |bytes: &Bytes| bytes.starts_with(&offset.to_be_bytes());
+        let count = self.keys("").len();
+        self.store.with_objects(|all| all.retain(|_, bytes| !has_offset(bytes)));
+        assert_eq!(self.keys("").len(), count - 1);
+    }
+}
+
+/// Disk and bucket have "bcdefghia" at the offsets 1 to 9, in segments and chunks of three offsets.
+async fn compacted() -> TieredNode {
+    let it = setup("compact,delete").start().await;
+    it.write("abcdefghia").await;
+    it.compact().await;
+    it
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_supplies_what_its_backup_has_lost_and_the_backup_what_the_log_has() {
+    for (lost_chunk, expected) in [(1, "bcdefghia"), (9, "bcdefghia"), (3, "bcghia")] {
+        let it = compacted().await;
+        it.lose_chunk(lost_chunk);
+        let it = it.restart(lose_segment(3)).await;
+        assert_eq!(it.read(0).await, expected, "{lost_chunk}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_whose_end_is_lost_on_both_sides_goes_on_after_those_offsets() {
+    let it = setup("delete").start().await;
+    it.write("abcdefgh").await;
+    it.lose_chunk(6);
+    let it = it.restart(shorten_segment(6, 1500)).await;
+    it.settle().await;
+    it.write("i").await;
+    assert_eq!((it.read(0).await.as_str(), it.in_bucket().await), ("abcdefgi", 0..9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_undoes_no_deletion_that_the_bucket_has_missed() {
+    for policy in ["delete", "compact,delete"] {
+        for (start, lost_segment) in [(4, 3), (4, 6), (3, 3), (3, 6)] {
+            let it = setup(policy).start().await;
+            it.write("abcdefghia").await;
+            it.compact().await;
+            it.set_down(true);
+            it.node.partition(0).delete_records(start).unwrap();
+            it.expire(0).await;
+            let it = it.restart(lose_segment(lost_segment)).await;
+            it.set_down(false);
+            it.node.env.tasks.spawn_data(
+                it.node.replicas.repairer.clone().run(Box::new(|_| unreachable!("it has no peer"))),
+            );
+            assert_eq!(it.settle().await[0], start, "{policy} {start} {lost_segment}");
+            assert_eq!(it.read(start).await, "abcdefghia"[start as usize..]);
+        }
+    }
+}
+
+/// Broker 1 has copied "bcde" from a leader that has displaced the first "a" by a later one. The bucket has "abc".
+async fn elected_while_copying(purged_below: Offset) -> TieredNode {
+    let owner = setup("compact").start().await;
+    owner.write("abc").await;
+    let mut setup = setup("compact");
+    setup.records.push(partition_record(1, 0, 2, &[1, 2]));
+    let mut it = setup.start_on(owner.store.clone());
+    let (partition, follower) = (it.node.partition(0), &it.node.replicas.follower);
+    for (offset, key) in (1..).zip(*b"bcde") {
+        let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
+        let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(0));
+        batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
+        let reliance = Reliance { until: 9, epoch: Some(LeaderEpoch(0)) };
+        let records =
+            LeaderRecords { batches: &batch.build(), high_watermark: 9, start_offset: 0, reliance };
+        assert!(follower.append(&partition, position, &records));
+    }
+    partition.with_log_mut(|log| log.set_purged_below(purged_below));
+    let mut election = partition_change(1, 0, 1, Some(&[1]));
+    if let MetadataRecord::PartitionChange(it) = &mut election {
+        it.leader_recovery_state = 1;
+    }
+    it.node.apply([election]);
+    it
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_uncleanly_elected_copy_gets_the_values_back_that_lost_records_had_displaced() {
+    let it = elected_while_copying(0).await;
+    assert_eq!([it.read(0).await, it.read_bucket().await], ["abcde", "abcde"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backup_alone_wins_if_such_a_copy_lacks_tombstones_that_the_backup_never_got() {
+    assert_eq!(elected_while_copying(5).await.read(0).await, "abc");
+}

@@ -1,0 +1,74 @@
+//! Tests that a log stores what its compaction has relied on.
+
+use super::tests::{TestHooks, bounds, config, limits, plain_batch, producer_batch, run_pass};
+use super::*;
+use crate::testing::{EPOCH, NOW, TestDisk, append, marker};
+use crate::{Log, LogDir};
+
+/// The sealed records 0 and 1 have the same key. Three more follow in the active segment.
+fn log_with(second: &ottla_protocol::batch::CheckedBatch) -> (TestDisk, LogDir, Log) {
+    let disk = TestDisk::new(config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    append(&mut log, &plain_batch(&[("k", Some("old"))])).unwrap();
+    append(&mut log, second).unwrap();
+    log.roll(NOW).unwrap();
+    log.append_marker(&marker(7, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+    append(&mut log, &plain_batch(&[("a", Some("v")), ("b", Some("v"))])).unwrap();
+    (disk, dir, log)
+}
+
+fn plain_log() -> (TestDisk, LogDir, Log) {
+    log_with(&plain_batch(&[("k", Some("new"))]))
+}
+
+#[test]
+fn a_pass_relies_on_its_range_and_on_the_markers_of_its_transactions() {
+    let transactional = log_with(&producer_batch(7, 0, true, &[("k", Some("new"))]));
+    for ((disk, _dir, mut log), until) in [(plain_log(), 2), (transactional, 5)] {
+        assert_eq!(log.reliance(), Reliance::NONE);
+        run_pass(&mut log, None, NOW);
+        disk.sim.crash(1);
+        assert_eq!(disk.reopen(None).1.reliance(), Reliance { until, epoch: Some(EPOCH) });
+    }
+}
+
+#[test]
+fn a_pass_swaps_nothing_in_after_a_cut_that_has_spared_its_segments() {
+    let (_disk, _dir, mut log) = log_with(&producer_batch(7, 0, true, &[("k", Some("new"))]));
+    log.flush().unwrap();
+    let (view, context) = (log.clean_view(), log.clean_context());
+    let cleanable = view.cleanable_range(&bounds(&mut log)).unwrap();
+    log.truncate_to(2, NOW).unwrap();
+    assert!(!log.clean_view().has_range(&cleanable));
+    let mut hooks = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: u64::MAX };
+    let result = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
+    assert!(matches!(result, Err(CleanError::Aborted)));
+}
+
+#[test]
+fn a_copy_takes_on_the_reliance_of_its_source_with_its_first_gap_until_it_is_emptied() {
+    let (_disk, _dir, mut log) = plain_log();
+    let read = |log: &Log, offset| log.read(offset, 2, usize::MAX, true).unwrap().read().unwrap();
+    let whole = read(&log, 0);
+    run_pass(&mut log, None, NOW);
+    let disk = TestDisk::new(config());
+    let mut copy = disk.create(&disk.open().unwrap());
+    for (batches, expected) in [(read(&log, 1), 9), (whole, 0)] {
+        copy.truncate_to(0, NOW).unwrap();
+        copy.append_replicated(&batches, EPOCH, Reliance::assumed(9), NOW).unwrap();
+        assert_eq!(copy.reliance().until, expected);
+    }
+}
+
+#[test]
+fn a_log_of_an_earlier_format_assumes_all_that_was_committed() {
+    let (disk, dir, mut log) = plain_log();
+    run_pass(&mut log, None, NOW);
+    disk.shut_down(dir, log);
+    let path = disk.path.join("orders-0/partition.metadata");
+    let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
+    disk.files.write(&path, state.split_once("relied_on").unwrap().0.as_bytes()).unwrap();
+    disk.write_checkpoint("replication-offset-checkpoint", 3);
+    assert_eq!(disk.reopen(Some(7)).1.reliance(), Reliance::assumed(3));
+}

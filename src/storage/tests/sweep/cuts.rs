@@ -1,0 +1,75 @@
+//! Each cause of a cut, on each kind of log.
+
+use super::model::Promise;
+use super::subject::{Outcome, Subject, epoch_at, sweep_after};
+use super::{compact, copy_from_another_cluster, evict};
+use crate::testing::NOW;
+use crate::tests::history::EMPTY_BUCKET;
+use crate::{Cut, CutCause, CutOutcome, History, LocalBase};
+use ottla_base::common::Offset;
+
+/// What a broker does to have `cut` made.
+fn make(it: &mut Subject, cut: &Cut) -> Outcome {
+    loop {
+        match it.log.cut(cut, NOW)? {
+            CutOutcome::Done => return Ok(()),
+            CutOutcome::NeedsCheckpoint => it.checkpoint()?,
+            CutOutcome::Postponed(error) => return Err(error.into()),
+        }
+    }
+}
+
+pub(super) fn cut_end(it: &mut Subject, offset: Offset, cause: CutCause) -> Outcome {
+    let is_kept = matches!(cause, CutCause::Refetch | CutCause::Committed | CutCause::GivenUp);
+    it.model.withdraw(offset, if is_kept { Promise::SetAside } else { Promise::Nothing });
+    make(it, &Cut::End { offset, cause })?;
+    if !is_kept {
+        it.model.promise(offset.., Promise::Absent);
+    }
+    Ok(())
+}
+
+fn sweep_all_causes(prepare: fn(&mut Subject) -> Outcome) {
+    use CutCause::{Committed, Duplicate, GivenUp, Refetch, Unconfirmed};
+    // The offset 4 is inside a segment, and is the marker of a transaction.
+    for (offset, cause) in
+        [(0, Refetch), (4, Refetch), (4, Committed), (4, Unconfirmed), (4, Duplicate), (0, GivenUp)]
+    {
+        sweep_after(prepare, |it| cut_end(it, offset, cause));
+    }
+    sweep_after(prepare, |it| {
+        it.model.promise(.., Promise::Nothing);
+        make(it, &Cut::Skip(LocalBase::at_start(20)))?;
+        it.model.promise(.., Promise::Absent);
+        Ok(())
+    });
+    sweep_after(prepare, |it| {
+        let history = History { end_offset: 20, ..EMPTY_BUCKET };
+        let base = LocalBase::without_producers(history, (0..20).map(|it| (epoch_at(it), it)));
+        it.model.withdraw(0, Promise::InBucket);
+        make(it, &Cut::Skip(base))
+    });
+}
+
+#[test]
+fn each_cause_on_a_plain_log() {
+    sweep_all_causes(|_| Ok(()));
+}
+
+#[test]
+fn each_cause_on_a_compacted_log() {
+    sweep_all_causes(compact);
+}
+
+#[test]
+fn each_cause_on_a_tiered_log() {
+    sweep_all_causes(|it| evict(it, 3));
+}
+
+#[test]
+fn each_cause_on_a_mirrored_log() {
+    sweep_all_causes(|it| {
+        it.log.set_copy_id(1);
+        copy_from_another_cluster(it)
+    });
+}

@@ -1,0 +1,115 @@
+//! The one way to take records from the end of a log, or all of them.
+//!
+//! A checkpoint from before a cut would make a startup trust unflushed records, or hide new ones. So
+//! a cut first lowers what the next checkpoint says, and is made only when that has been written.
+
+use super::local_base::LocalBase;
+use super::log::Log;
+use crate::error::DiskError;
+use ottla_base::common::Offset;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cut {
+    /// Takes the records from `offset` on, with the whole batch that has it.
+    End { offset: Offset, cause: CutCause },
+    /// Takes all records, which the source has deleted or evicted, and goes on where its segments begin.
+    Skip(LocalBase),
+}
+
+/// Why records are cut, which decides what becomes of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CutCause {
+    /// The replica fetches them again. Each segment stays until its records are back and durable, so
+    /// that this needs little more space than the log had.
+    Refetch,
+    /// They were committed, and are lost to the partition. Only the operator removes them.
+    Committed,
+    /// They are not known to be committed, as after any failover. They expire.
+    Unconfirmed,
+    /// The log is the copy of a move, and its original keeps what has to be kept.
+    Duplicate,
+    /// Like `Committed`, for a log that is removed next and so needs no checkpoint.
+    GivenUp,
+}
+
+#[must_use]
+#[derive(Debug)]
+pub enum CutOutcome {
+    Done,
+    /// Nothing was cut. Write the directory's checkpoints, and try again.
+    NeedsCheckpoint,
+    /// The disk lacks space or descriptors. A skip may have emptied the log.
+    Postponed(DiskError),
+}
+
+impl Cut {
+    /// The log ends here afterwards, or at the start of the batch that has this offset.
+    pub fn end_offset(&self) -> Offset {
+        match self {
+            Self::End { offset, .. } => *offset,
+            Self::Skip(base) => base.history.end_offset,
+        }
+    }
+}
+
+impl Log {
+    /// Makes `cut`, and rolls back the producer state and the leader epochs. It voids all work that was
+    /// planned on the log, even if there is nothing to cut.
+    ///
+    /// # Errors
+    /// [`DiskError`], which is never transient: the log may be partly cut and must be reloaded.
+    pub fn cut(&mut self, cut: &Cut, now_ms: i64) -> Result<CutOutcome, DiskError> {
+        let offset = cut.end_offset();
+        self.location.count_truncation();
+        let is_kept = !matches!(cut, Cut::End { cause: CutCause::GivenUp, .. });
+        if offset < self.end_offset && is_kept && !self.is_checkpointed_for_cut(offset) {
+            self.prepare_truncation(offset);
+            return Ok(CutOutcome::NeedsCheckpoint);
+        }
+        let result = match cut {
+            Cut::End { cause: CutCause::Duplicate, .. } => {
+                self.truncate_to(offset, now_ms).map(drop).map_err(DiskError::into_fatal)
+            }
+            Cut::End { cause, .. } => self.set_aside_from(offset, *cause, now_ms),
+            Cut::Skip(base) => self.skip_to(base, now_ms),
+        };
+        match result {
+            Ok(()) => Ok(CutOutcome::Done),
+            Err(error) if error.is_transient() => Ok(CutOutcome::Postponed(error)),
+            Err(error) => Err(error.into_fatal()),
+        }
+    }
+
+    /// Where to cut for records that are damaged from `offset` on. The segment with the log's start
+    /// goes as a whole, which needs no reading of it.
+    pub fn refetch_offset(&self, offset: Offset) -> Offset {
+        if offset <= self.start_offset { offset.min(self.first_base_offset()) } else { offset }
+    }
+
+    /// Lowers the recovery point to where a cut at `offset` can reach at the earliest. It also lowers a
+    /// start offset above that, which would hide the new records after a crash.
+    pub(crate) fn prepare_truncation(&mut self, offset: Offset) {
+        self.set_start_offset(self.start_offset.min(self.start_after_cut(offset)));
+        self.durability.prepare_cut(self.segment_base_for(offset).min(offset));
+        self.location.count_lowering();
+    }
+
+    fn start_after_cut(&self, offset: Offset) -> Offset {
+        offset.max(self.first_base_offset())
+    }
+
+    /// Whether no checkpoint that a startup may find says more than is true after a cut at `offset`.
+    fn is_checkpointed_for_cut(&self, offset: Offset) -> bool {
+        let base_offset = self.segment_base_for(offset).min(offset);
+        self.durable_until().max(self.unsynced_from()) <= base_offset
+            && self.start_offset <= self.start_after_cut(offset)
+            && self.location.are_lowerings_checkpointed()
+    }
+
+    /// Removes the records from `offset` on without any care, as a fault would.
+    #[cfg(feature = "testing")]
+    pub fn lose_records_from(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
+        self.prepare_truncation(offset);
+        self.truncate_to(offset, now_ms).map(drop)
+    }
+}
