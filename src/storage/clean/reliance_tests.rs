@@ -72,3 +72,15 @@ fn a_log_of_an_earlier_format_assumes_all_that_was_committed() {
     disk.write_checkpoint("replication-offset-checkpoint", 3);
     assert_eq!(disk.reopen(Some(7)).1.reliance(), Reliance::assumed(3));
 }
+
+/// That release overwrites the first lines of the state, and leaves the others as they are.
+#[test]
+fn a_log_that_an_earlier_release_has_compacted_since_assumes_the_same() {
+    let (disk, dir, mut log) = plain_log();
+    run_pass(&mut log, None, NOW);
+    log.set_first_dirty_offset(3);
+    log.store_state().unwrap();
+    disk.shut_down(dir, log);
+    disk.write_checkpoint("replication-offset-checkpoint", 5);
+    assert_eq!(disk.reopen(Some(7)).1.reliance(), Reliance::assumed(5));
+}

@@ -77,10 +77,10 @@ impl Log {
     pub(crate) fn assume_missing_reliance(&mut self, committed_end: Offset) {
         // Such a log does not know whether it was ever compacted.
         let may_be_compacted = self.config().compacted || self.first_dirty_offset() > 0;
-        if self.state_file.state.reliance.is_none()
-            && !self.is_never_compacted()
-            && may_be_compacted
-        {
+        // After a downgrade, the cleaner goes on without noting what it relies on.
+        let stored = self.state_file.state.reliance;
+        let is_known = stored.is_some_and(|it| it.until >= self.first_dirty_offset());
+        if !is_known && !self.is_never_compacted() && may_be_compacted {
             self.set_reliance(Reliance::assumed(committed_end.max(self.first_dirty_offset())));
         }
     }
