@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::super::topology::NodeId;
 use super::batch::{Batch, read_log};
 use super::excuses::Cause;
-use super::history::Entry;
+use super::history::{Entry, ExcusedKeys};
 use super::partition::PartitionModel;
 use super::replica::Sighting;
 use ottla_base::common::Offset;
@@ -27,10 +27,24 @@ impl PartitionModel {
             }
             self.holes.extend(hole);
             self.replica_mut(node).stale_from = None;
+            self.has_had_incomplete_leader |= self.may_need_excused_keys(seen);
         }
         // Retention may have passed batches in the step that committed them.
         let read = |offsets| read_log(seen.disk, seen.log, offsets);
         self.learn_commits(node, now.high_watermark, read);
+    }
+
+    /// The records of an open transaction count only once it commits, and a damaged log may get worse.
+    fn may_need_excused_keys(&self, seen: &Sighting<'_>) -> bool {
+        if self.excused_keys.is_empty() || !self.is_compacted() {
+            return false;
+        }
+        if self.history.open_txns().next().is_some() || self.replicas[&seen.node].damage.is_some() {
+            return true;
+        }
+        let offsets = seen.local(self.start_max..self.history.end());
+        let copy = seen.read(offsets.clone());
+        !self.history.find_key_flaws(&copy, offsets, Offset::MAX, &ExcusedKeys::new()).is_empty()
     }
 
     /// Learns what `node` has committed below `high_watermark` from its files, which `read` shows.

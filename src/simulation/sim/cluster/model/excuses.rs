@@ -64,6 +64,7 @@ impl PartitionModel {
         replica.held_end = replica.held_end.min(damage.refetch_from);
         replica.damage = Some(damage);
         if let Some(Loss { cause: Cause::FileDamage, from }) = self.loss_by_damage() {
+            self.has_had_incomplete_leader = true;
             self.excuse_displaced_keys(from, from);
         }
     }

@@ -61,6 +61,8 @@ pub struct PartitionModel {
     /// The batches that were committed and then lost.
     pub(super) discarded: BTreeMap<(Offset, LeaderEpoch), Batch>,
     pub(super) excused_keys: ExcusedKeys,
+    /// Until a leader may have needed those excuses, no follower gets them.
+    pub(super) has_had_incomplete_leader: bool,
     /// How far any replica has removed tombstones and markers.
     pub(super) purged_below: Offset,
 }

@@ -13,7 +13,7 @@ use super::super::findings::report;
 use super::super::topology::NodeId;
 use super::batch::{Batch, read_log};
 use super::excuses::{Cause, Damage};
-use super::history::Flaw;
+use super::history::{ExcusedKeys, Flaw};
 use super::partition::PartitionModel;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::SimFiles;
@@ -379,7 +379,12 @@ impl PartitionModel {
             Vec::from_iter(self.history.find_flaw(&copy, offsets.clone(), self.is_compacted()));
         let is_unreadable = !flaws.is_empty();
         if self.is_compacted() && !is_unreadable {
-            flaws = self.history.find_key_flaws(&copy, offsets, Offset::MAX, &self.excused_keys);
+            let excused = if self.has_had_incomplete_leader {
+                &self.excused_keys
+            } else {
+                &ExcusedKeys::new()
+            };
+            flaws = self.history.find_key_flaws(&copy, offsets, Offset::MAX, excused);
         }
 
         // Corruption shows only when it is read, and is then repaired in place.
