@@ -163,7 +163,7 @@ impl Partition {
             state.needs_dir_assignment().then(|| ReplicaDirPlacement {
                 dir_index: future.map_or(self.dir_index(), FutureLog::dir_index),
                 assigned_id: state.role().directory_id,
-                is_damaged: state.damaged_from().is_some() && state.role().is_replicated(),
+                is_damaged: state.reports_damage(),
             })
         })
     }
@@ -269,7 +269,7 @@ impl Partition {
     ) -> Result<Option<ReplicaDirPlacement>, MoveError> {
         let planned = self.with_state(|state, _| {
             let assigned_id = state.role().directory_id;
-            let is_damaged = state.damaged_from().is_some();
+            let is_damaged = state.reports_damage();
             let future = state.future_mut().filter(|future| future.is_continued_by(empty_chunk))?;
             future.has_caught_up = true;
             let placement =

@@ -107,6 +107,11 @@ impl PartitionState {
         policy
     }
 
+    /// Whether the controller must count the replica as lost. One that reads its bucket mends itself.
+    pub fn reports_damage(&self) -> bool {
+        self.damaged_from().is_some() && self.role.is_replicated() && !self.is_reconciling()
+    }
+
     pub fn is_reconciling(&self) -> bool {
         matches!(self.duty, Duty::Reconcile)
     }

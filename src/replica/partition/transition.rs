@@ -91,10 +91,8 @@ impl Partition {
             Event::BucketAhead => {}
             Event::Reconciled(bucket_end) => {
                 state.tier.reconciled_epoch = Some(state.role.leader_epoch);
-                if !state.role.is_replicated() {
-                    // The bucket was the only other copy, so nothing more can return.
-                    state.slot.set_damaged_from(None);
-                }
+                // The bucket was the last copy that could have more.
+                state.slot.set_damaged_from(None);
                 state.set_high_watermark(state.high_watermark.max(bucket_end));
             }
             Event::LogCreated(log) => state.install_log(log),
@@ -123,12 +121,12 @@ impl Partition {
     }
 
     fn replace_role(&self, state: &mut PartitionState, role: ReplicaRole) {
-        // An operator's unclean election clears the lost directory: the damaged log is to lead.
+        // An unclean election clears the lost directory: no other replica will mend the log.
         let is_uncleanly_elected = role.is_elected
             && state.role.directory_id == LOST_DIRECTORY_ID
             && role.directory_id.is_nil();
-        let has_other_copy = role.is_replicated() || self.config().bucket_mode().has_copy();
-        if is_uncleanly_elected || !has_other_copy {
+        let is_last_replica = is_uncleanly_elected || !role.is_replicated();
+        if is_last_replica && !self.config().bucket_mode().has_copy() {
             state.slot.set_damaged_from(None);
         }
         if !may_purge(state) {
@@ -154,19 +152,22 @@ impl Partition {
         // Nobody clears the flag of a sole replica, so its own damage decides instead.
         let is_unclean =
             role.partition.is_recovering && (role.is_replicated() || old_role.is_replicated());
+        let is_bucket_next = suspects_bucket || (is_new_leader && is_unclean);
         let bucket = if is_new_leader && is_behind_restore(state.log(), role) {
             BucketLead::MaybeAhead
         } else if !self.config().bucket_mode().has_copy() {
             BucketLead::NoBucket
-        } else if suspects_bucket || (is_new_leader && is_unclean) {
+        } else if is_bucket_next {
             BucketLead::MaybeAhead
         } else {
             BucketLead::Behind
         };
+        let is_last_resort =
+            is_bucket_next && bucket == BucketLead::MaybeAhead && role.isr().len() == 1;
         let last_epoch = state.log().and_then(Log::last_epoch);
         Facts {
             is_elected: role.is_elected && !state.slot.is_final(),
-            is_replicated: role.is_replicated(),
+            has_successor: role.is_replicated() && !is_last_resort,
             is_log_newer: last_epoch
                 .is_some_and(|it| LogReport::is_epoch_ahead(it, role.leader_epoch)),
             is_damaged: state.damaged_from().is_some(),

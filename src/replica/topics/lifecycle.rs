@@ -496,12 +496,15 @@ impl ReplicaLifecycle {
         let role = ReplicaRole::for_broker(change.after, self.broker_id);
         let assigned_id = role.directory_id;
         partition.apply_role(role);
-        // The mover must see the new role, which may have ended the replica's damage. A sole replica
-        // reports its damage once it has company.
+        // The mover must see the new role, which may have ended the replica's damage. One that counted
+        // on its bucket reports its damage once it has company or has lost the leadership.
         let dir = self.log_dirs.get(partition.dir_index());
-        let has_grown =
-            change.before.is_some_and(|it| it.replicas.len() < change.after.replicas.len());
-        if has_grown || dir.is_some_and(|dir| dir.id() != assigned_id) {
+        let may_report = change.before.is_some_and(|it| {
+            let is_deposed = it.leader == Some(self.broker_id) && it.leader != change.after.leader;
+            it.replicas.len() < change.after.replicas.len()
+                || (is_deposed && partition.config().bucket_mode().has_copy())
+        });
+        if may_report || dir.is_some_and(|dir| dir.id() != assigned_id) {
             self.log_dirs.notify_placement_changed();
         }
         // Only the uploader has flushed what the bucket has, and an election relies on that copy.
