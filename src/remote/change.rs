@@ -9,7 +9,8 @@ use bytes::Bytes;
 use crate::chunk::Chunk;
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::{
-    Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, version_in_name,
+    Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, abort_markers,
+    version_in_name,
 };
 use crate::object::{RemoteError, crc_of_key, encode};
 use crate::store::{Precondition, StoreError, retry};
@@ -96,7 +97,7 @@ impl<'a> ManifestChange<'a> {
         for (header, _) in batches(&chunk.batches).flatten() {
             entry.max_timestamp = entry.max_timestamp.max(header.max_timestamp);
             if header.next_offset() > old_end {
-                self.manifest.note_batch(&header);
+                self.manifest.note_batch(&header, &chunk.aborted_txns);
             }
         }
         entry.end_offset = self.manifest.end_offset;
@@ -190,6 +191,11 @@ impl<'a> ManifestChange<'a> {
         Ok(())
     }
 
+    /// Keeps any shorter copy from being continued, because the gaps hide records that nothing replaces.
+    pub fn note_lost_records(&mut self) {
+        self.manifest.compaction.purged_below = self.manifest.end_offset;
+    }
+
     /// A partition without records costs no put.
     pub fn note_cleanup(&mut self, cleanup: Cleanup) {
         if !self.manifest.is_empty() {
@@ -203,12 +209,22 @@ impl<'a> ManifestChange<'a> {
         self.garbage.clear();
     }
 
-    /// Ends the open transactions for a leader that lacks their rest. The markers land together with
-    /// the note that the earlier chunks need, so no later leader can decide otherwise.
-    pub async fn abort_open_txns(&mut self) -> Result<(), RemoteError> {
+    /// Notes which open transactions the leader has uploaded before their outcome was known.
+    pub fn note_undecided_txns(&mut self, is_undecided: impl Fn(&Transaction) -> bool) {
+        self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_undecided = is_undecided(txn));
+    }
+
+    /// Ends the open transactions whose rest `is_lost`. The markers land together with the note that
+    /// the earlier chunks need, so no later leader can decide otherwise.
+    pub async fn abort_open_txns(
+        &mut self,
+        is_lost: fn(&Transaction) -> bool,
+    ) -> Result<(), RemoteError> {
         let epoch = LeaderEpoch(self.stamp.leader_epoch);
-        let markers = self.manifest.abort_markers(epoch, self.env.clock.wall_ms());
-        for (txn, marker_offset) in self.manifest.open_txns.iter().zip(self.manifest.end_offset..) {
+        let txns = Vec::from_iter(self.manifest.open_txns.iter().copied().filter(is_lost));
+        let markers =
+            abort_markers(&txns, self.manifest.end_offset, epoch, self.env.clock.wall_ms());
+        for (txn, marker_offset) in txns.iter().zip(self.manifest.end_offset..) {
             self.manifest.late_aborts.push(Transaction { marker_offset, ..*txn });
         }
         self.append(markers).await

@@ -33,7 +33,7 @@ pub struct Manifest {
     /// Their markers lie beyond the end. They are ordered by producer.
     #[prost(message, repeated, tag = "6")]
     pub(crate) open_txns: Vec<Transaction>,
-    /// Unclean elections have aborted these after their first chunks were written.
+    /// These were aborted after their first chunks were written.
     #[prost(message, repeated, tag = "7")]
     pub(crate) late_aborts: Vec<Transaction>,
     /// The older chunks are listed in pages, which keeps a swap small.
@@ -113,6 +113,30 @@ pub struct Transaction {
     /// Only an aborted transaction has this.
     #[prost(int64, tag = "4")]
     pub marker_offset: Offset,
+    /// It was still open in its leader's log, so its chunks cannot say whether it is aborted.
+    #[prost(bool, tag = "5")]
+    pub is_undecided: bool,
+}
+
+/// The batches that abort `txns`, from `offset` on.
+pub(crate) fn abort_markers(
+    txns: &[Transaction],
+    offset: Offset,
+    epoch: LeaderEpoch,
+    now_ms: i64,
+) -> Bytes {
+    let markers = txns.iter().zip(offset..).flat_map(|(txn, offset)| {
+        let end = TxnEnd {
+            producer_id: ProducerId(txn.producer_id),
+            producer_epoch: ProducerEpoch(txn.producer_epoch as i16),
+            commit: false,
+            coordinator_epoch: -1,
+            transaction_version: 0,
+            expected_last_offset: None,
+        };
+        BatchBuilder::marker(offset, &end, now_ms).leader_epoch(epoch).build()
+    });
+    markers.collect()
 }
 
 /// A chunk, or a page with the sums of its chunks. Each begins where the one before it ends.
@@ -237,22 +261,11 @@ impl Manifest {
 
     /// The batches that abort the open transactions, from the end on.
     pub fn abort_markers(&self, epoch: LeaderEpoch, now_ms: i64) -> Bytes {
-        let markers = self.open_txns.iter().zip(self.end_offset..).flat_map(|(txn, offset)| {
-            let end = TxnEnd {
-                producer_id: ProducerId(txn.producer_id),
-                producer_epoch: ProducerEpoch(txn.producer_epoch as i16),
-                commit: false,
-                coordinator_epoch: -1,
-                transaction_version: 0,
-                expected_last_offset: None,
-            };
-            BatchBuilder::marker(offset, &end, now_ms).leader_epoch(epoch).build()
-        });
-        markers.collect()
+        abort_markers(&self.open_txns, self.end_offset, epoch, now_ms)
     }
 
-    /// Moves the end past one more batch.
-    pub(crate) fn note_batch(&mut self, header: &BatchHeader) {
+    /// Moves the end past one more batch of a chunk with `aborted_txns`.
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader, aborted_txns: &[Transaction]) {
         let (epoch, offset) = (header.leader_epoch.0, header.base_offset);
         if epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
             self.epochs.push(EpochStart { epoch, offset });
@@ -260,14 +273,19 @@ impl Manifest {
         self.end_offset = header.next_offset();
         let producer_id = header.producer_id.0;
         match self.open_txns.binary_search_by_key(&producer_id, |it| it.producer_id) {
-            Ok(index) if header.is_control() => _ = self.open_txns.remove(index),
+            Ok(index) if header.is_control() => {
+                if self.open_txns.remove(index).is_undecided {
+                    self.late_aborts
+                        .extend(aborted_txns.iter().find(|it| it.marker_offset == offset));
+                }
+            }
             Err(index) if header.is_transactional() && !header.is_control() => {
                 let producer_epoch = header.producer_epoch.0.into();
                 let txn = Transaction {
                     producer_id,
                     producer_epoch,
                     first_offset: offset,
-                    marker_offset: 0,
+                    ..Transaction::default()
                 };
                 self.open_txns.insert(index, txn);
             }

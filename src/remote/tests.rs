@@ -173,7 +173,7 @@ async fn a_late_abort_reaches_all_its_chunks_and_replaces_a_marker_that_was_cut(
     let txn = |marker_offset| Transaction { producer_id: 7, marker_offset, ..Default::default() };
     let mut change = it.upload(Chunk { aborted_txns: vec![txn(50)], ..chunk(5) }).await;
     for _ in 0..2 {
-        change.abort_open_txns().await.unwrap();
+        change.abort_open_txns(|_| true).await.unwrap();
     }
     change.add_chunk(chunk(7)).await.unwrap();
     change.commit().await.unwrap();

@@ -258,7 +258,7 @@ impl Restore<'_> {
         // Otherwise a disk may have more than the bucket, and only the leader can tell.
         let is_lost = plan.kind == RestoreKind::Rebuild && current.is_none();
         if is_lost {
-            change.abort_open_txns().await?;
+            change.abort_open_txns(|_| true).await?;
         }
         change.swap().await?;
         if let Some(rewind) = PositionRewind::new(&topic.name, &plan.target).filter(|_| is_lost) {

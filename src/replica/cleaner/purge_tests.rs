@@ -354,5 +354,8 @@ async fn an_incomplete_copy_says_so_and_leads_all_the_same() {
     assert_eq!(report.completeness, ottla_metadata::LogCompleteness::Incomplete);
     node.apply([partition_change(1, 0, 1, Some(&[1]))]);
     assert!(node.partition(0).is_leading());
-    assert_eq!(node.partition(0).with_log(|log| log.reliance().until).unwrap(), 2);
+    assert_eq!(
+        node.partition(0).with_log(|log| [log.reliance().until, log.purged_below()]).unwrap(),
+        [2, 2]
+    );
 }

@@ -2,6 +2,7 @@
 //! can add to it, and makes its own log continue it. A damaged sole replica does the same, and so does
 //! the first leader after a restore. A tiered log skips what it lacks, and any other downloads it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use super::job::{Job, continues, history_of};
 use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
@@ -62,6 +63,15 @@ fn has_purged_beyond(log: &Log, manifest: &Manifest) -> bool {
         purged_below: compaction.purged_below,
     };
     copy.completeness(Sequel::of_same_log(log.purged_below())).is_lacking()
+}
+
+/// The first offset of each transaction that its producer may yet end. Returns `None` if the log has
+/// lost what compaction relied on, so that an open one may merely lack its marker.
+fn live_txns(log: &Log) -> Option<HashMap<ProducerId, Offset>> {
+    if log.as_copy().completeness(Sequel::NONE).is_lacking() {
+        return None;
+    }
+    log.producers().with_open_txns().map(|(id, it)| Some((id, it.txn_first_offset?))).collect()
 }
 
 /// The records below this were deleted on purpose, which the bucket may not have heard of.
@@ -132,7 +142,10 @@ impl Job<'_> {
             if is_backed_up && !is_internal_topic(&log.partition.topic) {
                 change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
             }
-            change.abort_open_txns().await?;
+            // A log that skips forgets its producers, so only a download can keep a transaction open.
+            change
+                .abort_open_txns(if is_backed_up { |it| !it.is_undecided } else { |_| true })
+                .await?;
         }
         change.swap().await?;
         self.catch_up(change.landed(), hole).await
@@ -160,10 +173,20 @@ impl Job<'_> {
         match self.upload_all(change, end_offset).await {
             Err(TierError::Disk(error)) if error.is_corruption() => {
                 change.abandon();
-                Ok(None)
+                return Ok(None);
             }
-            result => result.map(|()| hole),
+            result => result?,
         }
+        let Some(live) = self.storage.with_log(self.log, |log, _| Ok(live_txns(log))).await? else {
+            change.note_lost_records();
+            return Ok(hole);
+        };
+        reached!("hole beside an open transaction", !live.is_empty());
+        // The marker of the producer's earlier transaction may have been in the hole.
+        change.note_undecided_txns(|txn| {
+            live.get(&ProducerId(txn.producer_id)).is_some_and(|first| *first <= txn.first_offset)
+        });
+        Ok(hole)
     }
 
     /// Like [`Self::reconcile`], but it changes only the log.
@@ -265,9 +288,12 @@ impl Job<'_> {
 
     async fn finish_download(&self, manifest: &Manifest) -> Result<(), TierError> {
         reached!("download of a backup");
-        // Only a node that cannot write to the bucket still finds open transactions there.
-        let now_ms = self.storage.env.clock.wall_ms();
-        self.append(manifest.abort_markers(self.log.term.leader_epoch, now_ms), manifest).await?;
+        // Any other node has put its markers into the bucket.
+        if self.storage.config.load().remote.read_only {
+            let now_ms = self.storage.env.clock.wall_ms();
+            self.append(manifest.abort_markers(self.log.term.leader_epoch, now_ms), manifest)
+                .await?;
+        }
         self.lead_when_flushed(manifest.end_offset).await
     }
 

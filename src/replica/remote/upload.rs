@@ -31,9 +31,9 @@ fn to_transaction(txn: &AbortedTxn) -> Transaction {
     let AbortedTxn { producer_id, first_offset, last_offset, .. } = *txn;
     Transaction {
         producer_id: producer_id.0,
-        producer_epoch: 0,
         first_offset,
         marker_offset: last_offset,
+        ..Transaction::default()
     }
 }
 

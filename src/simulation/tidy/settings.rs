@@ -35,7 +35,7 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("standby_replicas",         &["group.streams.num.standby.replicas"]),
     ("rack_tags",                &["group.streams.rack.aware.assignment.tags"]),
     ("size_max",                 &["group.consumer.max.size", "group.share.max.size", "group.streams.max.size"]),
-    ("check_after_tiering",      &["remote.log.delete.on.disable"]),
+    ("bucket_mode",              &["remote.log.copy.disable", "remote.log.delete.on.disable"]),
     ("effective_copy_lag_ms",    &["remote.copy.lag.ms"]),
     ("effective_copy_lag_bytes", &["remote.copy.lag.bytes"]),
     ("effective_local_retention_ms",    &["local.retention.ms"]),

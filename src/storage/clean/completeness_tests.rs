@@ -25,6 +25,7 @@ enum Rule {
     UploadsAreComplete,
     UploadsCheckPurges,
     ElectedCopiesAskTheBucket,
+    LostRecordsCountAsPurged,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -263,6 +264,10 @@ impl Model {
         if is_lacking && !bucket.is_lacking(own.purges()) {
             own.slots[bucket.end.min(own.end)..own.end].iter().for_each(|slot| leader.push(*slot));
         }
+        let has_lost_records = own.end > bucket.end && own.is_lacking(Sequel::NONE);
+        if has_lost_records && self.keeps(Rule::LostRecordsCountAsPurged) {
+            leader.purged_below = own.end;
+        }
         let is_recent = |key: usize| {
             let value_at = |end| leader.cut(end).uncompacted().values()[key];
             (bucket.end..=leader.end).any(|end| value_at(end) == leader.values()[key])
@@ -348,6 +353,7 @@ fn each_rule_is_needed() {
         UploadsAreComplete,
         UploadsCheckPurges,
         ElectedCopiesAskTheBucket,
+        LostRecordsCountAsPurged,
     ];
     for rule in rules {
         let fails = |script| Model { script, broken_rule: Some(rule) }.explore().is_err();

@@ -104,6 +104,8 @@ impl Log {
                 "a compacted log leads without records that had displaced earlier ones; keys that \
                  were written between `end` and `relied_on_until` may have no value or an older one"
             );
+            // Its gaps now hide records that nothing replaces, so no shorter copy can be continued.
+            self.set_purged_below(end);
         }
         self.set_reliance(self.reliance_below(relied_on_until.min(end)));
     }

@@ -134,10 +134,10 @@ async fn a_cleaned_log_is_replaced_in_one_swap_or_not_at_all() {
     it.store.set_faults(StoreFaults::default());
     it.settle().await;
     assert_eq!(it.manifest().await.version, version + 1);
-    assert_eq!(it.restore(BucketUse::Backup).await.read(0).await, "cdefghabi");
+    assert_eq!(it.read_bucket().await, "cdefghabi");
     // The tombstone may go now that the bucket has it.
     it.compact().await;
-    assert_eq!(it.read_bucket().await, "cdefghbi");
+    assert_eq!(it.restore(BucketUse::Backup).await.read(0).await, "cdefghbi");
 }
 
 #[tokio::test(start_paused = true)]

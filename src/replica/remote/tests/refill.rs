@@ -4,7 +4,9 @@ use super::backup::{lose_segment, setup};
 use super::*;
 use crate::{FollowerStep, LeaderRecords, Reliance};
 use ottla_base::common::LeaderEpoch;
-use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_metadata::LOST_DIRECTORY_ID;
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
+use uuid::Uuid;
 
 impl TieredNode {
     fn lose_chunk(&self, offset: Offset) {
@@ -95,9 +97,64 @@ async fn elected_while_copying(purged_below: Offset) -> TieredNode {
 async fn an_uncleanly_elected_copy_gets_the_values_back_that_lost_records_had_displaced() {
     let it = elected_while_copying(0).await;
     assert_eq!([it.read(0).await, it.read_bucket().await], ["abcde", "abcde"]);
+    assert_eq!(it.node.partition(0).with_log(|log| log.purged_below()).unwrap(), 5);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_backup_alone_wins_if_such_a_copy_lacks_tombstones_that_the_backup_never_got() {
     assert_eq!(elected_while_copying(5).await.read(0).await, "abc");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_stays_open_through_a_repair_and_the_bucket_learns_its_outcome() {
+    for commit in [true, false] {
+        let it = compacted().await;
+        it.begin_txn(1).await;
+        it.write("jkl").await;
+        let it = it.restart(lose_segment(3)).await;
+        assert_eq!(it.settle().await, [0, 0, 14]);
+        it.end_txn(1, commit).await;
+        assert_eq!(it.read(0).await, "bcdefghiatjkl\0");
+        let bucket = &it.node.replicas.reader.remote_storage().unwrap().bucket;
+        let folder = bucket.partition(it.node.partition(0).topic_id, 0);
+        let manifest = it.manifest().await;
+        let entry = folder.find_chunk(&manifest, 10, i64::MIN).await.unwrap().unwrap();
+        assert_eq!(folder.read(&manifest, &entry).await.unwrap().aborted_txns.is_empty(), commit);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_goes_on_when_the_partition_gets_a_second_replica() {
+    let it = compacted().await;
+    it.set_down(true);
+    let mut it = it.restart(lose_segment(3)).await;
+    it.node.apply([MetadataRecord::PartitionChange(PartitionChangeRecord {
+        topic_id: Uuid::from_u128(1),
+        partition_id: 0,
+        replicas: Some(vec![1, 2]),
+        directories: Some(vec![Uuid::nil(); 2]),
+        ..Default::default()
+    })]);
+    assert!(!it.node.partition(0).placement().unwrap().is_damaged);
+    it.set_down(false);
+    assert_eq!(it.read(0).await, "bcdefghia");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_replica_that_is_elected_uncleanly_fills_its_hole_from_the_backup() {
+    let mut it = compacted().await;
+    it.setup.records.push(partition_record(1, 0, 2, &[1, 2]));
+    let mut it = it.restart(lose_segment(3)).await;
+    for (leader, directory) in [(-1, LOST_DIRECTORY_ID), (1, Uuid::nil())] {
+        it.node.apply([MetadataRecord::PartitionChange(PartitionChangeRecord {
+            topic_id: Uuid::from_u128(1),
+            partition_id: 0,
+            leader,
+            isr: Some(vec![1]),
+            leader_recovery_state: 1,
+            directories: Some(vec![directory, Uuid::nil()]),
+            ..Default::default()
+        })]);
+    }
+    assert_eq!(it.read(0).await, "bcdefghia");
 }

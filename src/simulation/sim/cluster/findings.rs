@@ -20,8 +20,6 @@ pub const KNOWN_FAULTS: &[(&str, &str)] = &[
      r"^broker \d has cut its log .* with tiering turned off and on, among 1 replicas, after the loss Some\(FileDamage\)$"),
     ("uploads stop at records that were lost while tiering was off",
      r"^the uploads of broker \d do not catch up, after tiering was turned off before a damaged replica"),
-    ("a refill from the backup aborts a live transaction",
-     r"^a refill has aborted a transaction at .* with a backup, among 1 replicas,"),
     ("a crash after a deletion on a full disk looks like a loss",
      r"^broker \d takes segments that it has deleted on a full disk for lost$"),
     ("a reassignment during a refill needs an unclean election",
