@@ -42,9 +42,11 @@ pub(crate) fn was_compacted(files: &Files, dir: &Path) -> Result<bool, DiskError
             has_gap = header.base_offset > next;
             header.base_offset == std::mem::replace(&mut next, header.next_offset())
         });
-        let stop = stop.context("read", &path)?;
-        if has_gap && is_batch(&file, stop).context("read", &path)? {
-            return Ok(true);
+        match stop.and_then(|stop| Ok(has_gap && is_batch(&file, stop)?)) {
+            Ok(false) => {}
+            // The recovery tells a bad block from a bad disk.
+            Err(error) if ottla_base::env::is_unreadable(&error) => {}
+            result => return result.context("read", &path),
         }
     }
     Ok(false)

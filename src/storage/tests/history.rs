@@ -109,3 +109,13 @@ fn an_epoch_that_begins_after_a_gap_is_not_missing() {
     assert!(!log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 2)));
     assert!(log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 1)));
 }
+
+#[test]
+fn a_start_is_not_flushed_while_the_epochs_name_the_record_before_it() {
+    let (_disk, _dir, mut log) = tiered_log();
+    log.append_marker(&marker(1, 0, true, 0), None, 0, LeaderEpoch(EPOCH.0 + 1), NOW).unwrap();
+    log.advance_start_offset(6).unwrap();
+    log.flush().unwrap();
+    log.advance_start_offset(7).unwrap();
+    assert!(!log.has_flushed_start());
+}

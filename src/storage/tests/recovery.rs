@@ -4,7 +4,8 @@ use crate::Reliance;
 use std::path::Path;
 
 use crate::testing::{
-    EPOCH, NOW, TestDisk, append, batch, contents, fill, producer_batch, row, small_config,
+    EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, fill, marker,
+    producer_batch, row, small_config,
 };
 use crate::writing::log::Log;
 use crate::{LogConfig, LogDir};
@@ -401,4 +402,51 @@ fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() 
     drop((dir, log));
     disk.sim.crash(1);
     assert_eq!(disk.reopen(None).1.end_offset(), 40);
+}
+
+#[test]
+fn a_transaction_is_open_again_if_its_abort_marker_is_lost_after_a_clean_shutdown() {
+    let disk = TestDisk::new(LogConfig::default());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    append(&mut log, &crate::clean::tests::producer_batch(7, 0, true, &[("k", None)])).unwrap();
+    let path = disk.path.join(format!("orders-0/{:020}.log", 0));
+    let without_marker = disk.files.read(&path).unwrap();
+    log.append_marker(&marker(7, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
+    disk.shut_down(dir, log);
+    disk.files.write(&path, &without_marker).unwrap();
+    for _ in 0..2 {
+        let (dir, mut log) = disk.reopen(Some(7));
+        log.append_marker(&marker(7, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+        assert!(abort_marker_offsets(&log, 0).unwrap().is_empty());
+        disk.shut_down(dir, log);
+    }
+}
+
+#[test]
+fn a_log_that_has_lost_all_segments_keeps_its_start_through_a_second_power_loss() {
+    for seed in 0..8 {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 3);
+        log.advance_start_offset(3).unwrap();
+        disk.shut_down(dir, log);
+        disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.log", 0))).unwrap();
+        disk.files.sync_dir(&disk.path.join("orders-0")).unwrap();
+        let (dir, log) = disk.reopen(Some(7));
+        dir.write_checkpoints([row(&log)]).unwrap();
+        disk.sim.crash(seed);
+        assert_eq!(disk.reopen(None).1.end_offset(), 3);
+    }
+}
+
+#[test]
+fn a_bad_block_in_a_log_without_a_checkpoint_does_not_prevent_the_startup() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    fill(&mut log, 20);
+    disk.sim.kill();
+    disk.sim.make_unreadable(&disk.path.join(format!("orders-0/{:020}.log", 7)), 0);
+    assert_eq!(disk.reopen(None).1.end_offset(), 7);
 }

@@ -96,8 +96,8 @@ impl Log {
     /// Whether a flush has noted the log's start in its epochs. Until then, the startup of an ordinary
     /// log would miss the evicted segments.
     pub fn has_flushed_start(&self) -> bool {
-        let first = self.checkpointed_epochs.as_ref().map(|epochs| epochs.entries().first());
-        first.is_some_and(|entry| entry.is_none_or(|(_, offset)| *offset >= self.start_offset - 1))
+        let Some(epochs) = &self.checkpointed_epochs else { return false };
+        epochs.noted_start(self.start_offset).is_none_or(|it| it >= self.start_offset)
     }
 
     /// Makes a tiered log without evicted records an ordinary one, after [`Log::has_flushed_start`].

@@ -85,8 +85,7 @@ impl LogLoader {
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = Some(log.epochs.clone());
         log.lost_start = self.find_lost_start(&listing, &log.epochs);
-        let first_epoch_start = log.epochs.entries().first().map_or(0, |entry| entry.1);
-        log.recorded_start = log.recorded_start.max(first_epoch_start);
+        log.recorded_start = self.find_recorded_start(&listing, &log.epochs);
         let was_deleting = listing.was_deleting_start();
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
@@ -115,6 +114,14 @@ impl LogLoader {
         self.state_file.state().history.map_or(0, |it| it.start_offset).max(self.start_offset)
     }
 
+    /// See [`Log::recorded_start`].
+    fn find_recorded_start(&self, listing: &PartitionDirListing, epochs: &LeaderEpochs) -> Offset {
+        let first = listing.segments[0].base_offset;
+        let is_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
+        let noted = if is_deleting { Some(first) } else { epochs.noted_start(first) };
+        noted.unwrap_or(0).max(self.stored_start())
+    }
+
     /// Where the log began, if its first segments are gone and the broker was not deleting them.
     fn find_lost_start(
         &self,
@@ -126,13 +133,8 @@ impl LogLoader {
             let start = history.end_offset.max(self.stored_start());
             return (start < first).then_some(start);
         }
-        let noted = match epochs.entries() {
-            // Any other log may be from Kafka or an earlier release, whose epochs can lag.
-            _ if !self.is_never_compacted() => None,
-            // A log that was emptied notes the epoch of its last deleted record.
-            [(_, offset)] if *offset == first - 1 => None,
-            entries => entries.first().map(|entry| entry.1),
-        };
+        // Any other log may be from Kafka or an earlier release, whose epochs can lag.
+        let noted = if self.is_never_compacted() { epochs.noted_start(first) } else { None };
         let start = noted.into_iter().chain(listing.first_orphan).min()?.max(self.start_offset);
         let was_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
         (start < first && !was_deleting && !self.written_by_kafka).then_some(start)
@@ -176,9 +178,13 @@ impl LogLoader {
 
     /// Creates an empty log and the data file of its first segment.
     fn create_log(&self) -> Result<Log, DiskError> {
-        let log = self.empty_log(self.stored_start());
+        let mut log = self.empty_log(self.stored_start());
         let path = log.active.file.path(FileKind::Log);
         self.dir.files.open(&path, OpenMode::Create).context("create", &path)?;
+        // After the next checkpoint, only this file's name shows the start.
+        if log.start_offset > 0 {
+            log.sync_dir()?;
+        }
         Ok(log)
     }
 
@@ -328,6 +334,12 @@ impl LogLoader {
         if self.contiguous_from().is_some_and(|from| log.end_offset - 1 > from) {
             let reason = format!("end offset {} is beyond the checkpoint", log.end_offset);
             return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
+        }
+        if log.active.aborted_txns.last().is_some_and(|it| it.last_offset >= log.end_offset) {
+            return Err(DiskError::corrupt(
+                &file.path(FileKind::Log),
+                "an abort marker is missing",
+            ));
         }
         log.active.max_timestamp = max_timestamp;
         Ok(())
