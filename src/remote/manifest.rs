@@ -259,6 +259,11 @@ impl Manifest {
         self.epoch_for_offset(self.end_offset - 1)
     }
 
+    /// Whether no chunk has the marker of the producer's transaction at `offset`.
+    pub fn is_txn_open(&self, producer_id: ProducerId, offset: Offset) -> bool {
+        self.open_txns.iter().any(|it| it.producer_id == producer_id.0 && it.first_offset <= offset)
+    }
+
     /// The batches that abort the open transactions, from the end on.
     pub fn abort_markers(&self, epoch: LeaderEpoch, now_ms: i64) -> Bytes {
         abort_markers(&self.open_txns, self.end_offset, epoch, now_ms)

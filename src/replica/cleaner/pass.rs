@@ -28,7 +28,6 @@ impl LogCleaner {
     ) -> Option<CleanStats> {
         let partition = &selected.partition;
         let _permit = partition.try_rewrite()?;
-        let committed_end = partition.high_watermark();
         // The markers of the transactions that displace older values may be in the active segment.
         // If a power loss took them, neither the old nor the new values would be committed.
         if !self.log_dirs.flush_now(partition) {
@@ -51,12 +50,7 @@ impl LogCleaner {
             Some(_) => partition.purge_limit(self.env.clock.now() + millis(ahead_ms)),
             None => PurgeLimit::NONE,
         };
-        let limits = CleanLimits {
-            committed_end,
-            now_ms,
-            ahead_ms,
-            ..self.limits(partition, purges.end_offset)
-        };
+        let limits = CleanLimits { now_ms, ahead_ms, ..self.limits(partition, purges.end_offset) };
         let result = clean(&view, &context, &selected.cleanable, &limits, &mut pass);
         thread.give_way();
         match result {
@@ -109,7 +103,6 @@ impl LogCleaner {
             io_bytes: usize::try_from(io_bytes).unwrap_or(0),
             delete_retention_ms: partition.config().delete_retention_ms,
             purgeable_end,
-            committed_end: Offset::MAX,
             now_ms: self.env.clock.wall_ms(),
             ahead_ms: 0,
         }

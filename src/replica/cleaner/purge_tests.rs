@@ -7,7 +7,7 @@ use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
-use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, TopicRecord};
 
 const UNCHANGED: i32 = -2;
 /// What the leader says with any gap.
@@ -358,4 +358,22 @@ async fn an_incomplete_copy_says_so_and_leads_all_the_same() {
         node.partition(0).with_log(|log| [log.reliance().until, log.purged_below()]).unwrap(),
         [2, 2]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_follower_of_a_mirror_that_is_opened_early_awaits_nothing_more_of_the_source() {
+    let role = |opening_epoch: i32| {
+        let mut record = partition_record(1, 0, 2, &[1, 2, 3]);
+        if let MetadataRecord::Partition(it) = &mut record {
+            it.leader_epoch = opening_epoch.max(1);
+            it.partition_epoch = it.leader_epoch + 1;
+            it.mirror.push(PartitionMirror { opening_epoch, ..Default::default() });
+        }
+        record
+    };
+    let mut node = start_empty(2, &[1, 2, 3]);
+    node.apply([role(-1)]);
+    replicate_batch(&node, |_| record(1, "after a gap", Some("v")));
+    node.apply([role(2)]);
+    assert_eq!(node.partition(0).with_log(|log| log.reliance().until).unwrap(), 2);
 }

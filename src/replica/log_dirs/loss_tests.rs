@@ -112,3 +112,20 @@ async fn an_empty_log_that_was_moved_by_hand_is_served() {
     node.env.files.rename("/b/t-0".as_ref(), "/a/t-0".as_ref()).unwrap();
     assert!(is_served_without_its_dir(node).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_has_lost_its_topic_id_is_not_continued() {
+    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
+    node.create_topic("t", 1, 1, &[]);
+    node.append(batch(&["old"])).await;
+    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+    assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
+    node.replicas.lifecycle.close(7).unwrap();
+    let files = node.stop().await;
+    let copy = files.list("/b".as_ref()).unwrap().into_iter().find(|it| it.is_dir).unwrap();
+    files.remove_file(format!("/b/{}/partition.metadata", copy.name).as_ref()).unwrap();
+
+    let mut node = TestNode::with_dirs(files, &["/a", "/b"]);
+    node.create_topic("t", 1, 1, &[]);
+    assert!(node.replicas.mover.moving_partitions().is_empty());
+}

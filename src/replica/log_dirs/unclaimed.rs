@@ -23,7 +23,7 @@ use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogCon
 use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
-use ottla_storage::{Cut, CutCause, CutOutcome, DiskError, Log, Sequel};
+use ottla_storage::{Cut, CutCause, CutOutcome, DiskError, Log};
 
 /// A log that was loaded at startup and does not belong to a replica yet.
 pub(super) struct UnclaimedLog {
@@ -167,7 +167,7 @@ impl UnclaimedLogs {
         if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
             // The copy has what a sole replica gives up here, and must not delete that too.
             if claim.policy.refill == Refill::Download {
-                *damaged_from = log.lost_start().or(*damaged_from);
+                *damaged_from = doubtful_start(log).into_iter().chain(*damaged_from).min();
             }
             *damaged_from =
                 log.settle_lost_start(claim.is_replicated(), log_dirs.now_ms()).or(*damaged_from);
@@ -270,6 +270,13 @@ pub struct LogClaim<'a> {
     pub epoch_floor: LeaderEpoch,
 }
 
+/// Where the log may have begun, if it has lost its first segments. The leader epochs of a compacted log
+/// prove no loss, but asking a copy does no harm.
+fn doubtful_start(log: &Log) -> Option<Offset> {
+    let is_doubtful = log.reliance().until > 0 && log.recorded_start() < log.start_offset();
+    log.lost_start().or(is_doubtful.then(|| log.recorded_start()))
+}
+
 impl LogClaim<'_> {
     fn is_replicated(&self) -> bool {
         self.policy.refill == Refill::Replicas
@@ -331,12 +338,17 @@ impl LogClaim<'_> {
             let is_first = !self.is_startup || (self.is_restored && self.assigned_id.is_nil());
             return (is_refilled && !is_first).then_some(0);
         };
-        let is_incomplete = self.policy.writer == Writer::Clients
-            && log.as_copy().completeness(Sequel::NONE).is_lacking();
-        let may_be_short = is_refilled && (log.has_cut_torn_write() || is_incomplete);
+        // A source may have had the log cut on purpose, and sends what else it lacks.
+        let has_source = self.policy.writer == Writer::Source;
+        let may_be_short =
+            is_refilled && !has_source && (log.has_cut_torn_write() || log.is_incomplete());
         let from = damaged_from.or(may_be_short.then(|| log.end_offset()))?;
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
-        is_refilled.then_some(from)
+        let is_uncut = has_source && from < log.end_offset();
+        if is_uncut {
+            tracing::error!(partition = %self.name, "a damaged copy could not be cut; free some space, and restart the broker");
+        }
+        (is_refilled || is_uncut).then_some(from)
     }
 
     /// A sole replica that continues a source gets lost records back from there, but only at its end.
@@ -411,6 +423,7 @@ impl LogClaim<'_> {
             let is_surplus = |copy: &mut UnclaimedLog| {
                 copy.dir_index == current.dir_index
                     || copy.damaged_from.is_some()
+                    || copy.topic_id.is_none()
                     || (self.is_replicated() && copy.log.end_offset() > current.log.end_offset())
             };
             if let Some(surplus) = future.take_if(is_surplus) {

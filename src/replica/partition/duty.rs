@@ -40,8 +40,8 @@ pub(super) enum BucketLead {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Facts {
     pub is_elected: bool,
-    /// Another replica may have what this one has lost.
-    pub has_successor: bool,
+    /// Another replica or a mirror's source may have what this one has lost.
+    pub has_other_log: bool,
     /// Metadata from a backup names an epoch that the log is past.
     pub is_log_newer: bool,
     pub is_damaged: bool,
@@ -53,7 +53,7 @@ impl Duty {
         if !facts.is_elected {
             return Self::Follow;
         }
-        if facts.is_log_newer || (facts.is_damaged && facts.has_successor) {
+        if facts.is_log_newer || (facts.is_damaged && facts.has_other_log) {
             return Self::Wait;
         }
         match facts.bucket {
@@ -85,7 +85,7 @@ mod tests {
         buckets.into_iter().flat_map(|bucket| {
             (0..16).map(move |bits| Facts {
                 is_elected: bits & 1 > 0,
-                has_successor: bits & 2 > 0,
+                has_other_log: bits & 2 > 0,
                 is_log_newer: bits & 4 > 0,
                 is_damaged: bits & 8 > 0,
                 bucket,
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_replica_leads_exactly_if_it_is_elected_and_no_other_copy_may_have_more() {
         for facts in all_facts() {
-            let has_other_copy = facts.has_successor || facts.bucket != BucketLead::NoBucket;
+            let has_other_copy = facts.has_other_log || facts.bucket != BucketLead::NoBucket;
             let may_lack_records =
                 facts.bucket == BucketLead::MaybeAhead || (facts.is_damaged && has_other_copy);
             let may_lead = facts.is_elected && !facts.is_log_newer && !may_lack_records;
@@ -109,7 +109,7 @@ mod tests {
         for facts in all_facts() {
             let can_be_helped = match Duty::derive(facts) {
                 Duty::Follow => !facts.is_elected,
-                Duty::Wait => facts.is_log_newer || facts.has_successor,
+                Duty::Wait => facts.is_log_newer || facts.has_other_log,
                 Duty::Reconcile => facts.bucket != BucketLead::NoBucket,
                 Duty::Lead(_) => true,
             };

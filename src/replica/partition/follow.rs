@@ -18,7 +18,7 @@ use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
 use ottla_metadata::is_internal_topic;
 use ottla_protocol::messages::fetch::EpochEndOffset;
-use ottla_storage::{DiskError, Log, Reliance, Sequel};
+use ottla_storage::{DiskError, Log, Reliance};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,10 +193,8 @@ pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Opt
 /// of a closed mirror is itself still copying.
 fn awaited_records(state: &PartitionState, log: &Log, broker_id: BrokerId) -> Reliance {
     let role = state.role();
-    let is_awaiting = log.reliance().until > log.end_offset()
-        && log.as_copy().completeness(Sequel::NONE).is_lacking()
-        && !role.isr().contains(&broker_id)
-        && !role.partition.is_closed();
+    let is_awaiting =
+        log.is_incomplete() && !role.isr().contains(&broker_id) && !role.partition.is_closed();
     if is_awaiting { log.reliance() } else { Reliance::NONE }
 }
 

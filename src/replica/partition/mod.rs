@@ -102,7 +102,6 @@ pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};
 pub(super) use read::{LeaderOffsets, PartitionReadParams, SentOffsets, retry_if_segment_deleted};
 pub(super) use repair::{RepairSource, RewritePermit};
-pub(super) use retention::Retention;
 pub(super) use role::ReplicaRole;
 pub(super) use state::flushes_every_append;
 pub use stats::LogDescription;

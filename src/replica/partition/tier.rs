@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::Partition;
 use super::follow::{FetchPosition, fetch_position};
 use super::read::{FetchReader, PartitionReadParams};
+use super::retention::Retention;
 use super::role::ReplicaRole;
 use super::state::{PartitionState, last_stable_offset};
 use super::transition::Event;
@@ -199,8 +200,12 @@ impl Partition {
         })
     }
 
-    pub(crate) fn take_retention_check(&self) -> Option<i64> {
-        self.with_state(|state, _| state.tier.expiry_ms.take())
+    /// The retention that is due for the evicted records, and the time that counts for it.
+    pub(crate) fn take_retention_check(&self) -> Option<(Retention, i64)> {
+        self.with_state(|state, _| {
+            let expiry_ms = state.tier.expiry_ms.take()?;
+            Some((state.policy(&self.config()).retention(), expiry_ms))
+        })
     }
 
     pub(crate) fn note_uploads(&self, term: Term, end_offset: Offset, are_skipped: bool) {

@@ -125,7 +125,9 @@ impl Partition {
         let is_uncleanly_elected = role.is_elected
             && state.role.directory_id == LOST_DIRECTORY_ID
             && role.directory_id.is_nil();
-        let is_last_replica = is_uncleanly_elected || !role.is_replicated();
+        // The next startup has a sole mirror copied again.
+        let awaits_source = role.partition.is_closed() && !state.role.is_replicated();
+        let is_last_replica = is_uncleanly_elected || !(role.is_replicated() || awaits_source);
         if is_last_replica && !self.config().bucket_mode().has_copy() {
             state.slot.set_damaged_from(None);
         }
@@ -136,6 +138,14 @@ impl Partition {
             state.committed_before_start = 0;
             // The source may now purge more without saying so.
             state.copy_source = None;
+            // The leader of an opened mirror gives up the rest of its source.
+            let is_opened = state.role.partition.is_closed() && !role.partition.is_closed();
+            if is_opened
+                && !role.is_elected
+                && let Some(log) = state.log_mut()
+            {
+                log.confine_reliance();
+            }
         }
         state.role = role;
     }
@@ -164,10 +174,15 @@ impl Partition {
         };
         let is_last_resort =
             is_bucket_next && bucket == BucketLead::MaybeAhead && role.isr().len() == 1;
+        let has_hole = state
+            .log()
+            .is_some_and(|it| it.damaged_from().is_some_and(|from| from < it.end_offset()));
+        let awaits_source =
+            role.partition.is_closed() && bucket == BucketLead::NoBucket && has_hole;
         let last_epoch = state.log().and_then(Log::last_epoch);
         Facts {
             is_elected: role.is_elected && !state.slot.is_final(),
-            has_successor: role.is_replicated() && !is_last_resort,
+            has_other_log: (role.is_replicated() && !is_last_resort) || awaits_source,
             is_log_newer: last_epoch
                 .is_some_and(|it| LogReport::is_epoch_ahead(it, role.leader_epoch)),
             is_damaged: state.damaged_from().is_some(),

@@ -6,9 +6,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::SemaphorePermit;
 
 use super::TierError;
 use super::job::{Job, continues, history_of};
+use super::stand_in::{LOSS_PAUSES, is_lost_object};
 use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
@@ -16,7 +18,7 @@ use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
-use ottla_remote::{Manifest, ManifestChange, RemoteError};
+use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, retry};
 use ottla_storage::{Completeness, History, LocalBase, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
@@ -65,13 +67,16 @@ fn has_purged_beyond(log: &Log, manifest: &Manifest) -> bool {
     copy.completeness(Sequel::of_same_log(log.purged_below())).is_lacking()
 }
 
-/// The first offset of each transaction that its producer may yet end. Returns `None` if the log has
-/// lost what compaction relied on, so that an open one may merely lack its marker.
-fn live_txns(log: &Log) -> Option<HashMap<ProducerId, Offset>> {
-    if log.as_copy().completeness(Sequel::NONE).is_lacking() {
-        return None;
+/// The first offset of each transaction that its producer may yet end.
+fn live_txns(log: &Log) -> HashMap<ProducerId, Offset> {
+    let open = log.producers().with_open_txns();
+    let mut txns = HashMap::from_iter(open.filter_map(|(id, it)| Some((id, it.txn_first_offset?))));
+    if log.is_incomplete() {
+        // The cleaner has seen at least the oldest one end, so its marker is lost.
+        let oldest = txns.values().copied().min();
+        txns.retain(|_, first_offset| Some(*first_offset) != oldest);
     }
-    log.producers().with_open_txns().map(|(id, it)| Some((id, it.txn_first_offset?))).collect()
+    txns
 }
 
 /// The records below this were deleted on purpose, which the bucket may not have heard of.
@@ -177,10 +182,15 @@ impl Job<'_> {
             }
             result => result?,
         }
-        let Some(live) = self.storage.with_log(self.log, |log, _| Ok(live_txns(log))).await? else {
+        if self.storage.with_log(self.log, |log, _| Ok(log.is_incomplete())).await? {
+            tracing::warn!(
+                partition = %self.log.partition.name(), end_offset,
+                "a compacted log lacks records that had displaced earlier ones; keys that were written \
+                 after `end_offset` may have only their backed-up value, or none"
+            );
             change.note_lost_records();
-            return Ok(hole);
-        };
+        }
+        let live = self.storage.with_log(self.log, |log, _| Ok(live_txns(log))).await?;
         reached!("hole beside an open transaction", !live.is_empty());
         // The marker of the producer's earlier transaction may have been in the hole.
         change.note_undecided_txns(|txn| {
@@ -250,12 +260,10 @@ impl Job<'_> {
         preparation.await?;
         for _ in 0..CHUNKS_PER_SWAP_MAX {
             let offset = self.position().await?.end_offset;
-            match self.download_chunk(manifest, offset).await {
-                Err(TierError::Remote(
-                    loss @ (RemoteError::Missing(_) | RemoteError::Unreadable { .. }),
-                )) => {
-                    self.append(self.stand_in_for_chunk(manifest, offset, loss).await?, manifest)
-                        .await?;
+            let attempt = || self.download_chunk(manifest, offset);
+            match retry(&storage.env.clock, &LOSS_PAUSES, is_lost_object, attempt).await {
+                Err(loss) if is_lost_object(&loss) => {
+                    self.stand_in_for_chunk(manifest, loss).await?
                 }
                 result => result?,
             }
@@ -272,18 +280,30 @@ impl Job<'_> {
     }
 
     async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
-        let Self { storage, log, .. } = self;
-        let Some(entry) = log.folder.find_chunk(manifest, offset, i64::MIN).await? else {
+        let Some((chunk, _memory)) = self.read_chunk(manifest, offset).await? else {
             return Ok(());
         };
+        self.append(chunk.batches, manifest).await
+    }
+
+    /// The first chunk that ends after `offset`, and the memory that it takes.
+    pub(super) async fn read_chunk(
+        &self,
+        manifest: &Manifest,
+        offset: Offset,
+    ) -> Result<Option<(Chunk, SemaphorePermit<'_>)>, TierError> {
+        let Self { storage, log, .. } = self;
+        let Some(entry) = log.folder.find_chunk(manifest, offset, i64::MIN).await? else {
+            return Ok(None);
+        };
         let size_bytes = storage.chunk_bytes.min(entry.size_bytes as usize);
-        let _memory = storage.upload_memory.acquire_many(size_bytes as u32).await;
-        self.append(log.folder.read(manifest, &entry).await?.batches, manifest).await?;
+        let memory = storage.upload_memory.acquire_many(size_bytes as u32).await;
+        let chunk = log.folder.read(manifest, &entry).await?;
         storage.count(&log.partition, |counts| {
             counts.fetch_requests += 1;
             counts.fetch_bytes += entry.size_bytes;
         });
-        Ok(())
+        Ok(Some((chunk, memory.expect("nobody closes the semaphore"))))
     }
 
     async fn finish_download(&self, manifest: &Manifest) -> Result<(), TierError> {
@@ -297,7 +317,11 @@ impl Job<'_> {
         self.lead_when_flushed(manifest.end_offset).await
     }
 
-    async fn append(&self, batches: Bytes, manifest: &Manifest) -> Result<(), TierError> {
+    pub(super) async fn append(
+        &self,
+        batches: Bytes,
+        manifest: &Manifest,
+    ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
         let Manifest { start_offset, end_offset: high_watermark, .. } = *manifest;
         let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
@@ -320,7 +344,7 @@ impl Job<'_> {
         self.lead(bucket_end).await
     }
 
-    async fn position(&self) -> Result<FetchPosition, TierError> {
+    pub(super) async fn position(&self) -> Result<FetchPosition, TierError> {
         let (partition, epoch) = (self.log.partition.clone(), self.log.term.leader_epoch);
         let position = self
             .storage

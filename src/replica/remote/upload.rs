@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::TierError;
 use super::job::{Job, Urgency};
 use super::schedule::SWEEP_INTERVAL;
-use crate::partition::{BucketDuty, Retention, TierStatus};
+use crate::partition::{BucketDuty, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_config::BucketMode;
@@ -176,8 +176,7 @@ impl Job<'_> {
         let (partition, bucket_end) = (log.partition.clone(), manifest.end_offset);
         let check =
             storage.on_disk(partition.dir_index(), move || Ok(partition.take_retention_check()));
-        let Some(expiry_ms) = check.await? else { return Ok(()) };
-        let retention = Retention::total(&log.partition.config());
+        let Some((retention, expiry_ms)) = check.await? else { return Ok(()) };
         let pending_bytes = storage.with_log(log, move |log, _| log.bytes_from(bucket_end)).await?;
         let size_bytes = manifest.size_bytes().saturating_add(pending_bytes);
         let expiry = Expiry {

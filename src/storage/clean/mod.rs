@@ -84,8 +84,6 @@ pub struct CleanLimits {
     pub delete_retention_ms: i64,
     /// Tombstones and markers below this offset are removed when that time has passed.
     pub purgeable_end: Offset,
-    /// The transactions in the cleanable range have their markers below this offset, and on disk.
-    pub committed_end: Offset,
     pub now_ms: i64,
     /// Tombstones and markers expire as if this much more time had passed. It is 0 outside tests.
     pub ahead_ms: i64,
@@ -123,7 +121,8 @@ pub trait CleanerHooks {
     fn swap_in(&mut self, cleaned: &CleanedSegment) -> Result<bool, DiskError>;
 }
 
-/// Compacts the log up to the end of `cleanable`, or as far as the offset map can hold the keys.
+/// Compacts the log up to the end of `cleanable`, or as far as the offset map can hold the keys. The
+/// markers of the transactions in that range must be committed and on disk.
 ///
 /// # Errors
 /// Any [`CleanError`]. Segments that were already swapped in remain in the log.
@@ -135,7 +134,7 @@ pub fn clean(
     hooks: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
     let stats = CleanStats::default();
-    let relied_on_until = limits.committed_end.min(view.end_offset);
+    let relied_on_until = cleanable.end_offset;
     let mut pass = CleanerPass { view, context, cleanable, limits, hooks, stats, relied_on_until };
     let map = pass.build_offset_map()?;
     let clean_until = map.latest_offset() + 1;
@@ -204,14 +203,17 @@ impl CleanerPass<'_> {
         let active = &self.context.active_aborted;
         let aborted = self.view.aborted_txns(first_dirty_offset, end_offset, active)?;
         let mut txns = CleanerTxnTracker::new(aborted);
+        let mut unmapped = end_offset..end_offset;
         for segment in self.view.segments_between(first_dirty_offset, end_offset) {
             if !self.map_segment(segment, &mut map, &mut txns)? {
-                return Ok(map);
+                // The filter still judges the transactions in the rest of this segment.
+                unmapped = segment.base_offset()..segment.next_base_offset;
+                break;
             }
         }
-        if !txns.has_open_txns() {
-            self.relied_on_until = end_offset;
-        }
+        let log = &self.context.log;
+        self.relied_on_until =
+            txns.markers_end(log, unmapped).map_err(|it| log.classify_read_error(it))?;
         Ok(map)
     }
 

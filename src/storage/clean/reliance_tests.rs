@@ -4,6 +4,7 @@ use super::tests::{TestHooks, bounds, config, limits, plain_batch, producer_batc
 use super::*;
 use crate::testing::{EPOCH, NOW, TestDisk, append, marker};
 use crate::{Log, LogDir};
+use ottla_base::common::LeaderEpoch;
 
 /// The sealed records 0 and 1 have the same key. Three more follow in the active segment.
 fn log_with(second: &ottla_protocol::batch::CheckedBatch) -> (TestDisk, LogDir, Log) {
@@ -25,7 +26,7 @@ fn plain_log() -> (TestDisk, LogDir, Log) {
 #[test]
 fn a_pass_relies_on_its_range_and_on_the_markers_of_its_transactions() {
     let transactional = log_with(&producer_batch(7, 0, true, &[("k", Some("new"))]));
-    for ((disk, _dir, mut log), until) in [(plain_log(), 2), (transactional, 5)] {
+    for ((disk, _dir, mut log), until) in [(plain_log(), 2), (transactional, 3)] {
         assert_eq!(log.reliance(), Reliance::NONE);
         run_pass(&mut log, None, NOW);
         disk.sim.crash(1);
@@ -35,7 +36,7 @@ fn a_pass_relies_on_its_range_and_on_the_markers_of_its_transactions() {
 
 #[test]
 fn a_pass_swaps_nothing_in_after_a_cut_that_has_spared_its_segments() {
-    let (_disk, _dir, mut log) = log_with(&producer_batch(7, 0, true, &[("k", Some("new"))]));
+    let (_disk, _dir, mut log) = plain_log();
     log.flush().unwrap();
     let (view, context) = (log.clean_view(), log.clean_context());
     let cleanable = view.cleanable_range(&bounds(&mut log)).unwrap();
@@ -83,4 +84,24 @@ fn a_log_that_an_earlier_release_has_compacted_since_assumes_the_same() {
     disk.shut_down(dir, log);
     disk.write_checkpoint("replication-offset-checkpoint", 5);
     assert_eq!(disk.reopen(Some(7)).1.reliance(), Reliance::assumed(5));
+}
+
+#[test]
+fn a_log_that_has_skipped_an_epoch_has_none_of_its_records() {
+    let (_disk, _dir, mut log) = plain_log();
+    run_pass(&mut log, None, NOW);
+    log.append_marker(&marker(7, 0, true, 0), None, 0, LeaderEpoch(EPOCH.0 + 2), NOW).unwrap();
+    let reach = |epoch| log.as_sequel(Reliance { until: 4, epoch: Some(epoch) }).end_offset;
+    assert_eq!([reach(EPOCH), reach(LeaderEpoch(EPOCH.0 + 1))], [4, 0]);
+}
+
+/// Its keys mean nothing, so a cut need not cost the records before it.
+#[test]
+fn a_copy_of_a_topic_that_is_no_longer_compacted_relies_on_nothing() {
+    let (_disk, _dir, log) = plain_log();
+    let disk = TestDisk::new(Default::default());
+    let mut copy = disk.create(&disk.open().unwrap());
+    let batches = log.read(1, 2, usize::MAX, true).unwrap().read().unwrap();
+    copy.append_replicated(&batches, EPOCH, Reliance::assumed(9), NOW).unwrap();
+    assert_eq!(copy.reliance(), Reliance::NONE);
 }

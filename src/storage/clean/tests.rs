@@ -83,7 +83,6 @@ pub(crate) fn limits(now_ms: i64) -> CleanLimits {
         io_bytes: 300,
         delete_retention_ms: DAY_MS,
         purgeable_end: Offset::MAX,
-        committed_end: Offset::MAX,
         now_ms,
         ahead_ms: 0,
     }

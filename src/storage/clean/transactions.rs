@@ -2,8 +2,12 @@
 //! discarded because no data of their transaction remains.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
+use crate::error::DiskError;
 use crate::formats::txn_index::AbortedTxn;
+use crate::reading::view::LogView;
+use crate::segments::batch_reader::HeaderReader;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
 
@@ -70,9 +74,37 @@ impl CleanerTxnTracker {
         }
     }
 
-    /// Whether the marker of any transaction is still to come.
-    pub(super) fn has_open_txns(&self) -> bool {
-        !self.open_committed.is_empty() || !self.open_aborted.is_empty()
+    /// The offset after the last marker of the transactions that are open, or that write in `segment`.
+    pub(super) fn markers_end(
+        self,
+        log: &LogView,
+        segment: Range<Offset>,
+    ) -> Result<Offset, DiskError> {
+        let mut open = self.open_committed;
+        open.extend(self.open_aborted.into_keys());
+        let mut end_offset = segment.end;
+        for index in log.segment_index(segment.start)..log.segment_count() {
+            let view = log.segment(index);
+            let is_later = view.file.base_offset >= segment.end;
+            if is_later && open.is_empty() {
+                break;
+            }
+            let mut headers = HeaderReader::new(view.file, 0, view.size_bytes)?;
+            while !(is_later && open.is_empty())
+                && let Some((_, header)) = headers.next()?
+            {
+                if header.is_control() {
+                    if open.remove(&header.producer_id) {
+                        // No CRC covers an offset.
+                        end_offset =
+                            end_offset.max(header.next_offset().min(view.next_base_offset));
+                    }
+                } else if header.is_transactional() && !is_later {
+                    open.insert(header.producer_id);
+                }
+            }
+        }
+        Ok(end_offset)
     }
 
     fn open_aborted_up_to(&mut self, offset: Offset) {

@@ -7,6 +7,7 @@ use crate::error::DiskError;
 use crate::formats::file_names::LogLocation;
 use crate::formats::txn_index::AbortedTxn;
 use crate::reading::aborted_txns::collect_overlapping;
+use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::writing::log::{Log, LogDirContext};
@@ -19,7 +20,7 @@ pub struct CleanView {
     pub(super) location: Arc<LogLocation>,
     pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
     start_offset: Offset,
-    pub(super) end_offset: Offset,
+    end_offset: Offset,
     active_base_offset: Offset,
     /// Segments from this offset on must not be replaced: a flush may still open them by name.
     unsynced_from: Offset,
@@ -220,6 +221,8 @@ impl LastRecords {
 
 /// The log state that a pass needs in addition to its [`CleanView`].
 pub struct CleanContext {
+    /// The markers of the cleaned transactions may be in the active segment.
+    pub(super) log: LogView,
     pub(super) last_records: LastRecords,
     pub(super) active_aborted: Arc<Vec<AbortedTxn>>,
     pub(super) segment_bytes: u64,
@@ -247,6 +250,7 @@ impl Log {
     pub fn clean_context(&self) -> CleanContext {
         let config = self.config();
         CleanContext {
+            log: LogView::new(self),
             last_records: LastRecords::from_log(self),
             active_aborted: self.active().aborted_txns.clone(),
             segment_bytes: u64::from(config.segment_bytes),

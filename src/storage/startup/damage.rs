@@ -79,7 +79,14 @@ impl LogDir {
             );
             if !*is_future {
                 let marks = [*damaged_from, log.damaged_from(), damaged.remove(partition)];
-                let mark = marks.into_iter().flatten().min();
+                let mut mark = marks.into_iter().flatten().min();
+                // No crash takes what the cleaner has passed, and no gap would show what else is gone.
+                if mark.is_some()
+                    && !log.is_never_compacted()
+                    && log.first_dirty_offset() > log.end_offset()
+                {
+                    mark = mark.min(Some(log.recorded_start()));
+                }
                 reached!("damage found at startup", mark.is_some());
                 log.set_damaged_from(mark);
                 *damaged_from = log.damaged_from();

@@ -9,7 +9,7 @@ use ottla_protocol::batch::{self, BatchHeader, compute_crc};
 
 impl Log {
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
-    /// batch at the end is ignored. With a gap, the log takes on the `reliance` of its source.
+    /// batch at the end is ignored. With a gap, a compacted log takes on the `reliance` of its source.
     ///
     /// # Errors
     /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
@@ -114,7 +114,7 @@ impl Log {
                 return corrupt(self, "overlaps the end of the log");
             }
             if has_gap {
-                self.allow_gaps(reliance)?;
+                self.allow_gaps(if config.compacted { reliance } else { Reliance::NONE })?;
             }
             self.roll_if_due(&config, &header, now_ms)?;
             let run = batches.split_to(self.run_bytes(header, &batches, &config, now_ms)?);

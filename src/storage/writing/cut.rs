@@ -38,7 +38,7 @@ pub enum CutOutcome {
     Done,
     /// Nothing was cut. Write the directory's checkpoints, and try again.
     NeedsCheckpoint,
-    /// The disk lacks space or descriptors. A skip may have emptied the log.
+    /// The disk lacks space or descriptors. The log may have been emptied.
     Postponed(DiskError),
 }
 
@@ -57,7 +57,7 @@ impl Log {
     /// planned on the log, even if there is nothing to cut.
     ///
     /// # Errors
-    /// [`DiskError`], which is never transient: the log may be partly cut and must be reloaded.
+    /// [`DiskError`]. Even after a transient one, the log may be partly cut, and must be reloaded or dropped.
     pub fn cut(&mut self, cut: &Cut, now_ms: i64) -> Result<CutOutcome, DiskError> {
         let offset = cut.end_offset();
         self.location.count_truncation();
@@ -67,8 +67,15 @@ impl Log {
             return Ok(CutOutcome::NeedsCheckpoint);
         }
         let result = match cut {
+            // These two keep nothing, so they need no room and are never put off.
             Cut::End { cause: CutCause::Duplicate, .. } => {
-                self.truncate_to(offset, now_ms).map(drop).map_err(DiskError::into_fatal)
+                return self.truncate_to(offset, now_ms).map(|_| CutOutcome::Done);
+            }
+            Cut::Skip(base) if base.history.is_empty() => {
+                return self.restart_at(offset, now_ms).map(|()| CutOutcome::Done);
+            }
+            Cut::End { cause, .. } if is_kept && self.starts_over(offset) => {
+                self.start_over(offset, *cause, now_ms)
             }
             Cut::End { cause, .. } => self.set_aside_from(offset, *cause, now_ms),
             Cut::Skip(base) => self.skip_to(base, now_ms),
@@ -76,14 +83,38 @@ impl Log {
         match result {
             Ok(()) => Ok(CutOutcome::Done),
             Err(error) if error.is_transient() => Ok(CutOutcome::Postponed(error)),
-            Err(error) => Err(error.into_fatal()),
+            Err(error) => Err(error),
         }
     }
 
-    /// Where to cut for records that are damaged from `offset` on. The segment with the log's start
-    /// goes as a whole, which needs no reading of it.
+    /// Whether a cut takes more than the source can see: the log's start, or records with gaps.
+    fn starts_over(&self, offset: Offset) -> bool {
+        let first = self.first_base_offset();
+        offset < first || (offset == first && self.reliance().until > 0)
+    }
+
+    /// The source would continue what a crash has left of the log, so that counts as damaged meanwhile.
+    fn start_over(
+        &mut self,
+        offset: Offset,
+        cause: CutCause,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        let damaged_from = self.damaged_from();
+        self.set_damaged_from(Some(offset.min(damaged_from.unwrap_or(offset))));
+        let result = self.set_aside_from(offset, cause, now_ms);
+        if result.as_ref().is_err_and(|error| !error.is_transient()) {
+            return result;
+        }
+        self.set_damaged_from(damaged_from);
+        result?;
+        self.store_state()
+    }
+
+    /// Where to cut for records that are damaged from `offset` on. Their segment goes as a whole, which
+    /// needs no reading of it.
     pub fn refetch_offset(&self, offset: Offset) -> Offset {
-        if offset <= self.start_offset { offset.min(self.first_base_offset()) } else { offset }
+        if offset < self.end_offset { self.segment_base_for(offset).min(offset) } else { offset }
     }
 
     /// Lowers the recovery point to where a cut at `offset` can reach at the earliest. It also lowers a

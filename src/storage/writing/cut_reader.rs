@@ -33,7 +33,9 @@ impl Log {
                 CutLabel::Unconfirmed { .. } if segment.base_offset < self.start_offset => {
                     Offset::MAX
                 }
-                CutLabel::Unconfirmed { .. } | CutLabel::Committed { .. } => continue,
+                // A log that has diverged may have been cut whole.
+                CutLabel::Committed { .. } => Offset::MAX,
+                CutLabel::Unconfirmed { .. } => continue,
             };
             if batches.is_empty() && segment.base_offset < offsets.end && offsets.start < end_offset
             {

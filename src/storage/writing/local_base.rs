@@ -99,9 +99,6 @@ impl Log {
     pub(crate) fn skip_to(&mut self, base: &LocalBase, now_ms: i64) -> Result<(), DiskError> {
         let History { start_offset, end_offset, .. } = base.history;
         self.restart_at(start_offset, now_ms).map_err(DiskError::into_fatal)?;
-        if base.history.is_empty() {
-            return Ok(());
-        }
         let files = self.dir.files.clone();
         self.checkpointed_epochs = None;
         for (path, content) in [

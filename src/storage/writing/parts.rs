@@ -51,7 +51,7 @@ impl Log {
 
     /// The records below this had been deleted on purpose before the startup. Unlike the start offset,
     /// it does not rise if the first segments are lost.
-    pub(crate) fn recorded_start(&self) -> Offset {
+    pub fn recorded_start(&self) -> Offset {
         self.recorded_start.min(self.start_offset)
     }
 

@@ -107,7 +107,12 @@ impl Log {
             // Its gaps now hide records that nothing replaces, so no shorter copy can be continued.
             self.set_purged_below(end);
         }
-        self.set_reliance(self.reliance_below(relied_on_until.min(end)));
+        self.confine_reliance();
+    }
+
+    /// Has the log rely on no more than its own records.
+    pub fn confine_reliance(&mut self) {
+        self.set_reliance(self.reliance_below(self.reliance().until.min(self.end_offset)));
     }
 
     /// The log, as the rules of completeness see it.
@@ -120,10 +125,20 @@ impl Log {
         }
     }
 
+    /// Whether the log lacks records that compaction has relied on.
+    #[inline]
+    pub fn is_incomplete(&self) -> bool {
+        // Followers ask before each fetch, and the first condition needs no look at the segments.
+        self.reliance().until > self.end_offset
+            && self.as_copy().completeness(Sequel::NONE).is_lacking()
+    }
+
     /// What a copy that has relied on `reliance` can get from this log.
     pub fn as_sequel(&self, reliance: Reliance) -> Sequel {
-        let end_offset =
-            if self.continues(reliance.until, reliance.epoch) { reliance.until } else { 0 };
+        let Reliance { until, epoch } = reliance;
+        let epochs = self.epoch_for_offset(until - 1).zip(epoch);
+        let has_all = until <= self.end_offset && epochs.is_none_or(|(own, other)| own == other);
+        let end_offset = if has_all { until } else { 0 };
         Sequel { end_offset, purged_below: self.purged_below() }
     }
 

@@ -2,10 +2,10 @@
 
 use super::backup::{lose_segment, setup};
 use super::*;
-use crate::{FollowerStep, LeaderRecords, Reliance};
+use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::LeaderEpoch;
 use ottla_metadata::LOST_DIRECTORY_ID;
-use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, PartitionMirror};
 use uuid::Uuid;
 
 impl TieredNode {
@@ -157,4 +157,112 @@ async fn a_damaged_replica_that_is_elected_uncleanly_fills_its_hole_from_the_bac
         })]);
     }
     assert_eq!(it.read(0).await, "bcdefghia");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_that_is_missing_for_a_moment_is_not_skipped() {
+    let it = compacted().await;
+    let mut chunks = it.store.objects();
+    chunks.retain(|key, _| key.ends_with(".chunk"));
+    it.lose_chunk(3);
+    let it = it.restart(lose_segment(3)).await;
+    it.sleep(4).await;
+    it.store.with_objects(|all| all.extend(chunks));
+    assert_eq!(it.read(0).await, "bcdefghia");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_keeps_its_outcome_if_its_marker_is_lost_on_both_sides() {
+    for commit in [true, false] {
+        let it = setup("delete").start().await;
+        it.write("a").await;
+        it.begin_txn(1).await;
+        it.write("bc").await;
+        it.end_txn(1, commit).await;
+        it.settle().await;
+        it.lose_chunk(3);
+        let it = it.restart(shorten_segment(3, 0)).await;
+        assert_eq!(it.read(0).await, "atb\0");
+        let plan = it.node.partition(0).with_log(|log| log.plan_read_committed(0, 5, 1 << 20));
+        let read = plan.unwrap().unwrap().read_checked(1 << 20).unwrap();
+        assert_eq!(read.aborted_txns.is_empty(), commit);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn segments_that_vanish_with_their_indexes_after_a_crash_come_back() {
+    for offsets in [&[0][..], &[3, 9, 10, 13]] {
+        let it = compacted().await;
+        it.write("jkl").await;
+        it.compact().await;
+        let it = it.restart_after_kill(|files| {
+            let dir = Path::new("/data/t-0");
+            for entry in files.list(dir).unwrap() {
+                if offsets.iter().any(|it| entry.name.starts_with(&format!("{it:020}"))) {
+                    files.remove_file(&dir.join(entry.name)).unwrap();
+                }
+            }
+        });
+        assert_eq!(it.settle().await[0], 0);
+        assert_eq!(it.read(0).await, "bcdefghiajkl", "{offsets:?}");
+    }
+}
+
+async fn closed(mut it: TieredNode) -> TieredNode {
+    let mut record = partition_record(1, 0, 1, &[1]);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.leader_epoch = 1;
+        it.mirror.push(PartitionMirror::default());
+    }
+    it.setup.records.push(record);
+    it.restart(|_| {}).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_does_not_bring_back_from_the_backup_what_was_cut_from_a_mirror() {
+    let it = setup("delete").start().await;
+    it.write("abcde").await;
+    let it = closed(it).await;
+    let partition = it.node.partition(0);
+    let position = partition.copy_position().unwrap().end;
+    let cut = PendingTruncation { partition, position, truncation: Truncation::DivergedAt(2) };
+    assert!(it.node.replicas.follower.truncate(vec![cut]).await);
+    assert_eq!(it.restart_after_kill(|_| {}).read(0).await, "ab");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_remembers_its_hole_until_a_startup_has_room_to_cut_it() {
+    let mut it = compacted().await;
+    it.setup.records.push(config_record("t", "remote.log.copy.disable", Some("true")));
+    let it = closed(it).await;
+    let Files::Sim(disk) = it.node.env.files.clone() else { unreachable!() };
+    let damage = |files: &Files| {
+        lose_segment(3)(files);
+        disk.set_full(true);
+    };
+    let it = it.restart(damage).await;
+    assert!(!it.node.partition(0).is_leading());
+    disk.set_full(false);
+    let it = it.restart(|_| {}).await;
+    assert_eq!(it.node.partition(0).copy_position().unwrap().end.end_offset, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_marker_costs_no_later_transaction() {
+    let it = setup("compact").start().await;
+    it.write("t").await;
+    it.set_down(true);
+    it.begin_txn(1).await;
+    it.write("a").await;
+    it.begin_txn(2).await;
+    it.commit_txn(1).await;
+    it.settle().await;
+    assert!(it.node.manual_cleaner().clean_filthiest(0));
+    let it = it.restart(shorten_segment(3, 1100)).await;
+    it.set_down(false);
+    assert_eq!(it.settle().await, [0, 0, 5], "one transaction is aborted");
+    assert_eq!(
+        it.node.partition(0).with_log(|it| it.producers().with_open_txns().count()).unwrap(),
+        1
+    );
 }

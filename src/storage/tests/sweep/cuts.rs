@@ -5,13 +5,14 @@ use super::subject::{Outcome, Subject, epoch_at, sweep_after};
 use super::{compact, copy_from_another_cluster, evict};
 use crate::testing::NOW;
 use crate::tests::history::EMPTY_BUCKET;
-use crate::{Cut, CutCause, CutOutcome, History, LocalBase};
+use crate::{Cut, CutCause, CutOutcome, DiskError, History, LocalBase};
 use ottla_base::common::Offset;
+use ottla_base::env::fault_sweep::sweep_faults;
 
 /// What a broker does to have `cut` made.
 fn make(it: &mut Subject, cut: &Cut) -> Outcome {
     loop {
-        match it.log.cut(cut, NOW)? {
+        match it.log.cut(cut, NOW).map_err(DiskError::into_fatal)? {
             CutOutcome::Done => return Ok(()),
             CutOutcome::NeedsCheckpoint => it.checkpoint()?,
             CutOutcome::Postponed(error) => return Err(error.into()),
@@ -72,4 +73,43 @@ fn each_cause_on_a_mirrored_log() {
         it.log.set_copy_id(1);
         copy_from_another_cluster(it)
     });
+}
+
+/// No source would ask for the rest of these cuts.
+#[test]
+fn a_log_that_starts_over_is_whole_or_empty_or_knows_that_it_is_neither() {
+    let delete_start: fn(&mut Subject) -> Outcome = |it| {
+        it.log.delete_segments_below(3)?.remove()?;
+        it.flush()
+    };
+    for prepare in [compact, delete_start] {
+        sweep_faults(|case| {
+            let mut it = Subject::new();
+            prepare(&mut it).unwrap();
+            case.begin(&it.disk.sim);
+            let result = cut_end(&mut it, 0, CutCause::Committed);
+            case.end(&it.disk.sim);
+            case.restart(&it.disk.sim);
+            let (_dir, log) = it.disk.reopen(None);
+            assert!(matches!(log.end_offset(), 0 | 8) || log.damaged_from() == Some(0));
+            assert!(result.is_err() || log.damaged_from().is_none());
+        });
+    }
+}
+
+#[test]
+fn a_refetch_stays_the_same_cut_while_it_waits_for_its_checkpoint() {
+    let mut log = Subject::new().log;
+    log.advance_start_offset(1).unwrap();
+    let cut = Cut::End { offset: log.refetch_offset(1), cause: CutCause::Refetch };
+    assert!(matches!(log.cut(&cut, NOW), Ok(CutOutcome::NeedsCheckpoint)));
+    assert_eq!([cut.end_offset(), log.refetch_offset(1)], [0, 0]);
+}
+
+/// The copy of a move is then dropped, and its directory stays online.
+#[test]
+fn a_skip_that_fails_for_a_shortage_says_so() {
+    let mut it = Subject::new();
+    it.disk.run_out_of_descriptors(0);
+    assert!(it.log.cut(&Cut::Skip(LocalBase::at_start(20)), NOW).unwrap_err().is_transient());
 }

@@ -20,7 +20,7 @@ pub struct Subject {
 impl Subject {
     /// A flushed log with the segments 0, 3 and 6. The transaction at 2 is aborted at 4, and the
     /// record at 3 has the key of the first.
-    fn new() -> Self {
+    pub fn new() -> Self {
         let disk = TestDisk::new(config());
         let dir = disk.open().unwrap();
         let log = disk.create(&dir);
