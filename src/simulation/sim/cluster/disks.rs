@@ -170,7 +170,8 @@ impl SimCluster {
                 log.batches
                     .extend(batches.into_iter().map(|it| (it.header.base_offset, (base, it))));
             } else if path.ends_with("partition.metadata") {
-                log.has_topic_id = disk.peek(&path, |it| it.ends_with(b"\n")) == Some(true);
+                log.has_topic_id =
+                    disk.peek(&path, |it| it.ends_with(b"\n") && !it.contains(&0)) == Some(true);
             }
         }
         inventory

@@ -89,7 +89,9 @@ impl Run<'_> {
         }
         // A cluster with a bucket refuses snapshots.
         let call_count = if self.cluster.store.is_some() { 2 } else { 7 };
-        let has_aborted = match self.random.below(call_count) {
+        let call = self.random.below(call_count);
+        tracing::info!(call, "test call");
+        let has_aborted = match call {
             0 => self.reset_under_writes().await,
             1 => self.call_without_a_node().await,
             2 | 3 => self.snapshot().await.map(|()| false).expect("a snapshot"),

@@ -56,6 +56,12 @@ impl BucketCopy {
         Self { manifest, chunks, is_outdated: false }
     }
 
+    /// The first chunk may be of another leader's segment, and begin far below the start.
+    pub fn retained_bytes(&self) -> u64 {
+        let retained = self.batches().filter(|it| it.offsets().end > self.manifest.start_offset);
+        retained.map(|it| it.bytes.len() as u64).sum()
+    }
+
     pub fn batches(&self) -> impl Iterator<Item = &Batch> {
         self.chunks.iter().flat_map(|(_, batches)| batches.iter())
     }
@@ -123,6 +129,10 @@ impl PartitionModel {
             assert!(!is_cut, "the bucket keeps records that were cut from a mirror\n{self}");
             self.fork(batches[first].header.base_offset, "the bucket");
             batches[first..].iter().for_each(|it| self.commit(it.clone()));
+        }
+        // An incomplete replica that is elected adds its own records before it leads.
+        if copy.manifest.compaction.purged_below == end_offset && self.permitted_loss().is_some() {
+            self.excuse_displaced_keys(end_offset, end_offset);
         }
         self.excuse_keys_of_hole(before.end_offset, &batches);
         self.bucket = Some(copy);

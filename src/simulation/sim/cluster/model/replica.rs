@@ -179,7 +179,11 @@ impl PartitionModel {
         let purged_below = seen.log.purged_below();
         let is_sole =
             self.registration.replicas == [BrokerId(seen.node)] && self.replicas.len() == 1;
+        // A log that has lost what it relied on counts as purged to its end.
+        let has_given_up =
+            self.permitted_loss().is_some() && purged_below == seen.snapshot.end_offset;
         if is_sole
+            && !has_given_up
             && self.bucket.is_some()
             && self.is_in_bucket()
             && purged_below > self.purged_below
@@ -389,11 +393,13 @@ impl PartitionModel {
 
         // Corruption shows only when it is read, and is then repaired in place.
         let awaits_repair = replica.damage.as_ref().is_some_and(|it| it.cause == Cause::FileDamage);
+        let has_whole_peer =
+            self.registration.isr.iter().any(|id| self.damages().all(|it| it.0 != id.0));
         if awaits_repair
             && (is_unreadable
                 || !self.has_whole_tail(seen)
                 || now.start_offset > self.start_max
-                || !flaws.is_empty() && self.permitted_loss().is_none())
+                || !flaws.is_empty() && (self.permitted_loss().is_none() || has_whole_peer))
         {
             return self.check_batches(seen, 0);
         }

@@ -317,6 +317,10 @@ impl Run<'_> {
                         root.into_iter()
                             .filter(|it| it.to_string_lossy().ends_with("offset-checkpoint")),
                     );
+                    // Only this file shows what a test's reset has taken from a segment.
+                    if self.cluster.test_control.is_some() {
+                        others.retain(|it| !it.ends_with("log-start-offset-checkpoint"));
+                    }
                     Vec::from_iter(self.pick_any(others))
                 }
                 1 if is_last_copy && self.may_have_gaps(&partition) => {

@@ -23,6 +23,11 @@ struct HeldLog {
     name: String,
     batches: BTreeMap<Offset, Batch>,
     holder: BrokerId,
+    dir: Option<PathBuf>,
+}
+
+fn log_dir(cluster: &SimCluster, holder: BrokerId, name: &str) -> Option<PathBuf> {
+    Some(cluster.segments(holder.0, name).first()?.parent()?.to_owned())
 }
 
 impl Remains {
@@ -48,14 +53,15 @@ impl Remains {
                     });
                     batches.extend(found.into_iter().map(|it| (it.header.base_offset, it)));
                 }
-                logs.push(HeldLog { key, name: partition.name.clone(), batches, holder: *id });
+                let dir = log_dir(cluster, *id, &partition.name);
+                logs.push(HeldLog { key, name: partition.name.clone(), batches, holder: *id, dir });
             }
         }
         Self(logs)
     }
 
     pub fn verify(self, cluster: &SimCluster, demand: Demand) {
-        for HeldLog { key, name, mut batches, holder } in self.0 {
+        for HeldLog { key, name, mut batches, holder, dir } in self.0 {
             if let Some(partition) = cluster.observer().records.get_mut(key) {
                 // A reassignment deletes the log, with its unconfirmed cuts.
                 if !partition.registration.replicas.contains(&holder) {
@@ -67,6 +73,14 @@ impl Remains {
             }
             let Some(first) = batches.keys().next() else { continue };
             assert!(demand != Demand::Served, "a record is not served\n  offset {first} of {name}");
+            // Unconfirmed cuts do not follow their log to another disk.
+            let names_cut =
+                |line: &String| line.contains(&name) && line.contains("unconfirmed.cut");
+            if log_dir(cluster, holder, &name) != dir
+                && cluster.warnings.of(holder.0).iter().any(names_cut)
+            {
+                continue;
+            }
             let files = files_of(cluster, &name);
             for (offset, batch) in batches {
                 let copies = Vec::from_iter(

@@ -85,6 +85,11 @@ pub async fn set_tiering(
 /// Describes a replica whose uploads, evictions or deletions are not done.
 fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
     let manifest = manifest(cluster, key);
+    cluster.observer().records.check_uploads();
+    let retained_bytes = cluster.observer().records[key]
+        .bucket
+        .as_ref()
+        .map_or(manifest.size_bytes(), |it| it.retained_bytes());
     cluster.topology.brokers.iter().find_map(|node| {
         let replica = cluster.observer().records.replica(*node, key)?;
         let config = replica.config();
@@ -97,7 +102,7 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
         } else if snapshot.is_leader
             && !manifest.is_empty()
             && manifest.start_offset < snapshot.start_offset
-            || manifest.size_bytes() > slack(config.retention_bytes)
+            || retained_bytes > slack(config.retention_bytes)
         {
             "deletions"
         } else if config.bucket_mode().is_tiered()
