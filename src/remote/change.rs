@@ -209,9 +209,12 @@ impl<'a> ManifestChange<'a> {
         self.garbage.clear();
     }
 
-    /// Notes which open transactions the leader has uploaded before their outcome was known.
-    pub fn note_undecided_txns(&mut self, is_undecided: impl Fn(&Transaction) -> bool) {
-        self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_undecided = is_undecided(txn));
+    /// Notes of which open transactions the bucket has all that was written.
+    pub fn note_whole_txns(&mut self, is_whole: impl Fn(&Transaction) -> bool) {
+        for txn in &mut self.manifest.open_txns {
+            txn.is_whole = is_whole(txn);
+            txn.is_undecided |= txn.is_whole;
+        }
     }
 
     /// Ends the open transactions whose rest `is_lost`. The markers land together with the note that

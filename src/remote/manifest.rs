@@ -116,6 +116,9 @@ pub struct Transaction {
     /// It was still open in its leader's log, so its chunks cannot say whether it is aborted.
     #[prost(bool, tag = "5")]
     pub is_undecided: bool,
+    /// That leader is still downloading its log again, so no log has more of it than the bucket.
+    #[prost(bool, tag = "6")]
+    pub is_whole: bool,
 }
 
 /// The batches that abort `txns`, from `offset` on.
@@ -279,7 +282,8 @@ impl Manifest {
         let producer_id = header.producer_id.0;
         match self.open_txns.binary_search_by_key(&producer_id, |it| it.producer_id) {
             Ok(index) if header.is_control() => {
-                if self.open_txns.remove(index).is_undecided {
+                let txn = self.open_txns.remove(index);
+                if txn.is_undecided {
                     self.late_aborts
                         .extend(aborted_txns.iter().find(|it| it.marker_offset == offset));
                 }

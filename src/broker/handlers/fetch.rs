@@ -435,6 +435,7 @@ fn partition_data(
         });
         transactions.collect()
     });
+    let compaction = read.compaction.map(|marks| *marks).unwrap_or_default();
     let diverging = read
         .diverging_epoch
         .map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
@@ -444,8 +445,8 @@ fn partition_data(
         last_stable_offset: read.last_stable_offset,
         log_start_offset: read.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
-        purged_below: read.purged_below,
-        relied_on: encode_reliance(read.reliance),
+        purged_below: compaction.purged_below,
+        relied_on: encode_reliance(compaction.reliance),
         aborted_transactions: aborted,
         preferred_read_replica: read.preferred_replica.map_or(-1, |id| id.0),
         records: Some(records),

@@ -64,6 +64,7 @@ struct Bucket {
     counts: StoreCounts,
     /// The key of each put that has landed.
     written_keys: Vec<String>,
+    hidden_key: Option<String>,
 }
 
 impl SimStore {
@@ -73,6 +74,11 @@ impl SimStore {
 
     pub fn set_faults(&self, faults: StoreFaults) {
         self.bucket().faults = faults;
+    }
+
+    /// Makes one object seem lost to all gets but those of a view.
+    pub fn hide(&self, key: Option<String>) {
+        self.bucket().hidden_key = key;
     }
 
     pub fn counts(&self) -> StoreCounts {
@@ -159,6 +165,9 @@ impl Store for SimStore {
         self.bucket().counts.gets += 1;
         let (key, random) = (key.to_owned(), self.random.clone());
         Box::pin(self.call(move |bucket| {
+            if bucket.hidden_key.as_ref() == Some(&key) {
+                return Ok(None);
+            }
             let Some(mut rest) = bucket.objects.get(&key).cloned() else { return Ok(None) };
             bucket.counts.get_bytes += rest.len() as u64;
             let tag = tag_of(&rest);

@@ -88,7 +88,16 @@ fn offsets_of_key(node: &TestNode) -> Vec<Offset> {
 async fn purge_told_to_follower(node: &TestNode, offset: Offset) -> Offset {
     let params = node.fetch_params(&[(0, offset, 1 << 20)]);
     let params = FetchParams { reader: node.follower_reader(3), ..params };
-    node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap().purged_below
+    node.replicas
+        .reader
+        .fetch(params)
+        .await
+        .partitions
+        .remove(0)
+        .result
+        .unwrap()
+        .compaction
+        .map_or(0, |it| it.purged_below)
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,6 +171,7 @@ async fn a_follower_that_ends_before_a_purge_keeps_only_what_this_leader_has_sen
         replicate(&node, "k", Some("deleted since"));
         assert!(!may_go_on(&node, 9), "an old copy");
         cut_whole_log(&node).await;
+        assert!(node.partition(0).with_log(|log| log.has_committed_cuts()).unwrap());
 
         assert!(may_go_on(&node, 9), "an empty log");
         replicate(&node, "other", Some("v"));
@@ -354,6 +364,7 @@ async fn an_incomplete_copy_says_so_and_leads_all_the_same() {
     assert_eq!(report.completeness, ottla_metadata::LogCompleteness::Incomplete);
     node.apply([partition_change(1, 0, 1, Some(&[1]))]);
     assert!(node.partition(0).is_leading());
+    assert!(node.partition(0).with_log(|log| log.is_state_stored()).unwrap());
     assert_eq!(
         node.partition(0).with_log(|log| [log.reliance().until, log.purged_below()]).unwrap(),
         [2, 2]

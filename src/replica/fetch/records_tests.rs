@@ -134,8 +134,12 @@ async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
     let fetched = response.partitions.remove(0);
     let read = fetched.result.unwrap();
     for _ in 0..500 {
-        let result =
-            Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
+        let result = Ok(LogReadInfo {
+            slices: read.slices.clone(),
+            aborted_transactions: None,
+            compaction: None,
+            ..read
+        });
         response.partitions.push(FetchedPartition {
             position: 0,
             topic: fetched.topic.clone(),
@@ -174,8 +178,12 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
     let fetched = response.partitions.remove(0);
     let read = fetched.result.unwrap();
     for _ in 0..100 {
-        let result =
-            Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
+        let result = Ok(LogReadInfo {
+            slices: read.slices.clone(),
+            aborted_transactions: None,
+            compaction: None,
+            ..read
+        });
         response.partitions.push(FetchedPartition {
             position: 0,
             topic: fetched.topic.clone(),

@@ -61,8 +61,7 @@ fn empty_read(
         fetch_offset: 0,
         preferred_replica: None,
         is_throttled: false,
-        purged_below: 0,
-        reliance: Reliance::NONE,
+        compaction: None,
         is_evicted: false,
     })
 }

@@ -18,16 +18,19 @@ fn partition_with(replicas: &[i32], change: impl FnOnce(&mut PartitionRecord)) -
     MetadataRecord::Partition(record)
 }
 
-/// `t-0` has lost `/a` while it moved to `/b`, and has been given up.
-async fn restarted_node() -> TestNode {
+async fn interrupted_move() -> Files {
     let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
     node.create_topic("t", 1, 1, &[]);
     node.append(batch(&["old"])).await;
     node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
     assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
     node.replicas.lifecycle.close(7).unwrap();
+    node.stop().await
+}
 
-    let mut node = TestNode::with_dirs(node.stop().await, &["/b"]);
+/// `t-0` has lost `/a` while it moved to `/b`, and has been given up.
+async fn restarted_node() -> TestNode {
+    let mut node = TestNode::with_dirs(interrupted_move().await, &["/b"]);
     node.apply([
         topic_record(),
         partition_with(&[1], |it| it.directories = vec![LOST_DIRECTORY_ID]),
@@ -115,13 +118,7 @@ async fn an_empty_log_that_was_moved_by_hand_is_served() {
 
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_has_lost_its_topic_id_is_not_continued() {
-    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
-    node.create_topic("t", 1, 1, &[]);
-    node.append(batch(&["old"])).await;
-    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
-    assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
-    node.replicas.lifecycle.close(7).unwrap();
-    let files = node.stop().await;
+    let files = interrupted_move().await;
     let copy = files.list("/b".as_ref()).unwrap().into_iter().find(|it| it.is_dir).unwrap();
     files.remove_file(format!("/b/{}/partition.metadata", copy.name).as_ref()).unwrap();
 

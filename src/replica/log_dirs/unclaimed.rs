@@ -164,13 +164,8 @@ impl UnclaimedLogs {
             claim.discard_abandoned(&mut candidates);
         }
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
-        if let Some(UnclaimedLog { log, damaged_from, .. }) = &mut current {
-            // The copy has what a sole replica gives up here, and must not delete that too.
-            if claim.policy.refill == Refill::Download {
-                *damaged_from = doubtful_start(log).into_iter().chain(*damaged_from).min();
-            }
-            *damaged_from =
-                log.settle_lost_start(claim.is_replicated(), log_dirs.now_ms()).or(*damaged_from);
+        if let Some(current) = &mut current {
+            current.damaged_from = claim.settle_lost_segments(current);
         }
         if let Some(current) = &mut current
             && let Err(error) = claim.cut_for_source(current)
@@ -270,13 +265,6 @@ pub struct LogClaim<'a> {
     pub epoch_floor: LeaderEpoch,
 }
 
-/// Where the log may have begun, if it has lost its first segments. The leader epochs of a compacted log
-/// prove no loss, but asking a copy does no harm.
-fn doubtful_start(log: &Log) -> Option<Offset> {
-    let is_doubtful = log.reliance().until > 0 && log.recorded_start() < log.start_offset();
-    log.lost_start().or(is_doubtful.then(|| log.recorded_start()))
-}
-
 impl LogClaim<'_> {
     fn is_replicated(&self) -> bool {
         self.policy.refill == Refill::Replicas
@@ -322,17 +310,32 @@ impl LogClaim<'_> {
         // the log been damaged before, its directory would say so.
         let has_returned = self.assigned_id == LOST_DIRECTORY_ID && changes.added.contains(&dir_id);
         let is_outdated = self.is_dir_gone() && !has_returned;
-        let cut_segment = log.find_cut_segment().unwrap_or_else(|error| {
-            self.log_dirs.handle_dir_error(current.dir_index, &error);
-            None
-        });
-        let offsets = [cut_segment, current.damaged_from, is_outdated.then(|| log.end_offset())];
+        current.damaged_from.or(is_outdated.then(|| log.end_offset()))
+    }
+
+    /// Returns the known damage, with the losses that are worth a search only if something can make them good.
+    fn settle_lost_segments(&self, current: &mut UnclaimedLog) -> Option<Offset> {
+        let log = &mut current.log;
+        let mut offsets = vec![current.damaged_from];
+        // The copy has what a sole replica gives up here, and must not delete that too.
+        if self.policy.refill == Refill::Download {
+            offsets.extend([log.lost_start(), log.doubtful_from()]);
+        }
+        offsets.push(log.settle_lost_start(self.is_replicated(), self.log_dirs.now_ms()));
+        if matches!(self.policy.refill, Refill::Replicas | Refill::Download)
+            || self.policy.writer == Writer::Source
+        {
+            match log.find_cut_segment() {
+                Ok(offset) => offsets.push(offset.map(|it| it.max(log.start_offset()))),
+                Err(error) => self.log_dirs.handle_dir_error(current.dir_index, &error),
+            }
+        }
         offsets.into_iter().flatten().min()
     }
 
     /// A sole replica goes on with what it has, unless another copy may have more.
     fn find_sole_damage(&self, current: Option<&UnclaimedLog>) -> Option<Offset> {
-        let is_refilled = self.policy.refill != Refill::Nothing;
+        let is_refilled = self.policy.can_reconcile(current.map(|it| &*it.log));
         let Some(UnclaimedLog { log, damaged_from, .. }) = current else {
             // The first log after a restore has lost nothing, and its restore point has it wait.
             let is_first = !self.is_startup || (self.is_restored && self.assigned_id.is_nil());
@@ -340,8 +343,9 @@ impl LogClaim<'_> {
         };
         // A source may have had the log cut on purpose, and sends what else it lacks.
         let has_source = self.policy.writer == Writer::Source;
-        let may_be_short =
-            is_refilled && !has_source && (log.has_cut_torn_write() || log.is_incomplete());
+        let may_be_short = is_refilled
+            && !has_source
+            && (log.has_cut_torn_write() || log.is_incomplete() || self.is_dir_gone());
         let from = damaged_from.or(may_be_short.then(|| log.end_offset()))?;
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
         let is_uncut = has_source && from < log.end_offset();

@@ -74,8 +74,16 @@ fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> CutPlan {
             let offset = log.refetch_offset(offset);
             // A sole replica has no election that would remind it of an unfinished download.
             let unfinished = (!standing.is_replicated).then_some(offset);
+            // A complete copy that its leader cannot continue may be the last to have some keys.
+            let is_outrun = !standing.is_elected
+                && log.purged_below() > log.end_offset()
+                && !log.is_incomplete();
             CutPlan {
-                cut: cut_end(log, offset, CutCause::Refetch),
+                cut: cut_end(
+                    log,
+                    offset,
+                    if is_outrun { CutCause::Committed } else { CutCause::Refetch },
+                ),
                 damaged_from: damaged_from.into_iter().chain(unfinished).min(),
             }
         }
@@ -187,10 +195,10 @@ impl Partition {
         let to = state.log().expect("a log that was cut").end_offset();
         invariant!(to <= plan.cut.end_offset(), "{partition} ends beyond its cut");
         let damaged_from = match &plan.cut {
-            Cut::Skip(base) => {
+            Cut::Skip(_base) => {
                 tracing::info!(%partition, from, to, "the log goes on where its source's segments begin");
-                reached!("restart at the leader's start", base.history.is_empty());
-                reached!("skip of evicted records", !base.history.is_empty());
+                reached!("restart at the leader's start", _base.history.is_empty());
+                reached!("skip of evicted records", !_base.history.is_empty());
                 plan.damaged_from.and(Some(to))
             }
             Cut::End { cause, .. } => {

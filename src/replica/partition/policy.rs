@@ -38,6 +38,7 @@ pub struct LogPolicy {
     pub refill: Refill,
     /// A log with a lower id is left from an earlier copy of the same topic.
     pub copy_id: Option<i64>,
+    has_store: bool,
     retention: Retention,
     local_retention: Retention,
     copy_lag: Retention,
@@ -97,6 +98,7 @@ impl LogPolicy {
             writer: if partition.is_closed() { Writer::Source } else { Writer::Clients },
             refill,
             copy_id: partition.mirror.as_ref().map(|mirror| mirror.creation_offset),
+            has_store: config.has_remote_store,
             retention: Retention::total(config),
             local_retention: Retention {
                 bytes: config.effective_local_retention_bytes(),
@@ -112,6 +114,14 @@ impl LogPolicy {
     /// Whether records can come from outside the cluster's disks, with the epochs that they had there.
     pub fn has_outside_copy(&self) -> bool {
         self.bucket.has_copy()
+    }
+
+    /// Whether a job of the bucket can give `log` records. Without a copy there, it takes back those
+    /// that a sole replica has cut for a download which was then called off.
+    pub fn can_reconcile(&self, log: Option<&Log>) -> bool {
+        let may_be_called_off =
+            self.has_store && self.refill == Refill::Nothing && self.writer != Writer::Source;
+        self.bucket.has_copy() || (may_be_called_off && log.and_then(Log::unreturned_end).is_some())
     }
 
     /// Whether the log may start before its first segment.

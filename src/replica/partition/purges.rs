@@ -13,7 +13,7 @@ use super::state::PartitionState;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{LogCopy, Sequel};
+use ottla_storage::{Log, LogCopy, Reliance, Sequel};
 
 /// How long the ISR must have been complete. A replica that has just returned gets tombstones that
 /// have long expired, and would drop them before its consumers or its disk have seen them.
@@ -24,6 +24,24 @@ const SETTLING_TIME: Duration = Duration::from_secs(5);
 pub(super) struct CopySource {
     leader: Option<BrokerId>,
     purged_below: Offset,
+}
+
+/// What a copy must know of its source's compaction. Each is 0 unless it lies beyond the copy's end.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CompactionMarks {
+    pub purged_below: Offset,
+    pub reliance: Reliance,
+}
+
+impl CompactionMarks {
+    #[inline]
+    pub(super) fn beyond(log: &Log, offset: Offset) -> Option<Box<Self>> {
+        let marks = Self {
+            purged_below: if log.purged_below() > offset { log.purged_below() } else { 0 },
+            reliance: if log.reliance().until > offset { log.reliance() } else { Reliance::NONE },
+        };
+        (marks != Self::default()).then(|| Box::new(marks))
+    }
 }
 
 impl Partition {
@@ -52,18 +70,18 @@ impl Partition {
             // Another source may have purged other markers below the same offset.
             let known_purges = if is_same_source { purged_below } else { 0 };
             let copy = LogCopy { purged_below: known_purges, ..log.as_copy() };
+            log.set_purged_below(purged_below.max(log.purged_below()));
             if copy.completeness(Sequel::of_same_log(purged_below)).is_lacking() {
                 tracing::warn!(
                     partition = %self.name(), end = position.end_offset, purged_below,
                     "fetching the whole log anew, because the leader has compacted away tombstones \
-                     or markers that this replica lacks"
+                     or markers that this replica lacks, or has lost records in an unclean election"
                 );
                 reached!("refetch after a missed purge");
                 let first_offset = log.segment_base_for(0);
                 state.set_damaged_from(Some(first_offset));
                 return false;
             }
-            log.set_purged_below(purged_below.max(log.purged_below()));
             state.copy_source = source;
             true
         })

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use super::Partition;
 use super::followers::FollowerProgress;
 use super::mirror::copied_epoch_end;
+use super::purges::CompactionMarks;
 use super::state::{PartitionState, last_stable_offset};
 use super::tickets::{Ticket, Tickets, WatchedOffset};
 use super::waiters::{WaitCondition, WaiterRegistration};
@@ -110,10 +111,8 @@ pub struct LogReadInfo {
     pub preferred_replica: Option<BrokerId>,
     /// The records count against `leader.replication.throttled.rate`.
     pub is_throttled: bool,
-    /// See [`Log::purged_below`]. It is 0 unless another replica reads from an earlier offset.
-    pub purged_below: Offset,
-    /// The same for [`Log::reliance`].
-    pub reliance: Reliance,
+    /// Present if another replica reads among compacted records. Every read moves this struct, so it is boxed.
+    pub compaction: Option<Box<CompactionMarks>>,
     /// The records are only in the bucket, so the log has no plan for them.
     pub is_evicted: bool,
 }
@@ -136,8 +135,7 @@ impl LogReadInfo {
             slices: None,
             preferred_replica: None,
             is_throttled: false,
-            purged_below: 0,
-            reliance: Reliance::NONE,
+            compaction: None,
             is_evicted: false,
         }
     }
@@ -339,14 +337,11 @@ impl Partition {
             }
         };
         let is_peer = matches!(reader, FetchReader::Follower(_) | FetchReader::Repair);
-        let is_purged = is_peer && log.purged_below() > fetch_offset;
-        let may_have_gaps = is_peer && log.reliance().until > fetch_offset;
         let read = LogReadInfo {
             diverging_epoch: check_position(log, params, copied_below)?,
             preferred_replica,
             is_throttled,
-            purged_below: if is_purged { log.purged_below() } else { 0 },
-            reliance: if may_have_gaps { log.reliance() } else { Reliance::NONE },
+            compaction: if is_peer { CompactionMarks::beyond(log, fetch_offset) } else { None },
             is_evicted: fetch_offset < log.local_start_offset(),
             ..LogReadInfo::without_records(log, params, high_watermark)
         };

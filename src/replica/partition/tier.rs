@@ -142,6 +142,21 @@ impl Partition {
         self.with_state(|state, _| is_behind_restore(state.log(), state.role()))
     }
 
+    /// Like [`Self::is_behind_restore`], but not for a log that had got further before a repair cut it.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.with_state(|state, _| {
+            let restored_end =
+                state.role().partition.restore_point.as_ref().map(|it| it.end_offset);
+            is_behind_restore(state.log(), state.role())
+                && state.log().and_then(Log::unreturned_end) < restored_end
+        })
+    }
+
+    /// See [`super::LogPolicy::can_reconcile`].
+    pub(crate) fn can_reconcile(&self) -> bool {
+        self.with_state(|state, _| state.policy(&self.config()).can_reconcile(state.log()))
+    }
+
     /// Stops leading until the log has caught up with the bucket once more.
     pub(crate) fn await_bucket(self: &Arc<Self>) {
         self.change_state(|partition, state, wakeups| {

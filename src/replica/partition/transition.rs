@@ -2,6 +2,7 @@
 
 use super::duty::{BucketLead, Duty, Facts, Leader};
 use super::mirror::update_mirror_state;
+use super::policy::LogPolicy;
 use super::purges::may_purge;
 use super::role::ReplicaRole;
 use super::slot::LogSlot;
@@ -128,7 +129,9 @@ impl Partition {
         // The next startup has a sole mirror copied again.
         let awaits_source = role.partition.is_closed() && !state.role.is_replicated();
         let is_last_replica = is_uncleanly_elected || !(role.is_replicated() || awaits_source);
-        if is_last_replica && !self.config().bucket_mode().has_copy() {
+        if is_last_replica
+            && !LogPolicy::new(&self.config(), &role.partition).can_reconcile(state.log())
+        {
             state.slot.set_damaged_from(None);
         }
         if !may_purge(state) {
@@ -165,7 +168,7 @@ impl Partition {
         let is_bucket_next = suspects_bucket || (is_new_leader && is_unclean);
         let bucket = if is_new_leader && is_behind_restore(state.log(), role) {
             BucketLead::MaybeAhead
-        } else if !self.config().bucket_mode().has_copy() {
+        } else if !state.policy(&self.config()).can_reconcile(state.log()) {
             BucketLead::NoBucket
         } else if is_bucket_next {
             BucketLead::MaybeAhead

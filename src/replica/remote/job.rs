@@ -51,6 +51,12 @@ impl Job<'_> {
         if storage.config.load().remote.read_only {
             return self.catch_up(&Arc::new(log.folder.manifest().await?), None).await;
         }
+        if log.term.duty == BucketDuty::Reconcile
+            && !log.mode().has_copy()
+            && !self.is_restoring().await?
+        {
+            return self.take_back_own_records().await.map(|()| false);
+        }
         let generation = storage.ownership.check().await?;
         if log.term.duty == BucketDuty::Follow {
             let manifest = Arc::new(log.folder.manifest().await?);

@@ -88,7 +88,7 @@ fn deleted_end(log: &Log, manifest: &Manifest) -> Offset {
     if has_diverged { start_offset.min(common_end) } else { start_offset }
 }
 
-/// Whether a later leader than the bucket's has gone on with other records, as while the backup was off.
+/// Whether a later leader than the bucket's has gone on with other records, as while uploads were off.
 fn has_outlived(log: &Log, manifest: &Manifest) -> bool {
     log.last_epoch() > Some(LeaderEpoch(manifest.stamp.leader_epoch)) && !continues(log, manifest)
 }
@@ -130,7 +130,7 @@ impl Job<'_> {
             Ok(is_cut || has_outlived(log, &compared))
         });
         // Both sides keep what they have, and the leader's next job deals with the disagreement.
-        if is_backed_up && is_newer.await? {
+        if is_newer.await? && (is_backed_up || !self.is_restoring().await?) {
             return self.lead(0).await.map(|()| false);
         }
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
@@ -148,9 +148,7 @@ impl Job<'_> {
                 change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
             }
             // A log that skips forgets its producers, so only a download can keep a transaction open.
-            change
-                .abort_open_txns(if is_backed_up { |it| !it.is_undecided } else { |_| true })
-                .await?;
+            change.abort_open_txns(if is_backed_up { |it| !it.is_whole } else { |_| true }).await?;
         }
         change.swap().await?;
         self.catch_up(change.landed(), hole).await
@@ -163,6 +161,7 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
     ) -> Result<Option<Offset>, TierError> {
         let manifest = change.landed().clone();
+        let partition = self.log.partition.name();
         let comparison = self.storage.with_log(self.log, move |log, _| {
             let hole = fillable_hole(log, &manifest);
             Ok(match hole {
@@ -170,7 +169,15 @@ impl Job<'_> {
                 Some(_) if !has_purged_beyond(log, &manifest) => (hole, Some(log.end_offset())),
                 // A repair must not cost the later records. After an election, the complete copy wins.
                 Some(_) if log.damaged_from().is_none() => (hole, None),
-                _ => (None, None),
+                Some(from) => {
+                    tracing::error!(
+                        %partition, from,
+                        "lost records are not taken from the backup, which lacks tombstones that the log \
+                         has removed; their keys may have no value or an older one"
+                    );
+                    (None, None)
+                }
+                None => (None, None),
             })
         });
         let (hole, own_end) = comparison.await?;
@@ -193,7 +200,7 @@ impl Job<'_> {
         let live = self.storage.with_log(self.log, |log, _| Ok(live_txns(log))).await?;
         reached!("hole beside an open transaction", !live.is_empty());
         // The marker of the producer's earlier transaction may have been in the hole.
-        change.note_undecided_txns(|txn| {
+        change.note_whole_txns(|txn| {
             live.get(&ProducerId(txn.producer_id)).is_some_and(|first| *first <= txn.first_offset)
         });
         Ok(hole)
@@ -258,14 +265,18 @@ impl Job<'_> {
             Ok(())
         });
         preparation.await?;
+        let mut pauses = &LOSS_PAUSES[..];
         for _ in 0..CHUNKS_PER_SWAP_MAX {
             let offset = self.position().await?.end_offset;
             let attempt = || self.download_chunk(manifest, offset);
-            match retry(&storage.env.clock, &LOSS_PAUSES, is_lost_object, attempt).await {
+            match retry(&storage.env.clock, pauses, is_lost_object, attempt).await {
                 Err(loss) if is_lost_object(&loss) => {
-                    self.stand_in_for_chunk(manifest, loss).await?
+                    self.stand_in_for_chunk(manifest, loss).await?;
+                    // A run of lost chunks is waited for only once.
+                    pauses = &LOSS_PAUSES[..1];
                 }
-                result => result?,
+                Err(error) => return Err(error),
+                Ok(()) => pauses = &LOSS_PAUSES,
             }
             match self.position().await?.end_offset {
                 end if end >= manifest.end_offset => {
@@ -280,10 +291,15 @@ impl Job<'_> {
     }
 
     async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
-        let Some((chunk, _memory)) = self.read_chunk(manifest, offset).await? else {
-            return Ok(());
-        };
-        self.append(chunk.batches, manifest).await
+        match self.read_chunk(manifest, offset).await {
+            Ok(Some((chunk, _memory))) => self.append(chunk.batches, manifest).await,
+            // A directory that is not mounted lacks the manifest too.
+            Err(loss) if is_lost_object(&loss) => match self.log.folder.manifest().await {
+                Ok(found) if found.version == manifest.version => Err(loss),
+                _ => Err(TierError::Postponed),
+            },
+            result => result.map(drop),
+        }
     }
 
     /// The first chunk that ends after `offset`, and the memory that it takes.
@@ -322,12 +338,22 @@ impl Job<'_> {
         batches: Bytes,
         manifest: &Manifest,
     ) -> Result<(), TierError> {
+        // Only a complete copy is published, so it has all that it has relied on.
+        let end = Reliance { until: manifest.end_offset, epoch: manifest.last_epoch() };
+        self.append_of_copy(batches, manifest.start_offset, end).await
+    }
+
+    /// Appends batches of a copy that ends with its `reliance`.
+    pub(super) async fn append_of_copy(
+        &self,
+        batches: Bytes,
+        start_offset: Offset,
+        reliance: Reliance,
+    ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let Manifest { start_offset, end_offset: high_watermark, .. } = *manifest;
         let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
         let position = self.position().await?;
-        // Only a complete copy is published, so it has all that it has relied on.
-        let reliance = Reliance { until: manifest.end_offset, epoch: manifest.last_epoch() };
+        let high_watermark = reliance.until;
         let appending = storage.on_disk(partition.dir_index(), move || {
             let records =
                 LeaderRecords { batches: &batches, high_watermark, start_offset, reliance };
@@ -339,7 +365,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    async fn lead_when_flushed(&self, bucket_end: Offset) -> Result<(), TierError> {
+    pub(super) async fn lead_when_flushed(&self, bucket_end: Offset) -> Result<(), TierError> {
         self.flush(move |log| log.durable_until() >= bucket_end).await?;
         self.lead(bucket_end).await
     }

@@ -142,7 +142,7 @@ impl RemoteStorage {
         let (partition, term, now) = (&log.partition, log.term, self.env.clock.now());
         let (config, is_crowded) = (partition.config(), urgency == Urgency::CrowdedDisk);
         if term.duty == BucketDuty::Reconcile
-            && !config.bucket_mode().has_copy()
+            && !partition.can_reconcile()
             && !partition.is_behind_restore()
         {
             partition.lead_after_reconciling(term.leader_epoch, 0);

@@ -1,4 +1,4 @@
-//! What a download puts in the place of a chunk that the bucket has lost. A repair must not leave less
+//! What a download puts in the place of chunks that it cannot get. A repair must not leave less
 //! to read than there was, so the records that it has cut come back, and the log goes on after the rest.
 
 use std::ops::Range;
@@ -8,10 +8,11 @@ use bytes::Bytes;
 
 use super::TierError;
 use super::job::Job;
-use ottla_base::common::{LeaderEpoch, Offset, ProducerId, TxnEnd};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::reached;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, build_empty_batch};
 use ottla_remote::{Manifest, RemoteError};
+use ottla_storage::Reliance;
 
 /// An object counts as lost only if it still is after each of these.
 pub(super) const LOSS_PAUSES: [Duration; 3] =
@@ -34,6 +35,37 @@ fn empty_batch(manifest: &Manifest, offset: Offset, now_ms: i64) -> Bytes {
 }
 
 impl Job<'_> {
+    pub(super) async fn is_restoring(&self) -> Result<bool, TierError> {
+        let partition = self.log.partition.clone();
+        self.storage.on_disk(partition.dir_index(), move || Ok(partition.is_restoring())).await
+    }
+
+    /// Ends a download whose topic has left the bucket.
+    pub(super) async fn take_back_own_records(&self) -> Result<(), TierError> {
+        let mut from = self.position().await?.end_offset;
+        let to = self
+            .storage
+            .with_log(self.log, |log, _| Ok(log.unreturned_end()))
+            .await?
+            .unwrap_or(from);
+        let partition = self.log.partition.name();
+        tracing::warn!(
+            %partition, from, to,
+            "a log does without its backup, and takes back what it had of these offsets; where that lacks \
+             tombstones or markers, deleted keys may return and transactions may hang"
+        );
+        loop {
+            let reading = self.storage.with_log(self.log, move |log, _| {
+                log.read_cut_records(from..to, |it| Some(it.leader_epoch) >= log.last_epoch())
+            });
+            self.append_of_copy(reading.await?.into(), 0, Reliance::assumed(to)).await?;
+            match self.position().await?.end_offset {
+                end if end > from => from = end,
+                end => return self.lead_when_flushed(end).await,
+            }
+        }
+    }
+
     /// Brings the log to the end of its next chunk. A restore fails with `loss` instead, because its
     /// operator can put the object back, and nobody relies on the partition yet.
     pub(super) async fn stand_in_for_chunk(
@@ -42,10 +74,7 @@ impl Job<'_> {
         loss: TierError,
     ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let partition = log.partition.clone();
-        let is_restoring =
-            storage.on_disk(partition.dir_index(), move || Ok(partition.is_behind_restore()));
-        if is_restoring.await? || storage.config.load().remote.read_only {
+        if self.is_restoring().await? || storage.config.load().remote.read_only {
             return Err(loss);
         }
         let mut from = self.position().await?.end_offset;
@@ -95,12 +124,24 @@ impl Job<'_> {
             Ok(Vec::from_iter(log.producers().with_open_txns().map(|(id, it)| (id, it.clone()))))
         });
         let now_ms = self.storage.env.clock.wall_ms();
-        let mut free = gap;
+        let mut free = gap.clone();
         let mut batches = Vec::new();
         for (producer_id, producer) in open.await? {
             let first_offset = producer.txn_first_offset.expect("an open transaction");
-            let Some(commit) = self.is_committed(manifest, producer_id, first_offset).await? else {
+            if manifest.is_txn_open(producer_id, first_offset) {
                 continue;
+            }
+            let commit = match self
+                .is_committed(manifest, producer_id, first_offset..gap.start)
+                .await?
+            {
+                Some(commit) => commit,
+                None if self.may_go_on(producer_id, producer.epoch, gap.end).await? => continue,
+                None => {
+                    let partition = self.log.partition.name();
+                    tracing::error!(%partition, producer_id = producer_id.0, first_offset, "aborting a transaction whose outcome is lost");
+                    false
+                }
             };
             let Some(offset) = free.next() else { break };
             let end = TxnEnd {
@@ -121,23 +162,47 @@ impl Job<'_> {
         Ok(batches.concat().into())
     }
 
-    /// The outcome of the producer's transaction at `offset`, if the bucket knows it.
+    /// The outcome of the producer's transaction that is open throughout `offsets`. Each chunk there has it.
     async fn is_committed(
         &self,
         manifest: &Manifest,
         producer_id: ProducerId,
-        offset: Offset,
+        offsets: Range<Offset>,
     ) -> Result<Option<bool>, TierError> {
-        if manifest.is_txn_open(producer_id, offset) {
-            return Ok(None);
+        let mut offset = offsets.start.max(manifest.start_offset);
+        while offset < offsets.end {
+            match self.read_chunk(manifest, offset).await {
+                Err(error) if is_lost_object(&error) => {}
+                result => {
+                    let Some((chunk, _memory)) = result? else { break };
+                    let mut own =
+                        chunk.aborted_txns.iter().filter(|it| it.producer_id == producer_id.0);
+                    return Ok(Some(
+                        !own.any(|it| (it.first_offset..it.marker_offset).contains(&offset)),
+                    ));
+                }
+            }
+            offset = self
+                .log
+                .folder
+                .known_chunk(manifest, offset)
+                .map_or(offsets.end, |it| it.0.end_offset);
         }
-        match self.read_chunk(manifest, offset).await {
-            Err(error) if is_lost_object(&error) => Ok(None),
-            result => Ok(result?.map(|(chunk, _memory)| {
-                let mut own =
-                    chunk.aborted_txns.iter().filter(|it| it.producer_id == producer_id.0);
-                !own.any(|it| (it.first_offset..it.marker_offset).contains(&offset))
-            })),
-        }
+        Ok(None)
+    }
+
+    /// Whether the log's own records after a gap suggest that the producer's marker was not in it. They
+    /// begin with one, or with the same epoch, which each marker raises from transaction version 2 on.
+    async fn may_go_on(
+        &self,
+        producer_id: ProducerId,
+        epoch: ProducerEpoch,
+        gap_end: Offset,
+    ) -> Result<bool, TierError> {
+        let reading = self.storage.with_log(self.log, move |log, _| {
+            log.read_cut_records(gap_end..Offset::MAX, |it| it.producer_id == producer_id)
+        });
+        let next = BatchHeader::parse(&reading.await?);
+        Ok(next.is_ok_and(|it| it.is_control() || it.producer_epoch == epoch))
     }
 }

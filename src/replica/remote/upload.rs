@@ -113,6 +113,8 @@ impl Job<'_> {
             change.clear(status.start_offset).await?;
         }
         change.raise_start(status.start_offset).await?;
+        // Their producers can write again.
+        change.note_whole_txns(|_| false);
         // This comes first, because it is what frees a full bucket.
         if !is_pruned {
             self.count_deletions(change.commit().await?);

@@ -119,17 +119,14 @@ impl ReplicaFollower {
         mut truncations: Vec<PendingTruncation>,
         thread: &dyn JobThread,
     ) -> bool {
-        for round in 0..TRUNCATION_ROUNDS_MAX {
+        for _round in 0..TRUNCATION_ROUNDS_MAX {
             let mut stale_dirs = BTreeSet::new();
             truncations.retain(|pending| {
                 let progress = self.cut(pending);
                 stale_dirs.extend(progress.stale_dirs);
                 !progress.is_done
             });
-            reached!(
-                "flush between a cut and its checkpoint",
-                round > 0 && !truncations.is_empty()
-            );
+            reached!("cut that needs a second checkpoint", _round > 0 && !truncations.is_empty());
             stale_dirs.retain(|dir| self.log_dirs.write_checkpoints_in(*dir));
             // A damaged replica may have been cut, which changes what is stored about it.
             self.log_dirs.notify_placement_changed();

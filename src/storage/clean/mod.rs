@@ -316,6 +316,8 @@ impl CleanerPass<'_> {
             // The next startup removes any files that cannot be removed now.
             drop(cleaned.discard());
         }
+        // The view would keep their space in use until the whole pass has ended.
+        group.iter().for_each(|segment| segment.file.close());
         result
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct PartitionDirListing {
     pub set_aside: BTreeSet<SetAsideSegment>,
     /// The lowest base offset of an index without a data file.
     pub first_orphan: Option<Offset>,
+    /// The same after the first segment, among those that the broker was not deleting.
+    pub first_hole: Option<Offset>,
     /// The lowest base offset of a segment that the broker itself was deleting.
     first_deleted: Option<Offset>,
 }
@@ -62,7 +64,9 @@ pub(crate) fn clean_up_and_list(
     written_by_kafka: bool,
 ) -> Result<PartitionDirListing, DiskError> {
     let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
-    let first_deleted = deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).min();
+    let deleted: Vec<Offset> =
+        deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).collect();
+    let first_deleted = deleted.iter().copied().min();
     let mut names = remove_obsolete_files(files, dir, listed, written_by_kafka)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, dir, &mut names)?;
@@ -93,6 +97,9 @@ pub(crate) fn clean_up_and_list(
         }
         if has(FileKind::OffsetIndex) || has(FileKind::TimeIndex) {
             listing.first_orphan.get_or_insert(base_offset);
+            if !listing.segments.is_empty() && !deleted.contains(&base_offset) {
+                listing.first_hole.get_or_insert(base_offset);
+            }
         }
         // Without a data file these are orphans. Only the newest snapshot is still useful.
         for &(_, kind) in segment {

@@ -16,6 +16,15 @@ use ottla_protocol::batch::BatchHeader;
 const READ_BYTES: usize = 1 << 20;
 
 impl Log {
+    /// Where the records end that were cut to be fetched again, unless the log has come as far.
+    pub fn unreturned_end(&self) -> Option<Offset> {
+        let ends = self.set_aside.iter().filter_map(|it| match it.label {
+            CutLabel::Refetch { end_offset, .. } => Some(end_offset),
+            CutLabel::Unconfirmed { .. } | CutLabel::Committed { .. } => None,
+        });
+        ends.max().filter(|end_offset| *end_offset > self.end_offset)
+    }
+
     /// Returns the first intact batches among `offsets` that `is_wanted` accepts, about a mebibyte of them.
     ///
     /// # Errors
@@ -26,16 +35,17 @@ impl Log {
         is_wanted: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Vec<u8>, DiskError> {
         let mut batches = Vec::new();
+        let newest = self.set_aside.iter().map(|it| it.label).max();
         for segment in &self.set_aside {
             let end_offset = match segment.label {
                 CutLabel::Refetch { end_offset, .. } => end_offset,
                 // A skip to the log's start has given the segment that reaches over it this label.
-                CutLabel::Unconfirmed { .. } if segment.base_offset < self.start_offset => {
+                CutLabel::Unconfirmed { .. }
+                    if segment.base_offset < self.start_offset && Some(segment.label) == newest =>
+                {
                     Offset::MAX
                 }
-                // A log that has diverged may have been cut whole.
-                CutLabel::Committed { .. } => Offset::MAX,
-                CutLabel::Unconfirmed { .. } => continue,
+                CutLabel::Unconfirmed { .. } | CutLabel::Committed { .. } => continue,
             };
             if batches.is_empty() && segment.base_offset < offsets.end && offsets.start < end_offset
             {

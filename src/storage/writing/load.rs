@@ -86,6 +86,7 @@ impl LogLoader {
         log.checkpointed_epochs = Some(log.epochs.clone());
         log.lost_start = self.find_lost_start(&listing, &log.epochs);
         log.recorded_start = self.find_recorded_start(&listing, &log.epochs);
+        log.first_hole = listing.first_hole;
         let was_deleting = listing.was_deleting_start();
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
@@ -209,6 +210,7 @@ impl LogLoader {
             has_cut_torn_write: false,
             lost_start: None,
             recorded_start: self.stored_start(),
+            first_hole: None,
             set_aside: BTreeSet::new(),
             state_file: self.state_file,
             unfinished_cuts: 0,

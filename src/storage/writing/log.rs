@@ -116,6 +116,8 @@ pub struct Log {
     pub(super) lost_start: Option<Offset>,
     /// See [`Log::recorded_start`].
     pub(super) recorded_start: Offset,
+    /// Where the startup has found indexes without their segment.
+    pub(super) first_hole: Option<Offset>,
     pub(super) durability: Durability,
     /// The recovery point with which the log was opened or restored. While an empty segment starts
     /// there, recovery need not scan the one before, which would bring forgotten producers back.

@@ -98,6 +98,7 @@ impl Log {
     /// the records that were relied on will not come anymore.
     pub fn give_up_missing_records(&mut self) {
         let (end, relied_on_until) = (self.end_offset, self.reliance().until);
+        self.confine_reliance();
         if relied_on_until > end {
             tracing::warn!(
                 dir = %self.location.dir().display(), end, relied_on_until,
@@ -106,8 +107,9 @@ impl Log {
             );
             // Its gaps now hide records that nothing replaces, so no shorter copy can be continued.
             self.set_purged_below(end);
+            // Housekeeping tries again, and deals with a disk that fails.
+            drop(self.store_state());
         }
-        self.confine_reliance();
     }
 
     /// Has the log rely on no more than its own records.

@@ -475,3 +475,11 @@ async fn a_sole_replica_repairs_a_corrupt_or_missing_segment_from_its_backup() {
         assert_eq!(it.read(0).await, "abcdefgh");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_chunks_that_a_tiered_log_has_outlived_do_not_win_either() {
+    let mut it = with_diverged_backup(None).await;
+    it.configure("remote.storage.enable", "true");
+    it.node.partition(0).await_bucket();
+    assert_eq!(it.read(0).await, "abcvwxyz");
+}

@@ -5,7 +5,9 @@ use super::*;
 use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::LeaderEpoch;
 use ottla_metadata::LOST_DIRECTORY_ID;
-use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, PartitionMirror};
+use ottla_protocol::records::metadata::{
+    MetadataRecord, PartitionChangeRecord, PartitionMirror, RestorePoint,
+};
 use uuid::Uuid;
 
 impl TieredNode {
@@ -265,4 +267,88 @@ async fn a_lost_marker_costs_no_later_transaction() {
         it.node.partition(0).with_log(|it| it.producers().with_open_txns().count()).unwrap(),
         1
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_that_loses_its_bucket_waits_and_takes_its_own_records_back_if_it_is_called_off() {
+    for restarts in [false, true] {
+        let it = compacted().await;
+        it.lose_chunk(1);
+        let mut it = it.restart(lose_segment(3)).await;
+        it.sleep(4).await;
+        // This is how the directory of a `file://` bucket looks while it is not mounted.
+        it.store.with_objects(|all| all.clear());
+        assert_eq!(it.settle().await, [0, 0, 0]);
+        if restarts {
+            it.setup.records.push(config_record("t", "remote.log.copy.disable", Some("true")));
+            it = it.restart_after_kill(|_| {});
+        }
+        it.configure("remote.log.copy.disable", "true");
+        assert_eq!(it.read(0).await, "bcghia");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_segment_comes_back_if_only_its_indexes_show_the_loss() {
+    let it = compacted().await.restart(shorten_segment(3, 1500)).await;
+    assert_eq!(it.read(0).await, "bcdefghia");
+    let it = compacted().await.restart_after_kill(|files| {
+        let dir = Path::new("/data/t-0");
+        for entry in files.list(dir).unwrap().iter().filter(|it| it.name.ends_with(".deleted")) {
+            files.remove_file(&dir.join(&entry.name)).unwrap();
+        }
+        lose_segment(3)(files);
+    });
+    assert_eq!(it.read(0).await, "bcdefghia");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_is_aborted_if_neither_side_knows_its_outcome() {
+    let it = setup("delete").start().await;
+    it.set_down(true);
+    it.write("abc").await;
+    it.begin_txn(1).await;
+    it.abort_txn(1).await;
+    it.set_down(false);
+    it.settle().await;
+    it.lose_chunk(3);
+    let it = it.restart(shorten_segment(3, 1100)).await;
+    assert_eq!(it.read(0).await, "abct\0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_has_outlasted_one_repair_is_aborted_when_the_log_loses_its_end() {
+    let it = compacted().await;
+    it.begin_txn(1).await;
+    it.write("j").await;
+    let it = it.restart(lose_segment(3)).await;
+    it.settle().await;
+    let active = it.node.partition(0).with_log(|log| log.active_base_offset()).unwrap();
+    let it = it.restart(shorten_segment(active, 0)).await;
+    assert_eq!(it.read(0).await, "bcdefghiatj\0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_replica_asks_its_backup_if_another_directory_has_served_in_its_place() {
+    let mut it = compacted().await;
+    let mut record = partition_record(1, 0, 1, &[1]);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.directories = vec![Uuid::from_u128(u128::MAX)];
+    }
+    it.setup.records.push(record);
+    let it = it.restart(|_| {}).await;
+    assert!(!it.node.partition(0).is_leading());
+    assert_eq!(it.read(0).await, "bcdefghia");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_repair_of_a_partition_that_was_once_restored_waits_for_no_lost_chunk() {
+    let mut it = compacted().await;
+    let mut record = partition_record(1, 0, 1, &[1]);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.restore_point = vec![RestorePoint { end_offset: 5, last_epoch: 0, next_epoch: 1 }];
+    }
+    it.setup.records.push(record);
+    it.lose_chunk(1);
+    assert_eq!(it.restart(lose_segment(3)).await.read(0).await, "bcdefghia");
 }
