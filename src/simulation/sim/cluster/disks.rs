@@ -170,8 +170,9 @@ impl SimCluster {
                 log.batches
                     .extend(batches.into_iter().map(|it| (it.header.base_offset, (base, it))));
             } else if path.ends_with("partition.metadata") {
-                log.has_topic_id =
-                    disk.peek(&path, |it| it.ends_with(b"\n") && !it.contains(&0)) == Some(true);
+                let is_whole =
+                    |it: &[u8]| it.ends_with(b"\n") && !it.contains(&0) && it != b"version: 0\n";
+                log.has_topic_id = disk.peek(&path, is_whole) == Some(true);
             }
         }
         inventory

@@ -127,6 +127,10 @@ impl PartitionModel {
         let own = batches.iter().position(|it| !self.history.contains(it, self.is_compacted()));
         if let Some(first) = own {
             assert!(!is_cut, "the bucket keeps records that were cut from a mirror\n{self}");
+            assert!(
+                !self.may_leave_bucket || !self.has_lost_uploads(),
+                "the bucket keeps lost records, after tiering was turned off before a damaged replica had read it\n{self}"
+            );
             self.fork(batches[first].header.base_offset, "the bucket");
             batches[first..].iter().for_each(|it| self.commit(it.clone()));
         }

@@ -363,7 +363,9 @@ impl PartitionModel {
         let is_in_sync = self.registration.isr.contains(&BrokerId(node))
             && self.leader_by_epoch.contains_key(&self.registration.leader_epoch)
             && now.leader_epoch == self.registration.leader_epoch
-            && now.end_offset >= self.history.end();
+            && now.end_offset >= self.history.end()
+            // A new leader that has missed a mirror's cut brings records back that its followers lack.
+            && (!self.registration.is_closed() || now.high_watermark >= self.history.end());
         // A replica that has noticed a fault serves nobody, and is judged when it does again.
         if !is_in_sync
             || (now.is_damaged && (replica.damage.is_some() || self.unhealed_loss.is_some()))

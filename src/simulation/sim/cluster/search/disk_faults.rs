@@ -341,8 +341,29 @@ impl Run<'_> {
                 self.stateless_logs.insert(partition.name.clone());
             }
             paths.iter().for_each(|path| self.cluster.remove_file(node, path));
+            if is_last_copy && partition.is_compacted() && self.random.below(2) == 0 {
+                self.hide_spare_chunk(node, &partition.name);
+            }
         }
         self.restart(Demand::ServedOrKeptAside).await;
+        self.cluster.store.iter().for_each(|store| store.hide(None));
+        Some(())
+    }
+
+    /// Takes from the bucket a chunk that has just the batches of a segment on the node's disk.
+    fn hide_spare_chunk(&self, node: NodeId, partition: &str) -> Option<()> {
+        let store = self.cluster.store.as_ref()?;
+        let segment = self.pick_any(self.cluster.segments(node, partition))?;
+        let batches = self.cluster.disk(node).peek(&segment, |bytes| bytes.to_vec())?;
+        let is_spare = |chunk: &[u8]| {
+            !batches.is_empty()
+                && chunk
+                    .strip_prefix(&batches[..])
+                    .is_some_and(|rest| Batch::salvage(rest).is_empty())
+        };
+        let (key, _) = store.objects().into_iter().find(|(_, chunk)| is_spare(chunk))?;
+        tracing::info!(partition, ?segment, key, "hide");
+        store.hide(Some(key));
         Some(())
     }
 }
