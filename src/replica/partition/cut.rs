@@ -120,7 +120,8 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
 fn shared_end(log: &Log, epoch: LeaderEpoch, end_offset: Offset) -> Offset {
     let own_end = log.end_offset_for_epoch(epoch).map_or(log.end_offset(), |it| it.1);
     let offset = own_end.min(end_offset);
-    let is_among_deleted = log.epoch_for_offset(offset - 1) > Some(epoch)
+    let is_among_deleted = log.has_deleted(offset)
+        || log.epoch_for_offset(offset - 1) > Some(epoch)
         || (offset < log.end_offset() && log.epoch_for_offset(offset).is_none());
     if is_among_deleted { 0 } else { offset }
 }

@@ -279,9 +279,9 @@ impl PartitionState {
         }
     }
 
-    /// The log, unless it is being moved. A move relies on the segments not being rewritten.
+    /// The log, unless it is being moved or reconciled. Both rely on the segments not being rewritten.
     pub fn cleanable_log(&mut self) -> Option<&mut Log> {
-        self.slot.log_mut().filter(|_| self.future.is_none())
+        if self.future.is_some() || self.is_reconciling() { None } else { self.slot.log_mut() }
     }
 
     pub fn future(&self) -> Option<&FutureLog> {

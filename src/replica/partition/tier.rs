@@ -13,7 +13,7 @@ use super::role::ReplicaRole;
 use super::state::{PartitionState, last_stable_offset};
 use super::transition::Event;
 use crate::error::ReplicaError;
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{LeaderEpoch, Offset, lock};
 use ottla_base::reached;
 use ottla_config::{BucketMode, BucketUse, TopicConfig};
 use ottla_remote::Compaction;
@@ -138,6 +138,11 @@ impl Partition {
         })
     }
 
+    /// This does not take the lock of the state.
+    pub(crate) fn is_replicated(&self) -> bool {
+        lock(&self.registration).as_ref().is_some_and(|it| it.replicas.len() > 1)
+    }
+
     pub(crate) fn is_behind_restore(&self) -> bool {
         self.with_state(|state, _| is_behind_restore(state.log(), state.role()))
     }
@@ -149,6 +154,16 @@ impl Partition {
                 state.role().partition.restore_point.as_ref().map(|it| it.end_offset);
             is_behind_restore(state.log(), state.role())
                 && state.log().and_then(Log::unreturned_end) < restored_end
+        })
+    }
+
+    /// Whether a sole replica has cut records for a download, which are not back yet.
+    pub(crate) fn awaits_own_records(&self) -> bool {
+        self.with_state(|state, _| {
+            let role = state.role();
+            !role.is_replicated()
+                && !role.partition.is_closed()
+                && state.log().and_then(Log::unreturned_end).is_some()
         })
     }
 

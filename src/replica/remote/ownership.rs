@@ -60,7 +60,8 @@ impl Ownership {
         result
     }
 
-    async fn ask(&self) -> Result<i64, TierError> {
+    /// Like [`Self::check`], but without an earlier answer.
+    pub async fn ask(&self) -> Result<i64, TierError> {
         let earlier = self.metadata.image();
         if earlier.remote().confirmed_token.is_nil() {
             return Err(TierError::Postponed);

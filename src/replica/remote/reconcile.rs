@@ -123,6 +123,10 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let (manifest, partition) = (change.landed().clone(), log.partition.clone());
         let is_backed_up = log.mode() == BucketMode::Backup;
+        if self.has_lost_folder(&manifest).await? {
+            change.swap().await?;
+            return self.take_back_own_records().await.map(|()| false);
+        }
         let compared = manifest.clone();
         let may_be_cut = self.was_mirror_since(&manifest).await?;
         let is_newer = storage.with_log(log, move |log, stable_offset| {
@@ -162,13 +166,14 @@ impl Job<'_> {
     ) -> Result<Option<Offset>, TierError> {
         let manifest = change.landed().clone();
         let partition = self.log.partition.name();
+        let is_replicated = self.log.partition.is_replicated();
         let comparison = self.storage.with_log(self.log, move |log, _| {
             let hole = fillable_hole(log, &manifest);
             Ok(match hole {
                 Some(_) if !continues(log, &manifest) => (hole, None),
                 Some(_) if !has_purged_beyond(log, &manifest) => (hole, Some(log.end_offset())),
                 // A repair must not cost the later records. After an election, the complete copy wins.
-                Some(_) if log.damaged_from().is_none() => (hole, None),
+                Some(_) if is_replicated || log.damaged_from().is_none() => (hole, None),
                 Some(from) => {
                     tracing::error!(
                         %partition, from,

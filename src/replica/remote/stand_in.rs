@@ -40,7 +40,20 @@ impl Job<'_> {
         self.storage.on_disk(partition.dir_index(), move || Ok(partition.is_restoring())).await
     }
 
-    /// Ends a download whose topic has left the bucket.
+    /// Whether the bucket has nothing anymore of a log that a sole replica has cut in order to download it.
+    pub(super) async fn has_lost_folder(&self, manifest: &Manifest) -> Result<bool, TierError> {
+        if manifest.end_offset > 0 {
+            return Ok(false);
+        }
+        // A directory that is not mounted lacks its owner too.
+        self.storage.ownership.ask().await?;
+        let partition = self.log.partition.clone();
+        self.storage
+            .on_disk(partition.dir_index(), move || Ok(partition.awaits_own_records()))
+            .await
+    }
+
+    /// Ends a download whose topic or folder has left the bucket.
     pub(super) async fn take_back_own_records(&self) -> Result<(), TierError> {
         let mut from = self.position().await?.end_offset;
         let to = self
@@ -74,7 +87,11 @@ impl Job<'_> {
         loss: TierError,
     ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        if self.is_restoring().await? || storage.config.load().remote.read_only {
+        let has_own_records =
+            storage.with_log(log, |log, _| Ok(log.unreturned_end().is_some())).await?;
+        if (self.is_restoring().await? && !has_own_records)
+            || storage.config.load().remote.read_only
+        {
             return Err(loss);
         }
         let mut from = self.position().await?.end_offset;

@@ -97,7 +97,7 @@ async fn an_emptied_log_keeps_its_last_epoch_across_restarts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_diverges_among_its_deleted_records_starts_anew() {
-    for (epoch, end_offset) in [(0, 1), (1, 9)] {
+    for (epoch, end_offset) in [(0, 1), (1, 9), (2, 3)] {
         let node = emptied_follower();
         node.replicas.log_dirs.write_checkpoints();
         let diverged = Truncation::Diverged { epoch: LeaderEpoch(epoch), end_offset };

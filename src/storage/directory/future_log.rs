@@ -32,6 +32,10 @@ impl LogDir {
         let created = self.create_log_in(dir.clone(), topic_id, config, start_offset, now_ms);
         let mut log = created.inspect_err(|error| self.undo_creation(&dir, error))?;
         log.note_new_name();
+        // The copy of an emptied log gets no records, whose flush would sync its topic id.
+        if start_offset > 0 {
+            log.distrust_stored_state();
+        }
         Ok(log)
     }
 

@@ -317,6 +317,17 @@ impl ActiveSegment {
         self.write_txn_index(files)
     }
 
+    /// Durably replaces the transaction index. Unlike the other two, one that a crash has emptied
+    /// would pass for valid.
+    pub(crate) fn store_txn_index(&mut self, files: &Files) -> Result<(), DiskError> {
+        if !self.aborted_txns.is_empty() {
+            let path = self.file.path(FileKind::TxnIndex);
+            txn_index::replace(files, &path, &self.aborted_txns)?;
+            self.aborted_written = Some(self.aborted_txns.len());
+        }
+        Ok(())
+    }
+
     fn write_txn_index(&mut self, files: &Files) -> Result<(), DiskError> {
         let path = self.file.path(FileKind::TxnIndex);
         if self.aborted_written.is_none() {

@@ -450,3 +450,38 @@ fn a_bad_block_in_a_log_without_a_checkpoint_does_not_prevent_the_startup() {
     disk.sim.make_unreadable(&disk.path.join(format!("orders-0/{:020}.log", 7)), 0);
     assert_eq!(disk.reopen(None).1.end_offset(), 7);
 }
+
+#[test]
+fn a_power_loss_after_a_rebuild_of_the_indexes_forgets_no_abort() {
+    for seed in 0..8 {
+        let disk = TestDisk::new(LogConfig::default());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        append(&mut log, &producer_batch(7, 0, 0, 1, true)).unwrap();
+        log.append_marker(&marker(7, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
+        log.roll(NOW).unwrap();
+        disk.shut_down(dir, log);
+        disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.index", 0))).unwrap();
+        disk.reopen(Some(7));
+        disk.sim.kill();
+        disk.write_checkpoint("recovery-point-offset-checkpoint", 2);
+        disk.files.sync_dir(&disk.path.join("orders-0")).unwrap();
+        disk.sim.crash(seed);
+        assert_eq!(abort_marker_offsets(&disk.reopen(None).1, 0).unwrap(), [1]);
+    }
+}
+
+/// No flush has anything to do for it.
+#[test]
+fn a_new_log_that_has_only_skipped_keeps_its_topic_id_through_a_power_loss() {
+    for seed in 0..8 {
+        let disk = TestDisk::new(LogConfig::default());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        log.restart_at(25, NOW).unwrap();
+        log.flush().unwrap();
+        dir.write_checkpoints([row(&log)]).unwrap();
+        disk.sim.crash(seed);
+        assert_eq!(disk.reopen(None).1.end_offset(), 25);
+    }
+}

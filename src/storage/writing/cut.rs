@@ -111,6 +111,12 @@ impl Log {
         self.store_state()
     }
 
+    /// Whether the record at `offset` is known as deleted. Unlike the start offset, this does not change
+    /// while a cut waits for its checkpoint.
+    pub fn has_deleted(&self, offset: Offset) -> bool {
+        Some(offset) <= self.epochs.last_deleted_offset()
+    }
+
     /// Where to cut for records that are damaged from `offset` on. Their segment goes as a whole, which
     /// needs no reading of it.
     pub fn refetch_offset(&self, offset: Offset) -> Offset {

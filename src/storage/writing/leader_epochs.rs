@@ -106,6 +106,10 @@ impl LeaderEpochs {
         epochs
     }
 
+    pub(crate) fn last_deleted_offset(&self) -> Option<Offset> {
+        self.last_deleted.map(|(_, offset)| offset)
+    }
+
     /// The start that a checkpoint shows for a log whose segments now begin at `first`.
     pub(crate) fn noted_start(&self, first: Offset) -> Option<Offset> {
         match self.entries() {

@@ -253,6 +253,7 @@ impl LogLoader {
             let mut rebuilt = self.reindex(log, &file, size_bytes, snapshots)?.segment;
             rebuilt.size_bytes = size_bytes;
             log.producers.end_offset = next_base_offset;
+            rebuilt.store_txn_index(&self.dir.files)?;
             rebuilt.seal_indexes(&self.dir.files)?;
         }
         let sealed = Arc::new(SealedSegment::new(file, size_bytes, next_base_offset));

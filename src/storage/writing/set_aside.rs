@@ -210,6 +210,10 @@ impl Log {
             let file = file.path(FileKind::Log);
             tracing::warn!(file = %file.display(), "keeping cut records that the leader no longer has");
         }
+        // A new log's topic id awaits its first flush, which has nothing to do while there are no records.
+        if self.end_offset == 0 {
+            self.distrust_stored_state();
+        }
         self.truncate_fully(offset, now_ms)
     }
 

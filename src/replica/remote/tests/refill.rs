@@ -105,6 +105,9 @@ async fn an_uncleanly_elected_copy_gets_the_values_back_that_lost_records_had_di
 #[tokio::test(start_paused = true)]
 async fn the_backup_alone_wins_if_such_a_copy_lacks_tombstones_that_the_backup_never_got() {
     assert_eq!(elected_while_copying(5).await.read(0).await, "abc");
+    let refetching = elected_while_copying(5).await;
+    refetching.node.partition(0).with_log_mut(|log| log.set_damaged_from(Some(5)));
+    assert_eq!(refetching.read(0).await, "abc");
 }
 
 #[tokio::test(start_paused = true)]
@@ -346,9 +349,35 @@ async fn the_repair_of_a_partition_that_was_once_restored_waits_for_no_lost_chun
     let mut it = compacted().await;
     let mut record = partition_record(1, 0, 1, &[1]);
     if let MetadataRecord::Partition(it) = &mut record {
-        it.restore_point = vec![RestorePoint { end_offset: 5, last_epoch: 0, next_epoch: 1 }];
+        it.restore_point = vec![RestorePoint { end_offset: 10, last_epoch: 0, next_epoch: 1 }];
     }
     it.setup.records.push(record);
     it.lose_chunk(1);
-    assert_eq!(it.restart(lose_segment(3)).await.read(0).await, "bcdefghia");
+    assert_eq!(
+        it.restart(|files| [9, 10].into_iter().for_each(|base| lose_segment(base)(files)))
+            .await
+            .read(0)
+            .await,
+        "bcdefghia"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_takes_its_own_records_back_if_the_partitions_folder_is_moved_away() {
+    let it = compacted().await;
+    it.lose_chunk(1);
+    let it = it.restart(lose_segment(3)).await;
+    it.sleep(4).await;
+    it.store.with_objects(|all| all.retain(|key, _| !key.starts_with("topics/")));
+    assert_eq!([it.read(0).await, it.read_bucket().await], ["bcghia", "bcghia"]);
+}
+
+/// A lost abort marker would let its records displace committed ones.
+#[tokio::test(start_paused = true)]
+async fn a_log_is_not_compacted_while_it_awaits_its_backup() {
+    let it = compacted().await;
+    it.write("bbbbbbbbbbbbbbbb").await;
+    it.set_down(true);
+    let it = it.restart(lose_segment(3)).await;
+    assert!(!it.node.manual_cleaner().clean_filthiest(0));
 }
