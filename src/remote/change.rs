@@ -211,10 +211,12 @@ impl<'a> ManifestChange<'a> {
 
     /// Notes of which open transactions the bucket has all that was written.
     pub fn note_whole_txns(&mut self, is_whole: impl Fn(&Transaction) -> bool) {
-        for txn in &mut self.manifest.open_txns {
-            txn.is_whole = is_whole(txn);
-            txn.is_undecided |= txn.is_whole;
-        }
+        self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_whole = is_whole(txn));
+    }
+
+    /// For a leader that may lack the markers from which the chunks have taken these outcomes.
+    pub fn doubt_open_txns(&mut self) {
+        self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_undecided = true);
     }
 
     /// Ends the open transactions whose rest `is_lost`. The markers land together with the note that

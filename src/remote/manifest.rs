@@ -113,7 +113,7 @@ pub struct Transaction {
     /// Only an aborted transaction has this.
     #[prost(int64, tag = "4")]
     pub marker_offset: Offset,
-    /// It was still open in its leader's log, so its chunks cannot say whether it is aborted.
+    /// It may still be open in its leader's log, so its chunks cannot say whether it is aborted.
     #[prost(bool, tag = "5")]
     pub is_undecided: bool,
     /// That leader is still downloading its log again, so no log has more of it than the bucket.

@@ -154,6 +154,7 @@ impl Job<'_> {
             // A log that skips forgets its producers, so only a download can keep a transaction open.
             change.abort_open_txns(if is_backed_up { |it| !it.is_whole } else { |_| true }).await?;
         }
+        change.doubt_open_txns();
         change.swap().await?;
         self.catch_up(change.landed(), hole).await
     }
