@@ -119,7 +119,7 @@ impl LogLoader {
     fn find_recorded_start(&self, listing: &PartitionDirListing, epochs: &LeaderEpochs) -> Offset {
         let first = listing.segments[0].base_offset;
         let is_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
-        let noted = if is_deleting { Some(first) } else { epochs.noted_start(first) };
+        let noted = if is_deleting { Some(first) } else { epochs.entries().first().map(|it| it.1) };
         noted.unwrap_or(0).max(self.stored_start())
     }
 

@@ -60,7 +60,8 @@ impl Log {
     pub fn doubtful_from(&self) -> Option<Offset> {
         if self.reliance().until == 0 {
             None
-        } else if self.recorded_start() < self.start_offset {
+        } else if self.recorded_start() < self.start_offset - 1 {
+            // One offset less proves nothing: an emptied log notes the epoch of its last deleted record.
             Some(self.recorded_start())
         } else {
             self.first_hole
