@@ -316,6 +316,34 @@ fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its
     }
 }
 
+/// With the later segment, its commit would also count for the aborted record.
+#[test]
+fn a_compacted_log_ends_where_a_power_loss_has_taken_a_marker_that_no_cleaner_has_seen() {
+    for (relied_on_until, end_offset) in [(1, 3), (4, 6)] {
+        let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 2);
+        log.flush().unwrap();
+        dir.write_checkpoints([row(&log)]).unwrap();
+        log.allow_gaps(Reliance::assumed(relied_on_until)).unwrap();
+        append(&mut log, &producer_batch(1, 0, 0, 1, true)).unwrap();
+        let kept_bytes = log.size_bytes() as usize;
+        log.append_marker(&marker(1, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
+        log.roll(NOW).unwrap();
+        append(&mut log, &producer_batch(1, 0, 1, 1, true)).unwrap();
+        log.append_marker(&marker(1, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+        drop((dir, log));
+        disk.sim.kill();
+        let first = disk.path.join("orders-0/00000000000000000000.log");
+        let bytes = disk.files.read(&first).unwrap();
+        disk.files.write(&first, &bytes[..kept_bytes]).unwrap();
+        let (dir, log) = disk.reopen(None);
+        assert_eq!(log.end_offset(), end_offset);
+        assert_eq!(dir.set_aside_folders().unwrap().is_empty(), end_offset == 6);
+    }
+}
+
 #[test]
 fn a_copy_of_a_compacted_log_is_damaged_if_it_loses_a_segments_end_before_its_first_checkpoint() {
     for (batches_kept, expected) in [(3, None), (2, Some(0))] {

@@ -181,13 +181,14 @@ impl LogLoader {
     }
 
     /// Returns whether a gap between `end_offset` and the `later` segments was caused by a crash.
-    /// It was if offsets must be contiguous there, or if all later segments are empty: compaction
-    /// empties segments too, but never the last one.
+    /// It was if offsets must be contiguous there, if no cleaner has come that far, or if all later
+    /// segments are empty: compaction empties segments too, but never the last one.
     fn is_torn(&self, end_offset: Offset, later: &[Offset]) -> Result<bool, DiskError> {
         if later[0] <= end_offset {
             return Ok(false);
         }
-        if self.contiguous_from().is_some_and(|from| end_offset >= from) {
+        let mut gapless_from = self.contiguous_from().into_iter().chain(self.uncleaned_from());
+        if gapless_from.any(|from| end_offset >= from) {
             return Ok(true);
         }
         for base_offset in later {
@@ -196,6 +197,16 @@ impl LogLoader {
             }
         }
         Ok(true)
+    }
+
+    /// From where no segment of a compacted log ends early, if that is known. A pass stores both a
+    /// checkpoint and its reliance before it begins, and earlier releases store only the former.
+    fn uncleaned_from(&self) -> Option<Offset> {
+        if self.written_by_kafka {
+            return None;
+        }
+        let reliance = self.state_file.state().reliance?;
+        Some(self.recovery_point?.max(reliance.until))
     }
 
     /// Takes a segment beyond the recovered end out of the log. After a torn batch it joins that

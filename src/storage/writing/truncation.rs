@@ -195,7 +195,7 @@ impl Log {
 
     /// The base offset of the first sealed segment that was not flushed at `recovery_point` and ends
     /// before the next one begins. A roll leaves no gap and the cleaner takes only flushed segments,
-    /// so a power loss has taken its end. Recovery keeps such a gap in a compacted log.
+    /// so a power loss has taken its end. Recovery keeps such a gap if it may be compaction's.
     pub(crate) fn find_unflushed_gap(
         &self,
         recovery_point: Offset,

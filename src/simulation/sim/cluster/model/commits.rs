@@ -76,27 +76,16 @@ impl PartitionModel {
     }
 
     /// A sole replica keeps the records behind those that it has lost, if it cannot tell the loss from
-    /// compaction or eviction. Returns the offsets from the first lost one to the end of the damage.
+    /// eviction. Returns the offsets from the first lost one to the end of the damage.
     fn find_hole(&self, seen: &Sighting<'_>) -> Option<Range<Offset>> {
         let damage = self.replicas[&seen.node].damage.as_ref()?;
-        if self.registration.replicas.len() > 1 {
+        let bucket = self.bucket.as_ref()?;
+        if self.registration.replicas.len() > 1 || !seen.log.has_evicted_records() {
             return None;
         }
-        if let Some(bucket) = &self.bucket
-            && seen.log.has_evicted_records()
-        {
-            let start = bucket.manifest.end_offset.max(self.start_max).max(damage.offsets.start);
-            let end = seen.log.local_start_offset().min(damage.offsets.end);
-            return (start < end).then_some(start..end);
-        }
-        if damage.cause != Cause::PowerLoss || !self.is_compacted() {
-            return None;
-        }
-        let offsets =
-            seen.local(damage.offsets.start.max(self.backed_up_end())..damage.offsets.end);
-        let kept = seen.read(offsets.clone());
-        let is_lost = |offset: &Offset| !kept.iter().any(|it| it.offsets().contains(offset));
-        Some(offsets.clone().find(is_lost)?..offsets.end)
+        let start = bucket.manifest.end_offset.max(self.start_max).max(damage.offsets.start);
+        let end = seen.log.local_start_offset().min(damage.offsets.end);
+        (start < end).then_some(start..end)
     }
 
     pub(super) fn is_in_hole(&self, offset: Offset) -> bool {
