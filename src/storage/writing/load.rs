@@ -9,6 +9,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::durability::Durability;
+use super::findings::StartupFindings;
 use super::leader_epochs::LeaderEpochs;
 use super::log::{Log, LogConfig, LogDirContext};
 use super::producer_replay::rebuild_producers;
@@ -84,9 +85,12 @@ impl LogLoader {
         let has_epochs = epochs.is_some();
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = Some(log.epochs.clone());
-        log.lost_start = self.find_lost_start(&listing, &log.epochs);
-        log.recorded_start = self.find_recorded_start(&listing, &log.epochs);
-        log.first_hole = listing.first_hole;
+        log.findings = StartupFindings {
+            has_cut_torn_write: false,
+            lost_start: self.find_lost_start(&listing, &log.epochs),
+            recorded_start: self.find_recorded_start(&listing, &log.epochs),
+            first_hole: listing.first_hole,
+        };
         let was_deleting = listing.was_deleting_start();
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
@@ -207,10 +211,7 @@ impl LogLoader {
             durability: Durability::new(base_offset, self.had_clean_shutdown),
             trusted_end: self.recovery_point.unwrap_or(0),
             verified_from: base_offset,
-            has_cut_torn_write: false,
-            lost_start: None,
-            recorded_start: self.stored_start(),
-            first_hole: None,
+            findings: StartupFindings { recorded_start: self.stored_start(), ..Default::default() },
             set_aside: BTreeSet::new(),
             state_file: self.state_file,
             unfinished_cuts: 0,
@@ -371,7 +372,7 @@ impl LogLoader {
             start_offset = own_start;
         }
         if log.end_offset < start_offset {
-            log.lost_start = None;
+            log.findings.lost_start = None;
             return log.truncate_fully(start_offset, self.now_ms);
         }
         // The broker may have been killed right after it deleted the segments before the first.
@@ -380,7 +381,7 @@ impl LogLoader {
         }
         log.set_start_offset(start_offset);
         log.epochs.truncate_from_end(log.end_offset);
-        log.epochs.truncate_from_start(log.lost_start.unwrap_or(start_offset).min(start_offset));
+        log.epochs.truncate_from_start(log.lost_start().unwrap_or(start_offset).min(start_offset));
         Ok(())
     }
 }

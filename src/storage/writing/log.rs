@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use arc_swap::ArcSwap;
 
 use super::durability::Durability;
+use super::findings::StartupFindings;
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
 use super::preallocation::Preallocation;
@@ -110,14 +111,7 @@ pub struct Log {
     pub(super) checkpointed_epochs: Option<LeaderEpochs>,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
-    /// See [`Log::has_cut_torn_write`].
-    pub(super) has_cut_torn_write: bool,
-    /// Where the log began before its first segments were removed, until [`Log::settle_lost_start`].
-    pub(super) lost_start: Option<Offset>,
-    /// See [`Log::recorded_start`].
-    pub(super) recorded_start: Offset,
-    /// Where the startup has found indexes without their segment.
-    pub(super) first_hole: Option<Offset>,
+    pub(super) findings: StartupFindings,
     pub(super) durability: Durability,
     /// The recovery point with which the log was opened or restored. While an empty segment starts
     /// there, recovery need not scan the one before, which would bring forgotten producers back.

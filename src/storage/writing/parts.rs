@@ -43,32 +43,6 @@ impl Log {
         &self.epochs
     }
 
-    /// Where the log began before its first segments were removed, until that is settled.
-    #[inline]
-    pub fn lost_start(&self) -> Option<Offset> {
-        self.lost_start
-    }
-
-    /// The records below this had been deleted on purpose before the startup. Unlike the start offset,
-    /// it does not rise if the first segments are lost.
-    pub(crate) fn recorded_start(&self) -> Offset {
-        self.recorded_start.min(self.start_offset)
-    }
-
-    /// From where a compacted log may have lost whole segments before the startup. Its epochs and indexes
-    /// prove no loss, but are reason enough to ask a backup.
-    pub fn doubtful_from(&self) -> Option<Offset> {
-        if self.reliance().until == 0 {
-            None
-        } else if self.recorded_start() < self.start_offset - 1 {
-            // One offset less proves nothing: an emptied log notes the epoch of its last deleted record.
-            Some(self.recorded_start())
-        } else {
-            self.first_hole
-                .filter(|offset| (self.start_offset..self.active_base_offset()).contains(offset))
-        }
-    }
-
     /// Batches below this offset have their CRCs verified when first read.
     #[inline]
     pub(crate) fn verified_from(&self) -> Offset {

@@ -35,14 +35,6 @@ enum SegmentTail {
     Stray,
 }
 
-impl Log {
-    /// Whether the startup has cut bytes from the log's end. A checkpoint lags behind the flushes, so
-    /// they may have been durable records that have gone bad.
-    pub fn has_cut_torn_write(&self) -> bool {
-        self.has_cut_torn_write
-    }
-}
-
 impl LogLoader {
     /// Opens the segments below the recovery point, and scans the one that contains it and all
     /// later ones. `has_epochs` says whether the leader epochs were loaded from their checkpoint.
@@ -67,7 +59,8 @@ impl LogLoader {
         log.durability.begin_recovery(recovery_point);
         self.scan_segments(log, &base_offsets, listing.snapshots)?;
         // The startup that has made such a cut may have ended before it could act on it.
-        log.has_cut_torn_write |= log.set_aside.iter().any(|it| it.base_offset >= log.end_offset);
+        log.findings.has_cut_torn_write |=
+            log.set_aside.iter().any(|it| it.base_offset >= log.end_offset);
         log.durability.complete_recovery(log.end_offset);
         Ok(())
     }
@@ -149,7 +142,7 @@ impl LogLoader {
             log.release_preallocation();
             return Ok(SegmentTail::Empty);
         }
-        log.has_cut_torn_write |= batches.has_met_bad_block();
+        log.findings.has_cut_torn_write |= batches.has_met_bad_block();
         let path = file.path(FileKind::Log);
         if self.dir.has_snapshots {
             file.unshare()?;
@@ -157,7 +150,7 @@ impl LogLoader {
         let handle = file.open_log()?;
         let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
             foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
-            log.has_cut_torn_write = true;
+            log.findings.has_cut_torn_write = true;
             SegmentTail::Stray
         } else {
             SegmentTail::Torn(self.set_torn_tail_aside(log, &handle, valid_bytes)?)
@@ -223,7 +216,7 @@ impl LogLoader {
         if self.segment_size(segment.base_offset)? == 0 {
             return segment.delete_now();
         }
-        log.has_cut_torn_write = true;
+        log.findings.has_cut_torn_write = true;
         if let SegmentTail::Torn(label) = tail {
             log.set_segment_aside(&segment, label)?;
             let to = segment.path(FileKind::Log);
@@ -253,7 +246,7 @@ impl LogLoader {
         };
         let tail = SetAsideSegment { base_offset: offset, label };
         let is_blank = foreign_records::is_blank(handle, byte).context("read", &path)?;
-        log.has_cut_torn_write |= !is_blank;
+        log.findings.has_cut_torn_write |= !is_blank;
         let kept_as = match is_blank {
             true => "nothing, it is all zeros".to_owned(),
             false => match log.set_tail_aside(&segment, byte, tail) {

@@ -16,14 +16,14 @@ impl Log {
 
     /// Starts the log with `placeholder`, which stands for its lost first segments.
     pub(crate) fn cover_lost_start(&mut self, placeholder: Arc<SealedSegment>) {
-        self.lost_start = None;
+        self.findings.lost_start = None;
         self.set_start_offset(self.start_offset.min(placeholder.base_offset()));
         self.splice_sealed(0..0, &[placeholder]);
     }
 
     /// Lets the log begin with the segments that it still has.
     pub(crate) fn give_up_lost_start(&mut self) {
-        self.lost_start = None;
+        self.findings.lost_start = None;
         self.epochs.truncate_from_start(self.start_offset);
     }
 }
