@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fetch::FetchParams;
+use crate::partition::FutureLogRead;
 use crate::testing::*;
 use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
@@ -199,7 +200,9 @@ async fn an_old_copy_that_still_counts_as_in_sync_is_replaced_once_it_has_left_t
 async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     let copy_step = |node: &TestNode| {
         let partition = node.partition(0);
-        let chunk = partition.read_for_future(1 << 20, NOW_MS).ok().flatten().expect("a move");
+        let Ok(FutureLogRead::Chunk(chunk)) = partition.read_for_future(1 << 20, NOW_MS) else {
+            panic!("no move")
+        };
         assert!(partition.append_to_future(&chunk, NOW_MS).is_ok());
         chunk
     };
@@ -217,7 +220,8 @@ async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     compact(&node);
 
     let node = restart(node, &DIRS).await;
-    assert!(node.partition(0).read_for_future(1 << 20, NOW_MS).is_err(), "it needs a checkpoint");
+    let read = node.partition(0).read_for_future(1 << 20, NOW_MS);
+    assert!(matches!(read, Ok(FutureLogRead::NeedsCheckpoint(1))));
     assert!(node.replicas.log_dirs.write_checkpoints());
     let last = std::iter::repeat_with(|| copy_step(&node)).find(|it| it.batches.is_empty());
     let partition = node.partition(0);

@@ -22,7 +22,7 @@ use super::creation::NewLog;
 use super::directories::{LogDirectories, disk_failure};
 use super::directory::{DeletedFiles, ManagedLogDir};
 use crate::error::{ReplicaClientError, ReplicaError};
-use crate::partition::{FutureLog, MoveError, Partition};
+use crate::partition::{FutureLog, FutureLogRead, MoveError, Partition};
 use crate::topics::TopicTable;
 use ottla_base::common::{TokenBucket, TopicId, TopicPartition, lock};
 use ottla_base::env::{Env, try_map_parallel};
@@ -300,12 +300,6 @@ impl ReplicaMover {
             MoveError::Current(StorageError::Disk(error)) if error.is_deleted() => {
                 MoveProgress::Copying
             }
-            MoveError::NeedsCheckpoint { dir_index } => {
-                match self.log_dirs.write_checkpoints_in(dir_index) {
-                    true => MoveProgress::Copying,
-                    false => MoveProgress::Postponed,
-                }
-            }
             error => {
                 self.abandon_move(partition, error);
                 MoveProgress::Finished
@@ -315,8 +309,17 @@ impl ReplicaMover {
 
     fn try_advance_move(&self, partition: &Partition) -> Result<MoveProgress, MoveError> {
         let now_ms = self.env.clock.wall_ms();
-        let Some(chunk) = partition.read_for_future(CHUNK_BYTES, now_ms)? else {
-            return Ok(MoveProgress::Finished);
+        let chunk = match partition.read_for_future(CHUNK_BYTES, now_ms)? {
+            FutureLogRead::NoMove => return Ok(MoveProgress::Finished),
+            FutureLogRead::NeedsCheckpoint(dir_index) => {
+                let is_written = self.log_dirs.write_checkpoints_in(dir_index);
+                return Ok(if is_written {
+                    MoveProgress::Copying
+                } else {
+                    MoveProgress::Postponed
+                });
+            }
+            FutureLogRead::Chunk(chunk) => chunk,
         };
         if !chunk.batches.is_empty() {
             self.throttle(chunk.batches.len());
@@ -402,7 +405,6 @@ impl ReplicaMover {
             }
             (MoveError::Current(error), Some(future)) => (partition.dir_index(), error, future),
             (MoveError::Future(error), Some(future)) => (future.dir_index(), error, future),
-            (MoveError::NeedsCheckpoint { .. }, _) => unreachable!("that ends no move"),
             (_, None) => return,
         };
         let to = self.dir(future.dir_index()).absolute_path();

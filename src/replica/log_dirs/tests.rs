@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::directories::DirectorySettings;
 use super::load::initial_log_config;
 use super::moves::{AssignDirsCallback, MoveProgress, ReportFailedDirsCallback};
+use crate::partition::FutureLogRead;
 use crate::partition::{FollowerStep, LogDescription, Partition, Truncation};
 use crate::replication::PendingTruncation;
 use crate::testing::*;
@@ -190,7 +191,9 @@ async fn a_move_that_is_restarted_during_a_step_loses_no_records() {
     assert_eq!(node.replicas.mover.advance_move(&partition), MoveProgress::Copying);
     node.append(batch(&["b"])).await;
 
-    let stale = partition.read_for_future(1 << 20, NOW_MS).ok().flatten().unwrap();
+    let Ok(FutureLogRead::Chunk(stale)) = partition.read_for_future(1 << 20, NOW_MS) else {
+        panic!("no move")
+    };
     for path in ["/a", "/b"] {
         node.replicas.lifecycle.move_replica(&name(0), path).unwrap();
     }

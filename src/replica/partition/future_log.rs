@@ -14,8 +14,7 @@ use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_base::reached;
 use ottla_storage::{
-    Cut, CutOutcome, DiskError, LocalBase, Log, LogClientError, ReadPlan, Reliance, Sequel,
-    StorageError,
+    Cut, CutOutcome, DiskError, LocalBase, Log, ReadPlan, Reliance, Sequel, StorageError,
 };
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
@@ -54,38 +53,36 @@ impl FutureLog {
             && self.log.truncation_count() == chunk.truncation_count
     }
 
-    fn skip_to(&mut self, base: LocalBase, now_ms: i64) -> Result<(), MoveError> {
-        match self.log.cut(&Cut::Skip(base), now_ms).map_err(MoveError::in_future)? {
-            CutOutcome::Done => Ok(()),
-            CutOutcome::NeedsCheckpoint => {
-                Err(MoveError::NeedsCheckpoint { dir_index: self.dir_index })
+    /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks. Returns
+    /// `None` if the target's checkpoints must be written first.
+    fn plan_copy(&mut self, current: &Log, now_ms: i64) -> Result<Option<ReadPlan>, MoveError> {
+        if let Some(base) = self.find_new_base(current)? {
+            match self.log.cut(&Cut::Skip(base), now_ms).map_err(MoveError::in_future)? {
+                CutOutcome::Done => {}
+                CutOutcome::NeedsCheckpoint => return Ok(None),
+                CutOutcome::Postponed(error) => return Err(MoveError::in_future(error)),
             }
-            CutOutcome::Postponed(error) => Err(MoveError::in_future(error)),
         }
-    }
-
-    /// Applies the start offset of `current` to the copy, and plans reading what the copy lacks.
-    fn plan_copy(&mut self, current: &Log, now_ms: i64) -> Result<ReadPlan, MoveError> {
-        let start_offset = current.start_offset();
-        // Compaction waits for a move, but not for a copy whose directory is away.
-        let sequel = Sequel::of_same_log(current.purged_below());
-        let misses_purges = self.log.as_copy().completeness(sequel).is_lacking();
-        if current.has_evicted_records() && current.local_start_offset() > self.log.end_offset() {
-            let base = current.local_base_at(current.local_start_offset());
-            let evicted = || MoveError::in_current(LogClientError::Evicted(self.log.end_offset()));
-            self.skip_to(base.map_err(MoveError::in_current)?.ok_or_else(evicted)?, now_ms)?;
-        } else if start_offset > self.log.end_offset() || misses_purges {
-            self.skip_to(LocalBase::at_start(start_offset), now_ms)?;
-        } else {
-            self.log.advance_start_offset(start_offset).map_err(MoveError::in_future)?;
-        }
+        self.log.advance_start_offset(current.start_offset()).map_err(MoveError::in_future)?;
         self.log.set_purged_below(current.purged_below());
         if let Some(id) = current.copy_id() {
             self.log.set_copy_id(id);
         }
-        current
-            .plan_read(self.log.end_offset(), current.end_offset())
-            .map_err(MoveError::in_current)
+        let plan = current.plan_read(self.log.end_offset(), current.end_offset());
+        plan.map(Some).map_err(MoveError::in_current)
+    }
+
+    /// Where the copy has to begin anew, if `current` cannot continue it.
+    fn find_new_base(&self, current: &Log) -> Result<Option<LocalBase>, MoveError> {
+        let local_start = current.local_start_offset();
+        if current.has_evicted_records() && local_start > self.log.end_offset() {
+            return current.local_base_at(local_start).map(Some).map_err(MoveError::in_current);
+        }
+        // Compaction waits for a move, but not for a copy whose directory is away.
+        let sequel = Sequel::of_same_log(current.purged_below());
+        let misses_purges = self.log.as_copy().completeness(sequel).is_lacking();
+        let is_outrun = current.start_offset() > self.log.end_offset() || misses_purges;
+        Ok(is_outrun.then(|| LocalBase::at_start(current.start_offset())))
     }
 }
 
@@ -101,14 +98,18 @@ pub struct FutureLogChunk {
     pub batches: Bytes,
 }
 
+pub enum FutureLogRead {
+    NoMove,
+    /// The move goes on when the checkpoints of this directory are written.
+    NeedsCheckpoint(usize),
+    /// The chunk is empty if the future log has caught up.
+    Chunk(FutureLogChunk),
+}
+
 /// A failed step of a move. The variant says which log, and thus which directory, caused it.
 pub enum MoveError {
     Current(StorageError),
     Future(StorageError),
-    /// The move goes on when the target's checkpoints are written.
-    NeedsCheckpoint {
-        dir_index: usize,
-    },
     /// The move has ended. A job of the target directory can take its future log.
     TargetStalled {
         dir_index: usize,
@@ -202,13 +203,12 @@ impl Partition {
         })
     }
 
-    /// Reads the next batches that the future log lacks. The chunk is empty if it has caught up,
-    /// and `None` if there is no move.
+    /// Reads the next batches that the future log lacks.
     pub(crate) fn read_for_future(
         &self,
         bytes_max: usize,
         now_ms: i64,
-    ) -> Result<Option<FutureLogChunk>, MoveError> {
+    ) -> Result<FutureLogRead, MoveError> {
         let planned = self.with_state(|state, _| {
             let (log, future) = state.log_and_future()?;
             let plan = future.plan_copy(log, now_ms);
@@ -218,10 +218,12 @@ impl Partition {
                 reliance: log.reliance(),
                 batches: Bytes::new(),
             };
-            Some((plan, chunk))
+            Some((plan, chunk, future.dir_index))
         });
-        let Some((plan, chunk)) = planned else { return Ok(None) };
-        Ok(Some(FutureLogChunk { batches: read_batches(&plan?, bytes_max)?, ..chunk }))
+        let Some((plan, chunk, dir_index)) = planned else { return Ok(FutureLogRead::NoMove) };
+        let Some(plan) = plan? else { return Ok(FutureLogRead::NeedsCheckpoint(dir_index)) };
+        let batches = read_batches(&plan, bytes_max)?;
+        Ok(FutureLogRead::Chunk(FutureLogChunk { batches, ..chunk }))
     }
 
     pub(crate) fn append_to_future(
@@ -305,7 +307,8 @@ impl Partition {
             if !future.has_caught_up {
                 return Ok(None);
             }
-            let batches = read_batches(&future.plan_copy(log, now_ms)?, FINAL_COPY_BYTES_MAX)?;
+            let Some(plan) = future.plan_copy(log, now_ms)? else { return Ok(None) };
+            let batches = read_batches(&plan, FINAL_COPY_BYTES_MAX)?;
             let end_offset = log.end_offset();
             let reliance = log.reliance();
             self.write_future(state, move |copy| {

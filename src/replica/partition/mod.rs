@@ -90,7 +90,7 @@ pub use cut::Truncation;
 pub(super) use cut::TruncationProgress;
 pub use follow::{FetchPosition, FollowerStep, LeaderRecords, encode_reliance};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
-pub(super) use future_log::{FutureLog, MoveError};
+pub(super) use future_log::{FutureLog, FutureLogRead, MoveError};
 pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};

@@ -256,21 +256,16 @@ impl Partition {
     ) -> Result<(), ReplicaError> {
         let (offset, local_start) = (params.fetch_offset, log.local_start_offset());
         let skips = uploads.are_skipped && params.last_fetched_epoch.is_none();
-        if matches!(params.reader, FetchReader::Follower(_)) && (skips || offset < local_start) {
-            let last = log.segment_base_for(uploads.end_offset);
-            let bases = if skips { [last, local_start] } else { [local_start, last] };
-            for base in bases.into_iter().filter(|base| *base > offset) {
-                let base = self.disk().call(|| log.local_base_at(base));
-                if let Some(base) = base.map_err(|error| ReplicaError::from_read_error(&error))? {
-                    return Err(ReplicaError::MovedToTieredStorage(Box::new(base.encode())));
-                }
-                tracing::warn!(partition = %self.name(), "a segment lacks its producer snapshot, so a new replica must begin with another");
+        let uploaded_base = if skips { log.segment_base_for(uploads.end_offset) } else { 0 };
+        let base_offset = uploaded_base.max(local_start);
+        match params.reader {
+            FetchReader::Follower(_) if offset < base_offset => {
+                let base = self.disk().call(|| log.local_base_at(base_offset));
+                let base = base.map_err(|error| ReplicaError::from_read_error(&error))?;
+                Err(ReplicaError::MovedToTieredStorage(Box::new(base.encode())))
             }
-        }
-        if offset < local_start {
-            Err(ReplicaError::MovedToTieredStorage(Box::default()))
-        } else {
-            Ok(())
+            _ if offset < local_start => Err(ReplicaError::MovedToTieredStorage(Box::default())),
+            _ => Ok(()),
         }
     }
 

@@ -162,7 +162,7 @@ impl CleanView {
 
     /// Returns the aborted transactions that overlap `from..until`. `active` lists those of the
     /// active segment.
-    pub(super) fn aborted_txns(
+    pub(crate) fn aborted_txns(
         &self,
         from: Offset,
         until: Offset,

@@ -2,7 +2,7 @@
 
 use crate::Reliance;
 use crate::testing::*;
-use crate::{CutCause, History, LocalBase, Log, LogDir};
+use crate::{CutCause, History, LocalBase, Log, LogConfig, LogDir};
 use ottla_base::common::LeaderEpoch;
 
 pub const EMPTY_BUCKET: History = History { start_offset: 0, end_offset: 0, newest_ms: 0 };
@@ -46,7 +46,7 @@ fn no_eviction_ends_at_a_corrupt_snapshot() {
 }
 
 fn new_replica() -> (TestDisk, Log) {
-    let base = tiered_log().2.local_base_at(7).unwrap().unwrap().encode();
+    let base = tiered_log().2.local_base_at(7).unwrap().encode();
     assert!((0..base.len()).all(|size| LocalBase::decode(&base[..size]).is_none()));
     let disk = TestDisk::new(small_config());
     let mut log = disk.create(&disk.open().unwrap());
@@ -61,6 +61,35 @@ fn a_new_replica_knows_the_producers_and_epochs_that_it_has_skipped() {
     let (_dir, mut log) = disk.reopen(None);
     assert_eq!(append(&mut log, &producer_batch(1, 0, 0, 1, true)).unwrap(), 0);
     assert_eq!((offsets(&log), log.epoch_for_offset(0)), ([0, 7, 7], Some(EPOCH)));
+}
+
+#[test]
+fn a_new_replica_learns_the_producers_and_aborts_of_a_leader_that_has_lost_its_snapshot() {
+    let leader_disk = TestDisk::new(LogConfig::default());
+    let mut leader = leader_disk.create(&leader_disk.open().unwrap());
+    // The first producer falls silent, and the others abort, commit and stay open.
+    for id in 1..=4 {
+        append(&mut leader, &producer_batch(id, 0, 0, 1, id > 1)).unwrap();
+    }
+    leader.roll(NOW).unwrap();
+    leader.append_marker(&marker(2, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
+    leader.append_marker(&marker(3, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+    append(&mut leader, &producer_batch(2, 0, 1, 1, true)).unwrap();
+    let snapshot = leader_disk.path.join(format!("orders-0/{:020}.snapshot", 4));
+    leader_disk.files.remove_file(&snapshot).unwrap();
+
+    let disk = TestDisk::new(LogConfig::default());
+    let mut log = disk.create(&disk.open().unwrap());
+    log.skip_to(&leader.local_base_at(4).unwrap(), NOW).unwrap();
+    let batches = leader.read(4, 7, usize::MAX, true).unwrap().read().unwrap();
+    log.append_copied(&batches, Reliance::NONE, NOW).unwrap();
+    let producers = |log: &Log| {
+        let entries = log.producers().iter();
+        Vec::from_iter(entries.map(|(id, it)| (id, it.last_sequence(), it.txn_first_offset)))
+    };
+    assert_eq!(producers(&log), producers(&leader));
+    let aborted = log.active().aborted_txns.iter().map(|it| it.first_offset..it.last_offset);
+    assert_eq!(Vec::from_iter(aborted), Vec::from_iter(std::iter::once(1..4)));
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl Log {
     }
 
     /// Evicts the flushed segments up to the last end that `is_in_bucket` accepts, together with the
-    /// leader epoch before it. A new replica needs the producer snapshot there.
+    /// leader epoch before it. A recovery needs the producer snapshot there.
     ///
     /// # Errors
     /// As for [`Log::delete_segments_below`].
@@ -126,9 +126,9 @@ impl Log {
             if self.history().is_some()
                 && end <= self.unsynced_from()
                 && is_in_bucket(end, self.epoch_for_offset(end - 1))
-                && let Some(base) = self.local_base_at(end)?
+                && self.read_snapshot_at(end)?.is_some()
             {
-                self.set_history(Some(base.history));
+                self.set_history(Some(self.history_below(end)?));
                 self.store_state()?;
                 return self.remove_first_segments(count);
             }

@@ -1,20 +1,21 @@
 //! Beginning a replica of a tiered log after the records that the bucket has. It needs no store for
 //! that, only what its leader sends with OFFSET_MOVED_TO_TIERED_STORAGE.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 
 use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
 use super::producer_replay::rebuild_producers;
+use super::producer_state::ProducerEntry;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind};
 use crate::formats::partition_metadata::History;
 use crate::formats::producer_snapshot;
 use crate::optional_files::read_if_exists;
 use crate::segments::segment::ActiveSegment;
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch};
 
 const FORMAT: u8 = 0;
 
@@ -69,27 +70,50 @@ impl LocalBase {
 }
 
 impl Log {
-    /// Returns `None` if the segment at `end_offset` has no intact producer snapshot. An empty one in its
-    /// place would let a replica take repeats for new records, and show open transactions.
-    pub fn local_base_at(&self, end_offset: Offset) -> Result<Option<LocalBase>, DiskError> {
-        let path = self.location.segment_path(end_offset, FileKind::Snapshot);
-        let snapshot = read_if_exists(&self.dir.files, &path)?;
-        let Some(producer_snapshot) = snapshot.filter(|it| producer_snapshot::decode(it).is_some())
-        else {
-            return Ok(None);
+    /// What a copy needs in order to begin with the segment at `end_offset`.
+    pub fn local_base_at(&self, end_offset: Offset) -> Result<LocalBase, DiskError> {
+        let producer_snapshot = match self.read_snapshot_at(end_offset)? {
+            Some(snapshot) => snapshot,
+            None => self.derive_snapshot_at(end_offset)?,
         };
+        Ok(LocalBase {
+            history: self.history_below(end_offset)?,
+            epochs: self.epochs.to_checkpoint(end_offset),
+            producer_snapshot,
+        })
+    }
+
+    /// Returns `None` if the producer snapshot at `offset` is missing or corrupt.
+    pub(super) fn read_snapshot_at(&self, offset: Offset) -> Result<Option<Vec<u8>>, DiskError> {
+        let path = self.location.segment_path(offset, FileKind::Snapshot);
+        let snapshot = read_if_exists(&self.dir.files, &path)?;
+        Ok(snapshot.filter(|it| producer_snapshot::decode(it).is_some()))
+    }
+
+    /// A snapshot from which the batches from `offset` on lead to this log's producers and aborts.
+    fn derive_snapshot_at(&self, offset: Offset) -> Result<Vec<u8>, DiskError> {
+        let mut producers = BTreeMap::new();
+        for (id, producer) in self.producers.iter() {
+            producers.insert(id, producer.before(offset));
+        }
+        let active = &self.active.aborted_txns;
+        for txn in self.clean_view().aborted_txns(offset, offset, active)? {
+            let unknown = || ProducerEntry::new(ProducerEpoch(0));
+            let producer = producers.entry(txn.producer_id).or_insert_with(unknown);
+            producer.txn_first_offset = Some(txn.first_offset);
+        }
+        Ok(producer_snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer))))
+    }
+
+    /// The history of the log once it has evicted the segments below `end_offset`.
+    pub(super) fn history_below(&self, end_offset: Offset) -> Result<History, DiskError> {
         let mut newest_ms = self.newest_evicted_ms().unwrap_or(0);
         for segment in self.sealed.iter().take_while(|it| it.base_offset() < end_offset) {
             let known = self.segment_largest_timestamp(segment.base_offset())?;
             newest_ms =
                 newest_ms.max(known.filter(|_| !segment.file.is_corrupt()).unwrap_or(i64::MAX));
         }
-        let history = History { start_offset: self.start_offset, end_offset, newest_ms };
-        Ok(Some(LocalBase {
-            history,
-            epochs: self.epochs.to_checkpoint(end_offset),
-            producer_snapshot,
-        }))
+        Ok(History { start_offset: self.start_offset, end_offset, newest_ms })
     }
 
     /// Removes all records, and continues at `base`. A crash may leave the log empty at its start.

@@ -115,6 +115,14 @@ impl ProducerEntry {
         self.batch_count += 1;
     }
 
+    /// Leaves out the batches from `offset` on, and a transaction that they have begun.
+    pub(super) fn before(&self, offset: Offset) -> Self {
+        let mut earlier = self.clone();
+        earlier.batch_count = self.batches().partition_point(|it| it.last_offset < offset) as u8;
+        earlier.txn_first_offset.take_if(|first| *first >= offset);
+        earlier
+    }
+
     /// Call this before the batch of `header` is added.
     fn update_inherited(&mut self, header: &BatchHeader) {
         if self.leader_epoch != header.leader_epoch {
