@@ -172,7 +172,7 @@ async fn a_follower_that_ends_before_a_purge_keeps_only_what_this_leader_has_sen
         replicate(&node, "k", Some("deleted since"));
         assert!(!may_go_on(&node, 9), "an old copy");
         cut_whole_log(&node).await;
-        assert!(node.partition(0).with_log(|log| log.has_committed_cuts()).unwrap());
+        assert!(node.partition(0).with_log(|log| log.committed_cuts().is_some()).unwrap());
 
         assert!(may_go_on(&node, 9), "an empty log");
         replicate(&node, "other", Some("v"));

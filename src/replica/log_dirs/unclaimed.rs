@@ -61,7 +61,9 @@ impl LogDirectories {
             // Only a startup can tell how far the cut got.
             return self.take_offline(dir_index, &error.to_string());
         }
-        if let Err(error) = self.opened()[dir_index].storage().collect_committed_cuts(log) {
+        if let Some(cuts) = log.committed_cuts()
+            && let Err(error) = self.opened()[dir_index].storage().collect_cuts(&cuts)
+        {
             self.handle_dir_error(dir_index, &error);
         }
         match log.size_bytes() {

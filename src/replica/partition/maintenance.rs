@@ -14,7 +14,8 @@ use crate::replication::BrokerClocks;
 use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
 use ottla_storage::{
-    CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log, LogDir,
+    CheckpointRow, CleanView, CleanedSegment, CommittedCuts, DeletedSegments, DiskError, FlushPlan,
+    Log, LogDir,
 };
 
 /// How much of a log to flush. A greater scope includes a lesser one.
@@ -185,16 +186,24 @@ impl Partition {
         dir: &LogDir,
         now_ms: i64,
     ) -> (DeletedSegments, Result<(), DiskError>) {
-        self.with_state(|state, _| {
+        let mut obsolete = DeletedSegments::default();
+        let committed = self.with_state(|state, _| {
             if let Some(tickets) = &mut state.tickets {
                 tickets.drop_ownerless();
             }
-            let Some(log) = state.log_mut() else { return (DeletedSegments::default(), Ok(())) };
-            let _call = (!log.is_state_stored() || log.has_committed_cuts())
-                .then(|| dir.disk().begin_long_call());
-            let result = log.store_state().and_then(|()| dir.collect_committed_cuts(log));
-            (log.take_obsolete_cuts(now_ms), result)
-        })
+            let Some(log) = state.log_mut() else { return Ok(None) };
+            obsolete = log.take_obsolete_cuts(now_ms);
+            let _call = (!log.is_state_stored()).then(|| dir.disk().begin_long_call());
+            log.store_state()?;
+            // The log may have moved, and then belongs to another directory's round.
+            Ok(log.committed_cuts().filter(|_| Arc::ptr_eq(self.disk(), dir.disk())))
+        });
+        let collect = |cuts: CommittedCuts| {
+            dir.collect_cuts(&cuts)?;
+            self.with_state(|state, _| state.log_mut().map(|log| log.forget_cuts(&cuts)));
+            Ok(())
+        };
+        (obsolete, committed.and_then(|cuts| cuts.map_or(Ok(()), collect)))
     }
 
     /// The time by which records expire here: `now_ms` on a leader, and its leader's on a follower.

@@ -10,25 +10,26 @@ use super::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{DirName, parse_dir};
 use crate::optional_files::remove_if_exists;
-use crate::writing::log::Log;
-use crate::writing::set_aside::SetAsideSegment;
+use crate::writing::set_aside::{CommittedCuts, SetAsideSegment};
 use ottla_base::env::{DirEntry, Files, OpenMode, if_found};
 
 pub const CUT_RECORDS_DIR_NAME: &str = "__ottla_cut_records";
 
 impl LogDir {
-    /// Moves the log's committed cuts into the folder. Without any, this makes no file call.
+    /// Moves `cuts` into the folder, which takes a sync for each file. Their log then forgets them.
     ///
     /// # Errors
     /// [`DiskError`]; each file is then in at least one of the two places.
-    pub fn collect_committed_cuts(&self, log: &mut Log) -> Result<(), DiskError> {
-        if log.has_committed_cuts() {
-            let dir = log.location().dir();
-            let (cuts, _) = self.list_committed_cuts(&dir)?;
-            self.move_cuts(&dir, &cuts)?;
-            log.forget_committed_cuts();
-        }
-        Ok(())
+    pub fn collect_cuts(&self, cuts: &CommittedCuts) -> Result<(), DiskError> {
+        let is_listed = |entry: &DirEntry| {
+            SetAsideSegment::parse(&entry.name).is_some_and(|it| cuts.segments.contains(&it))
+        };
+        cuts.location.with_dir(|dir| {
+            let (mut entries, _) = self.list_committed_cuts(dir)?;
+            entries.retain(is_listed);
+            // The log may have been removed meanwhile.
+            if entries.is_empty() { Ok(()) } else { self.move_cuts(dir, &entries) }
+        })
     }
 
     /// The size of all files in the folder. It is measured anew, since the operator removes them.
@@ -141,8 +142,8 @@ fn tree_bytes(files: &Files, dir: &Path) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::CutCause;
     use crate::testing::{NOW, TestDisk, fill, row, small_config};
+    use crate::{CutCause, Log};
 
     #[test]
     fn a_stray_segment_outlives_its_replica_and_is_found() {
@@ -161,7 +162,9 @@ mod tests {
         let removals: [fn(&LogDir, &mut Log) -> _; 3] = [
             |dir, log| dir.remove_log(log),
             |dir, log| dir.remove_deleted(&dir.delete_log(&row(log).partition, log)?),
-            |dir, log| dir.collect_committed_cuts(log).and_then(|()| dir.remove_log(log)),
+            |dir, log| {
+                dir.collect_cuts(&log.committed_cuts().unwrap()).and_then(|()| dir.remove_log(log))
+            },
         ];
         for remove in removals {
             let disk = TestDisk::new(small_config());

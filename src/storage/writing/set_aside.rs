@@ -12,7 +12,9 @@ use super::cut::CutCause;
 use super::log::Log;
 use super::truncation::DeletedSegments;
 use crate::error::{DiskError, IoContext, unless_corrupt};
-use crate::formats::file_names::{CUT_SUFFIX, FileKind, parse_segment_file, segment_file_name};
+use crate::formats::file_names::{
+    CUT_SUFFIX, FileKind, LogLocation, parse_segment_file, segment_file_name,
+};
 use crate::optional_files::exists;
 use crate::reading::view::{LogView, SegmentView};
 use crate::segments::batch_reader::{PositionedHeader, find_batch};
@@ -88,6 +90,12 @@ impl SetAsideSegment {
     }
 }
 
+/// Cuts whose files are complete, so that they can leave their log's directory without its lock.
+pub struct CommittedCuts {
+    pub(crate) location: Arc<LogLocation>,
+    pub(crate) segments: BTreeSet<SetAsideSegment>,
+}
+
 impl Log {
     /// Like [`Log::truncate_to`], but keeps what it cuts.
     ///
@@ -111,7 +119,8 @@ impl Log {
             // Each segment gets its own.
             CutCause::Refetch => None,
             CutCause::Committed | CutCause::GivenUp => Some(CutLabel::Committed { time_ms }),
-            CutCause::Unconfirmed | CutCause::Duplicate => Some(CutLabel::Unconfirmed { time_ms }),
+            CutCause::Unconfirmed => Some(CutLabel::Unconfirmed { time_ms }),
+            CutCause::Duplicate => unreachable!("its original keeps the records"),
         };
         self.store_cut(offset)?;
         self.unshare_segment_at(offset)?;
@@ -232,13 +241,18 @@ impl Log {
         Ok(())
     }
 
-    pub fn has_committed_cuts(&self) -> bool {
-        self.set_aside.iter().any(SetAsideSegment::is_committed)
+    /// Returns `None` if there are none.
+    pub fn committed_cuts(&self) -> Option<CommittedCuts> {
+        let committed = self.set_aside.iter().copied().filter(SetAsideSegment::is_committed);
+        let segments = BTreeSet::from_iter(committed);
+        (!segments.is_empty()).then(|| CommittedCuts { location: self.location.clone(), segments })
     }
 
-    /// Call this when the files of the committed cuts have left the log's directory.
-    pub(crate) fn forget_committed_cuts(&mut self) {
-        self.set_aside.retain(|it| !it.is_committed());
+    /// Call this when the files of `cuts` have left the log's directory.
+    pub fn forget_cuts(&mut self, cuts: &CommittedCuts) {
+        if Arc::ptr_eq(&self.location, &cuts.location) {
+            self.set_aside.retain(|it| !cuts.segments.contains(it));
+        }
     }
 
     pub(super) fn cut_files(&self, segment: SetAsideSegment) -> Arc<SegmentFiles> {

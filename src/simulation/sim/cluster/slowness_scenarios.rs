@@ -1,7 +1,9 @@
 //! A cluster with default settings in a world that is slow, and the connections between its nodes.
 
+use std::path::Path;
 use std::time::Duration;
 
+use super::super::DATA_DIR;
 use super::client::Destination;
 use super::hosts::SimCluster;
 use super::scenarios::{SECOND, run};
@@ -63,6 +65,28 @@ fn a_cluster_works_when_each_sync_takes_a_second() {
             .nodes()
             .into_iter()
             .for_each(|it| cluster.disk(it).set_sync_duration(SECOND));
+    });
+}
+
+#[test]
+fn a_partition_takes_writes_while_its_cut_records_leave_over_a_slow_disk() {
+    run(Topology::new(&[1], &[1]), async |cluster| {
+        let topic_id = cluster.fill_topic("t").await;
+        cluster.stop(&[1]).await;
+        let dir = Path::new(DATA_DIR).join("t-0");
+        let cut_path = |time_ms| dir.join(format!("{:020}.log.{time_ms}.committed.cut", 0));
+        for time_ms in 0..100 {
+            cluster.files(1).write(&cut_path(time_ms), b"records").expect("written");
+        }
+        cluster.start_complete().await;
+        cluster.disk(1).set_sync_duration(SECOND / 5);
+        let mut client = cluster.client();
+        for _ in 0..30 {
+            client.insist_until(cluster.clock.deadline_in(3 * SECOND));
+            topics::produce(&mut client, topic_id, 0).await.expect("written");
+            cluster.clock.sleep(SECOND).await;
+        }
+        assert!(!cluster.disk(1).peek_dir(&dir).contains(&cut_path(0)));
     });
 }
 

@@ -172,7 +172,7 @@ fn compaction() {
 fn the_collection_of_committed_cuts() {
     sweep_after(
         |it| cuts::cut_end(it, 1, CutCause::Committed),
-        |it| Ok(it.dir.collect_committed_cuts(&mut it.log)?),
+        |it| Ok(it.log.committed_cuts().map_or(Ok(()), |cuts| it.dir.collect_cuts(&cuts))?),
     );
 }
 
