@@ -212,6 +212,17 @@ pub(crate) fn is_torn_partition_metadata(bytes: &[u8]) -> bool {
     bytes.get(..encode_partition_metadata(TopicId::NONE).len()).is_none_or(|head| head.contains(&0))
 }
 
+/// The whole file of a new log, if `bytes` have its topic id and a torn state.
+pub(crate) fn complete_new_file(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (head, rest) = bytes.split_at_checked(FILE_BYTES - NEW_LOG_LINE.len())?;
+    let written = rest.split(|byte| *byte == 0).next()?;
+    // Kafka's file, and that of the first formats, ends with the topic id.
+    let is_torn = (1..=NEW_LOG_LINE.len()).contains(&rest.len())
+        && written.len() < NEW_LOG_LINE.len()
+        && NEW_LOG_LINE.as_bytes().starts_with(written);
+    is_torn.then(|| [head, NEW_LOG_LINE.as_bytes()].concat())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

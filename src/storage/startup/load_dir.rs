@@ -20,7 +20,7 @@ use crate::formats::file_names::{
     DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
 };
 use crate::formats::partition_metadata::{
-    LogState, StateLine, decode_partition_metadata, is_torn_partition_metadata,
+    LogState, StateLine, complete_new_file, decode_partition_metadata, is_torn_partition_metadata,
 };
 use crate::optional_files::{exists, read_entry};
 use crate::writing::flush::run_flush_plans;
@@ -28,7 +28,7 @@ use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig};
 use crate::writing::state::StateFile;
 use ottla_base::common::{Offset, TopicId, TopicPartition};
-use ottla_base::env::{Dir, DirEntry, Files, try_map_parallel};
+use ottla_base::env::{Dir, DirEntry, Files, OpenMode, try_map_parallel};
 
 /// The arguments of [`LogDir::load`].
 pub struct LoadLogsParams<'a> {
@@ -281,6 +281,8 @@ impl LogDir {
             let is_listed = checkpoints.recovery_points.contains_key(&partition);
             if !is_future && !is_listed && was_compacted(files, dir.path())? {
                 recovery_point = None;
+            } else {
+                complete_torn_state(files, &dir)?;
             }
         }
         let loader = LogLoader {
@@ -460,6 +462,20 @@ impl LogDir {
 /// topic of the same name.
 fn was_never_flushed(dir: &Dir) -> Result<bool, DiskError> {
     Ok(read_entry(dir, PARTITION_METADATA)?.is_none_or(|bytes| is_torn_partition_metadata(&bytes)))
+}
+
+/// Gives a log that was never flushed the state that a crash has torn. Otherwise it would take each
+/// gap for compaction's from now on.
+fn complete_torn_state(files: &Files, dir: &Dir) -> Result<(), DiskError> {
+    let bytes = read_entry(dir, PARTITION_METADATA)?.unwrap_or_default();
+    let Some(content) = complete_new_file(&bytes) else { return Ok(()) };
+    let path = dir.path().join(PARTITION_METADATA);
+    let file = files.open(&path, OpenMode::ReadWrite).context("open", &path)?;
+    // The log's first flush syncs it.
+    match file.write_all_at(&[&content], 0).context("write", &path) {
+        Err(error) if error.is_full() => Ok(()),
+        result => result,
+    }
 }
 
 fn assume_worst_state(log: &mut Log) {

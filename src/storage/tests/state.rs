@@ -135,3 +135,21 @@ fn the_sweep_of_a_migration_brings_no_repaired_damage_back() {
         assert_eq!(log.purged_below(), 5);
     });
 }
+
+#[test]
+fn a_new_log_whose_state_a_power_loss_has_torn_still_counts_as_never_compacted() {
+    for (kept_bytes, zero_count) in [(44, 0), (51, 0), (43, 137), (51, 129)] {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 2);
+        drop((dir, log));
+        disk.sim.kill();
+        let path = disk.path.join("orders-0/partition.metadata");
+        let whole = disk.files.read(&path).unwrap();
+        disk.files.write(&path, &[&whole[..kept_bytes], &vec![0; zero_count]].concat()).unwrap();
+        let (dir, log) = disk.reopen(None);
+        disk.shut_down(dir, log);
+        assert!(disk.reopen(Some(7)).1.is_never_compacted(), "{kept_bytes} {zero_count}");
+    }
+}
