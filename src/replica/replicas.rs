@@ -91,8 +91,17 @@ impl Replicas {
             config.directories,
             config.on_dir_failed,
         );
-        let lifecycle =
-            ReplicaLifecycle::new(config.broker_id, &env, &metrics, &topics, &log_dirs, unclaimed);
+        let follower =
+            ReplicaFollower::new(&env, &metrics, &log_dirs, config.memory.replicated_bytes);
+        let lifecycle = ReplicaLifecycle::new(
+            config.broker_id,
+            &env,
+            &metrics,
+            &topics,
+            &log_dirs,
+            follower.into(),
+            unclaimed,
+        );
         let lifecycle = Arc::new(lifecycle.with_schemas_topic(config.schemas_topic));
         let isr_manager = Arc::new(IsrManager::new(&env.clock, &topics));
         let clocks = Arc::new(BrokerClocks::new(&env.clock));
@@ -108,12 +117,7 @@ impl Replicas {
                 ReaderLimits { memory: config.memory, fetch_bytes_max: config.fetch_bytes_max },
                 &isr_manager,
             ),
-            follower: Arc::new(ReplicaFollower::new(
-                &env,
-                &metrics,
-                &log_dirs,
-                config.memory.replicated_bytes,
-            )),
+            follower: lifecycle.follower.clone(),
             shares: ShareManager::new(&env, &metrics, &topics),
             refused_mirrors: RefusedMirrors::default(),
             isr_manager,

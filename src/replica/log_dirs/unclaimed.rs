@@ -23,7 +23,7 @@ use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogCon
 use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::batch::BatchHeader;
-use ottla_storage::{Cut, CutCause, CutOutcome, DiskError, Log};
+use ottla_storage::{Cut, CutCause, Log};
 
 /// A log that was loaded at startup and does not belong to a replica yet.
 pub(super) struct UnclaimedLog {
@@ -168,11 +168,6 @@ impl UnclaimedLogs {
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(current) = &mut current {
             current.damaged_from = claim.settle_lost_segments(current);
-        }
-        if let Some(current) = &mut current
-            && let Err(error) = claim.cut_for_source(current)
-        {
-            log_dirs.handle_dir_error(current.dir_index, &error);
         }
 
         let configure = |mut log: Box<Log>| {
@@ -350,25 +345,7 @@ impl LogClaim<'_> {
             && (log.has_cut_torn_write() || log.is_incomplete() || self.is_dir_gone());
         let from = damaged_from.or(may_be_short.then(|| log.end_offset()))?;
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
-        let is_uncut = has_source && from < log.end_offset();
-        if is_uncut {
-            tracing::error!(partition = %self.name, "a damaged copy could not be cut; free some space, and restart the broker");
-        }
-        (is_refilled || is_uncut).then_some(from)
-    }
-
-    /// A sole replica that continues a source gets lost records back from there, but only at its end.
-    fn cut_for_source(&self, current: &mut UnclaimedLog) -> Result<(), DiskError> {
-        let is_cut = self.policy.writer == Writer::Source && !self.is_replicated();
-        let Some(offset) = current.damaged_from.filter(|_| is_cut) else { return Ok(()) };
-        let log = &mut current.log;
-        let cut = Cut::End { offset: log.refetch_offset(offset), cause: CutCause::Refetch };
-        while matches!(log.cut(&cut, self.log_dirs.now_ms())?, CutOutcome::NeedsCheckpoint) {
-            let high_watermark = current.high_watermark.min(cut.end_offset());
-            let row = log.checkpoint_row(self.name.clone(), high_watermark);
-            self.log_dirs.opened()[current.dir_index].storage().write_checkpoint_row(&row)?;
-        }
-        Ok(())
+        (is_refilled || has_source).then_some(from)
     }
 
     /// Whether the replica may have a log in a directory that is offline or no longer configured.

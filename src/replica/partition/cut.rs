@@ -4,6 +4,7 @@
 use super::Partition;
 use super::follow::{FetchPosition, log_at};
 use super::state::PartitionState;
+use super::transition::Event;
 use super::waiters::PendingWakeups;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::{invariant, reached};
@@ -222,8 +223,7 @@ impl Partition {
         reached!("cut on a mirror's leader", state.is_leader());
         state.set_high_watermark(high_watermark);
         state.set_damaged_from(damaged_from);
-        state.lead_after_cut();
-        state.waiters_mut().wake_all(wakeups);
+        self.transition(state, Event::LogCut, wakeups);
     }
 }
 

@@ -114,6 +114,14 @@ impl Partition {
         lock(&self.registration).as_ref().is_some_and(|it| it.mirror.is_some())
     }
 
+    /// See [`super::LogPolicy::recopy_offset`].
+    pub(crate) fn find_recopy(&self) -> Option<(FetchPosition, Offset)> {
+        self.with_state(|state, _| {
+            let offset = state.policy(&self.config()).recopy_offset(state.log())?;
+            Some((fetch_position(state)?, offset))
+        })
+    }
+
     /// The high watermark, or -1 while a replica that could lead next may not have made the last cut.
     fn confirmed_end(&self, state: &PartitionState) -> Offset {
         let is_confirmed = state.role().isr().len() >= state.role().min_isr(&self.config())

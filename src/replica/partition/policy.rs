@@ -117,11 +117,24 @@ impl LogPolicy {
     }
 
     /// Whether a job of the bucket can give `log` records. Without a copy there, it takes back those
-    /// that a sole replica has cut for a download which was then called off.
+    /// that were cut for a download which was then called off.
     pub fn can_reconcile(&self, log: Option<&Log>) -> bool {
-        let may_be_called_off =
-            self.has_store && self.refill == Refill::Nothing && self.writer != Writer::Source;
-        self.bucket.has_copy() || (may_be_called_off && log.and_then(Log::unreturned_end).is_some())
+        self.bucket.has_copy() || (self.has_store && self.awaits_own_records(log))
+    }
+
+    /// Whether a sole replica has cut records for a download, which are not back yet.
+    pub(super) fn awaits_own_records(&self, log: Option<&Log>) -> bool {
+        let has_other_log = self.refill == Refill::Replicas || self.writer == Writer::Source;
+        !has_other_log && log.and_then(Log::unreturned_end).is_some()
+    }
+
+    /// Where a sole replica has to cut its damaged log, because its source only continues the end.
+    pub(super) fn recopy_offset(&self, log: Option<&Log>) -> Option<Offset> {
+        if self.refill == Refill::Replicas || self.writer != Writer::Source {
+            return None;
+        }
+        let log = log?;
+        log.damaged_from().filter(|from| *from < log.end_offset())
     }
 
     /// Whether the log may start before its first segment.

@@ -18,7 +18,7 @@ pub(super) struct RepairFlags {
 }
 
 impl RepairFlags {
-    /// For a log that was replaced as a whole.
+    /// For a log that was cut or replaced, and may have lost its corrupt segments with that.
     pub fn mark_replaced(&self) {
         self.is_overdue.store(false, Ordering::Relaxed);
         self.was_repaired.store(true, Ordering::Relaxed);

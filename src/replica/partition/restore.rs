@@ -99,7 +99,6 @@ impl Partition {
             let replaced = replace(state.cleanable_log()?);
             if replaced.is_ok() {
                 reached!("log replaced by a snapshot");
-                self.repair_flags.mark_replaced();
                 self.transition(state, Event::LogReplaced, wakeups);
                 // Otherwise a journal would take its next records for committed.
                 if let Some(watches) = self.journal_watches.get() {

@@ -157,14 +157,9 @@ impl Partition {
         })
     }
 
-    /// Whether a sole replica has cut records for a download, which are not back yet.
+    /// See [`super::LogPolicy::awaits_own_records`].
     pub(crate) fn awaits_own_records(&self) -> bool {
-        self.with_state(|state, _| {
-            let role = state.role();
-            !role.is_replicated()
-                && !role.partition.is_closed()
-                && state.log().and_then(Log::unreturned_end).is_some()
-        })
+        self.with_state(|state, _| state.policy(&self.config()).awaits_own_records(state.log()))
     }
 
     /// See [`super::LogPolicy::can_reconcile`].

@@ -23,6 +23,8 @@ pub(super) enum Event {
     BucketAhead,
     /// The log continues the bucket, whose records end at this offset.
     Reconciled(Offset),
+    /// The log has lost its end, or has skipped.
+    LogCut,
     LogCreated(Box<Log>),
     /// The log's directory is gone for good, so an empty log is wanted.
     LogGivenUp,
@@ -96,6 +98,11 @@ impl Partition {
                 state.slot.set_damaged_from(None);
                 state.set_high_watermark(state.high_watermark.max(bucket_end));
             }
+            Event::LogCut => {
+                self.repair_flags.mark_replaced();
+                state.lead_after_cut();
+                state.waiters.wake_all(wakeups);
+            }
             Event::LogCreated(log) => state.install_log(log),
             Event::LogGivenUp => {
                 let is_damaged = damaged_from.is_some() || self.config().bucket_mode().has_copy();
@@ -105,6 +112,7 @@ impl Partition {
             Event::Frozen => state.refill_slot(LogSlot::Frozen),
             Event::Thawed => state.refill_slot(LogSlot::Online),
             Event::LogReplaced => {
+                self.repair_flags.mark_replaced();
                 state.forget_log();
                 self.take_up(state, Duty::Follow, true, wakeups);
                 state.waiters.wake_all(wakeups);
@@ -126,11 +134,11 @@ impl Partition {
         let is_uncleanly_elected = role.is_elected
             && state.role.directory_id == LOST_DIRECTORY_ID
             && role.directory_id.is_nil();
-        // The next startup has a sole mirror copied again.
-        let awaits_source = role.partition.is_closed() && !state.role.is_replicated();
-        let is_last_replica = is_uncleanly_elected || !(role.is_replicated() || awaits_source);
+        let policy = LogPolicy::new(&self.config(), &role.partition);
+        let is_last_replica = is_uncleanly_elected || !role.is_replicated();
         if is_last_replica
-            && !LogPolicy::new(&self.config(), &role.partition).can_reconcile(state.log())
+            && !policy.can_reconcile(state.log())
+            && policy.recopy_offset(state.log()).is_none()
         {
             state.slot.set_damaged_from(None);
         }
@@ -166,9 +174,10 @@ impl Partition {
         let is_unclean =
             role.partition.is_recovering && (role.is_replicated() || old_role.is_replicated());
         let is_bucket_next = suspects_bucket || (is_new_leader && is_unclean);
+        let policy = state.policy(&self.config());
         let bucket = if is_new_leader && is_behind_restore(state.log(), role) {
             BucketLead::MaybeAhead
-        } else if !state.policy(&self.config()).can_reconcile(state.log()) {
+        } else if !policy.can_reconcile(state.log()) {
             BucketLead::NoBucket
         } else if is_bucket_next {
             BucketLead::MaybeAhead
@@ -177,11 +186,7 @@ impl Partition {
         };
         let is_last_resort =
             is_bucket_next && bucket == BucketLead::MaybeAhead && role.isr().len() == 1;
-        let has_hole = state
-            .log()
-            .is_some_and(|it| it.damaged_from().is_some_and(|from| from < it.end_offset()));
-        let awaits_source =
-            role.partition.is_closed() && bucket == BucketLead::NoBucket && has_hole;
+        let awaits_source = policy.recopy_offset(state.log()).is_some();
         let last_epoch = state.log().and_then(Log::last_epoch);
         Facts {
             is_elected: role.is_elected && !state.slot.is_final(),

@@ -11,7 +11,7 @@ use crate::partition::{
     TruncationProgress,
 };
 use ottla_base::common::Offset;
-use ottla_base::env::{Env, JobThread};
+use ottla_base::env::{Env, JobThread, PoolThread};
 use ottla_base::reached;
 use ottla_base::telemetry::Metrics;
 use ottla_storage::DiskError;
@@ -111,6 +111,18 @@ impl ReplicaFollower {
         let truncating =
             self.env.tasks.spawn_job(move |thread| follower.truncate_now(truncations, thread));
         truncating.await.unwrap_or(false)
+    }
+
+    /// Cuts the damaged sole mirrors among `partitions`, which no fetcher visits. Blocks on the disk.
+    pub(crate) fn cut_damaged_mirrors(&self, partitions: impl IntoIterator<Item = Arc<Partition>>) {
+        let mirrors = partitions.into_iter().filter(|it| it.has_mirror() && it.is_responsive());
+        let truncations = Vec::from_iter(mirrors.filter_map(|partition| {
+            let (position, offset) = partition.find_recopy()?;
+            Some(PendingTruncation { partition, position, truncation: Truncation::Refetch(offset) })
+        }));
+        if !truncations.is_empty() && !self.truncate_now(truncations, &PoolThread) {
+            tracing::error!("a damaged copy is not served until its disk has room to cut it");
+        }
     }
 
     /// Each round writes a directory's checkpoints once, however many of its logs need that.

@@ -14,6 +14,7 @@ use crate::log_dirs::{
 use crate::partition::{
     FlushScope, LogPolicy, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
 };
+use crate::replication::ReplicaFollower;
 use ottla_base::common::{BrokerId, TopicId, TopicPartition, lock};
 use ottla_base::env::{Clock, Env};
 use ottla_base::telemetry::Metrics;
@@ -38,6 +39,7 @@ pub struct ReplicaLifecycle {
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
     pub(crate) mover: Arc<ReplicaMover>,
+    pub(crate) follower: Arc<ReplicaFollower>,
     /// This lock is held during every change, even one that does not use the value.
     unclaimed: Mutex<UnclaimedLogs>,
     flushed_topics: Mutex<FlushedTopics>,
@@ -90,6 +92,7 @@ impl ReplicaLifecycle {
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
         log_dirs: &Arc<LogDirectories>,
+        follower: Arc<ReplicaFollower>,
         unclaimed: UnclaimedLogs,
     ) -> Self {
         Self {
@@ -100,6 +103,7 @@ impl ReplicaLifecycle {
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
             mover: Arc::new(ReplicaMover::new(env, topics, log_dirs)),
+            follower,
             unclaimed: Mutex::new(unclaimed),
             flushed_topics: Mutex::default(),
             has_new_defaults: AtomicBool::new(false),
@@ -165,6 +169,7 @@ impl ReplicaLifecycle {
         self.list_flushed_topics(delta, reconfigured);
         if is_startup {
             unclaimed.set_aside_unassigned(&self.log_dirs, &delta.after);
+            self.follower.cut_damaged_mirrors(self.topics.local_partitions());
         }
         let unclaimed_count = unclaimed.partition_count();
         if is_startup && unclaimed_count > 0 {

@@ -143,30 +143,6 @@ impl LogDir {
         Ok(())
     }
 
-    /// Like [`Self::write_checkpoints`] for one log, at a startup that has yet to claim the others.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn write_checkpoint_row(&self, row: &CheckpointRow) -> Result<(), DiskError> {
-        let _lock = self.lock_checkpoints();
-        let with_row = |(name, offset): (&'static str, Option<Offset>)| {
-            let cache = self.checkpoint_cache();
-            let mut offsets = checkpoint::decode_offsets(&cache.get(name)?.content).ok()?;
-            offsets.remove(&row.partition);
-            offsets.extend(offset.map(|offset| (row.partition.clone(), offset)));
-            Some((name, checkpoint::encode_offsets(&offsets)))
-        };
-        self.sync_deletions(std::slice::from_ref(row))?;
-        let columns = [
-            (RECOVERY_POINT_FILE, Some(row.recovery_point)),
-            (HIGH_WATERMARK_FILE, Some(row.high_watermark)),
-            (LOG_START_FILE, row.start_offset),
-        ];
-        self.replace_checkpoints(columns.into_iter().filter_map(with_row).collect())?;
-        row.location.note_checkpoint(row.lowering_count);
-        Ok(())
-    }
-
     /// Returns the checkpoint files that `rows` change, once it is safe to replace them.
     pub(crate) fn prepare_checkpoints(
         &self,

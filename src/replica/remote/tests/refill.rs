@@ -236,7 +236,7 @@ async fn a_crash_does_not_bring_back_from_the_backup_what_was_cut_from_a_mirror(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mirror_remembers_its_hole_until_a_startup_has_room_to_cut_it() {
+async fn a_mirror_remembers_its_hole_until_its_disk_has_room_to_cut_it() {
     let mut it = compacted().await;
     it.setup.records.push(config_record("t", "remote.log.copy.disable", Some("true")));
     let it = closed(it).await;
@@ -248,7 +248,7 @@ async fn a_mirror_remembers_its_hole_until_a_startup_has_room_to_cut_it() {
     let it = it.restart(damage).await;
     assert!(!it.node.partition(0).is_leading());
     disk.set_full(false);
-    let it = it.restart(|_| {}).await;
+    it.node.replicas.follower.cut_damaged_mirrors([it.node.partition(0)]);
     assert_eq!(it.node.partition(0).copy_position().unwrap().end.end_offset, 0);
 }
 
