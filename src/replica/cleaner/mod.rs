@@ -332,7 +332,7 @@ impl LogCleaner {
     }
 
     /// Takes a view of the segments and measures their cleanable range. Returns `None` if the log
-    /// is offline or is moving to another directory.
+    /// is offline, awaits a repair, or is moving to another directory.
     fn measure_log(
         &self,
         partition: &Partition,

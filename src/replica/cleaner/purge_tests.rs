@@ -197,6 +197,24 @@ async fn an_old_copy_that_still_counts_as_in_sync_is_replaced_once_it_has_left_t
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_segment_does_not_pass_for_a_gap_of_the_leaders_compaction() {
+    let node = start_empty(2, &[2, 3]);
+    for key in ["a", "b", "c"] {
+        replicate(&node, key, Some("v"));
+    }
+    node.replicas.lifecycle.close(7).unwrap();
+    node.env.files.remove_file("/a/t-0/00000000000000000001.log".as_ref()).unwrap();
+    let node = start(node.stop().await, &DIRS, 2, &[2, 3]);
+    let (partition, follower) = (node.partition(0), &node.replicas.follower);
+    let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
+    let batches = &record(5, "d", Some("v")).leader_epoch(LeaderEpoch(0)).build();
+    let reliance = Reliance::assumed(LEADER_RELIES_UNTIL);
+    let records = LeaderRecords { batches, high_watermark: 7, start_offset: 0, reliance };
+    assert!(!follower.append(&partition, position, &records));
+    assert_eq!(follower.next_step(&partition), FollowerStep::Repair { position, offset: 0 });
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     let copy_step = |node: &TestNode| {
         let partition = node.partition(0);

@@ -135,6 +135,38 @@ async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_whose_gap_awaits_its_repair_keeps_no_other_from_being_cleaned() {
+    let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact")];
+    let node = node_with_dirty_logs(&configs).await;
+    node.replicas.lifecycle.close(7).unwrap();
+    node.env.files.remove_file("/data/t-0/00000000000000000002.log".as_ref()).unwrap();
+    let mut node = TestNode::with_files(node.stop().await);
+    node.create_topic("t", 1, 2, &configs);
+    assert_eq!(node.partition(0).corrupt_segments(), [0]);
+    assert!(node.manual_cleaner().clean_filthiest(0));
+    assert_eq!(offsets(&node, 1), [9, 10, 11]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrupt_log_is_cleaned_again_once_it_has_been_cut() {
+    let mut node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
+    let path = std::path::Path::new("/data/t-1/00000000000000000008.log");
+    let mut bytes = node.env.files.read(path).unwrap();
+    bytes[700] ^= 1;
+    node.env.files.write(path, &bytes).unwrap();
+    let cleaner = node.manual_cleaner();
+    assert_eq!((0..4).filter(|_| cleaner.clean_filthiest(0)).count(), 1);
+
+    node.apply([partition_record(1, 1, 2, &[1, 2])]);
+    let (partition, follower) = (node.partition(1), &node.replicas.follower);
+    let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
+    let cut = PendingTruncation { partition, position, truncation: Truncation::Refetch(8) };
+    assert!(follower.truncate(vec![cut]).await);
+    flush(&node);
+    assert!(cleaner.clean_filthiest(0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
     let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };

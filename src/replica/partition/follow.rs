@@ -12,7 +12,8 @@ use super::Partition;
 use super::maintenance::FlushScope;
 use super::slot::LogSlot;
 use super::state::PartitionState;
-use super::waiters::{WaitCondition, WaiterRegistration};
+use super::transition::Event;
+use super::waiters::{PendingWakeups, WaitCondition, WaiterRegistration};
 use bytes::Bytes;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
@@ -168,8 +169,23 @@ impl Partition {
             reached!("damaged replica caught up", is_repaired);
             // What the repair has set aside stays until its replacement is durable.
             let due_flush = is_repaired.then_some(FlushScope::WholeLog).or(due_flush.flatten());
+            if result.as_ref().is_err_and(DiskError::is_corruption) {
+                self.give_up_segment_before_gaps(state, wakeups);
+            }
             result.map(|()| ReplicatedAppend { due_flush, is_repaired })
         })
+    }
+
+    /// A source that has been compacted cannot patch a log that has not, so that is fetched again.
+    #[cold]
+    fn give_up_segment_before_gaps(
+        &self,
+        state: &mut PartitionState,
+        wakeups: &mut PendingWakeups,
+    ) {
+        if let Some(offset) = state.log().and_then(Log::segment_to_repair_before_gaps) {
+            self.transition(state, Event::Damaged(offset), wakeups);
+        }
     }
 }
 

@@ -124,11 +124,14 @@ impl Partition {
         });
     }
 
-    /// A snapshot of the segments, and the last stable offset.
+    /// A snapshot of the segments, and the last stable offset. A log that no pass could change has
+    /// none, because each attempt would keep the repair and the other logs waiting.
     pub(crate) fn clean_view(&self) -> Option<(CleanView, Offset)> {
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
-            let log = state.cleanable_log()?;
+            let log = state
+                .cleanable_log()
+                .filter(|log| log.segment_to_repair_before_gaps().is_none())?;
             Some((log.clean_view(), last_stable_offset(log, high_watermark)))
         })
     }

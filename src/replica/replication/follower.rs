@@ -162,5 +162,9 @@ impl ReplicaFollower {
 
     fn handle_error(&self, partition: &Partition, error: &DiskError) {
         self.log_dirs.handle_dir_error(partition.dir_index(), error);
+        // The replica may count as damaged now.
+        if error.is_corruption() {
+            self.log_dirs.notify_placement_changed();
+        }
     }
 }

@@ -35,8 +35,7 @@ impl Log {
             cleaned.relied_on_until <= self.end_offset(),
             "a pass relies on records that are gone"
         );
-        // A gap that awaits its repair would pass for compaction's from now on.
-        if self.is_never_compacted() && !self.corrupt_segments().is_empty() {
+        if self.segment_to_repair_before_gaps().is_some() {
             return Ok(None);
         }
         // After a crash, a purge that is not on record would go unnoticed by old copies.

@@ -53,6 +53,16 @@ impl Log {
         }
     }
 
+    /// The first corrupt segment of a log without legitimate gaps, unless it is to be fetched again
+    /// anyway. Once the log has such a gap, what that segment lacks would pass for one too.
+    pub fn segment_to_repair_before_gaps(&self) -> Option<Offset> {
+        if !self.is_never_compacted() {
+            return None;
+        }
+        let first = self.corrupt_segments().first().copied();
+        first.filter(|base| self.damaged_from().is_none_or(|from| *base < from))
+    }
+
     /// Deals with first segments that the startup found removed. If other replicas may have them, an
     /// empty segment stands for them, so that the log start does not move here or on any follower.
     /// Returns its offset if no gap will show the loss. A sole replica begins with what it has.
