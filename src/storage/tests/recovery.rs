@@ -4,8 +4,8 @@ use crate::Reliance;
 use std::path::Path;
 
 use crate::testing::{
-    EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, fill, marker,
-    producer_batch, row, small_config,
+    EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, fill, marker, partition,
+    producer_batch, row, small_config, topic_id,
 };
 use crate::writing::log::Log;
 use crate::{LogConfig, LogDir};
@@ -509,6 +509,23 @@ fn a_new_log_that_has_only_skipped_keeps_its_topic_id_through_a_power_loss() {
         log.restart_at(25, NOW).unwrap();
         log.flush().unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
+        disk.sim.crash(seed);
+        assert_eq!(disk.reopen(None).1.end_offset(), 25);
+    }
+}
+
+#[test]
+fn the_copy_of_an_emptied_log_keeps_its_topic_id_through_a_power_loss() {
+    for seed in 0..8 {
+        let disk = TestDisk::new(LogConfig::default());
+        let dir = disk.open().unwrap();
+        let copy = dir.create_future(&partition(), topic_id(), disk.config.clone(), 25, NOW);
+        let mut copy = copy.unwrap();
+        copy.flush().unwrap();
+        copy.store_state().unwrap();
+        dir.promote_future(&partition(), &mut copy).unwrap();
+        dir.sync_entries().unwrap();
+        dir.write_checkpoints([row(&copy)]).unwrap();
         disk.sim.crash(seed);
         assert_eq!(disk.reopen(None).1.end_offset(), 25);
     }

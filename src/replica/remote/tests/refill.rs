@@ -11,6 +11,15 @@ use ottla_protocol::records::metadata::{
 use uuid::Uuid;
 
 impl TieredNode {
+    async fn aborted_producers_in_chunk(&self, offset: Offset) -> Vec<i64> {
+        let bucket = &self.node.replicas.reader.remote_storage().unwrap().bucket;
+        let folder = bucket.partition(self.node.partition(0).topic_id, 0);
+        let manifest = self.manifest().await;
+        let entry = folder.find_chunk(&manifest, offset, i64::MIN).await.unwrap().unwrap();
+        let chunk = folder.read(&manifest, &entry).await.unwrap();
+        chunk.aborted_txns.iter().map(|it| it.producer_id).collect()
+    }
+
     fn lose_chunk(&self, offset: Offset) {
         let has_offset = |bytes: &Bytes| bytes.starts_with(&offset.to_be_bytes());
         let count = self.keys("").len();
@@ -120,11 +129,7 @@ async fn a_transaction_stays_open_through_a_repair_and_the_bucket_learns_its_out
         assert_eq!(it.settle().await, [0, 0, 14]);
         it.end_txn(1, commit).await;
         assert_eq!(it.read(0).await, "bcdefghiatjkl\0");
-        let bucket = &it.node.replicas.reader.remote_storage().unwrap().bucket;
-        let folder = bucket.partition(it.node.partition(0).topic_id, 0);
-        let manifest = it.manifest().await;
-        let entry = folder.find_chunk(&manifest, 10, i64::MIN).await.unwrap().unwrap();
-        assert_eq!(folder.read(&manifest, &entry).await.unwrap().aborted_txns.is_empty(), commit);
+        assert_eq!(it.aborted_producers_in_chunk(10).await.is_empty(), commit);
     }
 }
 
@@ -380,4 +385,20 @@ async fn a_log_is_not_compacted_while_it_awaits_its_backup() {
     it.set_down(true);
     let it = it.restart(lose_segment(3)).await;
     assert!(!it.node.manual_cleaner().clean_filthiest(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_bucket_learns_of_an_abort_in_the_place_of_a_lost_commit() {
+    let it = setup("delete").start().await;
+    it.write("ab").await;
+    it.begin_txn(1).await;
+    it.begin_txn(2).await;
+    it.commit_txn(1).await;
+    it.settle().await;
+    let it = it.restart(shorten_segment(3, 1100)).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 0, 4], 0..3));
+    it.abort_txn(1).await;
+    it.abort_txn(2).await;
+    it.settle().await;
+    assert_eq!(it.aborted_producers_in_chunk(2).await, [1]);
 }
