@@ -28,6 +28,8 @@ pub struct ControlModel {
     pub snapshots: BTreeMap<&'static str, Contents>,
     /// The id that clients have last seen for each name. Only their own deletion frees them of it.
     pub ids: BTreeMap<&'static str, Uuid>,
+    /// A fault has taken records of the group while these topics were gone, perhaps the deletion of their offsets.
+    doubtful_offsets: BTreeSet<&'static str>,
     /// The last epoch that clients have seen, and whether there has been a restore since.
     epochs: BTreeMap<(Uuid, i32), (LeaderEpoch, bool)>,
 }
@@ -57,6 +59,9 @@ impl ControlModel {
         let topics = image.topics().iter().filter(|topic| TOPICS.contains(&&*topic.name));
         let names = Vec::from_iter(topics.map(|topic| &*topic.name));
         assert_eq!(names, Vec::from_iter(self.live.keys().copied()));
+        if cluster.observer().records.has_coordinator_lost(GROUP_TOPIC, GROUP) {
+            self.doubtful_offsets.extend(TOPICS.iter().filter(|it| !self.live.contains_key(*it)));
+        }
         for (name, expected) in &mut self.live {
             let topic = image.topic(name).expect("a topic");
             assert_eq!(*self.ids.entry(name).or_insert(topic.id.0), topic.id.0, "the id of {name}");
@@ -78,7 +83,9 @@ impl ControlModel {
                     expected.partitions[index] = found.partitions[index].clone();
                 }
             }
-            if records.has_coordinator_lost(GROUP_TOPIC, GROUP) {
+            if self.doubtful_offsets.remove(name)
+                || records.has_coordinator_lost(GROUP_TOPIC, GROUP)
+            {
                 expected.committed = found.committed;
             }
             assert_eq!(found, *expected, "topic {name}");

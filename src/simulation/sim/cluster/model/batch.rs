@@ -9,7 +9,7 @@ use crate::sim::model::RecordValue;
 use ottla_base::common::Offset;
 use ottla_base::env::SimFiles;
 use ottla_protocol::batch::{BatchHeader, EndTxnMarker, Record, batches, compute_crc, records};
-use ottla_storage::Log;
+use ottla_storage::{Log, SegmentInfo};
 
 #[derive(Clone)]
 pub struct Batch {
@@ -101,6 +101,18 @@ pub fn read_log(disk: &SimFiles, log: &Log, offsets: Range<Offset>) -> Vec<Batch
         found.extend(batches.into_iter().filter(|it| overlaps(it.offsets())));
     }
     found
+}
+
+/// Whether a reader of the log gets an error at its flaws, instead of passing over them.
+pub fn has_visible_corruption(disk: &SimFiles, log: &Log) -> bool {
+    let state_path = log.dir_path().join("partition.metadata");
+    let forbids_gaps = |state: &[u8]| String::from_utf8_lossy(state).contains("compacted: never");
+    let has_bad_bytes = |segment: &SegmentInfo| {
+        let mut batches = read_log(disk, log, segment.base_offset..segment.next_base_offset);
+        batches.retain(Batch::is_intact);
+        batches.iter().map(|it| it.bytes.len() as u64).sum::<u64>() < segment.size_bytes
+    };
+    disk.peek(&state_path, forbids_gaps) == Some(true) || log.segments().iter().any(has_bad_bytes)
 }
 
 /// Like [`read_log`], for the log in a directory such as `t-0`, which need not be open.

@@ -1,11 +1,12 @@
 //! What a leader's log adds to the history, and what a new leader's takes from it.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::super::topology::NodeId;
 use super::batch::{Batch, read_log};
 use super::excuses::Cause;
-use super::history::{Entry, ExcusedKeys};
+use super::history::{Entry, ExcusedKeys, Outcome};
 use super::partition::PartitionModel;
 use super::replica::Sighting;
 use ottla_base::common::Offset;
@@ -73,6 +74,21 @@ impl PartitionModel {
         }
         batches.retain(|it| it.offsets().end <= high_watermark);
         batches.into_iter().for_each(|it| self.commit(it));
+    }
+
+    /// As in Kafka, a restarted replica takes each marker of its log for replicated. The coordinator
+    /// has stored the outcome before it sent that, so only the time is wrong.
+    pub(super) fn learn_early_commits(&mut self, seen: &Sighting<'_>) {
+        let mut first_markers = BTreeMap::new();
+        for batch in seen.read(self.history.end()..Offset::MAX).iter().filter(|it| it.is_intact()) {
+            if let Some(marker) = batch.marker() {
+                first_markers.entry(batch.header.producer_id).or_insert(marker.commit);
+            }
+        }
+        let is_committed =
+            |it: &&Entry| first_markers.get(&it.batch.header.producer_id) == Some(&true);
+        let open = self.history.entries().iter().filter(|it| it.outcome == Outcome::Open);
+        self.early_commits.extend(open.filter(is_committed).map(|it| it.batch.header.crc));
     }
 
     /// A sole replica keeps the records behind those that it has lost, if it cannot tell the loss from

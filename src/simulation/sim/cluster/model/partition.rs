@@ -11,7 +11,7 @@ use super::super::topology::NodeId;
 use super::batch::Batch;
 use super::bucket::BucketCopy;
 use super::excuses::{Cause, Loss};
-use super::history::{ExcusedKeys, Flaw, History};
+use super::history::{ExcusedKeys, Flaw, History, Outcome};
 use super::replica::ReplicaModel;
 use crate::sim::model::RecordValue;
 use crate::sim::txns::{READ_COMMITTED, visit_committed};
@@ -44,6 +44,8 @@ pub struct PartitionModel {
     pub(super) holes: Vec<Range<Offset>>,
     /// What `start_max` was when each batch was committed.
     pub(super) start_at_commit: BTreeMap<Offset, Offset>,
+    /// The CRCs of the batches whose commit marker a replica has found above its high watermark at a restart.
+    pub(super) early_commits: BTreeSet<u32>,
     /// The batches that such a cut has taken, or has left without their marker.
     pub torn_batches: BTreeSet<RecordValue>,
     /// Since the partition was last whole, something may have changed its ISR.
@@ -269,8 +271,10 @@ impl PartitionModel {
             batches.iter().flat_map(Batch::records).map(|it| it.offset).filter(|it| *it >= from)
         {
             let entry = self.history.at(offset).expect("compared");
+            let is_early = entry.outcome == Outcome::Open
+                && self.early_commits.contains(&entry.batch.header.crc);
             assert!(
-                entry.is_visible_below(Offset::MAX) == delivered.contains(&offset),
+                (entry.is_visible_below(Offset::MAX) || is_early) == delivered.contains(&offset),
                 "a read_committed fetch at {from} mistakes offset {offset}, which is {:?}\n{self}",
                 entry.outcome
             );

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use super::super::findings::report;
 use super::super::topology::NodeId;
-use super::batch::{Batch, read_log};
+use super::batch::{Batch, has_visible_corruption, read_log};
 use super::excuses::{Cause, Damage};
 use super::history::{ExcusedKeys, Flaw};
 use super::partition::PartitionModel;
@@ -136,6 +136,9 @@ impl PartitionModel {
         if now.is_leader {
             self.check_leader(seen, has_only_grown);
         }
+        if before.is_none() {
+            self.learn_early_commits(seen);
+        }
         self.check_start(seen);
         self.check_end(seen, before.map_or(0, |it| it.start_offset));
         let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
@@ -211,7 +214,8 @@ impl PartitionModel {
         let is_sole = self.registration.replicas.len() == 1;
         // Damage from the end on is about a torn write.
         let lacks_start = log.damaged_from().is_some_and(|from| from < log.end_offset());
-        let is_marked = lacks_start && is_sole && is_whole && first.base_offset > 0;
+        let has_deleted = first.base_offset > 0 && !self.is_in_hole(first.base_offset - 1);
+        let is_marked = lacks_start && is_sole && is_whole && has_deleted;
         let disk = if replica.has_had_full_disk { "full" } else { "sound" };
         assert!(
             !has_stand_in && !is_marked,
@@ -397,11 +401,16 @@ impl PartitionModel {
         let awaits_repair = replica.damage.as_ref().is_some_and(|it| it.cause == Cause::FileDamage);
         let has_whole_peer =
             self.registration.isr.iter().any(|id| self.damages().all(|it| it.0 != id.0));
+        let can_be_repaired = || {
+            self.permitted_loss().is_none()
+                || has_whole_peer
+                || has_visible_corruption(seen.disk, seen.log)
+        };
         if awaits_repair
             && (is_unreadable
                 || !self.has_whole_tail(seen)
                 || now.start_offset > self.start_max
-                || !flaws.is_empty() && (self.permitted_loss().is_none() || has_whole_peer))
+                || !flaws.is_empty() && can_be_repaired())
         {
             return self.check_batches(seen, 0);
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::super::client::ClusterClient;
 use super::super::findings::report;
 use super::super::hosts::SimCluster;
 use super::super::model::PartitionKey;
@@ -12,7 +13,7 @@ use super::faults::Fault;
 use super::plan::Feature;
 use super::run::Run;
 use ottla_base::common::BrokerId;
-use ottla_base::env::LinkState;
+use ottla_base::env::{Instant, LinkState};
 
 /// How long a failover may take in a slow world.
 const SLOW_RECOVERY_TIME: Duration = Duration::from_secs(60);
@@ -27,6 +28,26 @@ enum Slowness {
     RoundTrips(Duration),
 }
 
+/// Also holds if the client's brokers have too few replicas of the partition.
+async fn is_writable_by(mut client: ClusterClient, key: PartitionKey, deadline: Instant) -> bool {
+    let can_serve = |client: &ClusterClient| {
+        let partition = &client.observer.lock().records[key];
+        let registration = &partition.registration;
+        let stays = |id: &&BrokerId| {
+            client.brokers.contains(&id.0) && !registration.adding_replicas.contains(id)
+        };
+        registration.replicas.iter().filter(stays).count() >= partition.min_isr()
+    };
+    while can_serve(&client)
+        && topics::write_values(&mut client, key.topic_id, key.index).await.is_none()
+    {
+        if client.env.clock.now() > deadline {
+            return false;
+        }
+    }
+    true
+}
+
 impl Run<'_> {
     /// A node without which the quorum has a majority.
     pub fn pick_spare(&self, mut nodes: Vec<NodeId>) -> Option<NodeId> {
@@ -38,31 +59,20 @@ impl Run<'_> {
     pub async fn find_refusal(&self, absent: &[NodeId], limit: Duration) -> Option<String> {
         let cluster = &*self.cluster;
         let deadline = cluster.clock.deadline_in(limit);
-        let is_present = |node: &NodeId| !absent.contains(node);
         if !cluster.holds_within(limit, |it| it.observer().active_controller().is_some()).await {
             return Some(format!("no controller is active after {limit:?}"));
         }
-        let mut client = cluster.client();
-        client.brokers.retain(is_present);
-        client.request_timeout = limit / 6;
-        for key in self.keys() {
-            let can_serve = || {
+        // Each partition has the whole time, so each gets a producer of its own.
+        let probes = Vec::from_iter(self.keys().into_iter().map(|key| {
+            let mut client = cluster.client();
+            client.brokers.retain(|node| !absent.contains(node));
+            client.request_timeout = limit / 6;
+            (key, cluster.client_env.tasks.spawn_data(is_writable_by(client, key, deadline)))
+        }));
+        for (key, probe) in probes {
+            if !probe.await.expect("finished") {
                 let partition = &cluster.observer().records[key];
-                let registration = &partition.registration;
-                let stays = |id: &&BrokerId| {
-                    is_present(&id.0) && !registration.adding_replicas.contains(id)
-                };
-                registration.replicas.iter().filter(stays).count() >= partition.min_isr()
-            };
-            while can_serve()
-                && topics::write_values(&mut client, key.topic_id, key.index).await.is_none()
-            {
-                if cluster.clock.now() > deadline {
-                    return Some(format!(
-                        "a partition takes no writes after {limit:?}\n{}",
-                        cluster.observer().records[key]
-                    ));
-                }
+                return Some(format!("a partition takes no writes after {limit:?}\n{partition}"));
             }
         }
         None

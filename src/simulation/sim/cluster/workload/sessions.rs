@@ -8,7 +8,9 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use uuid::Uuid;
 
 use super::super::client::ClusterClient;
+use super::super::model::PartitionKey;
 use super::super::topics::fetch_request;
+use super::super::topology::NodeId;
 use ottla_base::common::Offset;
 
 type Positions = BTreeMap<(Uuid, i32), Offset>;
@@ -45,8 +47,10 @@ async fn run_session(client: &mut ClusterClient) -> Option<()> {
         session_id = Some(response.session_id).filter(|id| *id != 0)?;
         let news = BTreeMap::from_iter(partitions_of(response));
         for (key, data) in partitions_of(probe) {
+            let partition = PartitionKey { topic_id: key.0, index: key.1 };
+            let is_missed = has_records(&data) && !news.contains_key(&key);
             assert!(
-                !has_records(&data) || news.contains_key(&key),
+                !is_missed || is_evicted(client, broker, partition, positions[&key]),
                 "a session at broker {broker} has missed records of {key:?}"
             );
         }
@@ -62,6 +66,14 @@ async fn run_session(client: &mut ClusterClient) -> Option<()> {
         client.think().await.then_some(())?;
     }
     Some(())
+}
+
+/// A fetch does not wait for a download if it has other records, or beyond its time.
+fn is_evicted(client: &ClusterClient, broker: NodeId, key: PartitionKey, offset: Offset) -> bool {
+    let replica = client.observer.lock().records.replica(broker, key);
+    let evicted =
+        replica.and_then(|it| it.peek_log(|log| log.start_offset()..log.local_start_offset()));
+    evicted.is_some_and(|offsets| offsets.contains(&offset))
 }
 
 fn request(positions: &Positions, isolation_level: i8) -> FetchRequest {
