@@ -189,11 +189,11 @@ impl Housekeeper {
         let dir = self.log_dirs.opened()[dir_index].storage();
         for partition in self.topics.partitions_in(dir_index) {
             self.lifecycle.finish_opening(&partition);
-            let (cuts, result) = partition.tidy_up(dir, now_ms);
+            let (cuts, result) = partition.tidy_up(now_ms);
             if !cuts.is_empty() {
                 self.log_dirs.schedule_removal(dir_index, 0, DeletedFiles::Segments(cuts));
             }
-            if let Err(error) = result {
+            if let Err(error) = result.and_then(|()| partition.collect_cuts(dir)) {
                 self.log_dirs.handle_dir_error(dir_index, &error);
             }
         }

@@ -75,5 +75,4 @@ pub use writing::flush::{FlushPlan, run_flush_plans};
 pub use writing::local_base::LocalBase;
 pub use writing::log::{Log, LogAppendInfo, LogConfig};
 pub use writing::producer_state::{ProducerEntry, VerificationEntry};
-pub use writing::set_aside::CommittedCuts;
 pub use writing::truncation::{DeletedSegments, SegmentInfo};

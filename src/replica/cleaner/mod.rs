@@ -29,7 +29,7 @@ use ottla_base::common::{TopicId, TopicPartition, lock, millis};
 use ottla_base::env::{Env, Instant, JobThread};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_config::CleanerKeys;
-use ottla_storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError};
+use ottla_storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError, Log};
 
 /// Limits a warning that every pass could repeat to one line per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
@@ -61,6 +61,8 @@ struct CleanerState {
     workers: BTreeMap<usize, CleanerWorker>,
     last_run: Instant,
     max_dirty_ratio: f64,
+    /// The logs that the last round has passed over for their corrupt segments.
+    awaiting_repair: Vec<TopicPartition>,
 }
 
 #[derive(Default)]
@@ -255,6 +257,7 @@ impl LogCleaner {
         let mut best = None::<LogToClean>;
         let mut max_dirty = 0_f64;
         let mut overdue_ms = 0;
+        let mut awaiting_repair = Vec::new();
         for partition in self.topics.local_partitions() {
             let config = partition.config();
             let is_offline = self.log_dirs.is_offline(partition.dir_index());
@@ -265,6 +268,11 @@ impl LogCleaner {
                 || !partition.is_responsive()
                 || self.is_fresh(&partition)
             {
+                continue;
+            }
+            // No pass could swap a segment in, and each would keep the repair and the other logs waiting.
+            if matches!(partition.with_log(Log::segment_to_repair_before_gaps), Ok(Some(_))) {
+                awaiting_repair.push(partition.name());
                 continue;
             }
             // Without its leader's time, a follower does only what depends on no clock.
@@ -287,6 +295,7 @@ impl LogCleaner {
         let mut state = self.state();
         state.last_run = self.env.clock.now();
         state.max_dirty_ratio = max_dirty;
+        state.awaiting_repair = awaiting_repair;
         let selected = LogToClean { overdue_ms, ..best? };
         if !state.in_progress.insert(selected.partition.name()) {
             return None;
@@ -332,7 +341,7 @@ impl LogCleaner {
     }
 
     /// Takes a view of the segments and measures their cleanable range. Returns `None` if the log
-    /// is offline, awaits a repair, or is moving to another directory.
+    /// is offline or is moving to another directory.
     fn measure_log(
         &self,
         partition: &Partition,
@@ -398,7 +407,7 @@ impl LogCleaner {
             let thread_count = if settings.enable { i64::from(settings.threads) } else { 0 };
             let running = workers().filter(|worker| worker.is_running).count() as i64;
             metrics.cleaner_dead_threads.set((thread_count - running).max(0));
-            state.uncleanable.keys().cloned().collect()
+            state.uncleanable.keys().chain(&state.awaiting_repair).cloned().collect()
         };
         let now_ms = env.clock.wall_ms();
         for (dir_index, dir) in self.log_dirs.opened().iter().enumerate() {

@@ -210,6 +210,11 @@ async fn a_removed_segment_does_not_pass_for_a_gap_of_the_leaders_compaction() {
     let batches = &record(5, "d", Some("v")).leader_epoch(LeaderEpoch(0)).build();
     let reliance = Reliance::assumed(LEADER_RELIES_UNTIL);
     let records = LeaderRecords { batches, high_watermark: 7, start_offset: 0, reliance };
+    let mut flipped = batches.to_vec();
+    *flipped.last_mut().unwrap() ^= 1;
+    let flipped = LeaderRecords { batches: &flipped.into(), ..records };
+    assert!(!follower.append(&partition, position, &flipped));
+    assert!(matches!(follower.next_step(&partition), FollowerStep::Fetch { .. }));
     assert!(!follower.append(&partition, position, &records));
     assert_eq!(follower.next_step(&partition), FollowerStep::Repair { position, offset: 0 });
 }

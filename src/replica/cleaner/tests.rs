@@ -143,8 +143,11 @@ async fn a_log_whose_gap_awaits_its_repair_keeps_no_other_from_being_cleaned() {
     let mut node = TestNode::with_files(node.stop().await);
     node.create_topic("t", 1, 2, &configs);
     assert_eq!(node.partition(0).corrupt_segments(), [0]);
-    assert!(node.manual_cleaner().clean_filthiest(0));
+    let cleaner = node.manual_cleaner();
+    assert!(cleaner.clean_filthiest(0));
     assert_eq!(offsets(&node, 1), [9, 10, 11]);
+    let count = "uncleanable_partitions_count{logDirectory=\"/data\"} 1\n";
+    assert!(node.metrics.render().contains(count));
 }
 
 #[tokio::test(start_paused = true)]

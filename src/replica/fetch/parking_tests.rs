@@ -240,9 +240,8 @@ async fn the_tickets_of_forgotten_partitions_do_not_pile_up() {
 async fn housekeeping_drops_the_tickets_of_closed_sessions_only() {
     let (node, _) = parked_consumer().await;
     let partition = node.partition(7);
-    let dir = node.replicas.log_dirs.opened()[0].storage();
     for count in [1, 0] {
-        partition.tidy_up(dir, 0).1.unwrap();
+        partition.tidy_up(0).1.unwrap();
         assert_eq!(partition.ticket_count(), count);
         node.replicas.fetch_sessions.drop_consumer_sessions();
     }

@@ -13,7 +13,7 @@ use super::maintenance::FlushScope;
 use super::slot::LogSlot;
 use super::state::PartitionState;
 use super::transition::Event;
-use super::waiters::{PendingWakeups, WaitCondition, WaiterRegistration};
+use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
@@ -136,7 +136,6 @@ impl Partition {
         let config = self.config();
         self.with_disk(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
-            let damaged_from = state.damaged_from();
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
             // A full disk must not keep the log start from moving, which is what frees space.
             let reserved =
@@ -161,7 +160,7 @@ impl Partition {
             let count = i32::try_from(end_offset - position.end_offset).unwrap_or(i32::MAX);
             let due_flush = (count > 0)
                 .then(|| state.record_append(count, records.batches.len(), has_rolled, &config));
-            let was_damaged = damaged_from.is_some_and(|from| from >= position.end_offset);
+            let was_damaged = state.damaged_from().is_some_and(|from| from >= position.end_offset);
             let is_repaired = was_damaged && result.is_ok() && end_offset >= records.high_watermark;
             if was_damaged {
                 state.set_damaged_from((!is_repaired).then_some(end_offset));
@@ -169,23 +168,11 @@ impl Partition {
             reached!("damaged replica caught up", is_repaired);
             // What the repair has set aside stays until its replacement is durable.
             let due_flush = is_repaired.then_some(FlushScope::WholeLog).or(due_flush.flatten());
-            if result.as_ref().is_err_and(DiskError::is_corruption) {
-                self.give_up_segment_before_gaps(state, wakeups);
+            if let (Err(_), Some(offset)) = (&result, state.damaged_from()) {
+                self.transition(state, Event::Damaged(offset), wakeups);
             }
             result.map(|()| ReplicatedAppend { due_flush, is_repaired })
         })
-    }
-
-    /// A source that has been compacted cannot patch a log that has not, so that is fetched again.
-    #[cold]
-    fn give_up_segment_before_gaps(
-        &self,
-        state: &mut PartitionState,
-        wakeups: &mut PendingWakeups,
-    ) {
-        if let Some(offset) = state.log().and_then(Log::segment_to_repair_before_gaps) {
-            self.transition(state, Event::Damaged(offset), wakeups);
-        }
     }
 }
 

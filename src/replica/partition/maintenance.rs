@@ -14,8 +14,7 @@ use crate::replication::BrokerClocks;
 use ottla_base::common::{Offset, millis};
 use ottla_base::env::Instant;
 use ottla_storage::{
-    CheckpointRow, CleanView, CleanedSegment, CommittedCuts, DeletedSegments, DiskError, FlushPlan,
-    Log, LogDir,
+    CheckpointRow, CleanView, CleanedSegment, DeletedSegments, DiskError, FlushPlan, Log, LogDir,
 };
 
 /// How much of a log to flush. A greater scope includes a lesser one.
@@ -124,14 +123,11 @@ impl Partition {
         });
     }
 
-    /// A snapshot of the segments, and the last stable offset. A log that no pass could change has
-    /// none, because each attempt would keep the repair and the other logs waiting.
+    /// A snapshot of the segments, and the last stable offset.
     pub(crate) fn clean_view(&self) -> Option<(CleanView, Offset)> {
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
-            let log = state
-                .cleanable_log()
-                .filter(|log| log.segment_to_repair_before_gaps().is_none())?;
+            let log = state.cleanable_log()?;
             Some((log.clean_view(), last_stable_offset(log, high_watermark)))
         })
     }
@@ -182,31 +178,33 @@ impl Partition {
         self.with_disk(|state, _| state.log_mut().map_or(Ok(()), Log::store_state))
     }
 
-    /// Stores the log's state, and moves its committed cuts to their folder. Returns the other cuts
-    /// that are back or have expired, whose files the caller removes.
-    pub(crate) fn tidy_up(
-        &self,
-        dir: &LogDir,
-        now_ms: i64,
-    ) -> (DeletedSegments, Result<(), DiskError>) {
-        let mut obsolete = DeletedSegments::default();
-        let committed = self.with_state(|state, _| {
+    /// Stores the log's state. Returns the cuts that are back or have expired, whose files the caller removes.
+    pub(crate) fn tidy_up(&self, now_ms: i64) -> (DeletedSegments, Result<(), DiskError>) {
+        self.with_state(|state, _| {
             if let Some(tickets) = &mut state.tickets {
                 tickets.drop_ownerless();
             }
-            let Some(log) = state.log_mut() else { return Ok(None) };
-            obsolete = log.take_obsolete_cuts(now_ms);
-            let _call = (!log.is_state_stored()).then(|| dir.disk().begin_long_call());
-            log.store_state()?;
-            // The log may have moved, and then belongs to another directory's round.
-            Ok(log.committed_cuts().filter(|_| Arc::ptr_eq(self.disk(), dir.disk())))
+            let Some(log) = state.log_mut() else { return (DeletedSegments::default(), Ok(())) };
+            let _call = (!log.is_state_stored()).then(|| self.disk().begin_long_call());
+            let result = log.store_state();
+            (log.take_obsolete_cuts(now_ms), result)
+        })
+    }
+
+    /// Moves the log's committed cuts to their folder in `dir`. Their syncs hold up no request.
+    pub(crate) fn collect_cuts(&self, dir: &LogDir) -> Result<(), DiskError> {
+        let cuts = self.with_state(|state, _| {
+            let has_moved = !Arc::ptr_eq(self.disk(), dir.disk());
+            if has_moved { None } else { state.log()?.committed_cuts() }
         });
-        let collect = |cuts: CommittedCuts| {
-            dir.collect_cuts(&cuts)?;
-            self.with_state(|state, _| state.log_mut().map(|log| log.forget_cuts(&cuts)));
-            Ok(())
-        };
-        (obsolete, committed.and_then(|cuts| cuts.map_or(Ok(()), collect)))
+        let Some(cuts) = cuts else { return Ok(()) };
+        dir.collect_cuts(&cuts)?;
+        self.with_state(|state, _| {
+            if let Some(log) = state.log_mut() {
+                log.forget_cuts(&cuts);
+            }
+        });
+        Ok(())
     }
 
     /// The time by which records expire here: `now_ms` on a leader, and its leader's on a follower.

@@ -12,6 +12,7 @@ use super::append::{PendingAck, RequiredAcks};
 use super::follow::{FetchPosition, fetch_position, log_at};
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
+use super::transition::Event;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
@@ -181,6 +182,10 @@ impl Partition {
             let reliance = Reliance::assumed(source_end.unwrap_or(0));
             let error = log.append_mirrored(batches, position.leader_epoch, reliance, now_ms).err();
             let (end_offset, has_rolled) = (log.end_offset(), log.active_base_offset() != segment);
+            if let Some(offset) = log.damaged_from() {
+                self.transition(state, Event::Damaged(offset), wakeups);
+                return Ok(MirroredAppend { error, ..MirroredAppend::default() });
+            }
             let count = (end_offset - position.end_offset).clamp(0, i32::MAX.into()) as i32;
             let due_flush = state.record_append(count, batches.len(), has_rolled, &config);
             // The first batch may have moved the log's start.

@@ -45,6 +45,8 @@ impl ReplicaWriter {
         }
         if let Some(error) = appended.error {
             self.log_dirs.take_offline_if_failed(partition.dir_index(), &error);
+            // The replica may count as damaged now.
+            self.log_dirs.notify_placement_changed();
             return Err(ReplicaError::from_storage_error(error));
         }
         acks.pending.extend(appended.pending_ack.map(|ack| (index, ack)));

@@ -417,7 +417,7 @@ async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
     for (batch, is_kept) in batches.into_iter().zip([true, false]) {
         replicate(&node, position(&node), &[batch], 2);
         node.run_flusher();
-        let (cuts, _) = node.partition(0).tidy_up(node.replicas.log_dirs.opened()[0].storage(), 0);
+        let (cuts, _) = node.partition(0).tidy_up(0);
         assert_eq!(cuts.is_empty(), is_kept);
     }
 }

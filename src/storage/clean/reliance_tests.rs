@@ -2,8 +2,8 @@
 
 use super::tests::{TestHooks, bounds, config, limits, plain_batch, producer_batch, run_pass};
 use super::*;
-use crate::testing::{EPOCH, NOW, TestDisk, append, marker};
-use crate::{Log, LogDir};
+use crate::testing::{EPOCH, NOW, TestDisk, append, fill, marker, row};
+use crate::{Log, LogConfig, LogDir, RepairStep};
 use ottla_base::common::LeaderEpoch;
 
 /// The sealed records 0 and 1 have the same key. Three more follow in the active segment.
@@ -104,4 +104,40 @@ fn a_copy_of_a_topic_that_is_no_longer_compacted_relies_on_nothing() {
     let batches = log.read(1, 2, usize::MAX, true).unwrap().read().unwrap();
     copy.append_replicated(&batches, EPOCH, Reliance::assumed(9), NOW).unwrap();
     assert_eq!(copy.reliance(), Reliance::NONE);
+}
+
+/// The other replica has compacted away the record that has gone bad here.
+#[test]
+fn a_gap_that_a_repair_has_left_at_a_segments_end_outlasts_a_kill() {
+    let disk = TestDisk::new(LogConfig { compacted: true, ..LogConfig::default() });
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 1);
+    log.flush().unwrap();
+    log.allow_gaps(Reliance::assumed(1)).unwrap();
+    fill(&mut log, 2);
+    log.roll(NOW).unwrap();
+    fill(&mut log, 3);
+    dir.write_checkpoints([row(&log)]).unwrap();
+    let offered = log.read(3, 6, usize::MAX, true).unwrap().read().unwrap();
+    let path = disk.path.join(format!("orders-0/{:020}.log", 0));
+    let mut bytes = disk.files.read(&path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    disk.files.write(&path, &bytes).unwrap();
+
+    let mut check = log.check_segment(0).unwrap();
+    check.step(u32::MAX).unwrap();
+    let mut repair = log.begin_repair(&check, NOW).unwrap().unwrap();
+    loop {
+        match repair.advance().unwrap() {
+            RepairStep::Advance => {}
+            RepairStep::Fetch(_) => _ = repair.offer(&offered, 6).unwrap(),
+            RepairStep::Swap => break,
+        }
+    }
+    log.swap_in_repaired(&repair, NOW).unwrap().unwrap().remove().unwrap();
+    drop((repair, check, dir, log));
+    disk.sim.kill();
+    let (_dir, log) = disk.reopen(None);
+    assert_eq!((log.end_offset(), log.reliance().until), (6, 6));
 }

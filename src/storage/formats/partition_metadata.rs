@@ -217,9 +217,10 @@ pub(crate) fn complete_new_file(bytes: &[u8]) -> Option<Vec<u8>> {
     let (head, rest) = bytes.split_at_checked(FILE_BYTES - NEW_LOG_LINE.len())?;
     let written = rest.split(|byte| *byte == 0).next()?;
     // Kafka's file, and that of the first formats, ends with the topic id.
-    let is_torn = (1..=NEW_LOG_LINE.len()).contains(&rest.len())
+    let is_torn = !rest.is_empty()
         && written.len() < NEW_LOG_LINE.len()
-        && NEW_LOG_LINE.as_bytes().starts_with(written);
+        && NEW_LOG_LINE.as_bytes().starts_with(written)
+        && rest[written.len()..].iter().all(|byte| *byte == 0);
     is_torn.then(|| [head, NEW_LOG_LINE.as_bytes()].concat())
 }
 

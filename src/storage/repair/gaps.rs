@@ -53,14 +53,25 @@ impl Log {
         }
     }
 
-    /// The first corrupt segment of a log without legitimate gaps, unless it is to be fetched again
-    /// anyway. Once the log has such a gap, what that segment lacks would pass for one too.
+    /// The first corrupt segment of a log without legitimate gaps. Once the log has such a gap, what
+    /// that segment lacks would pass for one too.
     pub fn segment_to_repair_before_gaps(&self) -> Option<Offset> {
-        if !self.is_never_compacted() {
-            return None;
+        if self.is_never_compacted() { self.corrupt_segments().first().copied() } else { None }
+    }
+
+    /// Call this before a copied gap is appended. A source that has gaps cannot patch a log that has none.
+    ///
+    /// # Errors
+    /// Corruption if the log has to be fetched again from an earlier segment. It is then marked as damaged.
+    pub(crate) fn check_before_gap(&mut self) -> Result<(), DiskError> {
+        let Some(offset) = self.segment_to_repair_before_gaps() else { return Ok(()) };
+        if self.damaged_from().is_some_and(|from| from <= offset) {
+            return Ok(());
         }
-        let first = self.corrupt_segments().first().copied();
-        first.filter(|base| self.damaged_from().is_none_or(|from| *base < from))
+        self.set_damaged_from(Some(offset));
+        let reason =
+            format!("the segment {offset} is corrupt, and its source has been compacted since");
+        Err(DiskError::corrupt(&self.location().dir(), reason))
     }
 
     /// Deals with first segments that the startup found removed. If other replicas may have them, an

@@ -71,6 +71,8 @@ pub struct SegmentRepair {
     producers: ProducerTable,
     /// By the offset of the marker.
     aborted_txns: BTreeMap<Offset, AbortedTxn>,
+    /// The sources' compaction has relied on no record from here on.
+    committed_until: Offset,
     /// Whole segments are missing after `source`, and the rest does not fit into `copy`.
     is_full: bool,
 }
@@ -107,6 +109,7 @@ impl Log {
             end_offset: source.base_offset(),
             producers: read_producers_at_base(&source.file)?,
             aborted_txns: BTreeMap::new(),
+            committed_until: 0,
             is_full: false,
             copy: CleanedSegment::create(&self.clean_view(), std::slice::from_ref(source), now_ms)?,
         }))
@@ -124,6 +127,11 @@ impl Log {
         repair: &SegmentRepair,
         now_ms: i64,
     ) -> Result<Option<DeletedSegments>, DiskError> {
+        // The source had compacted the range further than this log.
+        let has_shrunk = repair.copy.size_bytes() < repair.source.size_bytes;
+        if repair.gap_meaning == GapMeaning::Compaction && has_shrunk {
+            self.allow_gaps(self.reliance_below(repair.committed_until.min(self.end_offset())))?;
+        }
         let old = self.replace_segments(&repair.copy)?;
         if old.is_some() && repair.is_full {
             let gap = repair.end_offset..repair.source.next_base_offset;
@@ -196,6 +204,7 @@ impl SegmentRepair {
         committed_until: Offset,
     ) -> Result<OfferOutcome, DiskError> {
         let Some(range) = self.bad_ranges.front().cloned() else { return Ok(OfferOutcome::Taken) };
+        self.committed_until = self.committed_until.max(committed_until);
         let mut outcome = OfferOutcome::Useless;
         for (header, batch) in batches(records).map_while(Result::ok) {
             let wanted = self.wanted(&range);

@@ -4,6 +4,7 @@ use crate::Reliance;
 use crate::testing::*;
 use crate::{CutCause, History, LocalBase, Log, LogConfig, LogDir};
 use ottla_base::common::LeaderEpoch;
+use ottla_protocol::batch::CheckedBatch;
 
 pub const EMPTY_BUCKET: History = History { start_offset: 0, end_offset: 0, newest_ms: 0 };
 
@@ -63,24 +64,32 @@ fn a_new_replica_knows_the_producers_and_epochs_that_it_has_skipped() {
     assert_eq!((offsets(&log), log.epoch_for_offset(0)), ([0, 7, 7], Some(EPOCH)));
 }
 
-#[test]
-fn a_new_replica_learns_the_producers_and_aborts_of_a_leader_that_has_lost_its_snapshot() {
-    let leader_disk = TestDisk::new(LogConfig::default());
-    let mut leader = leader_disk.create(&leader_disk.open().unwrap());
-    // The first producer falls silent, and the others abort, commit and stay open.
-    for id in 1..=4 {
-        append(&mut leader, &producer_batch(id, 0, 0, 1, id > 1)).unwrap();
+/// A leader with the `early` batches and then a roll, and a new replica that has skipped to that roll
+/// after the leader has done `later` and lost its snapshot.
+fn skip_without_snapshot(early: &[CheckedBatch], later: impl FnOnce(&mut Log)) -> [Log; 2] {
+    let disks = [(); 2].map(|()| TestDisk::new(LogConfig::default()));
+    let [mut leader, mut log] = disks.each_ref().map(|it| it.create(&it.open().unwrap()));
+    for batch in early {
+        append(&mut leader, batch).unwrap();
     }
     leader.roll(NOW).unwrap();
-    leader.append_marker(&marker(2, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
-    leader.append_marker(&marker(3, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
-    append(&mut leader, &producer_batch(2, 0, 1, 1, true)).unwrap();
-    let snapshot = leader_disk.path.join(format!("orders-0/{:020}.snapshot", 4));
-    leader_disk.files.remove_file(&snapshot).unwrap();
+    let base_offset = leader.end_offset();
+    later(&mut leader);
+    let snapshot = disks[0].path.join(format!("orders-0/{base_offset:020}.snapshot"));
+    disks[0].files.remove_file(&snapshot).unwrap();
+    log.skip_to(&leader.local_base_at(base_offset).unwrap(), NOW).unwrap();
+    [leader, log]
+}
 
-    let disk = TestDisk::new(LogConfig::default());
-    let mut log = disk.create(&disk.open().unwrap());
-    log.skip_to(&leader.local_base_at(4).unwrap(), NOW).unwrap();
+#[test]
+fn a_new_replica_learns_the_producers_and_aborts_of_a_leader_that_has_lost_its_snapshot() {
+    // The first producer falls silent, and the others abort, commit and stay open.
+    let early = [1, 2, 3, 4].map(|id| producer_batch(id, 0, 0, 1, id > 1));
+    let [leader, mut log] = skip_without_snapshot(&early, |leader| {
+        leader.append_marker(&marker(2, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
+        leader.append_marker(&marker(3, 0, true, 0), None, 0, EPOCH, NOW).unwrap();
+        append(leader, &producer_batch(2, 0, 1, 1, true)).unwrap();
+    });
     let batches = leader.read(4, 7, usize::MAX, true).unwrap().read().unwrap();
     log.append_copied(&batches, Reliance::NONE, NOW).unwrap();
     let producers = |log: &Log| {
@@ -88,8 +97,23 @@ fn a_new_replica_learns_the_producers_and_aborts_of_a_leader_that_has_lost_its_s
         Vec::from_iter(entries.map(|(id, it)| (id, it.last_sequence(), it.txn_first_offset)))
     };
     assert_eq!(producers(&log), producers(&leader));
-    let aborted = log.active().aborted_txns.iter().map(|it| it.first_offset..it.last_offset);
-    assert_eq!(Vec::from_iter(aborted), Vec::from_iter(std::iter::once(1..4)));
+    let aborted = log.active().aborted_txns.iter().map(|it| (it.first_offset, it.last_offset));
+    assert_eq!(Vec::from_iter(aborted), [(1, 4)]);
+}
+
+#[test]
+fn such_a_replica_takes_repeated_batches_and_markers_if_it_is_elected_before_it_has_them() {
+    let early = [producer_batch(1, 0, 0, 1, false), producer_batch(2, 0, 0, 1, true)];
+    let abort = |log: &mut Log| log.append_marker(&marker(2, 1, false, 0), None, 2, EPOCH, NOW);
+    let [_, mut log] = skip_without_snapshot(&early, |leader| {
+        for sequence in 1..=5 {
+            append(leader, &producer_batch(1, 0, sequence, 1, false)).unwrap();
+        }
+        abort(leader).unwrap();
+    });
+    assert_eq!(append(&mut log, &producer_batch(1, 0, 1, 1, false)).unwrap(), 2);
+    abort(&mut log).unwrap();
+    assert_eq!(log.first_unstable_offset(4), None);
 }
 
 #[test]

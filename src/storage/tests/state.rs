@@ -138,7 +138,7 @@ fn the_sweep_of_a_migration_brings_no_repaired_damage_back() {
 
 #[test]
 fn a_new_log_whose_state_a_power_loss_has_torn_still_counts_as_never_compacted() {
-    for (kept_bytes, zero_count) in [(44, 0), (51, 0), (43, 137), (51, 129)] {
+    for (kept_bytes, zero_count) in [(44, 0), (51, 0), (43, 137), (51, 129), (51, 174)] {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);

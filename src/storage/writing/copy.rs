@@ -12,8 +12,8 @@ impl Log {
     /// batch at the end is ignored. With a gap, a compacted log takes on the `reliance` of its source.
     ///
     /// # Errors
-    /// [`DiskError`] on an I/O error, a wrong CRC, or a gap that would hide this log's corruption. The
-    /// preceding batches have been appended.
+    /// [`DiskError`] on an I/O error, a wrong CRC, or a gap that would hide this log's corruption and
+    /// so marks it as damaged. The preceding batches have been appended.
     pub fn append_copied(
         &mut self,
         batches: &Bytes,
@@ -115,12 +115,7 @@ impl Log {
                 return corrupt(self, "overlaps the end of the log");
             }
             if has_gap {
-                if self.segment_to_repair_before_gaps().is_some() {
-                    return corrupt(
-                        self,
-                        "is compacted, and must wait for the repair of a segment",
-                    );
-                }
+                self.check_before_gap()?;
                 self.allow_gaps(if config.compacted { reliance } else { Reliance::NONE })?;
             }
             self.roll_if_due(&config, &header, now_ms)?;

@@ -93,14 +93,19 @@ impl Log {
     /// A snapshot from which the batches from `offset` on lead to this log's producers and aborts.
     fn derive_snapshot_at(&self, offset: Offset) -> Result<Vec<u8>, DiskError> {
         let mut producers = BTreeMap::new();
+        let mut txn_starts = Vec::new();
         for (id, producer) in self.producers.iter() {
-            producers.insert(id, producer.before(offset));
+            producers.extend(producer.before(offset).map(|earlier| (id, earlier)));
+            txn_starts.extend(producer.txn_first_offset.map(|first| (id, first)));
         }
-        let active = &self.active.aborted_txns;
-        for txn in self.clean_view().aborted_txns(offset, offset, active)? {
-            let unknown = || ProducerEntry::new(ProducerEpoch(0));
-            let producer = producers.entry(txn.producer_id).or_insert_with(unknown);
-            producer.txn_first_offset = Some(txn.first_offset);
+        let aborted = self.clean_view().aborted_txns(offset, offset, &self.active.aborted_txns)?;
+        txn_starts.extend(aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)));
+        for (id, first_offset) in txn_starts.into_iter().filter(|(_, first)| *first < offset) {
+            // Only a batch shows that the epoch is not a later one. No epoch permits any sequence and marker.
+            let known = producers.remove(&id).filter(|it| !it.batches().is_empty());
+            let mut producer = known.unwrap_or(ProducerEntry::new(ProducerEpoch(-1)));
+            producer.txn_first_offset = Some(first_offset);
+            producers.insert(id, producer);
         }
         Ok(producer_snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer))))
     }

@@ -115,12 +115,12 @@ impl ProducerEntry {
         self.batch_count += 1;
     }
 
-    /// Leaves out the batches from `offset` on, and a transaction that they have begun.
-    pub(super) fn before(&self, offset: Offset) -> Self {
-        let mut earlier = self.clone();
-        earlier.batch_count = self.batches().partition_point(|it| it.last_offset < offset) as u8;
-        earlier.txn_first_offset.take_if(|first| *first >= offset);
-        earlier
+    /// Leaves out the batches from `offset` on, and any transaction. Returns `None` if that leaves no
+    /// batch to tell the producer's sequence.
+    pub(super) fn before(&self, offset: Offset) -> Option<Self> {
+        let batch_count = self.batches().partition_point(|it| it.last_offset < offset) as u8;
+        let earlier = Self { batch_count, txn_first_offset: None, ..self.clone() };
+        (batch_count > 0 || self.batch_count == 0).then_some(earlier)
     }
 
     /// Call this before the batch of `header` is added.

@@ -2,7 +2,9 @@
 
 use super::backup::{lose_segment, setup};
 use super::*;
-use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation};
+use crate::{
+    FollowerStep, LeaderRecords, MirrorAppendParams, PendingTruncation, Reliance, Truncation,
+};
 use ottla_base::common::LeaderEpoch;
 use ottla_metadata::LOST_DIRECTORY_ID;
 use ottla_protocol::records::metadata::{
@@ -401,4 +403,35 @@ async fn the_bucket_learns_of_an_abort_in_the_place_of_a_lost_commit() {
     it.abort_txn(2).await;
     it.settle().await;
     assert_eq!(it.aborted_producers_in_chunk(2).await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_mirror_with_a_removed_segment_is_copied_again_when_its_source_has_a_gap() {
+    let mut setup = setup("compact");
+    setup.records.push(config_record("t", "remote.log.copy.disable", Some("true")));
+    let it = setup.start().await;
+    it.write("abcdefghij").await;
+    let it = closed(it).await.restart(lose_segment(3)).await;
+    let partition = it.node.partition(0);
+    let position = partition.copy_position().unwrap().end;
+    let mut batch = BatchBuilder::new(12).leader_epoch(LeaderEpoch(0));
+    batch.push(NOW_MS, Some(b"z"), None, &[]);
+    let (batches, source_end) = (batch.build(), Some(20));
+    let params = MirrorAppendParams { partition, position, batches, source_start: 0, source_end };
+    it.node.replicas.writer.append_mirrored(&[params], Duration::ZERO).await;
+    assert!(!it.node.partition(0).is_leading());
+    it.node.replicas.follower.cut_damaged_mirrors([it.node.partition(0)]);
+    assert_eq!(it.node.partition(0).copy_position().unwrap().end.end_offset, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_download_that_bridges_a_lost_chunk_also_fills_an_earlier_gap() {
+    let it = setup("delete").start().await;
+    it.write("abcdefghijkl").await;
+    it.lose_chunk(9);
+    let damage = |files: &Files| {
+        lose_segment(3)(files);
+        shorten_segment(9, 1500)(files);
+    };
+    assert_eq!(it.restart(damage).await.read(0).await, "abcdefghij");
 }
