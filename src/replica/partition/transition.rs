@@ -175,7 +175,8 @@ impl Partition {
             role.partition.is_recovering && (role.is_replicated() || old_role.is_replicated());
         let is_bucket_next = suspects_bucket || (is_new_leader && is_unclean);
         let policy = state.policy(&self.config());
-        let bucket = if is_new_leader && is_behind_restore(state.log(), role) {
+        // Only its job ends a reconciliation, even if the topic has left the bucket since.
+        let bucket = if suspects_bucket || (is_new_leader && is_behind_restore(state.log(), role)) {
             BucketLead::MaybeAhead
         } else if !policy.can_reconcile(state.log()) {
             BucketLead::NoBucket

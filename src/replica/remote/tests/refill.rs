@@ -152,8 +152,7 @@ async fn a_repair_goes_on_when_the_partition_gets_a_second_replica() {
     assert_eq!(it.read(0).await, "bcdefghia");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_damaged_replica_that_is_elected_uncleanly_fills_its_hole_from_the_backup() {
+async fn elected_with_a_hole() -> TieredNode {
     let mut it = compacted().await;
     it.setup.records.push(partition_record(1, 0, 2, &[1, 2]));
     let mut it = it.restart(lose_segment(3)).await;
@@ -168,7 +167,20 @@ async fn a_damaged_replica_that_is_elected_uncleanly_fills_its_hole_from_the_bac
             ..Default::default()
         })]);
     }
-    assert_eq!(it.read(0).await, "bcdefghia");
+    it
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_replica_that_is_elected_uncleanly_fills_its_hole_from_the_backup() {
+    assert_eq!(elected_with_a_hole().await.read(0).await, "bcdefghia");
+}
+
+#[tokio::test(start_paused = true)]
+async fn such_a_replica_leads_if_its_backup_is_turned_off_just_before_another_change() {
+    let mut it = elected_with_a_hole().await;
+    it.configure("remote.log.copy.disable", "true");
+    it.node.apply([partition_change(1, 0, -2, Some(&[1]))]);
+    assert_eq!(it.read(0).await, "bcghia");
 }
 
 #[tokio::test(start_paused = true)]
