@@ -72,6 +72,7 @@ impl Run<'_> {
                     let offset = self.random.below(100) as i64;
                     actor.commit(Actor::commit_request(name, offset, -1)).await;
                     topic.committed = Some(offset);
+                    self.model.doubtful_offsets.remove(name);
                 }
                 _ => topic.partitions[index].append(&mut actor.write(name, index as i32).await),
             }

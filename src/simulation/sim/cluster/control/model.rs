@@ -29,7 +29,7 @@ pub struct ControlModel {
     /// The id that clients have last seen for each name. Only their own deletion frees them of it.
     pub ids: BTreeMap<&'static str, Uuid>,
     /// A fault has taken records of the group while these topics were gone, perhaps the deletion of their offsets.
-    doubtful_offsets: BTreeSet<&'static str>,
+    pub doubtful_offsets: BTreeSet<&'static str>,
     /// The last epoch that clients have seen, and whether there has been a restore since.
     epochs: BTreeMap<(Uuid, i32), (LeaderEpoch, bool)>,
 }

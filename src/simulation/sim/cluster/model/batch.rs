@@ -9,7 +9,7 @@ use crate::sim::model::RecordValue;
 use ottla_base::common::Offset;
 use ottla_base::env::SimFiles;
 use ottla_protocol::batch::{BatchHeader, EndTxnMarker, Record, batches, compute_crc, records};
-use ottla_storage::{Log, SegmentInfo};
+use ottla_storage::Log;
 
 #[derive(Clone)]
 pub struct Batch {
@@ -103,16 +103,15 @@ pub fn read_log(disk: &SimFiles, log: &Log, offsets: Range<Offset>) -> Vec<Batch
     found
 }
 
-/// Whether a reader of the log gets an error at its flaws, instead of passing over them.
-pub fn has_visible_corruption(disk: &SimFiles, log: &Log) -> bool {
-    let state_path = log.dir_path().join("partition.metadata");
-    let forbids_gaps = |state: &[u8]| String::from_utf8_lossy(state).contains("compacted: never");
-    let has_bad_bytes = |segment: &SegmentInfo| {
+/// Whether a segment from the log's start on has bytes that are no intact batch of its offsets.
+pub fn has_bad_bytes(disk: &SimFiles, log: &Log) -> bool {
+    let mut segments = log.segments();
+    segments.retain(|it| it.base_offset >= log.start_offset());
+    segments.iter().any(|segment| {
         let mut batches = read_log(disk, log, segment.base_offset..segment.next_base_offset);
         batches.retain(Batch::is_intact);
         batches.iter().map(|it| it.bytes.len() as u64).sum::<u64>() < segment.size_bytes
-    };
-    disk.peek(&state_path, forbids_gaps) == Some(true) || log.segments().iter().any(has_bad_bytes)
+    })
 }
 
 /// Like [`read_log`], for the log in a directory such as `t-0`, which need not be open.

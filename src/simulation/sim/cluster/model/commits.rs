@@ -88,7 +88,8 @@ impl PartitionModel {
         let is_committed =
             |it: &&Entry| first_markers.get(&it.batch.header.producer_id) == Some(&true);
         let open = self.history.entries().iter().filter(|it| it.outcome == Outcome::Open);
-        self.early_commits.extend(open.filter(is_committed).map(|it| it.batch.header.crc));
+        let crcs = open.filter(is_committed).map(|it| it.batch.header.crc).collect();
+        self.replica_mut(seen.node).early_commits = crcs;
     }
 
     /// A sole replica keeps the records behind those that it has lost, if it cannot tell the loss from

@@ -44,8 +44,6 @@ pub struct PartitionModel {
     pub(super) holes: Vec<Range<Offset>>,
     /// What `start_max` was when each batch was committed.
     pub(super) start_at_commit: BTreeMap<Offset, Offset>,
-    /// The CRCs of the batches whose commit marker a replica has found above its high watermark at a restart.
-    pub(super) early_commits: BTreeSet<u32>,
     /// The batches that such a cut has taken, or has left without their marker.
     pub torn_batches: BTreeSet<RecordValue>,
     /// Since the partition was last whole, something may have changed its ISR.
@@ -254,8 +252,14 @@ impl PartitionModel {
         }
     }
 
-    /// Checks the answer to a fetch at `from`, during which the history was not cut.
-    pub fn check_fetch(&self, data: &PartitionData, from: Offset, isolation_level: i8) {
+    /// Checks the answer of `node` to a fetch at `from`, during which the history was not cut.
+    pub fn check_fetch(
+        &self,
+        node: NodeId,
+        data: &PartitionData,
+        from: Offset,
+        isolation_level: i8,
+    ) {
         let batches = Batch::split(&data.records.clone().unwrap_or_default());
         let end = batches.last().map_or(from, |it| it.offsets().end);
         let offsets = from.max(self.start_max)..end;
@@ -272,7 +276,7 @@ impl PartitionModel {
         {
             let entry = self.history.at(offset).expect("compared");
             let is_early = entry.outcome == Outcome::Open
-                && self.early_commits.contains(&entry.batch.header.crc);
+                && self.replicas[&node].early_commits.contains(&entry.batch.header.crc);
             assert!(
                 (entry.is_visible_below(Offset::MAX) || is_early) == delivered.contains(&offset),
                 "a read_committed fetch at {from} mistakes offset {offset}, which is {:?}\n{self}",

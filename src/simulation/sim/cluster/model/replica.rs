@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use super::super::findings::report;
 use super::super::topology::NodeId;
-use super::batch::{Batch, has_visible_corruption, read_log};
+use super::batch::{Batch, has_bad_bytes, read_log};
 use super::excuses::{Cause, Damage};
 use super::history::{ExcusedKeys, Flaw};
 use super::partition::PartitionModel;
@@ -37,6 +37,8 @@ pub struct ReplicaModel {
     buried_damage: Option<Damage>,
     /// The batches that damage has taken from its files. It may yet commit them.
     pub taken: Vec<Batch>,
+    /// The CRCs of the batches whose commit marker it has found above the high watermark at its last start.
+    pub(super) early_commits: Vec<u32>,
     /// It has been out of sync since all replicas were last whole.
     pub(super) has_lagged: bool,
     /// A reassignment has taken the replica away, so its log may begin anew.
@@ -404,10 +406,11 @@ impl PartitionModel {
         let can_be_repaired = || {
             self.permitted_loss().is_none()
                 || has_whole_peer
-                || has_visible_corruption(seen.disk, seen.log)
+                || seen.log.segment_to_repair_before_gaps().is_some()
         };
         if awaits_repair
             && (is_unreadable
+                || has_bad_bytes(seen.disk, seen.log)
                 || !self.has_whole_tail(seen)
                 || now.start_offset > self.start_max
                 || !flaws.is_empty() && can_be_repaired())

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::super::client::Destination;
 use super::super::findings::report;
+use super::super::hosts::NodeStatus;
 use super::super::model::{Batch, PartitionKey, PartitionModel, segment_base};
 use super::super::topology::NodeId;
 use super::super::{pick, topics};
@@ -109,7 +110,11 @@ impl Run<'_> {
         if self.random.below(3) == 0 {
             self.cluster.stop(&[victim]).await;
         }
-        let backup = self.cluster.back_up(victim);
+        let mut backup = self.cluster.back_up(victim);
+        // As `docs/operate/backup.md` says. With this file, the copy of a running broker passes for a crashed one.
+        if self.cluster.status(victim) == NodeStatus::Running {
+            backup.files.retain(|path, _| !path.ends_with(".ottla_registration"));
+        }
         self.recover().await;
         self.pause(&[500, 3_000, 8_000]).await;
         self.settle().await;

@@ -52,7 +52,7 @@ impl<'a> Consumer<'a> {
         let is_in_log =
             replica.snapshot().is_some_and(|it| it.is_leader && from <= it.high_watermark);
         match data.error_code {
-            0 => partition.check_fetch(data, from, isolation_level),
+            0 => partition.check_fetch(broker, data, from, isolation_level),
             OFFSET_OUT_OF_RANGE if from < partition.start_max => return Some(partition.start_max),
             OFFSET_OUT_OF_RANGE if !is_in_log => {}
             OFFSET_OUT_OF_RANGE | CORRUPT_MESSAGE if is_damaged => {}
