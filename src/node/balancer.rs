@@ -6,13 +6,18 @@ use std::time::Duration;
 
 use ottla_base::machine::Journal;
 use ottla_base::telemetry::Metrics;
-use ottla_broker::ControllerApis;
+use ottla_broker::{ControllerApis, TestHooks};
 use ottla_controller::{Balancer, BalancerInput, BalancerStatus, ReadDiskReportsParams};
+use ottla_protocol::api::ApiKey;
 
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// It has no timer before there is replication.
-pub async fn run_balancer(apis: Arc<ControllerApis>, metrics: Arc<Metrics>) {
+pub async fn run_balancer(
+    apis: Arc<ControllerApis>,
+    metrics: Arc<Metrics>,
+    test_hooks: Option<Arc<TestHooks>>,
+) {
     let (mut leadership, mut applied) =
         (apis.quorum.leadership(), apis.committed_metadata.applied_offset());
     while !apis.committed_metadata.image().has_replication() && applied.changed().await.is_ok() {}
@@ -20,7 +25,7 @@ pub async fn run_balancer(apis: Arc<ControllerApis>, metrics: Arc<Metrics>) {
         tokio::select! {
             biased;
             _ = leadership.changed() => {}
-            _ = balance_while_enabled(&apis, &metrics) => {}
+            _ = balance_while_enabled(&apis, &metrics, test_hooks.as_deref()) => {}
         }
         metrics.balancer_moves.set(0);
         metrics.balancer_blocked.set(0);
@@ -28,12 +33,21 @@ pub async fn run_balancer(apis: Arc<ControllerApis>, metrics: Arc<Metrics>) {
     }
 }
 
-async fn balance_while_enabled(apis: &ControllerApis, metrics: &Metrics) -> Option<()> {
+async fn balance_while_enabled(
+    apis: &ControllerApis,
+    metrics: &Metrics,
+    test_hooks: Option<&TestHooks>,
+) -> Option<()> {
     let ControllerApis { env, handle, .. } = apis;
     let mut balancer = Balancer::default();
     loop {
         let config = Some(apis.config.load_full())
             .filter(|it| it.replication.balancer_enable || balancer.move_count() > 0)?;
+        // A test's call holds the balancer like a client, because it works on the present replicas.
+        let pass = match test_hooks {
+            Some(hooks) => hooks.gate.admit(ApiKey::AlterPartitionReassignments).await,
+            None => None,
+        };
         let (image, reports) = handle.submit(ReadDiskReportsParams).await.ok()?;
         let (now, old_status) = (env.clock.now(), balancer.status);
         let step = env.tasks.spawn_blocking(move || {
@@ -55,6 +69,7 @@ async fn balance_while_enabled(apis: &ControllerApis, metrics: &Metrics) -> Opti
             );
         }
         handle.submit(moves).await.ok()?;
+        drop(pass);
         report(&balancer, old_status, metrics);
         env.clock.sleep(STEP_INTERVAL).await;
     }

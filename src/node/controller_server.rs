@@ -252,9 +252,10 @@ fn start_background_tasks(
     let (metadata, draining) = (apis.committed_metadata.clone(), context.draining.clone());
     let watching = ottla_cluster::watch_brokers(connector, local, metadata, listener, draining);
     tasks.push(env.tasks.spawn_control(watching));
-    tasks.push(
-        env.tasks.spawn_data(crate::balancer::run_balancer(apis.clone(), context.metrics.clone())),
-    );
+    let test_hooks = context.test_control.as_ref().map(|control| control.hooks());
+    let balancing =
+        crate::balancer::run_balancer(apis.clone(), context.metrics.clone(), test_hooks);
+    tasks.push(env.tasks.spawn_data(balancing));
     let quorum = Arc::downgrade(&apis.quorum);
     apis.committed_metadata.subscribe(move |delta: &MetadataDelta| {
         if let Some(quorum) = quorum.upgrade() {

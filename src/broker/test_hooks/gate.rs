@@ -23,7 +23,7 @@ struct GateState {
 pub struct GateHold(watch::Sender<GateState>);
 
 /// A request that a [`GateHold`] waits for.
-pub(crate) struct GatePass<'a>(&'a watch::Sender<GateState>);
+pub struct GatePass<'a>(&'a watch::Sender<GateState>);
 
 impl RequestGate {
     pub fn hold(&self) -> GateHold {
@@ -48,7 +48,7 @@ impl RequestGate {
 
     /// Waits until the gate is open. A request that waits for other clients gets no pass, because
     /// those may be held. It changes no records and no offsets.
-    pub(crate) async fn admit(&self, key: ApiKey) -> Option<GatePass<'_>> {
+    pub async fn admit(&self, key: ApiKey) -> Option<GatePass<'_>> {
         let needs_pass = !matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
         loop {
             let mut is_open = false;

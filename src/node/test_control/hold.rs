@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 
 use super::TestError;
 use super::brokers::RunningBrokers;
+use super::restore::read_applied_image;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_broker::{Broker, GateHold};
 use ottla_coordinator::group::{GroupOffset, ListGroupsParams};
@@ -40,14 +41,21 @@ impl RunningBrokers<'_> {
         if let Some(id) = ids.find(|id| scope == ReplicaScope::All && self.broker(*id).is_none()) {
             return Err(TestError::Conflict(format!("node {id} is stopped; start it first")));
         }
-        let checked = self.retry(|| ready(self.check_partitions(scope))).await;
-        if let Some(reason) = checked.unwrap_or_else(Some) {
-            return Err(TestError::Conflict(reason));
-        }
+        self.wait_for_partitions(scope).await?;
         let hold = self.control.hooks.gate.hold();
         let drained = self.retry(|| hold.drained().map(Ok)).await;
         drained.map_err(|_| TestError::Conflict("a client's request does not end".to_owned()))?;
+        if scope == ReplicaScope::All && self.image().has_replication() {
+            // A reassignment may have begun just before the hold, and be known to the controller alone.
+            self.retry(|| read_applied_image(self, &[])).await.map_err(TestError::Conflict)?;
+            self.wait_for_partitions(scope).await?;
+        }
         Ok(hold)
+    }
+
+    async fn wait_for_partitions(&self, scope: ReplicaScope) -> Result<(), TestError> {
+        let checked = self.retry(|| ready(self.check_partitions(scope))).await;
+        checked.unwrap_or_else(Some).map_or(Ok(()), |reason| Err(TestError::Conflict(reason)))
     }
 
     /// Returns an obstacle that lasts as `Ok`, and one that may pass as `Err`.

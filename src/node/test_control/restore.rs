@@ -244,7 +244,7 @@ where
 }
 
 /// Returns the active controller's image once all brokers have applied it, with `internal_topics`.
-async fn read_applied_image(
+pub(super) async fn read_applied_image(
     running: &RunningBrokers<'_>,
     internal_topics: &[&'static str],
 ) -> Result<Image, String> {

@@ -19,8 +19,8 @@ use super::super::client::Destination;
 use super::super::hosts::{NodeStatus, SimCluster};
 use super::super::offsets::group_id;
 use super::super::scenarios::SECOND;
-use super::super::topics;
 use super::super::topology::Topology;
+use super::super::{balancer, operator, topics};
 use super::actions::{Actor, GROUP};
 use super::named;
 use ottla_base::common::ProducerEpoch;
@@ -438,5 +438,32 @@ fn a_full_disk_on_one_node_fails_a_restore_before_any_log_is_replaced() {
         cluster.restore_snapshot("s").await.expect("restored");
         assert_eq!(cluster.actor().read("t", 0).await, first);
         cluster.assert_no_damage();
+    });
+}
+
+#[test]
+fn the_balancer_moves_no_replica_while_a_restore_runs() {
+    let topology = Topology::new(&[1], &[1, 2, 3, 4]).replicated(2, 1);
+    let topology = Topology { settings: balancer::SETTINGS.to_vec(), ..topology };
+    run_on(&topology, &async |cluster: &mut SimCluster| {
+        cluster.actor().create("crowded", 8).await;
+        cluster.take_snapshot().await;
+        for index in 0..8 {
+            let replicas = Some(vec![1.into(), 2.into()]);
+            let mut client = cluster.insisting_client();
+            operator::reassign(&mut client, topic_name("crowded"), index, replicas).await;
+        }
+        let is_crowded = |it: &SimCluster| {
+            let image = it.image();
+            let mut partitions = image.topic("crowded").expect("a topic").partitions.values();
+            partitions.all(|it| it.replicas.len() == 2 && it.replicas.iter().all(|id| id.0 <= 2))
+        };
+        cluster.wait_until(SECOND, "the reassignments end", is_crowded).await;
+        cluster.disk(2).hang_syncs_for(4 * SECOND);
+        cluster.excuse_replaced_logs();
+        cluster.control().restore(named("s")).await.expect("restored");
+        assert!(is_crowded(cluster));
+        cluster.start_complete().await;
+        balancer::verify_balance(cluster).await;
     });
 }
