@@ -91,17 +91,14 @@ impl Replicas {
             config.directories,
             config.on_dir_failed,
         );
-        let follower =
-            ReplicaFollower::new(&env, &metrics, &log_dirs, config.memory.replicated_bytes);
-        let lifecycle = ReplicaLifecycle::new(
-            config.broker_id,
+        let follower = Arc::new(ReplicaFollower::new(
             &env,
             &metrics,
-            &topics,
             &log_dirs,
-            follower.into(),
-            unclaimed,
-        );
+            config.memory.replicated_bytes,
+        ));
+        let lifecycle =
+            ReplicaLifecycle::new(config.broker_id, &env, &metrics, &topics, &follower, unclaimed);
         let lifecycle = Arc::new(lifecycle.with_schemas_topic(config.schemas_topic));
         let isr_manager = Arc::new(IsrManager::new(&env.clock, &topics));
         let clocks = Arc::new(BrokerClocks::new(&env.clock));
@@ -117,7 +114,7 @@ impl Replicas {
                 ReaderLimits { memory: config.memory, fetch_bytes_max: config.fetch_bytes_max },
                 &isr_manager,
             ),
-            follower: lifecycle.follower.clone(),
+            follower,
             shares: ShareManager::new(&env, &metrics, &topics),
             refused_mirrors: RefusedMirrors::default(),
             isr_manager,

@@ -30,7 +30,7 @@ pub struct PendingTruncation {
 pub struct ReplicaFollower {
     env: Env,
     metrics: Arc<Metrics>,
-    log_dirs: Arc<LogDirectories>,
+    pub(crate) log_dirs: Arc<LogDirectories>,
     pub throttle: ReplicationThrottle,
     /// The memory for the responses of all leaders, if it is limited.
     pub response_bytes_max: Option<usize>,

@@ -91,10 +91,10 @@ impl ReplicaLifecycle {
         env: &Env,
         metrics: &Arc<Metrics>,
         topics: &Arc<TopicTable>,
-        log_dirs: &Arc<LogDirectories>,
-        follower: Arc<ReplicaFollower>,
+        follower: &Arc<ReplicaFollower>,
         unclaimed: UnclaimedLogs,
     ) -> Self {
+        let log_dirs = &follower.log_dirs;
         Self {
             broker_id,
             schemas_topic: None,
@@ -103,7 +103,7 @@ impl ReplicaLifecycle {
             topics: topics.clone(),
             log_dirs: log_dirs.clone(),
             mover: Arc::new(ReplicaMover::new(env, topics, log_dirs)),
-            follower,
+            follower: follower.clone(),
             unclaimed: Mutex::new(unclaimed),
             flushed_topics: Mutex::default(),
             has_new_defaults: AtomicBool::new(false),
