@@ -70,7 +70,7 @@ struct TaskEntry {
     /// tokio's waker of the task, from its first poll on.
     waker: Option<Waker>,
     abort: Option<AbortHandle>,
-    is_blocked: bool,
+    blocked_until: Option<Instant>,
 }
 
 impl Scheduler {
@@ -102,6 +102,12 @@ impl Scheduler {
             observer: Mutex::default(),
             exposed: Mutex::default(),
         }))
+    }
+
+    /// How long it takes until all calls have ended that block a pool's thread now.
+    pub fn longest_block(&self) -> Duration {
+        let end = self.state().tasks.values().filter_map(|task| task.blocked_until).max();
+        end.map_or(Duration::ZERO, |end| end - Instant::now())
     }
 
     fn state(&self) -> MutexGuard<'_, SchedulerState> {
@@ -177,7 +183,7 @@ impl TaskEntry {
         let process = &self.process.0;
         let is_thread_blocked = match self.thread {
             SimThread::Control => process.is_control_blocked.load(Ordering::Relaxed),
-            SimThread::Pool => self.is_blocked,
+            SimThread::Pool => self.blocked_until.is_some(),
         };
         !is_thread_blocked
             && !process.is_paused.load(Ordering::Relaxed)
@@ -232,7 +238,7 @@ impl SimProcess {
         state.next_id += 1;
         let id = state.next_id;
         let process = self.clone();
-        let entry = TaskEntry { process, thread, waker: None, abort: None, is_blocked: false };
+        let entry = TaskEntry { process, thread, waker: None, abort: None, blocked_until: None };
         state.tasks.insert(id, entry);
         let waker = Arc::new(ReadyMarker { id, scheduler: Arc::downgrade(&scheduler.0) }).into();
         ScheduledTask { id, process: self.clone(), thread, waker }
@@ -370,6 +376,7 @@ impl ScheduledTask {
 
     fn block(&self, duration: Duration) {
         let (process, thread, id) = (self.process.clone(), self.thread, self.id);
+        let end = Instant::now() + duration;
         let set_blocked = move |is_blocked| {
             let mut state = process.0.scheduler.state();
             match thread {
@@ -377,7 +384,8 @@ impl ScheduledTask {
                     process.0.is_control_blocked.store(is_blocked, Ordering::Relaxed)
                 }
                 SimThread::Pool => {
-                    _ = state.tasks.entry(id).and_modify(|task| task.is_blocked = is_blocked)
+                    let until = is_blocked.then_some(end);
+                    state.tasks.entry(id).and_modify(|task| task.blocked_until = until);
                 }
             }
             state.release_held();

@@ -71,7 +71,7 @@ pub struct SimCluster {
     pub test_control: Option<Arc<TestControl>>,
     /// The bucket of the nodes that have `ottla.remote.url`.
     pub store: Option<SimStore>,
-    scheduler: Scheduler,
+    pub scheduler: Scheduler,
     hosts: BTreeMap<NodeId, SimHost>,
     observer: SharedObserver,
     model: Arc<Mutex<ClusterModel>>,
