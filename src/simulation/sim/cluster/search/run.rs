@@ -46,8 +46,13 @@ pub fn run_plan(seed: u64, plan: &Plan) -> RunResult {
     SimCluster::run(!seed, plan.topology.clone(), async |cluster| {
         let mut run = Run::new(cluster, plan);
         Box::pin(run.found_cluster()).await;
+        // A node may be ready before its controller has tried the bucket.
+        let is_probing = run.cluster.image().remote().generation == 0;
         for _ in 0..plan.round_count {
             Box::pin(run.run_round()).await;
+            if is_probing {
+                tiering::delete_probes(run.cluster);
+            }
             Box::pin(run.run_interlude()).await;
             // Older metadata gives producer ids and epochs out again, so producers would be confused with earlier ones.
             if run.injected.contains(&Fault::OldDisks) || run.injected.contains(&Fault::WipeOfMost)
