@@ -273,16 +273,19 @@ impl LogDir {
         let had_clean_shutdown = checkpoints.had_clean_shutdown;
         let mut recovery_point = checkpoints.recovery_point(&partition);
         if !had_clean_shutdown && !self.written_by_kafka && recovery_point == Some(0) {
-            if was_never_flushed(&dir)? {
+            // The first flush also syncs the topic id, so a log without one holds nothing that was
+            // promised to be durable. It may belong to a deleted topic of the same name.
+            let metadata = read_entry(&dir, PARTITION_METADATA)?;
+            let Some(metadata) = metadata.filter(|it| !is_torn_partition_metadata(it)) else {
                 return Ok(self.retire_unidentified_log(&partition, &location)?);
-            }
+            };
             // The cleaner checkpoints a log before compacting it, so a compacted log without a row
             // was copied in from elsewhere, or fetched a moment ago.
             let is_listed = checkpoints.recovery_points.contains_key(&partition);
             if !is_future && !is_listed && was_compacted(files, dir.path())? {
                 recovery_point = None;
             } else {
-                complete_torn_state(files, &dir)?;
+                complete_torn_state(files, &dir, &metadata)?;
             }
         }
         let loader = LogLoader {
@@ -457,18 +460,10 @@ impl LogDir {
     }
 }
 
-/// Returns whether a crash lost the log's topic id. The first flush also syncs the id, so such a log
-/// holds nothing that was promised to be durable. Its topic is unknown: it may belong to a deleted
-/// topic of the same name.
-fn was_never_flushed(dir: &Dir) -> Result<bool, DiskError> {
-    Ok(read_entry(dir, PARTITION_METADATA)?.is_none_or(|bytes| is_torn_partition_metadata(&bytes)))
-}
-
 /// Gives a log that was never flushed the state that a crash has torn. Otherwise it would take each
 /// gap for compaction's from now on.
-fn complete_torn_state(files: &Files, dir: &Dir) -> Result<(), DiskError> {
-    let bytes = read_entry(dir, PARTITION_METADATA)?.unwrap_or_default();
-    let Some(content) = complete_new_file(&bytes) else { return Ok(()) };
+fn complete_torn_state(files: &Files, dir: &Dir, metadata: &[u8]) -> Result<(), DiskError> {
+    let Some(content) = complete_new_file(metadata) else { return Ok(()) };
     let path = dir.path().join(PARTITION_METADATA);
     let file = files.open(&path, OpenMode::ReadWrite).context("open", &path)?;
     // The log's first flush syncs it.
