@@ -46,11 +46,10 @@ pub fn run_plan(seed: u64, plan: &Plan) -> RunResult {
     SimCluster::run(!seed, plan.topology.clone(), async |cluster| {
         let mut run = Run::new(cluster, plan);
         Box::pin(run.found_cluster()).await;
-        // A node may be ready before its controller has tried the bucket.
-        let is_probing = run.cluster.image().remote().generation == 0;
-        for _ in 0..plan.round_count {
+        for round in 0..plan.round_count {
             Box::pin(run.run_round()).await;
-            if is_probing {
+            // A node may be ready before its controller has tried the bucket, so this round may interrupt that.
+            if round == 0 {
                 tiering::delete_probes(run.cluster);
             }
             Box::pin(run.run_interlude()).await;
@@ -145,7 +144,6 @@ impl<'a> Run<'a> {
             self.pause(&[20, 500]).await;
             self.inject(pick(&self.random, &[Kill, PowerLoss, Pause, Links])).await;
             self.settle().await;
-            tiering::delete_probes(self.cluster);
         }
         self.recover().await;
         self.create_topics().await;
