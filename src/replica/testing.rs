@@ -155,6 +155,18 @@ impl TestNode {
         self.use_manual_flusher().run_once(&self.env.files, &on_failure);
     }
 
+    pub fn run_housekeeping_every(&self, interval: Duration) {
+        let intervals = crate::HousekeepingIntervals {
+            retains_from_startup: false,
+            initial_delay: interval,
+            retention: interval,
+            checkpoints: interval,
+            producer_expiration: interval,
+            flush: None,
+        };
+        self.env.tasks.spawn_data(self.replicas.housekeeper.clone().run_housekeeping(intervals));
+    }
+
     pub fn online_directory_ids(&self) -> Vec<Uuid> {
         self.replicas.log_dirs.directory_ids_where(|dir| !dir.is_offline())
     }

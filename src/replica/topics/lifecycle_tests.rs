@@ -278,15 +278,7 @@ async fn a_partition_that_comes_during_a_stall_gets_its_log_when_that_ends() {
     const SECOND: Duration = Duration::from_secs(1);
     let mut node = TestNode::new();
     let minute = 60 * SECOND;
-    let intervals = HousekeepingIntervals {
-        retains_from_startup: false,
-        initial_delay: minute,
-        retention: minute,
-        checkpoints: minute,
-        producer_expiration: minute,
-        flush: None,
-    };
-    node.env.tasks.spawn_data(node.replicas.housekeeper.clone().run_housekeeping(intervals));
+    node.run_housekeeping_every(minute);
     for watchdog in node.replicas.log_dirs.watchdogs(SECOND) {
         node.env.tasks.spawn_control(watchdog);
     }

@@ -267,7 +267,8 @@ async fn a_mirror_remembers_its_hole_until_its_disk_has_room_to_cut_it() {
     let it = it.restart(damage).await;
     assert!(!it.node.partition(0).is_leading());
     disk.set_full(false);
-    it.node.replicas.follower.cut_damaged_mirrors([it.node.partition(0)]);
+    it.node.run_housekeeping_every(Duration::from_secs(1));
+    it.sleep(2).await;
     assert_eq!(it.node.partition(0).copy_position().unwrap().end.end_offset, 0);
 }
 
@@ -432,7 +433,8 @@ async fn a_sole_mirror_with_a_removed_segment_is_copied_again_when_its_source_ha
     let params = MirrorAppendParams { partition, position, batches, source_start: 0, source_end };
     it.node.replicas.writer.append_mirrored(&[params], Duration::ZERO).await;
     assert!(!it.node.partition(0).is_leading());
-    it.node.replicas.follower.cut_damaged_mirrors([it.node.partition(0)]);
+    it.node.run_housekeeping_every(Duration::from_secs(1));
+    it.sleep(2).await;
     assert_eq!(it.node.partition(0).copy_position().unwrap().end.end_offset, 0);
 }
 
