@@ -294,6 +294,15 @@ impl LogDirectories {
         }
     }
 
+    /// Handles the failure of a follower or a mirror to append what it has copied.
+    pub(crate) fn handle_copy_error(&self, partition: &Partition, error: &DiskError) {
+        self.handle_dir_error(partition.dir_index(), error);
+        // The replica may count as damaged now.
+        if error.is_corruption() {
+            self.notify_placement_changed();
+        }
+    }
+
     fn warn_of_retry(&self, dir_index: usize, error: &DiskError) {
         if let Some(suppressed) = self.transient_warnings.try_acquire(self.env.clock.now().0) {
             let dir = self.dirs[dir_index].storage().path().display();

@@ -12,7 +12,6 @@ use super::Partition;
 use super::maintenance::FlushScope;
 use super::slot::LogSlot;
 use super::state::PartitionState;
-use super::transition::Event;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
@@ -168,8 +167,8 @@ impl Partition {
             reached!("damaged replica caught up", is_repaired);
             // What the repair has set aside stays until its replacement is durable.
             let due_flush = is_repaired.then_some(FlushScope::WholeLog).or(due_flush.flatten());
-            if let (Err(_), Some(offset)) = (&result, state.damaged_from()) {
-                self.transition(state, Event::Damaged(offset), wakeups);
+            if result.is_err() {
+                self.take_up_damage(state, wakeups);
             }
             result.map(|()| ReplicatedAppend { due_flush, is_repaired })
         })

@@ -12,7 +12,6 @@ use super::append::{PendingAck, RequiredAcks};
 use super::follow::{FetchPosition, fetch_position, log_at};
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
-use super::transition::Event;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
@@ -182,8 +181,7 @@ impl Partition {
             let reliance = Reliance::assumed(source_end.unwrap_or(0));
             let error = log.append_mirrored(batches, position.leader_epoch, reliance, now_ms).err();
             let (end_offset, has_rolled) = (log.end_offset(), log.active_base_offset() != segment);
-            if let Some(offset) = log.damaged_from() {
-                self.transition(state, Event::Damaged(offset), wakeups);
+            if self.take_up_damage(state, wakeups) {
                 return Ok(MirroredAppend { error, ..MirroredAppend::default() });
             }
             let count = (end_offset - position.end_offset).clamp(0, i32::MAX.into()) as i32;

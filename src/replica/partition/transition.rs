@@ -71,6 +71,17 @@ impl Partition {
         old_log
     }
 
+    /// A log that refuses copied batches may have marked itself as damaged. Returns whether it is.
+    pub(super) fn take_up_damage(
+        &self,
+        state: &mut PartitionState,
+        wakeups: &mut PendingWakeups,
+    ) -> bool {
+        let Some(offset) = state.damaged_from() else { return false };
+        self.transition(state, Event::Damaged(offset), wakeups);
+        true
+    }
+
     fn apply_event(
         &self,
         state: &mut PartitionState,

@@ -7,6 +7,7 @@ use super::acks::{AckTracker, PartitionAppendResult};
 use crate::error::ReplicaError;
 use crate::partition::MirrorAppendParams;
 use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP};
+use ottla_storage::StorageError;
 
 impl ReplicaWriter {
     /// Waits like `acks=all`. Returns one result per append, in order.
@@ -44,9 +45,9 @@ impl ReplicaWriter {
             self.log_dirs.schedule_flush(partition, scope);
         }
         if let Some(error) = appended.error {
-            self.log_dirs.take_offline_if_failed(partition.dir_index(), &error);
-            // The replica may count as damaged now.
-            self.log_dirs.notify_placement_changed();
+            if let StorageError::Disk(error) = &error {
+                self.log_dirs.handle_copy_error(partition, error);
+            }
             return Err(ReplicaError::from_storage_error(error));
         }
         acks.pending.extend(appended.pending_ack.map(|ack| (index, ack)));

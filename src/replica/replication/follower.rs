@@ -14,7 +14,6 @@ use ottla_base::common::Offset;
 use ottla_base::env::{Env, JobThread, PoolThread};
 use ottla_base::reached;
 use ottla_base::telemetry::Metrics;
-use ottla_storage::DiskError;
 
 /// A log and the copy of its move may each need a checkpoint, and a flush that was already queued can
 /// undo either.
@@ -76,7 +75,8 @@ impl ReplicaFollower {
         records: &LeaderRecords<'_>,
     ) -> bool {
         let result = partition.append_replicated(position, records, self.env.clock.wall_ms());
-        let Ok(appended) = result.inspect_err(|error| self.handle_error(partition, error)) else {
+        let Ok(appended) = result.inspect_err(|it| self.log_dirs.handle_copy_error(partition, it))
+        else {
             return false;
         };
         self.metrics.replication_bytes_in.inc_by(records.batches.len() as u64);
@@ -158,13 +158,5 @@ impl ReplicaFollower {
             self.log_dirs.take_offline(error.dir_index, &error.source.to_string());
             TruncationProgress { is_done: true, stale_dirs: Vec::new() }
         })
-    }
-
-    fn handle_error(&self, partition: &Partition, error: &DiskError) {
-        self.log_dirs.handle_dir_error(partition.dir_index(), error);
-        // The replica may count as damaged now.
-        if error.is_corruption() {
-            self.log_dirs.notify_placement_changed();
-        }
     }
 }
