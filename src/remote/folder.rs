@@ -81,6 +81,12 @@ impl PartitionFolder {
         Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| it <= manifest.version))
     }
 
+    /// Whether any object was written after a swap that came later than `manifest`.
+    pub async fn has_later_objects(&self, manifest: &Manifest) -> Result<bool, RemoteError> {
+        let names = self.store.list(&self.path).await?;
+        Ok(names.iter().any(|name| version_in_name(name) > Some(manifest.version)))
+    }
+
     /// Like [`Self::manifest_to_swap`], but fails if other objects show that there has been one. An empty
     /// one in its place would make them orphans.
     pub async fn manifest_unless_lost(&self) -> Result<(Manifest, Precondition), RemoteError> {

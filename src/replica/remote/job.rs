@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{BucketDuty, FlushScope, TierStatus};
-use ottla_base::common::RetryBackoff;
+use ottla_base::common::{Offset, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
@@ -128,9 +128,8 @@ impl Job<'_> {
         if self.log.mode() == BucketMode::Leaving {
             return Ok(());
         }
+        let evicted_end = self.find_evicted_end(&manifest).await?;
         let problem = self.storage.with_log(self.log, move |log, _| {
-            let evicted_end =
-                log.history().map_or(0, |it| it.end_offset).min(log.local_start_offset());
             // This replica was away while tiering was disabled, and now does what the others did then.
             if (bucket_end + 1..=manifest.cleared_until).contains(&evicted_end) {
                 let _ = log.advance_start_offset(evicted_end);
@@ -146,6 +145,19 @@ impl Job<'_> {
         problem
             .await?
             .map_or(Ok(()), |problem| Err(TierError::Disagreement { bucket_end, problem }))
+    }
+
+    /// How far the bucket must reach. A log that has lost its first segments, or whose source has, goes on
+    /// after a gap, unless the folder shows that there was a later manifest.
+    async fn find_evicted_end(&self, manifest: &Manifest) -> Result<Offset, TierError> {
+        let reading =
+            self.storage.with_log(self.log, |log, _| Ok((log.history(), log.local_start_offset())));
+        let (Some(history), local_start) = reading.await? else { return Ok(0) };
+        let evicted_end = history.end_offset.min(local_start);
+        let has_gap = !history.is_confirmed()
+            && evicted_end > manifest.end_offset.max(manifest.cleared_until)
+            && !self.log.folder.has_later_objects(manifest).await?;
+        Ok(if has_gap { manifest.end_offset } else { evicted_end })
     }
 
     /// The higher of the log's and the manifest's start counts.

@@ -45,13 +45,21 @@ pub(crate) struct LogState {
 pub struct History {
     /// The log's start, which its first segment no longer shows.
     pub start_offset: Offset,
-    /// The bucket was seen to reach this far. Segments that are missing above it are lost.
+    /// Segments that are missing above this are lost. See [`Self::is_confirmed`].
     pub end_offset: Offset,
     /// None of the records is newer. Retention needs this while the store is away.
     pub newest_ms: i64,
 }
 
 impl History {
+    /// Stands for the time of segments that were lost or corrupt, until the bucket tells it.
+    pub(crate) const UNKNOWN_MS: i64 = i64::MAX;
+
+    /// Whether the bucket was seen to reach the end. It may lack segments that the log has lost.
+    pub fn is_confirmed(&self) -> bool {
+        self.newest_ms != Self::UNKNOWN_MS
+    }
+
     pub fn is_empty(&self) -> bool {
         self.start_offset >= self.end_offset
     }

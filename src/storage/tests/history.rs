@@ -46,6 +46,21 @@ fn no_eviction_ends_at_a_corrupt_snapshot() {
     assert!(log.evict(|_, _| true).unwrap().is_empty());
 }
 
+#[test]
+fn segments_that_were_given_up_are_not_missed_again_when_the_log_has_other_replicas() {
+    let (disk, dir, log) = tiered_log();
+    disk.shut_down(dir, log);
+    disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.log", 7))).unwrap();
+    let (dir, mut log) = disk.reopen(Some(7));
+    log.settle_lost_start(false, NOW);
+    log.store_history().unwrap();
+    disk.shut_down(dir, log);
+    let (_dir, mut log) = disk.reopen(Some(7));
+    log.settle_lost_start(true, NOW);
+    assert_eq!((offsets(&log), log.corrupt_segments()), ([0, 14, 20], Vec::new()));
+    assert!(!log.local_base_at(14).unwrap().history.is_confirmed());
+}
+
 fn new_replica() -> (TestDisk, Log) {
     let base = tiered_log().2.local_base_at(7).unwrap().encode();
     assert!((0..base.len()).all(|size| LocalBase::decode(&base[..size]).is_none()));

@@ -35,7 +35,7 @@ impl Log {
         let history = self.history().filter(|_| self.has_evicted_records())?;
         // Nothing is known of segments that somebody else has removed.
         Some(if history.end_offset < self.first_base_offset() {
-            i64::MAX
+            History::UNKNOWN_MS
         } else {
             history.newest_ms
         })

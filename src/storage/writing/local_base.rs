@@ -115,8 +115,8 @@ impl Log {
         let mut newest_ms = self.newest_evicted_ms().unwrap_or(0);
         for segment in self.sealed.iter().take_while(|it| it.base_offset() < end_offset) {
             let known = self.segment_largest_timestamp(segment.base_offset())?;
-            newest_ms =
-                newest_ms.max(known.filter(|_| !segment.file.is_corrupt()).unwrap_or(i64::MAX));
+            newest_ms = newest_ms
+                .max(known.filter(|_| !segment.file.is_corrupt()).unwrap_or(History::UNKNOWN_MS));
         }
         Ok(History { start_offset: self.start_offset, end_offset, newest_ms })
     }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::log::Log;
+use crate::formats::partition_metadata::History;
 use crate::segments::sealed_segment::SealedSegment;
 
 impl Log {
@@ -25,5 +26,8 @@ impl Log {
     pub(crate) fn give_up_lost_start(&mut self) {
         self.findings.lost_start = None;
         self.epochs.truncate_from_start(self.start_offset);
+        // No later startup finds the loss again, here or on a copy, since nothing could repair it.
+        let (end_offset, newest_ms) = (self.first_base_offset(), History::UNKNOWN_MS);
+        self.set_history(self.history().map(|it| History { end_offset, newest_ms, ..it }));
     }
 }

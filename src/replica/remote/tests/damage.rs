@@ -62,6 +62,22 @@ async fn a_lost_manifest_or_owner_stops_uploads_evictions_and_sweeps() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn uploads_go_on_after_lost_segments_unless_the_manifest_is_lost_too() {
+    for (has_manifest, bucket_end) in [(true, 29), (false, 0)] {
+        let it = TieredNode::with_history().await;
+        it.set_down(true);
+        it.fill(9).await;
+        let it = it.restart(super::backup::lose_segment(18)).await;
+        if !has_manifest {
+            it.lose_first("manifest");
+        }
+        it.set_down(false);
+        it.settle().await;
+        assert_eq!(it.in_bucket().await, 0..bucket_end);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_manifest_that_is_lost_before_any_eviction_is_written_anew() {
     let it = TieredSetup::default().start().await;
     for _ in 0..3 {
