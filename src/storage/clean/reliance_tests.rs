@@ -106,9 +106,20 @@ fn a_copy_of_a_topic_that_is_no_longer_compacted_relies_on_nothing() {
     assert_eq!(copy.reliance(), Reliance::NONE);
 }
 
-/// The other replica has compacted away the record that has gone bad here.
 #[test]
 fn a_gap_that_a_repair_has_left_at_a_segments_end_outlasts_a_kill() {
+    let log = patch_with_a_gap(6);
+    assert_eq!((log.end_offset(), log.reliance().until, log.is_incomplete()), (6, 6, false));
+}
+
+#[test]
+fn a_lagging_replica_that_is_patched_with_a_gap_relies_on_records_beyond_its_end() {
+    let log = patch_with_a_gap(9);
+    assert_eq!((log.reliance(), log.is_incomplete()), (Reliance::assumed(9), true));
+}
+
+/// The other replica has compacted away the record that has gone bad here. The log is killed afterwards.
+fn patch_with_a_gap(committed_until: i64) -> crate::Log {
     let disk = TestDisk::new(LogConfig { compacted: true, ..LogConfig::default() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
@@ -131,13 +142,12 @@ fn a_gap_that_a_repair_has_left_at_a_segments_end_outlasts_a_kill() {
     loop {
         match repair.advance().unwrap() {
             RepairStep::Advance => {}
-            RepairStep::Fetch(_) => _ = repair.offer(&offered, 6).unwrap(),
+            RepairStep::Fetch(_) => _ = repair.offer(&offered, committed_until).unwrap(),
             RepairStep::Swap => break,
         }
     }
     log.swap_in_repaired(&repair, NOW).unwrap().unwrap().remove().unwrap();
     drop((repair, check, dir, log));
     disk.sim.kill();
-    let (_dir, log) = disk.reopen(None);
-    assert_eq!((log.end_offset(), log.reliance().until), (6, 6));
+    disk.reopen(None).1
 }

@@ -130,7 +130,7 @@ impl Log {
         // The source had compacted the range further than this log.
         let has_shrunk = repair.copy.size_bytes() < repair.source.size_bytes;
         if repair.gap_meaning == GapMeaning::Compaction && has_shrunk {
-            self.allow_gaps(self.reliance_below(repair.committed_until.min(self.end_offset())))?;
+            self.allow_gaps(self.reliance_below(repair.committed_until))?;
         }
         let old = self.replace_segments(&repair.copy)?;
         if old.is_some() && repair.is_full {

@@ -67,9 +67,10 @@ impl Log {
         });
     }
 
-    /// Names the log's own records below `until`.
+    /// Names the records below `until`, whose epoch a log that ends earlier does not know.
     pub(crate) fn reliance_below(&self, until: Offset) -> Reliance {
-        Reliance { until, epoch: self.epoch_for_offset(until - 1) }
+        let epoch = self.epoch_for_offset(until - 1).filter(|_| until <= self.end_offset);
+        Reliance { until, epoch }
     }
 
     /// Gives a log of Kafka or of an earlier format the worst case. Its cleaner has used only records
