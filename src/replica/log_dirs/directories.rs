@@ -464,7 +464,7 @@ impl LogDirectories {
         result.inspect_err(|error| self.handle_dir_error(partition.dir_index(), error)).is_ok()
     }
 
-    pub(super) fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         self.env.clock.wall_ms()
     }
 

@@ -1,10 +1,13 @@
-//! A sole replica whose directory is missing, and what is left of it once an operator gives it up.
+//! What is left of a replica after an interrupted move, a missing directory or a lost segment.
+
+use std::time::Duration;
 
 use uuid::Uuid;
 
 use super::moves::MoveProgress;
 use super::tests::{topic_record, values};
 use crate::testing::*;
+use crate::{FollowerStep, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Files;
 use ottla_metadata::{LOST_DIRECTORY_ID, PartitionRegistration};
@@ -125,4 +128,52 @@ async fn a_copy_that_has_lost_its_topic_id_is_not_continued() {
     let mut node = TestNode::with_dirs(files, &["/a", "/b"]);
     node.create_topic("t", 1, 1, &[]);
     assert!(node.replicas.mover.moving_partitions().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_goes_on_after_a_clean_restart() {
+    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
+    node.create_topic("t", 1, 1, &[]);
+    node.append(batch(&["copied"])).await;
+    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+    assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
+    node.append(batch(&["later"])).await;
+    node.replicas.lifecycle.close(7).unwrap();
+
+    let mut node = TestNode::with_dirs(node.stop().await, &["/a", "/b"]);
+    node.create_topic("t", 1, 1, &[]);
+    assert_eq!(node.replicas.mover.moving_partitions().len(), 1);
+}
+
+/// A follower of a compacted topic, with two records.
+fn follower() -> TestNode {
+    let mut node = TestNode::new();
+    let compaction = config_record("t", "cleanup.policy", Some("compact"));
+    node.apply([topic_record(), compaction, partition_record(1, 0, 2, &[1, 2])]);
+    node.partition(0).with_log_mut(|log| {
+        log.append_copied(&batch(&["a", "b"]), Reliance::NONE, NOW_MS).unwrap();
+    });
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_compacted_log_that_leads_lets_no_shorter_copy_continue() {
+    let mut node = follower();
+    node.partition(0).with_log_mut(|log| log.set_damaged_from(Some(0)));
+    node.apply([partition_with(&[1], |it| (it.leader_epoch, it.partition_epoch) = (1, 1))]);
+    let marks = node.partition(0).with_log(|log| (log.damaged_from(), log.purged_below()));
+    assert_eq!(marks.unwrap(), (None, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_records_that_are_not_back_outlive_their_replica() {
+    let mut node = follower();
+    let partition = node.partition(0);
+    let FollowerStep::Fetch { position, .. } = partition.next_follower_step() else { panic!() };
+    let cut = PendingTruncation { partition, position, truncation: Truncation::Refetch(0) };
+    assert!(node.replicas.follower.truncate(vec![cut]).await);
+    node.apply([partition_with(&[2], |it| (it.leader, it.partition_epoch) = (2, 1))]);
+    node.run_housekeeping_every(Duration::from_secs(1));
+    node.env.clock.sleep(Duration::from_secs(120)).await;
+    assert!(node.env.files.try_exists("/data/__ottla_cut_records/t-0".as_ref()).unwrap());
 }

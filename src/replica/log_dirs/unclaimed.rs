@@ -183,6 +183,9 @@ impl UnclaimedLogs {
             None if may_be_offline && !log_dirs.has_offline_dirs() => Some(0),
             None => (claim.is_dir_gone() || has_vanished).then_some(0),
         };
+        if has_vanished && current.is_none() && !may_be_offline && !claim.is_replicated() {
+            tracing::warn!(partition = %claim.name, "the folder of a sole replica is gone, so it has only what a bucket or a mirror's source gives back");
+        }
         let is_damaged = damaged_from.is_some() && claim.is_replicated();
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),

@@ -230,6 +230,9 @@ impl Partition {
             return;
         }
         // No other copy has more, so what was lost stays lost.
+        if let Some(log) = state.slot.log_mut() {
+            log.give_up_damage();
+        }
         state.slot.set_damaged_from(None);
         match old_duty {
             Duty::Lead(leader) if !is_new_epoch => state.duty = Duty::Lead(leader),

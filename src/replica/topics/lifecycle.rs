@@ -15,7 +15,7 @@ use crate::partition::{
     FlushScope, LogPolicy, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
 };
 use crate::replication::ReplicaFollower;
-use ottla_base::common::{BrokerId, TopicId, TopicPartition, lock};
+use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, lock};
 use ottla_base::env::{Clock, Env};
 use ottla_base::telemetry::Metrics;
 use ottla_config::{BucketUse, IgnoredSetting, TopicConfig};
@@ -275,7 +275,11 @@ impl ReplicaLifecycle {
             }
             let closed = partition.close(PartitionCloseReason::Shutdown);
             for (dir_index, mut log) in closed.logs {
-                shutdown.close_log(dir_index, &mut log, partition.name(), closed.high_watermark);
+                // The copy of a move would otherwise seem to have lost its end.
+                let limit =
+                    if dir_index == partition.dir_index() { Offset::MAX } else { log.end_offset() };
+                let high_watermark = closed.high_watermark.min(limit);
+                shutdown.close_log(dir_index, &mut log, partition.name(), high_watermark);
             }
         }
         lock(&self.unclaimed).close(&mut shutdown);
@@ -491,7 +495,10 @@ impl ReplicaLifecycle {
             self.mover.delete_future(&partition, future);
         }
         self.log_dirs.run_job(partition.dir_index(), move |log_dirs| {
-            for (dir_index, log) in partition.close(PartitionCloseReason::Removed).logs {
+            for (dir_index, mut log) in partition.close(PartitionCloseReason::Removed).logs {
+                if let Err(error) = log.keep_unreturned_cuts(log_dirs.now_ms()) {
+                    log_dirs.handle_dir_error(dir_index, &error);
+                }
                 log_dirs.delete_log(dir_index, &partition.name(), &log);
             }
         });

@@ -25,7 +25,7 @@ use ottla_base::common::Offset;
 
 /// How many unconfirmed cuts a log keeps, and for how long.
 const UNCONFIRMED_CUTS_MAX: usize = 16;
-const UNCONFIRMED_AGE_MS_MAX: i64 = 7 * 24 * 3_600_000;
+pub(crate) const UNCONFIRMED_AGE_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
 /// What the name of a file says between `.log.` and `.cut`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -168,11 +168,11 @@ impl Log {
     pub fn take_obsolete_cuts(&mut self, now_ms: i64) -> DeletedSegments {
         let labels: BTreeSet<CutLabel> = self.set_aside.iter().map(|it| it.label).collect();
         let is_obsolete = |it: &SetAsideSegment| match it.label {
-            // Records of a later epoch at the same offsets are others, written after an election.
-            CutLabel::Refetch { end_offset, last_epoch } => {
+            // Only a log that has reached its source's purges can tell them from a loss.
+            CutLabel::Refetch { end_offset, .. } => {
                 end_offset <= self.start_offset
                     || (end_offset <= self.durable_until()
-                        && self.epoch_before(end_offset) <= last_epoch)
+                        && self.purged_below() <= self.end_offset)
             }
             CutLabel::Committed { .. } => false,
             // Unconfirmed cuts sort last, and by their times.
@@ -187,9 +187,9 @@ impl Log {
         for segment in obsolete {
             let file = self.cut_files(segment);
             match segment.label {
-                CutLabel::Refetch { end_offset, .. } if end_offset > self.start_offset => {
-                    match unless_corrupt(self.keep_if_replaced(&file, end_offset, now_ms)) {
-                        Ok(Some(true)) => {}
+                CutLabel::Refetch { end_offset, last_epoch } if end_offset > self.start_offset => {
+                    match unless_corrupt(self.lacks_records_of(&file, end_offset, last_epoch)) {
+                        Ok(Some(true)) => self.keep_for_good(segment, now_ms),
                         // The file may have been cut for being corrupt.
                         Ok(Some(false) | None) => files.push(file),
                         // The next round looks again.
@@ -226,7 +226,7 @@ impl Log {
         self.truncate_fully(offset, now_ms)
     }
 
-    /// Call this before a copy in another directory replaces the log. Only committed cuts outlive its
+    /// Call this before the log is removed, or replaced by a copy. Only committed cuts outlive its
     /// directory, and the records of a refetch that are not back may be on no other disk.
     pub fn keep_unreturned_cuts(&mut self, now_ms: i64) -> Result<(), DiskError> {
         // Their files go with the directory.
@@ -261,19 +261,23 @@ impl Log {
         SegmentFiles::with_suffix(files, location, segment.base_offset, cache, &suffix)
     }
 
-    /// Keeps `file` for good, and returns `true`, if the log has got another batch in place of its
-    /// last. A cluster that was restored from a backup can use a leader epoch a second time.
-    fn keep_if_replaced(
-        &mut self,
+    /// Whether the log has passed the end of `file` without getting its records back.
+    fn lacks_records_of(
+        &self,
         file: &Arc<SegmentFiles>,
         end_offset: Offset,
-        now_ms: i64,
+        last_epoch: i32,
     ) -> Result<bool, DiskError> {
         let path = file.path(FileKind::Log);
         // The operator may have removed it.
         if !exists(&self.dir.files, &path)? {
             return Ok(false);
         }
+        // Records of a later epoch are others, and the gaps of a lossy leader are not only compaction's.
+        if self.epoch_before(end_offset) > last_epoch || self.has_lost_records() {
+            return Ok(true);
+        }
+        // A cluster that was restored from a backup can use a leader epoch a second time.
         let size_bytes = self.dir.files.file_size(&path).context("stat", &path)? as u32;
         let from = SealedSegment::new(file.clone(), size_bytes, end_offset)
             .position_before(end_offset - 1);
@@ -286,18 +290,20 @@ impl Log {
             (new.records_count, new.attributes) != (old.records_count, old.attributes);
         let has_same_offsets =
             (new.base_offset, new.last_offset()) == (old.base_offset, old.last_offset());
-        if new.base_offset >= end_offset
-            || (has_same_offsets && (new.crc == old.crc || is_rewritten))
-        {
-            return Ok(false);
-        }
+        let is_back = has_same_offsets && (new.crc == old.crc || is_rewritten);
+        Ok(new.base_offset < end_offset && !is_back)
+    }
+
+    fn keep_for_good(&mut self, segment: SetAsideSegment, now_ms: i64) {
+        let file = self.cut_files(segment);
         let label = CutLabel::Committed { time_ms: self.new_cut_time(now_ms) };
-        if let Err(error) = self.set_segment_aside(file, label) {
-            tracing::warn!(%error, "a file of cut records keeps its name");
+        if let Err(error) = self.set_segment_aside(&file, label) {
+            // The next round tries again.
+            self.set_aside.insert(segment);
+            return tracing::warn!(%error, "a file of cut records keeps its name");
         }
         let file = file.path(FileKind::Log);
-        tracing::warn!(file = %file.display(), "keeping cut records in whose place the leader has others");
-        Ok(true)
+        tracing::warn!(file = %file.display(), "keeping cut records that the leader may lack");
     }
 
     /// The time for a label, which is later than that of any earlier cut.
@@ -378,166 +384,5 @@ impl Log {
 
     fn epoch_before(&self, offset: Offset) -> i32 {
         self.epoch_for_offset(offset - 1).map_or(-1, |epoch| epoch.0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{
-        ENOSPC, NOW, TestDisk, append, batch, contents, decode_records, fill, row, small_config,
-    };
-    use crate::{CheckpointRow, LogDir};
-    use ottla_base::common::{LeaderEpoch, VerificationGuard};
-    use ottla_base::env::FileOp;
-
-    /// A flushed log with the segments 0, 5 and 10, of five records each.
-    fn three_segments(disk: &TestDisk) -> (LogDir, Log) {
-        let dir = disk.open().unwrap();
-        let mut log = disk.create(&dir);
-        for _ in 0..3 {
-            log.roll(NOW).unwrap();
-            fill(&mut log, 5);
-        }
-        log.flush().unwrap();
-        (dir, log)
-    }
-
-    /// The contents of the data files whose names end in `suffix`, in the order of their offsets.
-    fn data_files(disk: &TestDisk, suffix: &str) -> Vec<Vec<u8>> {
-        let dir = disk.path.join("orders-0");
-        let mut names =
-            Vec::from_iter(disk.files.list(&dir).unwrap().into_iter().map(|it| it.name));
-        names.retain(|name| name.contains(".log") && name.ends_with(suffix));
-        names.sort();
-        names.iter().map(|name| disk.files.read(&dir.join(name)).unwrap()).collect()
-    }
-
-    #[test]
-    fn a_segment_is_kept_across_a_restart_until_its_records_are_back_and_durable() {
-        let disk = TestDisk::new(small_config());
-        let (dir, mut log) = three_segments(&disk);
-        let before = data_files(&disk, ".log");
-        log.set_aside_from(5, CutCause::Refetch, NOW).unwrap();
-        assert_eq!((log.end_offset(), contents(&log, 0).len()), (5, 5));
-        disk.shut_down(dir, log);
-
-        let (_dir, mut log) = disk.reopen(Some(7));
-        for kept_from in [1, 2] {
-            fill(&mut log, 5);
-            log.take_obsolete_cuts(NOW).remove().unwrap();
-            assert_eq!(data_files(&disk, CUT_SUFFIX), before[kept_from..]);
-            log.flush().unwrap();
-            log.take_obsolete_cuts(NOW).remove().unwrap();
-            assert_eq!(data_files(&disk, CUT_SUFFIX), before[kept_from + 1..]);
-        }
-    }
-
-    #[test]
-    fn the_records_that_are_not_back_outlive_the_directory_of_a_log_that_has_moved() {
-        let disk = TestDisk::new(small_config());
-        let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(5, CutCause::Refetch, NOW).unwrap();
-        fill(&mut log, 5);
-        log.flush().unwrap();
-        log.keep_unreturned_cuts(NOW).unwrap();
-        assert_eq!(offsets_in(&disk, ".committed.cut"), Vec::from_iter(10..15));
-    }
-
-    #[test]
-    fn other_records_at_the_same_offsets_do_not_replace_a_segment() {
-        let disk = TestDisk::new(small_config());
-        let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(10, CutCause::Refetch, NOW).unwrap();
-        let other = batch(&[(NOW, "other"); 5]);
-        log.append(&other, VerificationGuard::NotRequired, LeaderEpoch(1), NOW, None).unwrap();
-        log.flush().unwrap();
-        assert!(log.take_obsolete_cuts(NOW).is_empty());
-        log.advance_start_offset(15).unwrap();
-        assert!(!log.take_obsolete_cuts(NOW).is_empty());
-    }
-
-    #[test]
-    fn a_segment_below_the_leaders_start_outlasts_the_repair() {
-        let disk = TestDisk::new(small_config());
-        let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(0, CutCause::Refetch, NOW).unwrap();
-        disk.sim.inject_fault(FileOp::DirChange, 0, ENOSPC);
-        assert!(log.restart_at(5, NOW).unwrap_err().is_full());
-        log.restart_at(5, NOW).unwrap();
-        fill(&mut log, 10);
-        log.flush().unwrap();
-        log.take_obsolete_cuts(NOW).remove().unwrap();
-        assert_eq!(offsets_in(&disk, CUT_SUFFIX), Vec::from_iter(0..5));
-    }
-
-    #[test]
-    fn a_segment_stays_for_good_if_its_epoch_was_used_again_for_other_records() {
-        let disk = TestDisk::new(small_config());
-        let (_dir, mut log) = three_segments(&disk);
-        log.set_aside_from(10, CutCause::Refetch, NOW).unwrap();
-        for _ in 0..5 {
-            append(&mut log, &batch(&[(NOW, "9876543210")])).unwrap();
-        }
-        log.flush().unwrap();
-        assert!(log.take_obsolete_cuts(NOW).is_empty());
-        assert_eq!(offsets_in(&disk, ".committed.cut"), Vec::from_iter(10..15));
-    }
-
-    fn offsets_in(disk: &TestDisk, suffix: &str) -> Vec<Offset> {
-        let records = decode_records(&data_files(disk, suffix).concat().into());
-        records.into_iter().map(|(offset, _)| offset).collect()
-    }
-
-    #[test]
-    fn a_committed_cut_stays_and_unconfirmed_ones_are_bounded_by_number_and_age() {
-        let disk = TestDisk::new(small_config());
-        let (dir, mut log) = three_segments(&disk);
-        log.set_aside_from(7, CutCause::Committed, NOW).unwrap();
-        for offset in 7..27 {
-            fill(&mut log, 2);
-            log.set_aside_from(offset + 1, CutCause::Unconfirmed, NOW).unwrap();
-        }
-        disk.shut_down(dir, log);
-        let (_dir, mut log) = disk.reopen(Some(7));
-        log.advance_start_offset(27).unwrap();
-        for (now_ms, unconfirmed) in [(NOW, 12..28), (NOW + 2 * UNCONFIRMED_AGE_MS_MAX, 0..0)] {
-            log.take_obsolete_cuts(now_ms).remove().unwrap();
-            assert_eq!(offsets_in(&disk, ".unconfirmed.cut"), Vec::from_iter(unconfirmed));
-            assert_eq!(offsets_in(&disk, ".committed.cut"), Vec::from_iter(7..15));
-        }
-    }
-
-    #[test]
-    fn recovery_keeps_all_that_follows_a_corrupt_batch() {
-        for (high_watermark, suffix) in [(15, ".committed.cut"), (6, ".unconfirmed.cut")] {
-            let disk = TestDisk::new(small_config());
-            let (dir, log) = three_segments(&disk);
-            dir.write_checkpoints([CheckpointRow {
-                recovery_point: 0,
-                high_watermark,
-                ..row(&log)
-            }])
-            .unwrap();
-            drop((dir, log));
-            disk.sim.kill();
-            let mut before = data_files(&disk, ".log");
-            let batch_bytes = before[1].len() / 5;
-            before[1][2 * batch_bytes - 1] ^= 1;
-            disk.files
-                .write(&disk.path.join(format!("orders-0/{:020}.log", 5)), &before[1])
-                .unwrap();
-            assert_eq!(disk.reopen(None).1.end_offset(), 6);
-            assert_eq!(data_files(&disk, suffix), [&before[1][batch_bytes..], &before[2]]);
-        }
-    }
-
-    #[test]
-    fn a_full_disk_puts_the_cut_off() {
-        let disk = TestDisk::new(small_config());
-        let (_dir, mut log) = three_segments(&disk);
-        disk.sim.set_full(true);
-        assert!(log.set_aside_from(5, CutCause::Refetch, NOW).unwrap_err().is_full());
-        assert_eq!(log.end_offset(), 15);
     }
 }

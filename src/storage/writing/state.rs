@@ -106,11 +106,37 @@ impl Log {
                 "a compacted log leads without records that had displaced earlier ones; keys that \
                  were written between `end` and `relied_on_until` may have no value or an older one"
             );
-            // Its gaps now hide records that nothing replaces, so no shorter copy can be continued.
-            self.set_purged_below(end);
-            // Housekeeping tries again, and deals with a disk that fails.
-            drop(self.store_state());
+            self.note_lost_records();
         }
+    }
+
+    /// Ends the damage of a log that leads, since no other copy is going to fill it.
+    pub fn give_up_damage(&mut self) {
+        let hole = self.damaged_from().filter(|from| *from < self.end_offset);
+        self.set_damaged_from(None);
+        if let Some(from) = hole.filter(|_| self.config().compacted) {
+            tracing::warn!(
+                dir = %self.location.dir().display(), from,
+                "a compacted log leads although it has lost records; keys that were written after \
+                 `from` may have no value or an older one"
+            );
+            self.note_lost_records();
+        }
+    }
+
+    /// The gaps now hide records that nothing replaces, so no shorter copy can be continued.
+    fn note_lost_records(&mut self) {
+        self.set_purged_below(self.end_offset);
+        // Housekeeping tries again, and deals with a disk that fails.
+        drop(self.store_state());
+    }
+
+    /// Whether this log or its source has noted lost records as it began to lead. A purge hardly ever
+    /// ends where an epoch begins, and none follows while a replica is outside the ISR.
+    pub(super) fn has_lost_records(&self) -> bool {
+        let offset = self.purged_below();
+        let begins_epoch = self.epoch_for_offset(offset) != self.epoch_for_offset(offset - 1);
+        offset > 0 && (offset == self.end_offset || begins_epoch)
     }
 
     /// Has the log rely on no more than its own records.
