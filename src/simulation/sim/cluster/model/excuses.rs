@@ -183,6 +183,13 @@ impl PartitionModel {
         self.unhealed_loss = Some(loss.cause);
         self.has_lost_gaps |= self.history.has_gaps();
         self.holes.iter_mut().for_each(|it| it.end = it.end.min(offset));
+        for entry in self.history.range(0..offset) {
+            if let Outcome::Committed { marker } | Outcome::Aborted { marker } = entry.outcome
+                && marker >= offset
+            {
+                self.lost_markers.extend(entry.batch.number().map(|it| (it, marker)));
+            }
+        }
         let removed = self.history.truncate(offset);
         self.start_at_commit.split_off(&self.history.end());
         let open = self.history.entries().iter().filter(|it| it.outcome == Outcome::Open);

@@ -46,6 +46,8 @@ pub struct PartitionModel {
     pub(super) start_at_commit: BTreeMap<Offset, Offset>,
     /// The batches that such a cut has taken, or has left without their marker.
     pub torn_batches: BTreeSet<RecordValue>,
+    /// The offsets at which batches had their markers, before a loss took those.
+    pub(super) lost_markers: BTreeMap<RecordValue, Offset>,
     /// Since the partition was last whole, something may have changed its ISR.
     pub has_failovers: bool,
     /// Tiering may be turned off, which deletes what was evicted.
@@ -277,6 +279,11 @@ impl PartitionModel {
             let entry = self.history.at(offset).expect("compared");
             let is_early = entry.outcome == Outcome::Open
                 && self.replicas[&node].early_commits.contains(&entry.batch.header.crc);
+            // A log that goes on after a hole may still know the outcome of a marker there.
+            let lost_marker = entry.batch.number().and_then(|it| self.lost_markers.get(&it));
+            if lost_marker.is_some_and(|marker| self.is_in_hole(*marker)) {
+                continue;
+            }
             assert!(
                 (entry.is_visible_below(Offset::MAX) || is_early) == delivered.contains(&offset),
                 "a read_committed fetch at {from} mistakes offset {offset}, which is {:?}\n{self}",
