@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 
 const HIDDEN: &str = "[hidden]";
 /// Parts of the names of the settings, login options and variables whose values are secret.
-const SECRET_NAMES: [&str; 12] = [
+const SECRET_NAMES: [&str; 22] = [
     "user.info",
     "auth.token",
     "password",
@@ -20,9 +20,19 @@ const SECRET_NAMES: [&str; 12] = [
     "ottla_sasl",
     "scram.users",
     "scram_users",
+    "account.key",
+    "account_key",
+    "accountkey",
+    "storage_key",
+    "sas.token",
+    "sas_token",
+    "connection.string",
+    "connection_string",
+    "remote.proxy",
+    "remote_proxy",
 ];
 /// How the whole names of the secret settings and arguments end, with `.` for a variable's `_`.
-const SECRET_NAME_ENDS: [&str; 8] = [
+const SECRET_NAME_ENDS: [&str; 11] = [
     ".password",
     "client.secret",
     "secret.key",
@@ -30,6 +40,9 @@ const SECRET_NAME_ENDS: [&str; 8] = [
     "keystore.key",
     "ottla.sasl",
     "scram.users",
+    "account.key",
+    "sas.token",
+    "connection.string",
     "--sasl",
 ];
 
@@ -95,7 +108,10 @@ fn secret_start(text: &str) -> Option<usize> {
     let is_secret_name = |before: &str| {
         let before = before.trim_end_matches([' ', '"']);
         let name = before.rsplit(|it| !is_name_character(it)).next().unwrap_or_default();
-        name.starts_with("user_") || SECRET_NAMES.iter().any(|part| name.contains(part))
+        // `sig` is the secret part of Azure's shared access signature.
+        name.starts_with("user_")
+            || name == "sig"
+            || SECRET_NAMES.iter().any(|part| name.contains(part))
     };
     let values = text.match_indices('=').filter(|(at, _)| is_secret_name(&text[..*at]));
     let starts = values.chain(text.match_indices("private key-----")).map(|(at, it)| at + it.len());
@@ -137,6 +153,8 @@ mod tests {
             ["a=1,clientSecret=hunter2", "a=1,clientSecret=[hidden]"],
             ["-----BEGIN EC PRIVATE KEY-----\nhunter2", "-----BEGIN EC PRIVATE KEY-----[hidden]"],
             ["at https://a@b.c:hu:n@t/er@idp/keys now", "at https://a@b.c:[hidden]@idp/keys now"],
+            ["AccountName=a;AccountKey=hunter2==", "AccountName=a;AccountKey=[hidden]"],
+            ["az://logs?sp=r&sig=hunter2", "az://logs?sp=r&sig=[hidden]"],
             ["'ann:hunter2@broker:9092'", "'ann:[hidden]@broker:9092'"],
         ] {
             assert_eq!(hide_secrets(text), expected);
