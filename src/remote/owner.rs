@@ -86,9 +86,21 @@ impl Bucket {
     pub async fn probe(&self, name: Uuid) -> Result<(), StoreError> {
         let key = format!("probe-{}", name.simple());
         let put = |content: &'static str, only| self.0.put(&key, vec![Bytes::from(content)], only);
-        let first = Precondition::Unchanged(put("first", Precondition::None).await?);
+        // This fails at a wrong endpoint that takes puts, where the probe could not be deleted.
+        self.0.list(TOPICS_FOLDER).await?;
+        let tag = put("first", Precondition::None).await?;
+        let first = Precondition::Unchanged(tag.clone());
         let swaps = async {
-            put("second", first.clone()).await?;
+            let swap = put("second", first.clone()).await;
+            // A late put of an earlier probe causes a conflict too, but it also changes the tag.
+            if swap == Err(StoreError::Conflict)
+                && self.0.get(&key).await?.is_some_and(|object| object.tag == tag)
+            {
+                let cause = "the store rejects a conditional put with the object's own tag; Ceph \
+                    and services that are built on it may need ottla.remote.s3.etags=bare";
+                return Err(StoreError::Refused(cause.to_owned()));
+            }
+            swap?;
             for stale in [first.clone(), Precondition::Absent] {
                 match put("stale", stale).await {
                     Err(StoreError::Conflict) => {}
@@ -100,7 +112,7 @@ impl Bucket {
                     }
                 }
             }
-            self.0.list(TOPICS_FOLDER).await.map(drop)
+            Ok(())
         };
         let result = swaps.await;
         result.and(self.0.delete(vec![key.clone()]).await)
