@@ -77,7 +77,10 @@ pub use keys::streams_settings::StreamsSettings;
 pub use keys::subscription::SubscriptionConfig;
 pub use keys::tiering::{BucketMode, BucketUse};
 pub use keys::topic::{self, TopicConfig, is_throttled_replica};
-pub use keys::value::{ClientAuth, CompressionType, MigrationPolicy, TimestampType};
+pub use keys::value::{
+    ClientAuth, CompressionType, EtagStyle, MigrationPolicy, S3Checksum, S3Encryption,
+    StoreCredentials, TimestampType,
+};
 pub use per_listener::HTTP_LISTENER;
 pub use properties::{format_line as format_property, parse as parse_properties};
 pub use startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};

@@ -1,6 +1,6 @@
 //! The bucket of tiered storage: its stores, its formats, and the rules for changing it (D48).
 //!
-//! - `store/`: S3, a directory, and a simulated store.
+//! - `store/`: S3, Azure Blob Storage, Google Cloud Storage, a directory, and a simulated store.
 //! - `object.rs`: the trailer of every object.
 //! - `owner.rs`: the object `cluster`, which says who may write, and the folders of topics.
 //! - `snapshot.rs`: the metadata that a restore needs.

@@ -139,6 +139,28 @@ string_enums! {
         Upgrade = "UPGRADE",
         Bidirectional = "BIDIRECTIONAL",
     }
+    /// `ottla.remote.*.credentials`: whether a node without a key may ask its platform for one.
+    StoreCredentials {
+        Static = "static",
+        Platform = "platform",
+    }
+    /// `ottla.remote.s3.checksum`: the checksum that a put carries.
+    S3Checksum {
+        None = "none",
+        Sha256 = "sha256",
+        Crc64Nvme = "crc64nvme",
+    }
+    /// `ottla.remote.s3.encryption`: who manages the key with which S3 encrypts an object.
+    S3Encryption {
+        None = "none",
+        S3 = "sse-s3",
+        Kms = "sse-kms",
+    }
+    /// `ottla.remote.s3.etags`: whether an ETag in `If-Match` has its quotes.
+    EtagStyle {
+        Quoted = "quoted",
+        Bare = "bare",
+    }
 }
 
 /// `cleanup.policy`. With neither flag set, records are retained forever.

@@ -1,11 +1,22 @@
 //! The calls of an object store. Keys are relative to the URL's prefix, and `/` separates folders.
 //!
-//! - `settings.rs`: which store the settings and the `AWS_*` variables name.
-//! - `s3.rs`, `transport.rs`: S3's calls and errors, and the connections that carry them.
+//! - `settings.rs`: which store the settings name.
+//! - `cloud.rs`: the calls of the three clouds' stores. `s3.rs`, `azure.rs` and `gcs.rs` each set
+//!   one up.
+//! - `answer.rs`, `errors.rs`: what such a store says when it fails, and what that means.
+//! - `transport.rs`, `proxy.rs`: the connections that carry the calls.
 //! - `directory.rs`: a directory that all nodes share.
 //! - `sim.rs`: a bucket in memory, with faults.
 
+mod answer;
+mod azure;
+mod cloud;
+#[cfg(test)]
+mod cloud_tests;
 mod directory;
+mod errors;
+mod gcs;
+mod proxy;
 mod s3;
 mod settings;
 #[cfg(any(test, feature = "testing"))]
@@ -60,7 +71,7 @@ pub enum StoreError {
 
 pub type StoreCall<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
 
-/// No call is retried, and each one ends if the store stops answering.
+/// No call that may have had an effect is retried, and each one ends if the store stops answering.
 pub trait Store: Send + Sync {
     /// A missing bucket may look like a missing key.
     fn get<'a>(&'a self, key: &'a str) -> StoreCall<'a, Option<Object>>;

@@ -1,180 +1,169 @@
-//! The calls of S3, and what its errors mean to an operator.
+//! S3: its settings, the `AWS_*` variables where those are silent, and the advice for its refusals.
 
-use std::error::Error;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use hyper::StatusCode;
-use object_store::aws::AmazonS3;
-use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, PutMode, PutPayload, UpdateVersion};
-use rustls::CertificateError;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 
-use super::StoreError::{Conflict, Refused, Unavailable};
-use super::transport::{Cause, FRAME_BYTES, Failure};
-use super::{Object, Precondition, Store, StoreCall, StoreError, Tag};
+use super::answer::Answer;
+use super::cloud::{CloudStore, TagKind};
+use super::errors::{BucketAddress, Service};
+use super::settings::{
+    Location, Settings, is_name, no_retries, parse_endpoint, trimmed, trimmed_secret,
+};
+use ottla_config::{EtagStyle, RemoteKeys, S3Checksum, S3Encryption, StoreCredentials};
 
-const NO_S3: &str = "this is no S3 server; check the scheme and port of ottla.remote.s3.endpoint";
+pub(super) const SERVICE: Service = Service { name: "S3", settings: "ottla.remote.s3", advice };
+/// The region of Cloudflare's R2, which Amazon does not have.
+const R2_REGION: &str = "auto";
+/// Only its words tell that a put lacks a checksum, since Amazon's code is just `InvalidRequest`.
+const CHECKSUM_WORDS: [&str; 3] = ["content-md5", "x-amz-checksum", "object lock"];
+const PLATFORM_VARIABLES: [(&str, Key); 8] = [
+    ("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile),
+    ("AWS_ROLE_ARN", Key::RoleArn),
+    ("AWS_ROLE_SESSION_NAME", Key::RoleSessionName),
+    ("AWS_ENDPOINT_URL_STS", Key::StsEndpoint),
+    ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", Key::ContainerCredentialsRelativeUri),
+    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", Key::ContainerCredentialsFullUri),
+    ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", Key::ContainerAuthorizationTokenFile),
+    ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Key::MetadataEndpoint),
+];
 
-pub(super) struct S3Store {
-    pub client: AmazonS3,
-    pub bucket_url: Arc<str>,
-    /// It is empty or ends with `/`.
-    pub prefix: String,
+pub(super) fn open(settings: &Settings, location: Location) -> Result<CloudStore, String> {
+    let (keys, Location { bucket, prefix }) = (settings.keys, location);
+    let region = settings.value(keys.s3_region.as_deref(), &["AWS_REGION", "AWS_DEFAULT_REGION"]);
+    let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+    if !is_name(&region) {
+        return Err("ottla.remote.s3.region (or AWS_REGION) is no name like eu-west-1".into());
+    }
+    let endpoint = endpoint(settings, &region)?;
+    let ca_location = settings.value(keys.s3_ca_location.as_deref(), &["AWS_CA_BUNDLE"]);
+    let builder = builder_with_credentials(settings)?;
+    let builder = with_checksum(builder, keys.s3_checksum);
+    let client = with_encryption(builder, keys)?
+        .with_bucket_name(&bucket)
+        .with_region(region)
+        .with_endpoint(&endpoint)
+        // TLS protects the bytes already, and SHA-256 would cost more than all the rest.
+        .with_unsigned_payload(endpoint.starts_with("https:"))
+        .with_retry(no_retries())
+        .with_http_connector(settings.transport(&SERVICE, ca_location)?)
+        .build()
+        .map_err(|error| error.to_string())?;
+    let tag_kind = match keys.s3_etags {
+        EtagStyle::Quoted => TagKind::Etag,
+        EtagStyle::Bare => TagKind::BareEtag,
+    };
+    let address = Arc::new(BucketAddress { service: &SERVICE, endpoint, bucket });
+    Ok(CloudStore { client: Box::new(client), address, prefix, tag_kind })
 }
 
-impl S3Store {
-    fn path(&self, key: &str) -> Result<Path, StoreError> {
-        Path::parse(format!("{}{key}", self.prefix)).map_err(|error| Refused(error.to_string()))
-    }
-
-    fn tag(&self, e_tag: Option<String>) -> Result<Tag, StoreError> {
-        e_tag.map(Tag).ok_or_else(|| Refused(format!("{} sends no ETag: {NO_S3}", self.bucket_url)))
-    }
+fn endpoint(settings: &Settings, region: &str) -> Result<String, &'static str> {
+    let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
+    let text = match settings.value(settings.keys.s3_endpoint.as_deref(), &variables) {
+        Some(text) => text,
+        None if region == R2_REGION => {
+            return Err("the region `auto` needs ottla.remote.s3.endpoint");
+        }
+        None if region.starts_with("cn-") => format!("s3.{region}.amazonaws.com.cn"),
+        None => format!("s3.{region}.amazonaws.com"),
+    };
+    parse_endpoint(&text)
+        .ok_or("ottla.remote.s3.endpoint (or AWS_ENDPOINT_URL) must be http[s]://HOST[:PORT]")
 }
 
-impl Store for S3Store {
-    fn get<'a>(&'a self, key: &'a str) -> StoreCall<'a, Option<Object>> {
-        Box::pin(async move {
-            let (path, url) = (self.path(key)?, self.bucket_url.clone());
-            let object = match self.client.get_opts(&path, GetOptions::default()).await {
-                Err(error) if is_missing_key(&error) => return Ok(None),
-                result => result.map_err(|error| explain(&url, &error))?,
-            };
-            let tag = self.tag(object.meta.e_tag.clone())?;
-            let body = object.into_stream().map_err(move |error| explain(&url, &error)).boxed();
-            Ok(Some(Object { tag, body }))
-        })
+/// A builder without keys asks the platform, in the end at its metadata address.
+fn builder_with_credentials(settings: &Settings) -> Result<AmazonS3Builder, &'static str> {
+    let keys = settings.keys;
+    let own_id = trimmed(keys.s3_access_key_id.as_deref());
+    let id = settings.value(own_id.as_deref(), &["AWS_ACCESS_KEY_ID"]);
+    let own_secret = trimmed_secret(&keys.s3_secret_access_key);
+    let secret = settings.value(own_secret.as_deref(), &["AWS_SECRET_ACCESS_KEY"]);
+    // A token belongs to the key that was exported with it.
+    let token = settings.value(None, &["AWS_SESSION_TOKEN"]).filter(|_| own_id.is_none());
+    // The library panics at what does not fit into a header.
+    if id.iter().chain(&token).any(|text| text.contains(char::is_control)) {
+        return Err("ottla.remote.s3.access.key.id (or AWS_ACCESS_KEY_ID, AWS_SESSION_TOKEN) \
+                    has a control character");
     }
-
-    fn put<'a>(
-        &'a self,
-        key: &'a str,
-        parts: Vec<Bytes>,
-        only: Precondition,
-    ) -> StoreCall<'a, Tag> {
-        let mode = match only {
-            Precondition::None => PutMode::Overwrite,
-            Precondition::Absent => PutMode::Create,
-            Precondition::Unchanged(Tag(tag)) => {
-                PutMode::Update(UpdateVersion { e_tag: Some(tag), version: None })
-            }
-        };
-        let payload: PutPayload = parts
-            .iter()
-            .flat_map(|part| part.chunks(FRAME_BYTES).map(move |frame| part.slice_ref(frame)))
-            .collect();
-        Box::pin(async move {
-            let path = self.path(key)?;
-            let result = self.client.put_opts(&path, payload, mode.into()).await;
-            self.tag(result.map_err(|error| explain(&self.bucket_url, &error))?.e_tag)
-        })
-    }
-
-    fn list<'a>(&'a self, folder: &'a str) -> StoreCall<'a, Vec<String>> {
-        Box::pin(async move {
-            let path = self.path(folder.trim_start_matches('/'))?;
-            let result = self.client.list_with_delimiter(Some(&path)).await;
-            let listing = result.map_err(|error| explain(&self.bucket_url, &error))?;
-            let folders = listing.common_prefixes.iter().map(|it| (it, "/"));
-            let entries = folders.chain(listing.objects.iter().map(|it| (&it.location, "")));
-            // Some tools mark a folder with an object of its name.
-            let mut names: Vec<String> = entries
-                .filter(|(entry, _)| **entry != path)
-                .filter_map(|(entry, end)| entry.filename().map(|name| format!("{name}{end}")))
-                .collect();
-            names.sort();
-            Ok(names)
-        })
-    }
-
-    fn delete(&self, keys: Vec<String>) -> StoreCall<'_, ()> {
-        let paths: Result<Vec<_>, _> = keys.iter().map(|key| self.path(key)).collect();
-        let results = paths.map(|it| self.client.delete_stream(stream::iter(it).map(Ok).boxed()));
-        Box::pin(async move {
-            let mut results = results?;
-            while let Some(result) = results.next().await {
-                let Err(error) = result else { continue };
-                // The library tells the error of a single key only as text.
-                let text = format!("{}: {error}", self.bucket_url);
-                match text.rsplit_once("(code: ").map(|(_, code)| code) {
-                    Some("NoSuchKey)") => {}
-                    Some("AccessDenied)") => return Err(Refused(text)),
-                    Some(_) => return Err(Unavailable(text)),
-                    None => return Err(explain(&self.bucket_url, &error)),
+    let mut builder = AmazonS3Builder::new();
+    match (id, secret) {
+        (Some(id), Some(secret)) => {
+            builder = token.into_iter().fold(builder, AmazonS3Builder::with_token);
+            Ok(builder.with_access_key_id(id).with_secret_access_key(secret))
+        }
+        (None, None) if keys.s3_credentials == StoreCredentials::Platform => {
+            for (name, key) in PLATFORM_VARIABLES {
+                if let Some(value) = settings.value(None, &[name]) {
+                    builder = builder.with_config(key, value.trim_end_matches('/'));
                 }
             }
-            Ok(())
-        })
-    }
-}
-
-fn find_failure<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Failure> {
-    error.downcast_ref().or_else(|| find_failure(error.source()?))
-}
-
-/// A bare 404 may come from a proxy, and says nothing about the key.
-fn is_missing_key(error: &object_store::Error) -> bool {
-    let cause = find_failure(error).map(|failure| &failure.cause);
-    matches!(cause, Some(Cause::Answer { body, .. }) if element(body, "Code") == "NoSuchKey")
-}
-
-/// The text of an XML element, fit for a log line. It is empty if there is none.
-fn element(xml: &str, name: &str) -> String {
-    let (_, rest) = xml.split_once(&format!("<{name}>")).unwrap_or_default();
-    rest.chars().take_while(|it| *it != '<').filter(|it| !it.is_control()).take(200).collect()
-}
-
-fn explain(url: &str, error: &object_store::Error) -> StoreError {
-    let Some(failure) = find_failure(error) else {
-        let advice = "check ottla.remote.s3.endpoint and the credentials";
-        return Refused(format!("{url}: {error}; {advice}"));
-    };
-    if !failure.url.starts_with(url) {
-        return Unavailable(format!("ottla.remote.s3.credentials=platform gets no key: {failure}"));
-    }
-    let tls_error = match &failure.cause {
-        Cause::Answer { status, body } => return explain_answer(url, *status, body),
-        Cause::Http(error) if error.is_parse() => return Refused(format!("{url}: {NO_S3}")),
-        Cause::Io(error) => error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()),
-        Cause::Http(_) | Cause::Timeout => None,
-    };
-    match tls_error {
-        Some(rustls::Error::InvalidCertificate(CertificateError::Other(reason))) => {
-            Refused(format!("{url}: {reason}; check ottla.remote.s3.ca.location and the host name"))
+            Ok(builder)
         }
-        Some(rustls::Error::InvalidMessage(_)) => Refused(format!(
-            "{url} does not speak TLS; to do without, begin ottla.remote.s3.endpoint with http://"
-        )),
-        _ => Unavailable(format!("cannot reach {url}: {}", failure.cause)),
+        _ => Err("S3 needs both ottla.remote.s3.access.key.id and \
+                  ottla.remote.s3.secret.access.key (or AWS_ACCESS_KEY_ID and \
+                  AWS_SECRET_ACCESS_KEY); for a role, set neither, and \
+                  ottla.remote.s3.credentials=platform"),
     }
 }
 
-pub(super) fn explain_answer(url: &str, status: StatusCode, body: &str) -> StoreError {
-    let (status, code) = (status.as_u16(), element(body, "Code"));
-    let answer = format!("{url} answers {status} {code}");
-    let answer = answer.trim_end();
-    let message = element(body, "Message");
-    let advice = match (status, code.as_str()) {
-        // A swap of an object that is gone gets NoSuchKey.
-        (304 | 412, _) | (_, "NoSuchKey") => return Conflict,
-        (501, _) => "the store must support conditional writes (If-Match and If-None-Match)",
-        // After 409 it is open whether the other writer has won.
-        (408 | 409 | 429 | 499.., _) | (_, "RequestTimeout" | "SlowDown" | "IncompleteBody") => {
-            return Unavailable(answer.to_owned());
+fn with_checksum(builder: AmazonS3Builder, checksum: S3Checksum) -> AmazonS3Builder {
+    match checksum {
+        S3Checksum::None => builder,
+        S3Checksum::Sha256 => builder.with_checksum_algorithm(Checksum::SHA256),
+        S3Checksum::Crc64Nvme => builder.with_checksum_algorithm(Checksum::CRC64NVME),
+    }
+}
+
+fn with_encryption(
+    mut builder: AmazonS3Builder,
+    keys: &RemoteKeys,
+) -> Result<AmazonS3Builder, String> {
+    let key_id = trimmed(keys.s3_kms_key_id.as_deref());
+    let algorithm = match keys.s3_encryption {
+        S3Encryption::Kms => "aws:kms",
+        // To ignore them would store the objects under another key than the operator thinks.
+        _ if key_id.is_some() || keys.s3_kms_bucket_key => {
+            return Err("ottla.remote.s3.kms.key.id and ottla.remote.s3.kms.bucket.key need \
+                        ottla.remote.s3.encryption=sse-kms"
+                .into());
         }
-        (_, "") => NO_S3,
+        S3Encryption::S3 => "AES256",
+        S3Encryption::None => return Ok(builder),
+    };
+    if let Some(key_id) = key_id {
+        if !key_id.chars().all(|it| it.is_ascii_graphic()) {
+            return Err("ottla.remote.s3.kms.key.id is no id, alias or ARN of a key".into());
+        }
+        builder = builder.with_sse_kms_encryption(key_id);
+    }
+    if keys.s3_kms_bucket_key {
+        builder = builder.with_bucket_key(true);
+    }
+    // The library exports no name for this option.
+    let option = "aws_server_side_encryption".parse::<Key>().map_err(|error| error.to_string())?;
+    Ok(builder.with_config(option, algorithm))
+}
+
+fn advice(answer: &Answer) -> Option<&'static str> {
+    let words = answer.words.to_ascii_lowercase();
+    let lacks_checksum = CHECKSUM_WORDS.iter().any(|it| words.contains(it));
+    Some(match (answer.status, answer.code.as_str()) {
+        (400, code) if lacks_checksum || code == "MissingContentMD5" => {
+            "a bucket with Object Lock needs ottla.remote.s3.checksum=sha256"
+        }
         (_, "InvalidAccessKeyId") => "the key is unknown; check ottla.remote.s3.access.key.id",
         (_, "SignatureDoesNotMatch") => "check ottla.remote.s3.secret.access.key",
         (_, "ExpiredToken" | "InvalidToken") => "renew AWS_SESSION_TOKEN and its keys",
         (_, "NoSuchBucket" | "InvalidBucketName") => "create the bucket, or check ottla.remote.url",
         (_, "RequestTimeTooSkewed") => "the clocks of this machine and of the store differ",
-        (_, "AccessDenied") => "the key or role must be allowed to get, put, list and delete",
-        (301 | 307, _) | (_, "AuthorizationHeaderMalformed" | "InvalidRegion") => {
-            return Refused(format!("{answer}: check ottla.remote.s3.region ({message})"));
+        (_, "AccessDenied") => {
+            "the key or role must be allowed to get, put, list and delete, and to use any KMS key; \
+             the bucket's policy may also demand ottla.remote.s3.encryption=sse-s3 or sse-kms"
         }
-        _ => message.as_str(),
-    };
-    Refused(format!("{answer}: {advice}"))
+        (_, "InvalidRegionName") => "R2 needs ottla.remote.s3.region=auto",
+        (301 | 307, _) | (_, "AuthorizationHeaderMalformed" | "InvalidRegion") => {
+            "check ottla.remote.s3.region"
+        }
+        _ => return None,
+    })
 }

@@ -1,4 +1,4 @@
-//! What every store promises, and what an operator is told. The network is simulated.
+//! What every store promises.
 
 use std::time::Duration;
 
@@ -6,10 +6,8 @@ use futures_util::future::join_all;
 use futures_util::{FutureExt, TryStreamExt};
 
 use super::directory::DirectoryStore;
-use super::settings::Settings;
 use super::*;
 use ottla_base::env::{Env, Files};
-use ottla_config::BrokerConfig;
 
 async fn check_contract(store: &dyn Store) {
     let put = |number: u8, only| store.put("a/b/c", vec![vec![number; 150_000].into(); 5], only);
@@ -58,51 +56,4 @@ async fn the_simulated_store_keeps_the_contract_and_a_late_write_outlives_its_ca
     assert!(store.objects().is_empty());
     env.clock.sleep(lateness_max).await;
     assert!(store.with_objects(|objects| objects.contains_key("late")));
-}
-
-#[tokio::test(start_paused = true)]
-async fn settings_lead_to_their_store_or_to_a_message_with_the_cause() {
-    let keys = &BrokerConfig::default().remote;
-    for (url, variables, expected) in [
-        ("logs", "", "must be s3://BUCKET/PREFIX"),
-        ("https://host/logs", "", "ottla.remote.s3.endpoint"),
-        ("file://logs", "", "three slashes"),
-        ("file:///my%20logs", "", "/my logs of ottla.remote.url: it does not exist"),
-        ("s3://id:hush@logs", "", "no server, key"),
-        ("s3://logs/../a", "", "the prefix"),
-        ("s3://logs", "AWS_ACCESS_KEY_ID=,AWS_SECRET_ACCESS_KEY= ", "credentials=platform"),
-        ("s3://logs", "AWS_SESSION_TOKEN=hush\nhush", "control character"),
-        ("s3://logs", "AWS_REGION=eu west", "ottla.remote.s3.region"),
-        ("s3://logs", "AWS_CA_BUNDLE=/none", "ottla.remote.s3.ca.location"),
-        ("s3://logs", "AWS_ENDPOINT_URL=http://id:hush@host", "must be http"),
-        ("S3://logs//a/", "AWS_ENDPOINT_URL= Localhost:9/ ", "reach https://localhost:9/logs:"),
-    ] {
-        let all = format!("{variables},AWS_ACCESS_KEY_ID=id,AWS_SECRET_ACCESS_KEY=hush");
-        let variable = |name: &str| {
-            all.split(',').find_map(|it| it.strip_prefix(&format!("{name}="))).map(str::to_owned)
-        };
-        let settings = Settings { keys, variables: &variable };
-        let message = match settings.open(url, &Env::simulated(0)) {
-            Ok(store) => store.list("a/").await.unwrap_err().to_string(),
-            Err(message) => message,
-        };
-        assert!(message.contains(expected) && !message.contains("hush"), "{url}: {message}");
-    }
-}
-
-#[test]
-fn an_error_of_s3_tells_whether_to_wait_or_what_to_change() {
-    for (status, code, kind, advice) in [
-        (412_u16, "PreconditionFailed", "Conflict", ""),
-        (503, "SlowDown", "Unavailable", "http://store"),
-        (501, "NotImplemented", "Refused", "conditional writes"),
-        (403, "SignatureDoesNotMatch", "Refused", "secret.access.key"),
-        (301, "PermanentRedirect", "Refused", "s3.region"),
-        (404, "", "Refused", "no S3 server"),
-    ] {
-        let body = format!("<Error><Code>{code}</Code></Error>");
-        let error = s3::explain_answer("http://store", status.try_into().unwrap(), &body);
-        let text = format!("{error:?}");
-        assert!(text.starts_with(kind) && text.contains(advice), "{text}");
-    }
 }

@@ -1,4 +1,4 @@
-//! HTTP for the S3 library, on `env`, with connections that are used again.
+//! HTTP for the library of the clouds' stores, on `env`, with connections that are used again.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,14 +10,15 @@ use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper::header::CONTENT_LENGTH;
+use hyper::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION};
+use hyper::http::request;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
 };
+use object_store::{ClientConfigKey, ClientOptions};
 use rustls::ClientConfig;
 use tokio::io::BufReader;
 use tokio::sync::Notify;
@@ -25,6 +26,9 @@ use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::answer::Answer;
+use super::proxy::Proxy;
+use super::retry;
 use ottla_base::common::lock;
 use ottla_base::env::{Dialer, Env, Instant};
 use ottla_security::http::HttpUrl;
@@ -40,6 +44,8 @@ const DRAIN_BYTES_PER_SECOND: u64 = 256 << 10;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(4);
 const IDLE_CONNECTIONS_MAX: usize = 16;
 const ERROR_BYTES_MAX: usize = 16 << 10;
+/// R2 and Google allow one change of a key per second, and answer 429 to the next.
+const THROTTLE_PAUSES: [Duration; 3] = [Duration::from_millis(1_100); 3];
 
 /// The library hides the status and body in its own errors, but passes this on as their source.
 #[derive(Debug, thiserror::Error)]
@@ -52,8 +58,12 @@ pub(super) struct Failure {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Cause {
-    #[error("it answers {status}")]
-    Answer { status: StatusCode, body: String },
+    #[error("it answers {0}")]
+    Answer(Answer),
+    #[error("the proxy answers {0}")]
+    Tunnel(Answer),
+    #[error("ottla.remote.proxy fails at {0}")]
+    Proxy(String),
     #[error("it does not answer in time")]
     Timeout,
     #[error("{0}")]
@@ -63,6 +73,11 @@ pub(super) enum Cause {
 }
 
 impl Cause {
+    /// Such a request had no effect, so even a conditional put may be repeated.
+    fn is_throttling(&self) -> bool {
+        matches!(self, Self::Answer(answer) if answer.status == StatusCode::TOO_MANY_REQUESTS)
+    }
+
     fn at(self, url: &str) -> HttpError {
         let url = url.split('?').next().unwrap_or_default().to_owned();
         HttpError::new(HttpErrorKind::Unknown, Failure { url, cause: self })
@@ -73,6 +88,7 @@ impl Cause {
 pub(super) struct Transport {
     dialer: Dialer,
     tls: Arc<ClientConfig>,
+    proxy: Option<Arc<Proxy>>,
     idle: Arc<Mutex<Vec<(Instant, Connection)>>>,
 }
 
@@ -89,8 +105,12 @@ struct Download {
 }
 
 impl Transport {
-    pub fn new(tls: Arc<ClientConfig>, env: &Env) -> Self {
-        Self { dialer: Dialer::new(env), tls, idle: Arc::default() }
+    pub fn new(tls: Arc<ClientConfig>, proxy: Option<Proxy>, env: &Env) -> Self {
+        Self { dialer: Dialer::new(env), tls, proxy: proxy.map(Arc::new), idle: Arc::default() }
+    }
+
+    fn with_new_pool(&self) -> Self {
+        Self { idle: Arc::default(), ..self.clone() }
     }
 
     async fn within<F: Future>(&self, time: Duration, work: F) -> Result<F::Output, Cause> {
@@ -105,7 +125,10 @@ impl Transport {
     }
 
     async fn open(self, url: HttpUrl, host: String) -> Result<Connection, Cause> {
-        let stream = self.dialer.connect(&url.address()).await?;
+        let stream = match &self.proxy {
+            Some(proxy) => proxy.connect(&self.dialer, &url).await?,
+            None => self.dialer.connect(&url.address()).await?,
+        };
         let stream = if url.is_https {
             let name = server_name(host.trim_matches(['[', ']'])).map_err(io::Error::other)?;
             // rustls would ask the socket for a few kilobytes at a time.
@@ -119,6 +142,20 @@ impl Transport {
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
         let task = self.dialer.env().tasks.spawn_data(connection);
         Ok(Connection { sender, _task: AbortOnDropHandle::new(task) })
+    }
+
+    async fn send_and_check(
+        &self,
+        url: &str,
+        request: &HttpRequest,
+    ) -> Result<Response<Download>, Cause> {
+        let response = self.send(url, request).await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = response.into_body().read_error().await?;
+        Err(Cause::Answer(Answer::parse(status, &body)))
     }
 
     async fn send(&self, url: &str, request: &HttpRequest) -> Result<Response<Download>, Cause> {
@@ -140,6 +177,17 @@ impl Transport {
         self.exchange(connection, &url, request).await
     }
 
+    /// Without a tunnel, the proxy reads the request, and needs the whole URL and its login there.
+    fn request_head(&self, url: &HttpUrl, request: &HttpRequest) -> request::Builder {
+        let head = url.request().method(request.method().clone());
+        let Some(proxy) = self.proxy.as_ref().filter(|_| !url.is_https) else { return head };
+        let head = head.uri(request.uri().clone());
+        match &proxy.authorization {
+            Some(authorization) => head.header(PROXY_AUTHORIZATION, authorization.expose()),
+            None => head,
+        }
+    }
+
     async fn exchange(
         &self,
         mut connection: Connection,
@@ -152,8 +200,7 @@ impl Transport {
             reporter.notify_one();
             frame
         }));
-        let mut message =
-            url.request().method(request.method().clone()).body(body).map_err(io::Error::other)?;
+        let mut message = self.request_head(url, request).body(body).map_err(io::Error::other)?;
         message.headers_mut().extend(request.headers().clone());
         let size_bytes = request.body().content_length() as u64;
         if request.method() != Method::GET {
@@ -169,8 +216,7 @@ impl Transport {
         // A refusal may interrupt an upload. That connection gets a pool which ends with the body.
         let is_reusable = size_bytes == 0 || response.status().is_success();
         let (head, body) = response.into_parts();
-        let transport =
-            if is_reusable { self.clone() } else { Self::new(self.tls.clone(), self.dialer.env()) };
+        let transport = if is_reusable { self.clone() } else { self.with_new_pool() };
         let mut download = Download { transport, connection: Some(connection), body };
         if download.body.is_end_stream() {
             download.release();
@@ -213,12 +259,9 @@ impl Download {
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let url = request.uri().to_string();
-        let response = self.send(&url, &request).await.map_err(|cause| cause.at(&url))?;
-        let (head, download) = response.into_parts();
-        if !head.status.is_success() {
-            let body = download.read_error().await.map_err(|cause| cause.at(&url))?;
-            return Err(Cause::Answer { status: head.status, body }.at(&url));
-        }
+        let (clock, attempt) = (&self.dialer.env().clock, || self.send_and_check(&url, &request));
+        let result = retry(clock, &THROTTLE_PAUSES, Cause::is_throttling, attempt).await;
+        let (head, download) = result.map_err(|cause| cause.at(&url))?.into_parts();
         let frames = stream::try_unfold((download, url), |(mut download, url)| async move {
             let bytes = download.read().await.map_err(|cause| cause.at(&url))?;
             Ok::<_, HttpError>(bytes.map(|bytes| (Frame::data(bytes), (download, url))))
@@ -229,8 +272,14 @@ impl HttpService for Transport {
 
 impl HttpConnector for Transport {
     /// The library takes a client for each server, so each gets a pool of its own.
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Self::new(self.tls.clone(), self.dialer.env())))
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let mut transport = self.with_new_pool();
+        // The library sets this option only for a metadata address. Through a proxy, that would
+        // answer with the credentials of the proxy's machine.
+        if options.get_config_value(&ClientConfigKey::AllowHttp).is_some_and(|it| it == "true") {
+            transport.proxy = None;
+        }
+        Ok(HttpClient::new(transport))
     }
 }
 

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use crate::keys::table::config_keys;
+use crate::keys::value::{EtagStyle, S3Checksum, S3Encryption, StoreCredentials};
 use ottla_base::common::Secret;
 
 config_keys! {
     /// The remote store, and the pace of the work on it.
     RemoteKeys;
 
-    /// The store of tiered topics: `s3://bucket/prefix`, or a `file:///directory` that all nodes
-    /// share. Once a cluster has used it, every node needs it.
+    /// The store of tiered topics: `s3://bucket/prefix`, `az://container/prefix`,
+    /// `gs://bucket/prefix`, or a `file:///directory` that all nodes share. Once a cluster has used
+    /// it, every node needs it.
     url: Option<String> = null, NotEmpty;
         key "ottla.remote.url", dynamic ReadOnly;
     /// The URL of an S3 service other than Amazon's. Defaults to `AWS_ENDPOINT_URL`.
@@ -29,8 +31,62 @@ config_keys! {
     s3_ca_location: Option<String> = null, NotEmpty;
         key "ottla.remote.s3.ca.location", dynamic ReadOnly;
     /// `static` uses only the access key. `platform` may ask for a role or a metadata address.
-    s3_credentials: String = "static", OneOf(&["static", "platform"]);
+    s3_credentials: StoreCredentials = "static", OneOf(StoreCredentials::NAMES);
         key "ottla.remote.s3.credentials", dynamic ReadOnly;
+    /// The checksum that each put carries. A bucket with Object Lock needs one.
+    s3_checksum: S3Checksum = "none", OneOfAnyCase(S3Checksum::NAMES);
+        key "ottla.remote.s3.checksum", dynamic ReadOnly;
+    /// The server-side encryption that each put asks for. With `none`, the bucket's default applies.
+    s3_encryption: S3Encryption = "none", OneOfAnyCase(S3Encryption::NAMES);
+        key "ottla.remote.s3.encryption", dynamic ReadOnly;
+    /// The id, alias or ARN of the key for `sse-kms`. Without it, S3 uses the key that AWS manages.
+    s3_kms_key_id: Option<String> = null, NotEmpty;
+        key "ottla.remote.s3.kms.key.id", dynamic ReadOnly;
+    /// Whether `sse-kms` asks for a bucket key, which saves calls of KMS.
+    s3_kms_bucket_key: bool = "false", Any;
+        key "ottla.remote.s3.kms.bucket.key", dynamic ReadOnly;
+    /// How a conditional put spells an ETag. Some versions of Ceph match only a `bare` one.
+    s3_etags: EtagStyle = "quoted", OneOfAnyCase(EtagStyle::NAMES);
+        key "ottla.remote.s3.etags", dynamic ReadOnly;
+    /// The name of the storage account. Defaults to `AZURE_STORAGE_ACCOUNT`.
+    azure_account: Option<String> = null, NotEmpty;
+        key "ottla.remote.azure.account", dynamic ReadOnly;
+    /// An access key of the storage account. Defaults to `AZURE_STORAGE_KEY`.
+    azure_account_key: Option<Secret> = null, NotEmpty;
+        key "ottla.remote.azure.account.key", dynamic ReadOnly;
+    /// A shared access signature, in place of the key. Defaults to `AZURE_STORAGE_SAS_TOKEN`.
+    azure_sas_token: Option<Secret> = null, NotEmpty;
+        key "ottla.remote.azure.sas.token", dynamic ReadOnly;
+    /// The account, its endpoint and its key or token in one text, as Azure's portal shows it.
+    /// Defaults to `AZURE_STORAGE_CONNECTION_STRING`.
+    azure_connection_string: Option<Secret> = null, NotEmpty;
+        key "ottla.remote.azure.connection.string", dynamic ReadOnly;
+    /// The URL of the account's Blob service, if it is not `https://ACCOUNT.blob.core.windows.net`.
+    /// Defaults to `AZURE_STORAGE_SERVICE_ENDPOINT`.
+    azure_endpoint: Option<String> = null, NotEmpty;
+        key "ottla.remote.azure.endpoint", dynamic ReadOnly;
+    /// A PEM file of the authorities to trust for Azure's endpoint.
+    azure_ca_location: Option<String> = null, NotEmpty;
+        key "ottla.remote.azure.ca.location", dynamic ReadOnly;
+    /// `static` uses only a key or token. `platform` may ask Entra ID or a metadata address.
+    azure_credentials: StoreCredentials = "static", OneOf(StoreCredentials::NAMES);
+        key "ottla.remote.azure.credentials", dynamic ReadOnly;
+    /// The JSON file with a service account's key. Defaults to `GOOGLE_APPLICATION_CREDENTIALS`.
+    gcs_key_location: Option<String> = null, NotEmpty;
+        key "ottla.remote.gcs.key.location", dynamic ReadOnly;
+    /// The URL of Google Cloud Storage, if it is not `https://storage.googleapis.com`.
+    gcs_endpoint: Option<String> = null, NotEmpty;
+        key "ottla.remote.gcs.endpoint", dynamic ReadOnly;
+    /// A PEM file of the authorities to trust for Google's endpoint.
+    gcs_ca_location: Option<String> = null, NotEmpty;
+        key "ottla.remote.gcs.ca.location", dynamic ReadOnly;
+    /// `static` uses only the key file. `platform` may use gcloud's login or ask a metadata address.
+    gcs_credentials: StoreCredentials = "static", OneOf(StoreCredentials::NAMES);
+        key "ottla.remote.gcs.credentials", dynamic ReadOnly;
+    /// The HTTP proxy on the way to the store: `http://host:port`, with `user:password@` before the
+    /// host if it needs a login. `HTTPS_PROXY` is not read.
+    proxy: Option<Secret> = null, NotEmpty;
+        key "ottla.remote.proxy", dynamic ReadOnly;
     /// Whether the topics that are not tiered are uploaded too. They stay whole on the disks.
     backup: bool = "false", Any;
         key "ottla.remote.backup", dynamic ReadOnly;
