@@ -1,0 +1,3 @@
+#!/bin/bash
+# setup.sh : the clients
+exec "$COMPAT_TESTS/storage/tiering/directory/setup.sh"
