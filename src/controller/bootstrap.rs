@@ -38,6 +38,8 @@ pub const SHARE_FEATURE: &str = "share.version";
 /// Level 1 tells tools that the voters can be changed. Ottla's quorum can always do that, so the
 /// level has no effect and is an ordinary record, whereas Kafka keeps it in a control record.
 pub const KRAFT_FEATURE: &str = "kraft.version";
+/// The bucket's latest format.
+pub(super) const REMOTE_LEVEL_MAX: i16 = 2;
 /// The config that all brokers must agree on while [`ELR_FEATURE`] is enabled.
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
@@ -68,7 +70,7 @@ pub const FEATURES: &[SupportedFeature] = &[
     SupportedFeature { name: REPLICATION_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: SECURITY_FEATURE, min: 0, max: 1, default_level: 0 },
     SupportedFeature { name: MIRROR_FEATURE, min: 0, max: 1, default_level: 0 },
-    SupportedFeature { name: REMOTE_FEATURE, min: 0, max: 1, default_level: 0 },
+    SupportedFeature { name: REMOTE_FEATURE, min: 0, max: REMOTE_LEVEL_MAX, default_level: 0 },
 ];
 
 /// The features that a node with `config` registers with.

@@ -1,10 +1,11 @@
 //! Renews the token by which a cluster tells that the remote store is its own, and not its copy's.
 
+use super::bootstrap::REMOTE_LEVEL_MAX;
 use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::RenewRemoteTokenParams;
-use super::update_features::find_node_without;
+use super::update_features::{check_support, find_node_without};
 use ottla_metadata::{Image, REMOTE_FEATURE};
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord, RemoteStateRecord};
 
@@ -24,16 +25,17 @@ impl ControllerRequest for RenewRemoteTokenParams {
         if image.remote().pending_token != self.landed_token {
             return ControllerResult::without_records(Ok(()));
         }
+        let current = image.feature_level(REMOTE_FEATURE);
+        if let Some((role, id)) =
+            find_node_without(image, REMOTE_FEATURE, cx).filter(|_| current == 0)
+        {
+            return ControllerResult::from_error(FeatureUpdateError::NoRemoteStore { role, id });
+        }
+        let is_supported =
+            |level: &i16| check_support(image, &[], REMOTE_FEATURE, *level, cx).is_ok();
         let mut records = Vec::new();
-        if image.feature_level(REMOTE_FEATURE) == 0 {
-            if let Some((role, id)) = find_node_without(image, REMOTE_FEATURE, cx) {
-                return ControllerResult::from_error(FeatureUpdateError::NoRemoteStore {
-                    role,
-                    id,
-                });
-            }
-            let level = FeatureLevelRecord { name: REMOTE_FEATURE.into(), feature_level: 1 };
-            records.push(level.into());
+        if let Some(feature_level) = (current + 1..=REMOTE_LEVEL_MAX).rfind(is_supported) {
+            records.push(FeatureLevelRecord { name: REMOTE_FEATURE.into(), feature_level }.into());
         }
         let purged = self.purged_topics.iter().take(PURGED_TOPICS_MAX);
         records.push(MetadataRecord::from(RemoteStateRecord {

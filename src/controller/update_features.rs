@@ -136,7 +136,7 @@ fn validate_update(
 
 /// Checks that this controller and every registered node support `level`, and that every voter has
 /// registered. A node that does not know the feature supports only level 0.
-fn check_support(
+pub(super) fn check_support(
     image: &Image,
     voters: &[BrokerId],
     feature: &str,

@@ -12,7 +12,7 @@ use crate::manifest::{
     Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, abort_markers,
     version_in_name,
 };
-use crate::object::{RemoteError, crc_of_key, encode};
+use crate::object::{BucketFormat, RemoteError, crc_of_key, encode};
 use crate::store::{Precondition, StoreError, retry};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Env;
@@ -29,6 +29,7 @@ pub struct ManifestChange<'a> {
     folder: &'a PartitionFolder,
     env: &'a Env,
     stamp: Stamp,
+    format: BucketFormat,
     precondition: Precondition,
     manifest: Manifest,
     landed: Arc<Manifest>,
@@ -57,15 +58,21 @@ impl<'a> ManifestChange<'a> {
         if manifest.stamp > stamp {
             return Err(RemoteError::Fenced);
         }
-        Ok(Self {
-            folder,
-            env,
-            stamp,
-            precondition,
-            landed: Arc::new(manifest.clone()),
-            manifest,
-            garbage: Vec::new(),
-        })
+        let landed = Arc::new(manifest.clone());
+        let (format, garbage) = Default::default();
+        Ok(Self { folder, env, stamp, format, precondition, landed, manifest, garbage })
+    }
+
+    /// Otherwise it writes what every release reads.
+    pub fn in_format(self, format: BucketFormat) -> Self {
+        Self { format, ..self }
+    }
+
+    /// Notes where a restore has found the partition, unless an earlier attempt has done so.
+    pub fn note_takeover(&mut self) {
+        if self.manifest.stamp.generation < self.stamp.generation {
+            self.manifest.inherited_end = self.manifest.end_offset;
+        }
     }
 
     /// The manifest with the changes so far, which the bucket has only after [`Self::commit`].
@@ -87,45 +94,65 @@ impl<'a> ManifestChange<'a> {
         self.garbage.extend(entries.iter().map(|it| self.folder.key(&it.name(kind))));
     }
 
-    /// Uploads a chunk that continues the last one, or that replaces it and ends later.
-    pub async fn add_chunk(&mut self, chunk: Chunk) -> Result<(), RemoteError> {
+    /// Uploads a chunk that continues the last one, or that replaces the last ones and ends later. It has
+    /// the aborts of all transactions that begin below `stable_offset`.
+    pub async fn add_chunk(
+        &mut self,
+        chunk: Chunk,
+        stable_offset: Offset,
+    ) -> Result<(), RemoteError> {
         let old_end = self.manifest.end_offset;
-        let replaced = self.manifest.chunks.pop_if(|it| it.base_offset == chunk.base_offset);
-        invariant!(replaced.is_some() || chunk.base_offset == old_end, "a chunk leaves a hole");
-        self.discard(replaced.as_slice(), ObjectKind::Chunk);
+        let kept_count =
+            self.manifest.chunks.partition_point(|it| it.base_offset < chunk.base_offset);
+        let replaced = self.manifest.chunks.split_off(kept_count);
+        let base_offset = replaced.first().map_or(old_end, |it| it.base_offset);
+        invariant!(chunk.base_offset == base_offset, "a chunk leaves a hole");
+        self.discard(&replaced, ObjectKind::Chunk);
         let mut entry = self.new_entry(chunk.base_offset);
-        for (header, _) in batches(&chunk.batches).flatten() {
+        for (header, batch) in batches(&chunk.batches).flatten() {
             entry.max_timestamp = entry.max_timestamp.max(header.max_timestamp);
             if header.next_offset() > old_end {
-                self.manifest.note_batch(&header, &chunk.aborted_txns);
+                self.manifest.note_batch(&header, batch);
             }
         }
         entry.end_offset = self.manifest.end_offset;
         invariant!(entry.end_offset > old_end, "a chunk has no new record");
+        self.manifest.note_outcomes(&entry, &chunk.aborted_txns, stable_offset);
         entry.size_bytes = chunk.batches.len() as u64;
         entry.newest_ms =
             if entry.max_timestamp < 0 { self.env.clock.wall_ms() } else { entry.max_timestamp };
         let key = self.folder.key(&entry.name(ObjectKind::Chunk));
         self.put(&key, chunk.into_parts(&key).await).await?;
         if self.manifest.chunks.len() >= CHUNKS_PER_PAGE {
-            let chunks = std::mem::take(&mut self.manifest.chunks);
-            let page = self.put_page(chunks).await?;
-            self.manifest.pages.push(page);
+            self.move_chunks_to_page().await?;
         }
         self.manifest.chunks.push(entry);
         Ok(())
     }
 
-    async fn put_page(&self, chunks: Vec<Entry>) -> Result<Entry, RemoteError> {
-        let mut page = self.new_entry(chunks[0].base_offset);
-        for chunk in &chunks {
+    /// The late aborts go along, or a partition with frequent ones would have an ever larger manifest.
+    async fn move_chunks_to_page(&mut self) -> Result<(), RemoteError> {
+        let chunks = std::mem::take(&mut self.manifest.chunks);
+        let span = Entry { end_offset: chunks[chunks.len() - 1].end_offset, ..chunks[0] };
+        let is_moved = |it: &mut Transaction| {
+            self.format >= BucketFormat::CommittedRecords && it.is_within(&span)
+        };
+        let late_aborts = self.manifest.late_aborts.extract_if(.., is_moved).collect();
+        let page = self.put_page(Page { chunks, late_aborts }).await?;
+        self.manifest.pages.push(page);
+        Ok(())
+    }
+
+    async fn put_page(&self, content: Page) -> Result<Entry, RemoteError> {
+        let mut page = self.new_entry(content.chunks[0].base_offset);
+        for chunk in &content.chunks {
             page.end_offset = chunk.end_offset;
             page.size_bytes += chunk.size_bytes;
             page.max_timestamp = page.max_timestamp.max(chunk.max_timestamp);
             page.newest_ms = page.newest_ms.max(chunk.newest_ms);
         }
         let key = self.folder.key(&page.name(ObjectKind::Page));
-        self.put(&key, vec![encode(&Page { chunks }, crc_of_key(&key))]).await?;
+        self.put(&key, vec![encode(&content, crc_of_key(&key))]).await?;
         Ok(page)
     }
 
@@ -142,10 +169,12 @@ impl<'a> ManifestChange<'a> {
             return Ok(());
         }
         while let Some(&page) = self.manifest.pages.first().filter(|it| it.base_offset < offset) {
-            let chunks = match self.folder.chunks_of(&page).await {
+            let Page { chunks, late_aborts } = match self.folder.page(&page).await {
                 // A lost page must not stop retention. A sweep finds its chunks.
-                Err(RemoteError::Missing(_) | RemoteError::Unreadable { .. }) => [page].into(),
-                chunks => chunks?,
+                Err(RemoteError::Missing(_) | RemoteError::Unreadable { .. }) => {
+                    Page { chunks: vec![page], late_aborts: Vec::new() }
+                }
+                content => Arc::unwrap_or_clone(content?),
             };
             let (old, rest) = chunks.split_at(chunks.partition_point(|it| it.end_offset <= offset));
             if old.is_empty() {
@@ -154,7 +183,8 @@ impl<'a> ManifestChange<'a> {
             self.discard(old, ObjectKind::Chunk);
             self.discard(&[page], ObjectKind::Page);
             if !rest.is_empty() {
-                self.manifest.pages[0] = self.put_page(rest.to_vec()).await?;
+                self.manifest.pages[0] =
+                    self.put_page(Page { chunks: rest.to_vec(), late_aborts }).await?;
                 break;
             }
             self.manifest.pages.remove(0);
@@ -178,9 +208,10 @@ impl<'a> ManifestChange<'a> {
         compaction: Compaction,
     ) -> Result<(), RemoteError> {
         self.raise_start(self.manifest.end_offset).await?;
-        let Manifest { version, stamp, cleared_until, .. } = self.manifest;
+        let Manifest { version, stamp, cleared_until, inherited_end, .. } = self.manifest;
         self.manifest = Manifest {
             cleared_until,
+            inherited_end,
             version,
             stamp,
             start_offset: offset,
@@ -220,19 +251,19 @@ impl<'a> ManifestChange<'a> {
     }
 
     /// Ends the open transactions whose rest `is_lost`. The markers land together with the note that
-    /// the earlier chunks need, so no later leader can decide otherwise.
+    /// the earlier chunks need, so no later leader can decide otherwise. Returns those transactions.
     pub async fn abort_open_txns(
         &mut self,
         is_lost: fn(&Transaction) -> bool,
-    ) -> Result<(), RemoteError> {
+    ) -> Result<Vec<Transaction>, RemoteError> {
         let epoch = LeaderEpoch(self.stamp.leader_epoch);
         let txns = Vec::from_iter(self.manifest.open_txns.iter().copied().filter(is_lost));
         let markers =
             abort_markers(&txns, self.manifest.end_offset, epoch, self.env.clock.wall_ms());
-        for (txn, marker_offset) in txns.iter().zip(self.manifest.end_offset..) {
-            self.manifest.late_aborts.push(Transaction { marker_offset, ..*txn });
-        }
-        self.append(markers).await
+        // Whatever their chunks say, each marker then yields a late abort.
+        self.manifest.open_txns.iter_mut().for_each(|it| it.is_undecided |= is_lost(it));
+        self.append(markers).await?;
+        Ok(txns)
     }
 
     /// Adds batches that no log has, and that begin at the end.
@@ -241,7 +272,7 @@ impl<'a> ManifestChange<'a> {
             return Ok(());
         }
         let base_offset = self.manifest.end_offset;
-        self.add_chunk(Chunk { base_offset, batches, aborted_txns: Vec::new() }).await
+        self.add_chunk(Chunk { base_offset, batches, aborted_txns: Vec::new() }, Offset::MAX).await
     }
 
     /// Swaps the manifest if anything has changed. Returns how many objects that has deleted.
@@ -284,7 +315,7 @@ impl<'a> ManifestChange<'a> {
         let mut names = BTreeSet::from_iter(self.folder.store.list(&self.folder.path).await?);
         for page in &self.manifest.pages {
             names.remove(&page.name(ObjectKind::Page));
-            for chunk in self.folder.chunks_of(page).await?.iter() {
+            for chunk in &self.folder.page(page).await?.chunks {
                 names.remove(&chunk.name(ObjectKind::Chunk));
             }
         }

@@ -12,7 +12,7 @@ pub struct Chunk {
     /// The first batch may begin later after a gap, or earlier at the start of a log.
     pub base_offset: Offset,
     pub batches: Bytes,
-    /// All that overlap the batches, wherever their markers are.
+    /// Those that overlap the batches, wherever their markers are.
     pub aborted_txns: Vec<Transaction>,
 }
 
@@ -72,8 +72,8 @@ impl ChunkDownload {
         let footer: Footer = read_message(&self.key, self.body, self.footer, self.crc).await?;
         // A late abort replaces one whose marker an election has cut.
         let mut txns = [self.late_aborts, footer.aborted_txns].concat();
-        txns.sort_by_key(|it| (it.first_offset, it.producer_id));
-        txns.dedup_by_key(|it| (it.first_offset, it.producer_id));
+        txns.sort_by_key(Transaction::key);
+        txns.dedup_by_key(|it| it.key());
         Ok(txns)
     }
 }

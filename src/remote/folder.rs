@@ -18,7 +18,7 @@ pub struct PartitionFolder {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) path: String,
     /// A sequential reader stays within one page for long.
-    last_page: Mutex<Option<(Entry, Arc<[Entry]>)>>,
+    last_page: Mutex<Option<(Entry, Arc<Page>)>>,
 }
 
 /// What retention may take from the start of a partition.
@@ -61,18 +61,18 @@ impl PartitionFolder {
         Ok((manifest.ok_or_else(|| RemoteError::unreadable(&key, "is malformed"))?, precondition))
     }
 
-    pub(crate) async fn chunks_of(&self, page: &Entry) -> Result<Arc<[Entry]>, RemoteError> {
-        if let Some((_, chunks)) = lock(&self.last_page).as_ref().filter(|it| it.0 == *page) {
-            return Ok(chunks.clone());
+    pub(crate) async fn page(&self, entry: &Entry) -> Result<Arc<Page>, RemoteError> {
+        if let Some((_, page)) = lock(&self.last_page).as_ref().filter(|it| it.0 == *entry) {
+            return Ok(page.clone());
         }
-        let key = self.key(&page.name(ObjectKind::Page));
-        let (Some(Page { chunks }), _) = get_message(&*self.store, &key).await? else {
+        let key = self.key(&entry.name(ObjectKind::Page));
+        let (Some(page), _) = get_message::<Page>(&*self.store, &key).await? else {
             return Err(RemoteError::Missing(key));
         };
-        if start_of_run(&chunks, page.end_offset) != Some(page.base_offset) {
+        if start_of_run(&page.chunks, entry.end_offset) != Some(entry.base_offset) {
             return Err(RemoteError::unreadable(&key, "is malformed"));
         }
-        Ok(lock(&self.last_page).insert((*page, chunks.into())).1.clone())
+        Ok(lock(&self.last_page).insert((*entry, page.into())).1.clone())
     }
 
     /// Whether any chunk or page is left that a sweep after an empty `manifest` would delete.
@@ -105,7 +105,7 @@ impl PartitionFolder {
     pub fn known_chunk(&self, manifest: &Manifest, offset: Offset) -> Option<(Entry, u64)> {
         let last = lock(&self.last_page);
         let paged = manifest.pages.iter().flat_map(|page| match &*last {
-            Some((known, chunks)) if known == page => &chunks[..],
+            Some((known, content)) if known == page => &content.chunks[..],
             _ => std::slice::from_ref(page),
         });
         let mut entries = paged.chain(&manifest.chunks);
@@ -123,7 +123,7 @@ impl PartitionFolder {
         let is_match = |it: &Entry| it.end_offset > offset && it.max_timestamp >= timestamp;
         for page in &manifest.pages {
             if is_match(page)
-                && let Some(chunk) = self.chunks_of(page).await?.iter().copied().find(is_match)
+                && let Some(chunk) = self.page(page).await?.chunks.iter().copied().find(is_match)
             {
                 return Ok(Some(chunk));
             }
@@ -139,7 +139,7 @@ impl PartitionFolder {
     ) -> Result<Offset, RemoteError> {
         for page in &manifest.pages {
             if expiry.consume(&[*page]).is_some()
-                && let Some(chunk) = expiry.consume(&self.chunks_of(page).await?)
+                && let Some(chunk) = expiry.consume(&self.page(page).await?.chunks)
             {
                 return Ok(chunk.base_offset);
             }
@@ -163,11 +163,14 @@ impl PartitionFolder {
         manifest: &Manifest,
         chunk: &Entry,
     ) -> Result<ChunkDownload, RemoteError> {
+        let mut late_aborts = manifest.late_aborts.clone();
+        if let Some(page) = manifest.pages.iter().find(|it| chunk.base_offset < it.end_offset) {
+            late_aborts.extend(&self.page(page).await?.late_aborts);
+        }
         let key = self.key(&chunk.name(ObjectKind::Chunk));
         let Some(object) = self.store.get(&key).await? else {
             return Err(RemoteError::Missing(key));
         };
-        let mut late_aborts = manifest.late_aborts.clone();
         late_aborts.retain(|it| {
             it.first_offset < chunk.end_offset && it.marker_offset >= chunk.base_offset
         });

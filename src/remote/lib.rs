@@ -36,7 +36,7 @@ pub use change::ManifestChange;
 pub use chunk::Chunk;
 pub use folder::{Expiry, PartitionFolder};
 pub use manifest::{Cleanup, Compaction, Entry, Manifest, Stamp, Transaction};
-pub use object::RemoteError;
+pub use object::{BucketFormat, RemoteError};
 pub use owner::{Bucket, Owner};
 pub use snapshot::{SnapshotDraft, SnapshotFolder};
 pub use store::{Precondition, Store, StoreError, open_store, retry};

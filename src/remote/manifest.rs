@@ -1,11 +1,16 @@
 //! What the bucket has of one partition. No other place lists its chunks.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message;
 
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_config::TopicConfig;
-use ottla_protocol::batch::{BatchBuilder, BatchHeader};
+use ottla_protocol::batch::{BatchBuilder, BatchHeader, parse_txn_marker};
+
+/// Smaller chunks at the end are replaced by longer ones, so that nothing else needs merging.
+const CHUNK_BYTES_MIN: u64 = 1 << 20;
 
 /// Orders the writers of a manifest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
@@ -33,7 +38,7 @@ pub struct Manifest {
     /// Their markers lie beyond the end. They are ordered by producer.
     #[prost(message, repeated, tag = "6")]
     pub(crate) open_txns: Vec<Transaction>,
-    /// These were aborted after their first chunks were written.
+    /// These were aborted after their first chunks were written, and no page has them.
     #[prost(message, repeated, tag = "7")]
     pub(crate) late_aborts: Vec<Transaction>,
     /// The older chunks are listed in pages, which keeps a swap small.
@@ -49,6 +54,9 @@ pub struct Manifest {
     pub cleanup: Option<Cleanup>,
     #[prost(message, required, tag = "12")]
     pub compaction: Compaction,
+    /// The end when the last restore took the partition over. That restore has added what follows.
+    #[prost(int64, tag = "13")]
+    pub inherited_end: Offset,
 }
 
 /// The policy that was in force for the log. A negative limit is none.
@@ -105,7 +113,7 @@ pub(crate) struct EpochStart {
 pub struct Transaction {
     #[prost(int64, tag = "1")]
     pub producer_id: i64,
-    /// Only an open transaction has this.
+    /// Only a transaction that the manifest has known as open has this.
     #[prost(int32, tag = "2")]
     pub producer_epoch: i32,
     #[prost(int64, tag = "3")]
@@ -119,6 +127,17 @@ pub struct Transaction {
     /// That leader is still downloading its log again, so no log has more of it than the bucket.
     #[prost(bool, tag = "6")]
     pub is_whole: bool,
+}
+
+impl Transaction {
+    /// Whether an aborted transaction lies within `entry`, with its marker.
+    pub(crate) fn is_within(&self, entry: &Entry) -> bool {
+        entry.base_offset <= self.first_offset && self.marker_offset < entry.end_offset
+    }
+
+    pub(crate) fn key(&self) -> (Offset, i64) {
+        (self.first_offset, self.producer_id)
+    }
 }
 
 /// The batches that abort `txns`, from `offset` on.
@@ -167,6 +186,9 @@ pub struct Entry {
 pub(crate) struct Page {
     #[prost(message, repeated, tag = "1")]
     pub chunks: Vec<Entry>,
+    /// The late aborts that concern only these chunks.
+    #[prost(message, repeated, tag = "2")]
+    pub late_aborts: Vec<Transaction>,
 }
 
 #[derive(Clone, Copy)]
@@ -232,8 +254,18 @@ impl Manifest {
         self.pages.iter().chain(&self.chunks)
     }
 
-    pub fn last_chunk(&self) -> Option<&Entry> {
-        self.chunks.last()
+    /// Where a chunk with `new_bytes` should begin. It takes in each small chunk that is no larger than what
+    /// follows that, so a byte is put again only when its chunk doubles.
+    pub fn merge_base(&self, mut new_bytes: u64, floor: Offset) -> Offset {
+        let mut base_offset = self.end_offset;
+        for chunk in self.chunks.iter().rev() {
+            if chunk.size_bytes > new_bytes.min(CHUNK_BYTES_MIN) || chunk.base_offset < floor {
+                break;
+            }
+            new_bytes = new_bytes.saturating_add(chunk.size_bytes);
+            base_offset = chunk.base_offset;
+        }
+        base_offset
     }
 
     pub fn size_bytes(&self) -> u64 {
@@ -267,13 +299,28 @@ impl Manifest {
         self.open_txns.iter().any(|it| it.producer_id == producer_id.0 && it.first_offset <= offset)
     }
 
+    /// Their markers lie beyond the end.
+    pub fn open_txns(&self) -> &[Transaction] {
+        &self.open_txns
+    }
+
+    /// Whether only a log knows the outcome of a transaction that begins below `offset`.
+    pub fn has_undecided_txn_below(&self, offset: Offset) -> bool {
+        self.open_txns.iter().any(|it| it.is_undecided && it.first_offset < offset)
+    }
+
+    /// The transactions whose markers follow [`Self::inherited_end`].
+    pub fn aborts_since_restore(&self) -> impl Iterator<Item = &Transaction> {
+        self.late_aborts.iter().filter(|it| it.marker_offset >= self.inherited_end)
+    }
+
     /// The batches that abort the open transactions, from the end on.
     pub fn abort_markers(&self, epoch: LeaderEpoch, now_ms: i64) -> Bytes {
         abort_markers(&self.open_txns, self.end_offset, epoch, now_ms)
     }
 
-    /// Moves the end past one more batch of a chunk with `aborted_txns`.
-    pub(crate) fn note_batch(&mut self, header: &BatchHeader, aborted_txns: &[Transaction]) {
+    /// Moves the end past one more batch.
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader, batch: Bytes) {
         let (epoch, offset) = (header.leader_epoch.0, header.base_offset);
         if epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
             self.epochs.push(EpochStart { epoch, offset });
@@ -283,9 +330,9 @@ impl Manifest {
         match self.open_txns.binary_search_by_key(&producer_id, |it| it.producer_id) {
             Ok(index) if header.is_control() => {
                 let txn = self.open_txns.remove(index);
-                if txn.is_undecided {
-                    self.late_aborts
-                        .extend(aborted_txns.iter().find(|it| it.marker_offset == offset));
+                let is_aborted = parse_txn_marker(header, || batch).is_some_and(|it| !it.commit);
+                if txn.is_undecided && is_aborted {
+                    self.late_aborts.push(Transaction { marker_offset: offset, ..txn });
                 }
             }
             Err(index) if header.is_transactional() && !header.is_control() => {
@@ -300,6 +347,22 @@ impl Manifest {
             }
             _ => {}
         }
+    }
+
+    /// Notes the `aborts` in the footer of `chunk`, which are complete for the transactions that begin below
+    /// `stable_offset`. A late abort that concerns no other chunk is needless then.
+    pub(crate) fn note_outcomes(
+        &mut self,
+        chunk: &Entry,
+        aborts: &[Transaction],
+        stable_offset: Offset,
+    ) {
+        let markers = BTreeMap::from_iter(aborts.iter().map(|it| (it.key(), it.marker_offset)));
+        for txn in self.open_txns.iter_mut().filter(|it| it.first_offset >= stable_offset) {
+            txn.is_undecided |= !markers.contains_key(&txn.key());
+        }
+        self.late_aborts
+            .retain(|it| !it.is_within(chunk) || markers.get(&it.key()) != Some(&it.marker_offset));
     }
 
     /// Forgets all but the entries of what lies below `offset`.

@@ -8,9 +8,24 @@ use prost::Message;
 
 use crate::store::{Precondition, Store, StoreError};
 
-const FORMAT: u32 = 1;
 /// The manifest of a partition of 500 TB is still smaller.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// What the writers of a bucket may do. It rises once all nodes can read that, and is then the level of
+/// their feature. Only `cluster` has the later number, which keeps earlier releases out of all the rest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+pub enum BucketFormat {
+    /// Uploads end at the last stable offset.
+    StableRecords = 1,
+    /// Uploads reach the high watermark, and include the state of transactions.
+    CommittedRecords = 2,
+}
+
+impl BucketFormat {
+    pub fn of_level(level: i16) -> Self {
+        Self::try_from(i32::from(level)).unwrap_or_default()
+    }
+}
 
 pub(crate) type Body = BoxStream<'static, Result<Bytes, StoreError>>;
 
@@ -41,8 +56,12 @@ pub(crate) fn crc_of_key(key: &str) -> u32 {
 
 /// Returns the end of an object. `crc` is the checksum of what precedes it.
 pub(crate) fn encode(message: &impl Message, crc: u32) -> Bytes {
+    encode_in(BucketFormat::StableRecords, message, crc)
+}
+
+pub(crate) fn encode_in(format: BucketFormat, message: &impl Message, crc: u32) -> Bytes {
     let mut bytes = message.encode_to_vec();
-    bytes.extend(FORMAT.to_be_bytes());
+    bytes.extend(i32::from(format).to_be_bytes());
     bytes.extend(crc32c::crc32c_append(crc, &bytes).to_be_bytes());
     bytes.into()
 }
@@ -52,7 +71,8 @@ pub(crate) fn decode<M: Message + Default>(bytes: &[u8], crc: u32) -> Result<M, 
     if crc32c::crc32c_append(crc, checked) != u32::from_be_bytes(*checksum) {
         return Err("is corrupt, or was not written under this name by Ottla");
     }
-    let message = checked.strip_suffix(&FORMAT.to_be_bytes()).ok_or("has a later format")?;
+    let (message, format) = checked.split_last_chunk().ok_or("is cut short")?;
+    BucketFormat::try_from(i32::from_be_bytes(*format)).map_err(|_| "has a later format")?;
     M::decode(message).map_err(|_| "is malformed")
 }
 

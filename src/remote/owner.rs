@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::version_in_name;
-use crate::object::{RemoteError, crc_of_key, encode, get_message};
+use crate::object::{BucketFormat, RemoteError, crc_of_key, encode_in, get_message};
 use crate::snapshot::Snapshot;
 use crate::store::{Precondition, ReadOnlyStore, Store, StoreError};
 use ottla_base::common::{Offset, TopicId};
@@ -37,6 +37,8 @@ pub struct Owner {
     /// A restore has raised the generation, and its cluster has not uploaded anything yet.
     #[prost(bool, tag = "7")]
     pub is_restoring: bool,
+    #[prost(enumeration = "BucketFormat", tag = "8")]
+    pub format: i32,
 }
 
 impl Owner {
@@ -79,7 +81,8 @@ impl Bucket {
     }
 
     pub async fn swap_owner(&self, owner: &Owner, only: Precondition) -> Result<(), StoreError> {
-        self.0.put(OWNER_KEY, vec![encode(owner, crc_of_key(OWNER_KEY))], only).await.map(drop)
+        let content = encode_in(owner.format(), owner, crc_of_key(OWNER_KEY));
+        self.0.put(OWNER_KEY, vec![content], only).await.map(drop)
     }
 
     /// Tries each call that tiering needs, on an object that `name` keeps apart from other nodes'.

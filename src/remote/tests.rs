@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::manifest::ObjectKind;
 use crate::*;
-use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId};
+use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId, TxnEnd};
 use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord, UserScramCredentialRecord};
@@ -52,7 +52,7 @@ impl TestBucket {
 
     async fn upload(&self, chunk: Chunk) -> ManifestChange<'_> {
         let mut change = self.begin(0).await.unwrap();
-        change.add_chunk(chunk).await.unwrap();
+        change.add_chunk(chunk, Offset::MAX).await.unwrap();
         change
     }
 
@@ -67,6 +67,10 @@ impl TestBucket {
         let entry = folder.find_chunk(&manifest, offset, i64::MIN).await?.unwrap();
         let chunk = folder.read(&manifest, &entry).await?;
         Ok((chunk.batches, chunk.aborted_txns))
+    }
+
+    async fn markers_in_chunk(&self, offset: Offset) -> Vec<Offset> {
+        self.read(offset).await.unwrap().1.iter().map(|it| it.marker_offset).collect()
     }
 
     fn keys(&self, suffix: &str) -> Vec<String> {
@@ -175,12 +179,71 @@ async fn a_late_abort_reaches_all_its_chunks_and_replaces_a_marker_that_was_cut(
     for _ in 0..2 {
         change.abort_open_txns(|_| true).await.unwrap();
     }
-    change.add_chunk(chunk(7)).await.unwrap();
+    change.add_chunk(chunk(7), Offset::MAX).await.unwrap();
     change.commit().await.unwrap();
     for offset in 0..=6 {
-        assert_eq!(it.read(offset).await.unwrap().1, [txn(6)]);
+        assert_eq!(it.markers_in_chunk(offset).await, [6]);
     }
-    assert_eq!(it.read(7).await.unwrap().1, []);
+    assert!(it.markers_in_chunk(7).await.is_empty());
+}
+
+fn marker(offset: Offset, commit: bool) -> Chunk {
+    let end = TxnEnd {
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(0),
+        commit,
+        coordinator_epoch: 0,
+        transaction_version: 0,
+        expected_last_offset: None,
+    };
+    Chunk { batches: BatchBuilder::marker(offset, &end, offset).build(), ..chunk(offset) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_aborts_of_uploaded_open_transactions_reach_their_chunks_and_leave_the_manifest() {
+    for (format, kept_count) in
+        [(BucketFormat::StableRecords, 5), (BucketFormat::CommittedRecords, 1)]
+    {
+        let it = TestBucket::with_chunks(0).await;
+        let mut change = it.begin(0).await.unwrap().in_format(format);
+        for offset in (0..20).step_by(2) {
+            change.add_chunk(chunk(offset), offset).await.unwrap();
+            change.add_chunk(marker(offset + 1, offset % 4 == 0), offset + 2).await.unwrap();
+        }
+        change.raise_start(1).await.unwrap();
+        change.commit().await.unwrap();
+        assert_eq!(change.manifest().late_aborts.len(), kept_count);
+        for offset in (2..20).step_by(2) {
+            let markers = Vec::from_iter((offset % 4 != 0).then_some(offset + 1));
+            assert_eq!(it.markers_in_chunk(offset).await, markers);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_restore_knows_the_end_that_it_has_found_and_what_it_has_aborted() {
+    let it = TestBucket::with_chunks(3).await;
+    for (generation, inherited_end, abort_count) in [(2, 3, 1), (2, 3, 1), (3, 4, 0)] {
+        let stamp = Stamp { generation, leader_epoch: 0 };
+        let mut change = ManifestChange::begin(&it.folder, &it.env, stamp).await.unwrap();
+        change.note_takeover();
+        change.abort_open_txns(|_| true).await.unwrap();
+        change.swap().await.unwrap();
+        let manifest = change.manifest();
+        assert_eq!(manifest.inherited_end, inherited_end);
+        assert_eq!(manifest.aborts_since_restore().count(), abort_count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_owner_of_a_later_format_has_a_number_that_earlier_releases_refuse() {
+    let it = TestBucket::with_chunks(0).await;
+    for (format, number) in [(0, 1), (BucketFormat::CommittedRecords.into(), 2)] {
+        let owner = Owner { format, ..Owner::default() };
+        it.bucket.swap_owner(&owner, Precondition::None).await.unwrap();
+        assert_eq!(it.store.objects()["cluster"].iter().nth_back(4), Some(&number));
+        assert_eq!(it.bucket.owner().await.unwrap().0, Some(owner));
+    }
 }
 
 #[tokio::test(start_paused = true)]

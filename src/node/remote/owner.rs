@@ -17,8 +17,10 @@ use ottla_base::machine::Journal;
 use ottla_base::telemetry::{Metrics, RateLimit, ScrapedMetric};
 use ottla_broker::ControllerApis;
 use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
-use ottla_metadata::Image;
-use ottla_remote::{Bucket, Owner, Precondition, RemoteError, SnapshotDraft, StoreError};
+use ottla_metadata::{Image, REMOTE_FEATURE};
+use ottla_remote::{
+    Bucket, BucketFormat, Owner, Precondition, RemoteError, SnapshotDraft, StoreError,
+};
 
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// A deleted topic's folder must stay empty for this long, since an upload may be under way.
@@ -203,7 +205,10 @@ impl BucketOwner {
         precondition: Precondition,
     ) -> Result<Arc<Image>, BucketError> {
         let (env, remote, source) = (&self.apis.env, image.remote(), image.clone());
-        let Owner { version, mut snapshot, .. } = previous.unwrap_or_default();
+        let previous = previous.unwrap_or_default();
+        let format =
+            previous.format().max(BucketFormat::of_level(image.feature_level(REMOTE_FEATURE)));
+        let Owner { version, mut snapshot, .. } = previous;
         let draft = env.tasks.spawn_blocking(move || SnapshotDraft::new(snapshot_records(&source)));
         let draft = draft.await.map_err(|error| BucketError::Encoding(error.to_string()))?;
         let draft = draft.map_err(|error| BucketError::Encoding(error.to_string()))?;
@@ -229,6 +234,7 @@ impl BucketOwner {
             version: version + 1,
             snapshot,
             is_restoring: false,
+            format: format.into(),
         };
         self.bucket.swap_owner(&owner, precondition).await?;
         if !is_current {

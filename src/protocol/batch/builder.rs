@@ -50,6 +50,18 @@ impl EndTxnMarker {
     }
 }
 
+/// Returns the marker of a control batch that ends a transaction, or `None` for any other batch.
+pub fn parse_txn_marker(
+    header: &BatchHeader,
+    bytes: impl FnOnce() -> Bytes,
+) -> Option<EndTxnMarker> {
+    if !header.is_control() || !header.has_producer_id() {
+        return None;
+    }
+    let record = super::records(&bytes()).next()?.ok()?;
+    EndTxnMarker::parse(&record.key?, &record.value?)
+}
+
 /// Builds one batch whose records have consecutive offsets.
 pub struct BatchBuilder {
     header: BatchHeader,

@@ -33,7 +33,7 @@ mod records;
 mod scan;
 mod walk;
 
-pub use builder::{BatchBuilder, BatchProducer, EndTxnMarker};
+pub use builder::{BatchBuilder, BatchProducer, EndTxnMarker, parse_txn_marker};
 pub use check::check;
 pub use check::{
     BatchRules, CheckBudget, CheckedBatch, check_with_budget, extract_single_batch,

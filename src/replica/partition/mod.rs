@@ -96,7 +96,9 @@ pub(super) use maintenance::{FlushRound, FlushScope};
 pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 pub use orphans::ProducerStanding;
-pub(super) use policy::{LogPolicy, PurgeLimit, PurgeWait, Refill, Writer};
+pub(super) use policy::{
+    LogPolicy, PurgeLimit, PurgeWait, Refill, UploadPressure, UploadReach, UploadTerms, Writer,
+};
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;
 pub use read::{FetchReader, FollowerFetch, IsolationLevel, LogReadInfo};

@@ -44,6 +44,29 @@ pub struct LogPolicy {
     copy_lag: Retention,
 }
 
+/// What an upload may do besides the policy.
+#[derive(Clone, Copy)]
+pub struct UploadTerms {
+    pub reach: UploadReach,
+    pub pressure: UploadPressure,
+    pub now_ms: i64,
+}
+
+/// How far all nodes can read what is uploaded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum UploadReach {
+    Nothing,
+    StableOffset,
+    HighWatermark,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum UploadPressure {
+    None,
+    /// No segment waits for the local retention or the copy lag.
+    CrowdedDisk,
+}
+
 /// How far a log may be uploaded and evicted, whatever the bucket has.
 #[derive(Default)]
 pub(super) struct BucketLimits {
@@ -154,20 +177,26 @@ impl LogPolicy {
         if self.writer == Writer::Clients { self.retention } else { Retention::UNLIMITED }
     }
 
-    /// On a disk that `is_crowded`, no segment waits for the local retention or the copy lag.
     pub(super) fn bucket_limits(
         &self,
         log: &Log,
         stable_offset: Offset,
-        now_ms: i64,
-        is_crowded: bool,
+        high_watermark: Offset,
+        terms: UploadTerms,
     ) -> Result<BucketLimits, DiskError> {
+        let UploadTerms { reach, pressure, now_ms } = terms;
+        let is_crowded = pressure == UploadPressure::CrowdedDisk;
+        let reached_end = match reach {
+            UploadReach::Nothing => 0,
+            UploadReach::StableOffset => stable_offset,
+            UploadReach::HighWatermark => high_watermark,
+        };
         let evictable_end = match self.bucket {
             BucketMode::Off | BucketMode::Paused | BucketMode::Leaving => {
                 return Ok(BucketLimits::default());
             }
             BucketMode::Backup => {
-                return Ok(BucketLimits { uploadable_end: stable_offset, evictable_end: 0 });
+                return Ok(BucketLimits { uploadable_end: reached_end, evictable_end: 0 });
             }
             BucketMode::Tiered | BucketMode::ReadOnly if is_crowded => stable_offset,
             BucketMode::Tiered | BucketMode::ReadOnly => {
@@ -175,9 +204,9 @@ impl LogPolicy {
             }
         };
         let ripe_end = if self.copy_lag.bytes == 0 || self.copy_lag.ms == 0 {
-            stable_offset
+            reached_end
         } else {
-            self.copy_lag.exceeded_until(log, stable_offset, now_ms)?.unwrap_or(0)
+            self.copy_lag.exceeded_until(log, reached_end, now_ms)?.unwrap_or(0)
         };
         Ok(BucketLimits { uploadable_end: ripe_end.max(evictable_end), evictable_end })
     }

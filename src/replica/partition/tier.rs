@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::follow::{FetchPosition, fetch_position};
+use super::policy::UploadTerms;
 use super::read::{FetchReader, PartitionReadParams};
 use super::retention::Retention;
 use super::role::ReplicaRole;
@@ -192,8 +193,7 @@ impl Partition {
     pub(crate) fn tier_status(
         &self,
         term: Term,
-        now_ms: i64,
-        is_crowded: bool,
+        terms: UploadTerms,
     ) -> Result<Option<TierStatus>, DiskError> {
         let config = self.config();
         self.with_state(|state, _| {
@@ -206,7 +206,7 @@ impl Partition {
             let high_watermark = state.high_watermark();
             let log = state.log_mut().expect("a term has a log");
             let stable_offset = last_stable_offset(log, high_watermark);
-            let limits = policy.bucket_limits(log, stable_offset, now_ms, is_crowded)?;
+            let limits = policy.bucket_limits(log, stable_offset, high_watermark, terms)?;
             Ok(Some(TierStatus {
                 compaction,
                 relied_on_until: log.reliance().until,

@@ -102,9 +102,9 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         mut status: TierStatus,
     ) -> Result<(), TierError> {
-        let Manifest { end_offset, compaction, .. } = *change.manifest();
-        // A small last chunk is read again.
-        let end_offset = change.manifest().last_chunk().map_or(end_offset, |it| it.base_offset);
+        let compaction = change.manifest().compaction;
+        // The small chunks at the end may be read again.
+        let end_offset = change.manifest().merge_base(u64::MAX, 0);
         // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
         let kept = LogCopy {
             start_offset: Offset::MIN,

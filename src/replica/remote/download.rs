@@ -1,5 +1,6 @@
 //! Bringing a chunk into the cache. All readers share one download, which outlives them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::cache::{CHUNKS_AHEAD_MAX, Outcome};
 use super::{RemoteLog, RemoteStorage, TierError};
+use crate::partition::BucketDuty;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_base::reached;
 use ottla_remote::{Entry, Manifest, RemoteError, Transaction};
@@ -149,7 +151,35 @@ impl RemoteStorage {
             download.read_into(&mut buffer, WRITE_BYTES_MIN).await?;
         }
         reached!("read of evicted records");
-        let aborted_txns = download.finish().await?.iter().map(to_aborted_txn).collect();
-        self.on_disk(dir_index, move || file.index(aborted_txns).map(|()| file)).await
+        let mut aborted_txns = Vec::from_iter(download.finish().await?.iter().map(to_aborted_txn));
+        let stable_offset = self.add_local_aborts(source, &mut aborted_txns).await?;
+        self.on_disk(dir_index, move || file.index(aborted_txns, stable_offset).map(|()| file))
+            .await
+    }
+
+    /// Adds the aborts that the bucket cannot tell, and returns the offset below which no more can come.
+    async fn add_local_aborts(
+        &self,
+        source: &ChunkSource,
+        txns: &mut Vec<AbortedTxn>,
+    ) -> Result<Offset, TierError> {
+        let ChunkSource { log, manifest, chunk } = source;
+        // An opened log has aborted what was open at its end, whatever the owner has decided since.
+        if !manifest.has_undecided_txn_below(chunk.end_offset) && log.term.duty != BucketDuty::Read
+        {
+            return Ok(Offset::MAX);
+        }
+        let (bucket_end, chunk_end) = (manifest.end_offset, chunk.end_offset);
+        let reading = self.with_log(log, move |log, stable_offset| {
+            let aborts = log.local_aborts_below(chunk_end)?;
+            // A marker may have been evicted since the manifest was read.
+            Ok((log.local_start_offset() <= bucket_end).then_some((aborts, stable_offset)))
+        });
+        let (aborts, stable_offset) = reading.await?.ok_or(TierError::Postponed)?;
+        let key = |txn: &AbortedTxn| (txn.first_offset, txn.producer_id);
+        let local = BTreeSet::from_iter(aborts.iter().map(key));
+        txns.retain(|txn| !local.contains(&key(txn)));
+        txns.extend(aborts);
+        Ok(stable_offset)
     }
 }

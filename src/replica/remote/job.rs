@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
-use crate::partition::{BucketDuty, FlushScope, TierStatus};
+use crate::partition::{
+    BucketDuty, FlushScope, Partition, TierStatus, UploadPressure, UploadReach, UploadTerms,
+};
 use ottla_base::common::{Offset, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
-use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
+use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
+use ottla_remote::{BucketFormat, Cleanup, Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -23,9 +26,24 @@ pub(super) enum Urgency {
     Ahead(i64),
 }
 
-impl Urgency {
-    fn ahead_ms(self) -> i64 {
-        if let Self::Ahead(ms) = self { ms } else { 0 }
+impl RemoteStorage {
+    fn format(&self) -> BucketFormat {
+        BucketFormat::of_level(self.metadata.image().feature_level(REMOTE_FEATURE))
+    }
+
+    pub(super) fn upload_terms(&self, partition: &Partition, urgency: Urgency) -> UploadTerms {
+        let reach = match self.format() {
+            BucketFormat::CommittedRecords => UploadReach::HighWatermark,
+            // An earlier release would restore these records as they are, and confirm lost commits.
+            BucketFormat::StableRecords if *partition.topic == *TXN_TOPIC => UploadReach::Nothing,
+            BucketFormat::StableRecords => UploadReach::StableOffset,
+        };
+        let (pressure, ahead_ms) = match urgency {
+            Urgency::Routine => (UploadPressure::None, 0),
+            Urgency::CrowdedDisk => (UploadPressure::CrowdedDisk, 0),
+            Urgency::Ahead(ms) => (UploadPressure::None, ms),
+        };
+        UploadTerms { reach, pressure, now_ms: self.env.clock.wall_ms().saturating_add(ahead_ms) }
     }
 }
 
@@ -64,7 +82,8 @@ impl Job<'_> {
             return self.release(manifest).await.map(|()| false);
         }
         let stamp = Stamp { generation, leader_epoch: log.term.leader_epoch.0 };
-        let mut change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
+        let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
+        let mut change = change.in_format(storage.format());
         if log.term.duty == BucketDuty::Reconcile {
             return self.reconcile(change).await;
         }
@@ -82,11 +101,9 @@ impl Job<'_> {
 
     pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
         let (partition, term) = (self.log.partition.clone(), self.log.term);
-        let now_ms = self.storage.env.clock.wall_ms().saturating_add(self.urgency.ahead_ms());
-        let is_crowded = self.urgency == Urgency::CrowdedDisk;
-        let status = self.storage.on_disk(partition.dir_index(), move || {
-            partition.tier_status(term, now_ms, is_crowded)
-        });
+        let terms = self.storage.upload_terms(&partition, self.urgency);
+        let status =
+            self.storage.on_disk(partition.dir_index(), move || partition.tier_status(term, terms));
         status.await?.ok_or(TierError::Postponed)
     }
 

@@ -11,8 +11,9 @@
 //! - `gauges.rs` has the metrics, and the sizes for the console.
 //!
 //! # Invariants
-//! - Only flushed records below the last stable offset are uploaded. The exception is an elected replica with
+//! - Only flushed records below the high watermark are uploaded. The exception is an elected replica with
 //!   a hole, which uploads its whole tail before it downloads the log again.
+//! - An abort is in its chunks' footers, among the late aborts, or in the log after the bucket's end.
 //! - A replica evicts only what a manifest that it has just read or written has, with the same epochs.
 
 mod cache;
@@ -141,6 +142,7 @@ pub struct RemoteStorage {
     topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
     follower: Arc<ReplicaFollower>,
+    metadata: Arc<Publisher>,
     ownership: Ownership,
     logs: Mutex<BTreeMap<(TopicId, i32), Arc<RemoteLog>>>,
     next_log_id: AtomicU64,
@@ -172,7 +174,8 @@ impl RemoteStorage {
         let half_bytes = (memory_bytes / 2).max(DOWNLOAD_BYTES);
         let cache = ChunkCache::new(&env, config.load().remote.cache_bytes.unsigned_abs());
         let storage = Self {
-            ownership: Ownership::new(&env.clock, &bucket, metadata, broker_epoch),
+            ownership: Ownership::new(&env.clock, &bucket, metadata.clone(), broker_epoch),
+            metadata,
             topics: replicas.topics.clone(),
             log_dirs: replicas.log_dirs.clone(),
             follower: replicas.follower.clone(),

@@ -34,6 +34,13 @@ fn unavailable() -> ReplicaError {
     RetriableReplicaError::RemoteUnavailable.into()
 }
 
+/// Whether a transaction has ended that was open when `chunk` was downloaded.
+fn lacks_outcomes(log: &RemoteLog, chunk: &ChunkFile) -> bool {
+    chunk.first_unstable_offset().is_some_and(|offset| {
+        log.partition.in_term(log.term, |_, stable_offset| stable_offset > offset) != Some(false)
+    })
+}
+
 impl RemoteStorage {
     /// `remote.fetch.max.wait.ms`
     pub(crate) fn fetch_wait(&self) -> Duration {
@@ -47,7 +54,7 @@ impl RemoteStorage {
 
     fn downloaded_chunk(&self, log: &RemoteLog, offset: Offset) -> Option<Arc<ChunkFile>> {
         let chunk = self.cache.get(log.id, offset)?.borrow().clone()?.ok()?;
-        if chunk.is_cut_short() {
+        if chunk.is_cut_short() || lacks_outcomes(log, &chunk) {
             self.cache.remove(log.id, chunk.end_offset());
             return None;
         }
@@ -116,6 +123,7 @@ impl RemoteStorage {
             .await
             .transpose()?
             .flatten()
+            .filter(|chunk| !lacks_outcomes(&log, chunk))
             .ok_or_else(unavailable)
     }
 

@@ -18,7 +18,7 @@ use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
-use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, retry};
+use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
 use ottla_storage::{Completeness, History, LocalBase, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
@@ -152,7 +152,13 @@ impl Job<'_> {
                 change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
             }
             // A log that skips forgets its producers, so only a download can keep a transaction open.
-            change.abort_open_txns(if is_backed_up { |it| !it.is_whole } else { |_| true }).await?;
+            let is_lost = if is_backed_up { |it: &Transaction| !it.is_whole } else { |_: &_| true };
+            for Transaction { producer_id, first_offset, .. } in
+                change.abort_open_txns(is_lost).await?
+            {
+                let partition = log.partition.name();
+                tracing::warn!(%partition, producer_id, first_offset, "aborting a transaction whose end is not in the bucket");
+            }
         }
         change.doubt_open_txns();
         change.swap().await?;
@@ -229,7 +235,7 @@ impl Job<'_> {
         });
         let Some((own_start, (usable_end, truncation))) = comparison.await? else {
             self.adopt(manifest).await?;
-            return self.lead_when_flushed(manifest.end_offset).await.map(|()| false);
+            return self.lead_at_end(manifest).await.map(|()| false);
         };
         let mut history = history_of(manifest);
         history.start_offset = history.start_offset.max(own_start.min(usable_end));
@@ -241,7 +247,7 @@ impl Job<'_> {
         }
         if is_tiered {
             self.skip_to(history, manifest).await?;
-            return self.lead(manifest.end_offset).await.map(|()| false);
+            return self.lead_at_end(manifest).await.map(|()| false);
         }
         if self.position().await?.end_offset < history.start_offset {
             self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
@@ -257,7 +263,10 @@ impl Job<'_> {
     }
 
     async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
-        let base = LocalBase::without_producers(history, manifest.epochs());
+        let open =
+            manifest.open_txns().iter().filter(|_| history.end_offset == manifest.end_offset);
+        let open = open.map(|it| (ProducerId(it.producer_id), it.first_offset));
+        let base = LocalBase::of_bucket(history, manifest.epochs(), open);
         self.cut(self.position().await?, Truncation::Skip(base)).await
     }
 
@@ -286,7 +295,8 @@ impl Job<'_> {
             }
             match self.position().await?.end_offset {
                 end if end >= manifest.end_offset => {
-                    return self.finish_download(manifest).await.map(|()| false);
+                    reached!("download of a backup");
+                    return self.lead_at_end(manifest).await.map(|()| false);
                 }
                 // A log takes no batch of an epoch after its leader's.
                 end if end == offset => return Err(RemoteError::Fenced.into()),
@@ -328,10 +338,12 @@ impl Job<'_> {
         Ok(Some((chunk, memory.expect("nobody closes the semaphore"))))
     }
 
-    async fn finish_download(&self, manifest: &Manifest) -> Result<(), TierError> {
-        reached!("download of a backup");
+    /// Leads with a log that has reached the end of the bucket.
+    async fn lead_at_end(&self, manifest: &Manifest) -> Result<(), TierError> {
         // Any other node has put its markers into the bucket.
-        if self.storage.config.load().remote.read_only {
+        if self.storage.config.load().remote.read_only
+            && self.position().await?.end_offset == manifest.end_offset
+        {
             let now_ms = self.storage.env.clock.wall_ms();
             self.append(manifest.abort_markers(self.log.term.leader_epoch, now_ms), manifest)
                 .await?;

@@ -150,7 +150,7 @@ impl RemoteStorage {
         if config.gives_up_evicted_records() {
             partition.in_term(term, |log, _| log.advance_start_offset(log.local_start_offset()));
         }
-        let Some(status) = partition.tier_status(term, self.env.clock.wall_ms(), is_crowded)?
+        let Some(status) = partition.tier_status(term, self.upload_terms(partition, urgency))?
         else {
             return Ok(false);
         };

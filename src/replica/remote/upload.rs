@@ -15,8 +15,6 @@ use ottla_metadata::is_internal_topic;
 use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
 
-/// A smaller last chunk is replaced by a longer one, so that nothing ever needs merging.
-const CHUNK_BYTES_MIN: u64 = 1 << 20;
 /// After these, other partitions get their turn.
 pub(super) const CHUNKS_PER_SWAP_MAX: usize = 8;
 
@@ -209,28 +207,28 @@ impl Job<'_> {
         if bucket_end >= until {
             return Ok(ChunkUpload::NothingLeft);
         }
-        let small = change.manifest().last_chunk().filter(|it| it.size_bytes < CHUNK_BYTES_MIN);
-        // The chunk may have records that a log lacks before it leads.
-        let is_leading = log.term.duty == BucketDuty::Lead;
-        let small_base = if is_leading { small.map(|it| it.base_offset) } else { None };
         let position = storage.with_log(log, move |log, _| {
             let floor = log.segment_base_for(bucket_end).max(log.local_start_offset());
-            let base_offset = small_base.filter(|base| *base >= floor).unwrap_or(bucket_end);
-            Ok((base_offset, log.bytes_from(base_offset)?))
+            Ok((floor, log.bytes_from(bucket_end)?))
         });
-        let (mut base_offset, pending_bytes) = position.await?;
+        let (floor, new_bytes) = position.await?;
+        // The last chunks may have records that a log lacks before it leads.
+        let floor = if log.term.duty == BucketDuty::Lead { floor } else { bucket_end };
+        let mut base_offset = change.manifest().merge_base(new_bytes, floor);
+        let pending_bytes =
+            storage.with_log(log, move |log, _| log.bytes_from(base_offset)).await?;
         let bytes_max = storage.chunk_bytes.min(pending_bytes as usize);
         let _memory = storage.upload_memory.acquire_many(bytes_max as u32).await;
         if !storage.copy_throttle.delay().is_zero() {
             return Ok(ChunkUpload::Throttled);
         }
         let mut read = self.read_batches(base_offset..until, bytes_max).await;
-        // The batches of the small chunk may be corrupt by now, or leave no room for the next.
-        if base_offset < bucket_end && !read.as_ref().is_ok_and(|it| it.end_offset > bucket_end) {
+        // The batches of the small chunks may be corrupt by now, or leave no room for the next.
+        if base_offset < bucket_end && !read.as_ref().is_ok_and(|it| it.0.end_offset > bucket_end) {
             base_offset = bucket_end;
             read = self.read_batches(base_offset..until, bytes_max).await;
         }
-        let read = read?;
+        let (read, stable_offset) = read?;
         if read.batches.is_empty() {
             return Ok(ChunkUpload::NothingLeft);
         }
@@ -239,7 +237,9 @@ impl Job<'_> {
         lock(&log.progress).last_upload = Some(storage.env.clock.now());
         reached!("upload");
         let aborted_txns = read.aborted_txns.iter().map(to_transaction).collect();
-        change.add_chunk(Chunk { base_offset, batches: read.batches, aborted_txns }).await?;
+        change
+            .add_chunk(Chunk { base_offset, batches: read.batches, aborted_txns }, stable_offset)
+            .await?;
         storage.count(&log.partition, |counts| {
             counts.copy_requests += 1;
             counts.copy_bytes += size_bytes as u64;
@@ -247,20 +247,28 @@ impl Job<'_> {
         Ok(ChunkUpload::Done)
     }
 
+    /// Also returns the last stable offset, below which the aborts are complete.
     async fn read_batches(
         &self,
         offsets: Range<Offset>,
         bytes_max: usize,
-    ) -> Result<CheckedBatches, TierError> {
+    ) -> Result<(CheckedBatches, Offset), TierError> {
         let Self { storage, log, .. } = self;
-        let plan = storage.with_log(log, move |log, _| {
+        let until = offsets.end;
+        let plan = storage.with_log(log, move |log, stable_offset| {
             // A sole replica may have lost its first segments, which leaves a gap in the bucket.
             let from = offsets.start.max(log.local_start_offset());
             let plan = log.plan_read_committed(from, offsets.end, bytes_max).ok();
-            Ok(plan.filter(|_| offsets.start >= log.start_offset()))
+            Ok(plan.filter(|_| offsets.start >= log.start_offset()).zip(Some(stable_offset)))
         });
-        let plan = plan.await?.ok_or(TierError::Postponed)?.with_epoch_max(log.term.leader_epoch);
-        storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max)).await
+        let (plan, stable_offset) = plan.await?.ok_or(TierError::Postponed)?;
+        let plan = plan.with_epoch_max(log.term.leader_epoch);
+        let reading =
+            storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max));
+        let mut read = reading.await?;
+        // An election may still cut a later marker.
+        read.aborted_txns.retain(|it| it.first_offset < stable_offset || it.last_offset < until);
+        Ok((read, stable_offset))
     }
 
     /// A sweep may fail for good, as with a lost page, and must not hold up the uploads then.

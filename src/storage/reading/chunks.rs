@@ -72,6 +72,7 @@ pub struct ChunkFile {
     segment: ActiveSegment,
     written_bytes: u64,
     end_offset: Offset,
+    stable_offset: Offset,
 }
 
 impl LogDir {
@@ -118,6 +119,7 @@ impl LogDir {
             segment,
             written_bytes: 0,
             end_offset: base_offset,
+            stable_offset: base_offset,
         })
     }
 }
@@ -132,8 +134,13 @@ impl ChunkFile {
         Ok(())
     }
 
-    /// Makes the appended batches readable.
-    pub fn index(&mut self, mut aborted_txns: Vec<AbortedTxn>) -> Result<(), DiskError> {
+    /// Makes the appended batches readable. `aborted_txns` has all that begin below `stable_offset`.
+    pub fn index(
+        &mut self,
+        mut aborted_txns: Vec<AbortedTxn>,
+        stable_offset: Offset,
+    ) -> Result<(), DiskError> {
+        self.stable_offset = stable_offset;
         let size_bytes = self.written_bytes.min(SEGMENT_BYTES_MAX) as u32;
         let mut headers = HeaderReader::new(&self.segment.file, 0, size_bytes)?;
         while let Some((_, header)) = headers.next()? {
@@ -143,10 +150,10 @@ impl ChunkFile {
         }
         aborted_txns.sort_by_key(|txn| txn.last_offset);
         // With these, a lookup stops at the first transaction after which none can overlap.
-        let mut stable_offset = Offset::MAX;
+        let mut later_start = Offset::MAX;
         for txn in aborted_txns.iter_mut().rev() {
-            txn.last_stable_offset = stable_offset;
-            stable_offset = stable_offset.min(txn.first_offset);
+            txn.last_stable_offset = later_start;
+            later_start = later_start.min(txn.first_offset);
         }
         self.segment.aborted_txns = Arc::new(aborted_txns);
         Ok(())
@@ -154,6 +161,11 @@ impl ChunkFile {
 
     pub fn end_offset(&self) -> Offset {
         self.end_offset
+    }
+
+    /// From where the chunk has transactions that were open when it was indexed.
+    pub fn first_unstable_offset(&self) -> Option<Offset> {
+        (self.stable_offset < self.end_offset).then_some(self.stable_offset)
     }
 
     /// Somebody may have emptied the file to free the disk, which only its sending would show.

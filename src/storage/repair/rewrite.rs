@@ -21,11 +21,11 @@ use crate::segments::sealed_segment::SealedSegment;
 use crate::startup::foreign_records::{copy_tail_to_stray, is_blank};
 use crate::startup::reindex::read_producers_at_base;
 use crate::writing::leader_epochs::LeaderEpochs;
-use crate::writing::log::{Log, LogConfig, LogDirContext, parse_txn_marker};
+use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::producer_state::ProducerTable;
 use crate::writing::truncation::DeletedSegments;
 use ottla_base::common::Offset;
-use ottla_protocol::batch::{BatchHeader, batches, compute_crc};
+use ottla_protocol::batch::{BatchHeader, batches, compute_crc, parse_txn_marker};
 
 /// How much one step copies, and the size of its reads and writes.
 const STEP_BYTES: usize = 1 << 20;

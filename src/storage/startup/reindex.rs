@@ -12,10 +12,9 @@ use crate::optional_files::read_if_exists;
 use crate::segments::batch_reader::{for_each_header, read_batch};
 use crate::segments::segment::{ActiveSegment, BatchBounds};
 use crate::segments::segment_files::SegmentFiles;
-use crate::writing::log::parse_txn_marker;
 use crate::writing::producer_state::ProducerTable;
 use ottla_base::env::Files;
-use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::batch::{BatchHeader, parse_txn_marker};
 
 /// A segment whose indexes were rebuilt in memory.
 pub(crate) struct ReindexedSegment {

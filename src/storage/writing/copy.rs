@@ -1,11 +1,11 @@
 //! Appending the batches of another log as they are, for followers and for future logs.
 
-use super::log::{BatchRun, Log, LogConfig, parse_txn_marker};
+use super::log::{BatchRun, Log, LogConfig};
 use crate::clean::Reliance;
 use crate::error::DiskError;
 use bytes::{Buf, Bytes};
 use ottla_base::common::LeaderEpoch;
-use ottla_protocol::batch::{self, BatchHeader, compute_crc};
+use ottla_protocol::batch::{self, BatchHeader, compute_crc, parse_txn_marker};
 
 impl Log {
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial

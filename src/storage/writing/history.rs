@@ -7,6 +7,7 @@ use super::log::Log;
 use super::truncation::DeletedSegments;
 use crate::error::DiskError;
 use crate::formats::partition_metadata::History;
+use crate::formats::txn_index::AbortedTxn;
 use crate::reading::view::LogView;
 use ottla_base::common::{LeaderEpoch, Offset};
 
@@ -158,6 +159,15 @@ impl Log {
     pub fn lacks_epoch_of(&self, end_offset: Offset, last_epoch: LeaderEpoch) -> bool {
         let is_known = self.end_offset_for_epoch(last_epoch).is_some_and(|it| it.0 == last_epoch);
         !is_known && self.epoch_for_offset(end_offset - 1).is_some_and(|own| own < last_epoch)
+    }
+
+    /// The transactions that begin below `offset`, and whose abort markers are local.
+    pub fn local_aborts_below(&self, offset: Offset) -> Result<Vec<AbortedTxn>, DiskError> {
+        let first = self.first_base_offset();
+        let mut txns =
+            self.clean_view().aborted_txns(first, offset.max(first), &self.active.aborted_txns)?;
+        txns.retain(|it| it.first_offset < offset);
+        Ok(txns)
     }
 
     /// The size of the local batches from `offset` on.

@@ -15,7 +15,7 @@ use crate::formats::partition_metadata::History;
 use crate::formats::producer_snapshot;
 use crate::optional_files::read_if_exists;
 use crate::segments::segment::ActiveSegment;
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 const FORMAT: u8 = 0;
 
@@ -31,14 +31,22 @@ impl LocalBase {
     /// For a log that has deleted all records below `offset`.
     pub fn at_start(offset: Offset) -> Self {
         let history = History { start_offset: offset, end_offset: offset, newest_ms: 0 };
-        Self::without_producers(history, std::iter::empty())
+        Self::of_bucket(history, std::iter::empty(), std::iter::empty())
     }
 
-    pub fn without_producers(
+    /// A bucket knows no more of its producers than where their `open_txns` begin.
+    pub fn of_bucket(
         history: History,
         epochs: impl Iterator<Item = (LeaderEpoch, Offset)>,
+        open_txns: impl Iterator<Item = (ProducerId, Offset)>,
     ) -> Self {
-        let producer_snapshot = producer_snapshot::encode(std::iter::empty());
+        let mut producers = BTreeMap::new();
+        for (id, first_offset) in open_txns {
+            let producer = producers.entry(id).or_insert(ProducerEntry::new(ProducerEpoch(-1)));
+            producer.txn_first_offset = Some(first_offset);
+        }
+        let producer_snapshot =
+            producer_snapshot::encode(producers.iter().map(|(id, it)| (*id, it)));
         Self { history, epochs: epochs.collect(), producer_snapshot }
     }
 

@@ -27,7 +27,9 @@ use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use ottla_base::env::{Files, OpenMode, Random};
-use ottla_protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
+use ottla_protocol::batch::{
+    BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, parse_txn_marker,
+};
 
 /// The topic settings that affect storage. Changes apply to open logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -528,16 +530,4 @@ impl Log {
     pub(crate) fn first_base_offset(&self) -> Offset {
         self.sealed.first().map_or(self.active.base_offset(), |first| first.base_offset())
     }
-}
-
-/// Returns the marker of a control batch that ends a transaction, or `None` for any other batch.
-pub(crate) fn parse_txn_marker(
-    header: &BatchHeader,
-    bytes: impl FnOnce() -> bytes::Bytes,
-) -> Option<EndTxnMarker> {
-    if !header.is_control() || !header.has_producer_id() {
-        return None;
-    }
-    let record = records(&bytes()).next()?.ok()?;
-    EndTxnMarker::parse(&record.key?, &record.value?)
 }

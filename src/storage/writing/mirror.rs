@@ -5,14 +5,16 @@
 
 use bytes::Bytes;
 
-use super::log::{Log, parse_txn_marker};
+use super::log::Log;
 use super::producer_state::NO_COORDINATOR_EPOCH;
 use crate::clean::Reliance;
 use crate::error::{DiskError, LogClientError, StorageError};
 use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerId, TxnEnd};
-use ottla_protocol::batch::{self, BatchBuilder, BatchHeader, Compression, compute_crc};
+use ottla_protocol::batch::{
+    self, BatchBuilder, BatchHeader, Compression, compute_crc, parse_txn_marker,
+};
 use ottla_protocol::messages::ottla_mirror::COPIED_OFFSET_MAX;
 
 #[derive(Clone, Copy)]

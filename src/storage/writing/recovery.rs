@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::load::{LogLoader, rebuild_epochs};
-use super::log::{Log, parse_txn_marker};
+use super::log::Log;
 use super::producer_replay::rebuild_producers;
 use super::set_aside::{CutLabel, SetAsideSegment};
 use crate::error::{DiskError, IoContext};
@@ -24,6 +24,7 @@ use crate::startup::startup_cleanup::PartitionDirListing;
 use ottla_base::common::Offset;
 use ottla_base::env::File;
 use ottla_base::reached;
+use ottla_protocol::batch::parse_txn_marker;
 
 /// The bytes that follow the last valid batch of a recovered segment.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -46,7 +46,8 @@ fn sweep_all_causes(prepare: fn(&mut Subject) -> Outcome) {
     });
     sweep_after(prepare, |it| {
         let history = History { end_offset: 20, ..EMPTY_BUCKET };
-        let base = LocalBase::without_producers(history, (0..20).map(|it| (epoch_at(it), it)));
+        let base =
+            LocalBase::of_bucket(history, (0..20).map(|it| (epoch_at(it), it)), [].into_iter());
         it.model.withdraw(0, Promise::InBucket);
         make(it, &Cut::Skip(base))
     });
