@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{arc_str, wire_str};
-use ottla_base::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
+use ottla_base::common::{NO_OFFSET, ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::transactions::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -20,7 +20,14 @@ impl Handler for WriteTxnMarkersRequest {
         let markers = &call.request.markers;
         let codes =
             broker.markers.write(markers.iter().flat_map(partition_markers).collect()).await;
-        to_response(markers, codes)
+        let mut response = to_response(markers, codes);
+        for topic in response.markers.iter_mut().flat_map(|it| &mut it.topics) {
+            for result in topic.partitions.iter_mut().filter(|it| it.error_code == 0) {
+                let end_offset = broker.markers.marker_end(&topic.name, result.partition_index);
+                result.end_offset = end_offset.unwrap_or(NO_OFFSET);
+            }
+        }
+        response
     }
 }
 

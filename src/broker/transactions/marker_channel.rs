@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 
 use super::markers::LocalMarkerWriter;
 use crate::convert::wire_str;
-use ottla_base::common::{BrokerId, TopicPartition, TxnEnd, lock};
+use ottla_base::common::{BrokerId, Offset, TopicPartition, TxnEnd, lock};
 use ottla_cluster::BrokerPeers;
 use ottla_coordinator::txn::{
-    MarkerWriter, PartitionsToRetry, StateFlush, TxnMarkers, partitions_by_topic,
+    MarkerResult, MarkerWriter, StateFlush, TxnMarkers, partitions_by_topic,
 };
 use ottla_metadata::{Image, PartitionRegistration, TXN_TOPIC};
 use ottla_protocol::error::ErrorCode;
@@ -22,6 +22,7 @@ use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::transactions::{
     WritableTxnMarker, WritableTxnMarkerResult, WritableTxnMarkerTopic,
 };
+use ottla_protocol::records::txn::MarkerEnd;
 
 /// The first version with the transaction version, which lets the leader reject a late marker.
 const VERSION: i16 = 2;
@@ -45,7 +46,22 @@ struct QueuedMarker {
     marker: TxnEnd,
     partitions: OrdSet<TopicPartition>,
     /// Receives the partitions that need no retry.
-    finished: oneshot::Sender<Vec<TopicPartition>>,
+    finished: oneshot::Sender<Vec<FinishedPartition>>,
+}
+
+/// A partition that needs no retry.
+struct FinishedPartition {
+    partition: TopicPartition,
+    marker_end: Option<Offset>,
+}
+
+impl FinishedPartition {
+    fn add_to(self, result: &mut MarkerResult) {
+        result.to_retry.remove(&self.partition);
+        let TopicPartition { topic, partition } = self.partition;
+        let end = self.marker_end.map(|end_offset| MarkerEnd { topic, partition, end_offset });
+        result.marker_ends.extend(end);
+    }
 }
 
 impl MarkerWriter for MarkerChannel {
@@ -69,7 +85,7 @@ impl MarkerWriter for MarkerChannel {
         &self,
         markers: Arc<[TxnMarkers]>,
         image: Arc<Image>,
-    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
+    ) -> Pin<Box<dyn Future<Output = Vec<MarkerResult>> + Send>> {
         let channel = self.clone();
         Box::pin(async move { channel.write_markers(&markers, &image).await })
     }
@@ -80,8 +96,8 @@ impl MarkerChannel {
         Self(Arc::new(ChannelState { id, local, peers, queues: Mutex::default() }))
     }
 
-    async fn write_markers(&self, markers: &[TxnMarkers], image: &Image) -> PartitionsToRetry {
-        let mut to_retry = vec![OrdSet::new(); markers.len()];
+    async fn write_markers(&self, markers: &[TxnMarkers], image: &Image) -> Vec<MarkerResult> {
+        let mut results = vec![MarkerResult::default(); markers.len()];
         let mut local = Vec::new();
         let mut remote = Vec::new();
         let is_alone = image.brokers().nth(1).is_none();
@@ -98,7 +114,7 @@ impl MarkerChannel {
                 }
             }
             for (leader, partitions) in by_leader {
-                to_retry[index].extend(partitions.iter().cloned());
+                results[index].to_retry.extend(partitions.iter().cloned());
                 remote.push((index, self.enqueue(leader, to_marker(txn), partitions)));
             }
         }
@@ -110,15 +126,19 @@ impl MarkerChannel {
             let is_deleted =
                 code == ErrorCode::UnknownTopicOrPartition && find(image, partition).is_none();
             if !is_finished(code) && !is_deleted {
-                to_retry[index].insert(partition.clone());
+                results[index].to_retry.insert(partition.clone());
+            } else if code == ErrorCode::None {
+                let marker_end = self.0.local.marker_end(&partition.topic, partition.partition);
+                FinishedPartition { partition: partition.clone(), marker_end }
+                    .add_to(&mut results[index]);
             }
         }
         for (index, finished) in remote {
             for partition in finished.await.unwrap_or_default() {
-                to_retry[index].remove(&partition);
+                partition.add_to(&mut results[index]);
             }
         }
-        to_retry
+        results
     }
 
     fn enqueue(
@@ -126,7 +146,7 @@ impl MarkerChannel {
         leader: BrokerId,
         marker: TxnEnd,
         partitions: OrdSet<TopicPartition>,
-    ) -> oneshot::Receiver<Vec<TopicPartition>> {
+    ) -> oneshot::Receiver<Vec<FinishedPartition>> {
         let (finished, receiver) = oneshot::channel();
         let mut queues = lock(&self.0.queues);
         let has_sender = queues.contains_key(&leader);
@@ -179,7 +199,7 @@ impl MarkerChannel {
         leader: BrokerId,
         sent: &OrdSet<TopicPartition>,
         result: &WritableTxnMarkerResult,
-    ) -> Vec<TopicPartition> {
+    ) -> Vec<FinishedPartition> {
         let mut finished = Vec::with_capacity(sent.len());
         for topic in &result.topics {
             let name: Arc<str> = topic.name.as_str().into();
@@ -187,7 +207,10 @@ impl MarkerChannel {
                 let partition = TopicPartition::new(name.clone(), entry.partition_index);
                 match ErrorCode::try_from(entry.error_code).unwrap_or(ErrorCode::UnknownServerError)
                 {
-                    code if is_finished(code) => finished.push(partition),
+                    code if is_finished(code) => {
+                        let marker_end = Some(entry.end_offset).filter(|it| *it >= 0);
+                        finished.push(FinishedPartition { partition, marker_end });
+                    }
                     // One of the two images lags. If it is this broker's, the retry will see that.
                     ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower => {
                         self.0.peers.disconnect(leader)
@@ -198,7 +221,7 @@ impl MarkerChannel {
                 }
             }
         }
-        finished.retain(|partition| sent.contains(partition));
+        finished.retain(|it| sent.contains(&it.partition));
         finished
     }
 }

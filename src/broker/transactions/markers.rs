@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use crate::error_mapping;
-use ottla_base::common::{TopicPartition, TxnEnd, millis};
+use ottla_base::common::{Offset, TopicPartition, TxnEnd, millis};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 use ottla_coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError};
@@ -58,6 +58,12 @@ impl LocalMarkerWriter {
             codes[index] = write.await;
         }
         codes
+    }
+
+    /// A bound for the markers that were written to `partition`, which only a restore has a use for.
+    pub fn marker_end(&self, topic: &str, partition: i32) -> Option<Offset> {
+        self.replicas.reader.remote.get()?;
+        Some(self.replicas.topics.partition(topic, partition)?.high_watermark())
     }
 
     fn write_offsets_marker(

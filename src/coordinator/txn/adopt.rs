@@ -40,7 +40,7 @@ impl TxnRequest for AdoptTxnParams {
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
         let Self { transactional_id, producer, timeout_ms, state } = self;
-        if decider.state.get(&transactional_id).is_some_and(|txn| !txn.is_newly_adopted()) {
+        if decider.state.get_live(&transactional_id).is_some_and(|txn| !txn.is_newly_adopted()) {
             return Err(TxnError::InvalidProducerIdMapping);
         }
         let last_update_ms = decider.cx.now_ms;

@@ -8,6 +8,7 @@ use super::state::TxnMetadata;
 use super::types::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion, TxnState};
 use ottla_base::common::{ProducerEpoch, ProducerId, TransactionalId};
 use ottla_base::machine::Position;
+use ottla_protocol::records::txn::MarkerEnd;
 
 /// How to handle a valid EndTxn of transaction version 2.
 enum EndTxnAction {
@@ -23,6 +24,9 @@ impl TxnRequest for EndTxnParams {
     type Response = Result<TxnAttempt<Option<ProducerIdAndEpoch>>, TxnError>;
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
+        if let Some(txn) = decider.state.get(&self.transactional_id).filter(|it| it.is_restored()) {
+            return txn.check_repeated_commit(&self).map(|()| TxnAttempt::Done(None));
+        }
         match self.client_version.supports_epoch_bump() {
             true => decider.end_with_epoch_bump(&self),
             false => decider.end_without_epoch_bump(&self).map(|()| TxnAttempt::Done(None)),
@@ -36,6 +40,7 @@ pub(super) struct MarkersWritten {
     pub prepare_position: Position,
     /// The coordinator epoch that the markers carried.
     pub coordinator_epoch: i32,
+    pub marker_ends: Vec<MarkerEnd>,
 }
 
 impl TxnRequest for MarkersWritten {
@@ -45,7 +50,7 @@ impl TxnRequest for MarkersWritten {
         // A later epoch has sent markers of its own. If they were still under way after the
         // completion, they could end the next transaction of a client that keeps its epoch.
         if self.coordinator_epoch == decider.cx.epoch {
-            decider.complete(&self.transactional_id, self.prepare_position);
+            decider.complete(&self.transactional_id, self.prepare_position, self.marker_ends);
         }
     }
 }
@@ -174,17 +179,25 @@ impl TxnDecider<'_> {
 
     /// Completes the transaction prepared at `prepare_position`, so that the next one can start. A
     /// duplicate or late call does nothing.
-    fn complete(&mut self, id: &TransactionalId, prepare_position: Position) {
+    fn complete(
+        &mut self,
+        id: &TransactionalId,
+        prepare_position: Position,
+        mut marker_ends: Vec<MarkerEnd>,
+    ) {
         let Some(txn) = self.state.get_at_position(id, prepare_position) else { return };
         let Some(commit) = txn.state.prepared_result() else { return };
+        if !commit || marker_ends.len() != txn.partitions.len() {
+            marker_ends.clear();
+        }
         let record = TxnMetadata {
             producer: producer_after_completion(txn),
             next_producer_id: ProducerId::NONE,
             partitions: OrdSet::new(),
             ..txn.transition_to(TxnState::for_complete(commit), self.cx.now_ms)
         };
-        // The record has no partitions, so it always fits.
-        let _ = self.write(id, Some(record));
+        // The record counts as no larger than the one that has prepared it, so it always fits.
+        let _ = self.write_with_marker_ends(id, Some(record), marker_ends);
     }
 }
 

@@ -28,7 +28,7 @@ impl TxnRequest for InitProducerIdParams {
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
         let id = &self.transactional_id;
         decider.check_not_completing(id)?;
-        let txn = match (decider.state.get(id), self.new_producer_id) {
+        let txn = match (decider.state.get_live(id), self.new_producer_id) {
             (Some(txn), _) => txn,
             (None, Some(new_producer_id)) => Arc::new(TxnMetadata::new(new_producer_id)),
             (None, None) => return Ok(TxnAttempt::NeedsProducerId),

@@ -18,6 +18,7 @@ use ottla_base::machine::{
     Context, Decision, JournalBatch, Machine, Position, ReplayEntry, RequestHandler, Ticket,
 };
 use ottla_config::TxnKeys;
+use ottla_protocol::records::txn::MarkerEnd;
 
 /// The inputs of a decision other than the transaction state.
 #[derive(Debug)]
@@ -83,7 +84,7 @@ pub enum TxnAttempt<T> {
 }
 
 /// Work that starts once a decision is committed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum TxnEffect {
     /// Write the markers, then submit [`MarkersWritten`](super::end_txn::MarkersWritten).
     WriteMarkers(TxnMarkers),
@@ -183,7 +184,7 @@ impl<'a> TxnDecider<'a> {
         id: &TransactionalId,
         producer: ProducerIdAndEpoch,
     ) -> Result<Arc<TxnMetadata>, TxnError> {
-        let txn = self.state.get(id).filter(|txn| txn.producer.id == producer.id);
+        let txn = self.state.get_live(id).filter(|txn| txn.producer.id == producer.id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?;
         if txn.producer == producer { Ok(txn) } else { Err(TxnError::ProducerFenced) }
     }
@@ -202,13 +203,23 @@ impl<'a> TxnDecider<'a> {
     pub fn write(
         &mut self,
         id: &TransactionalId,
+        txn: Option<TxnMetadata>,
+    ) -> Result<Position, TxnError> {
+        self.write_with_marker_ends(id, txn, Vec::new())
+    }
+
+    /// See [`Self::write`] and [`TxnRecord::marker_ends`].
+    pub fn write_with_marker_ends(
+        &mut self,
+        id: &TransactionalId,
         mut txn: Option<TxnMetadata>,
+        marker_ends: Vec<MarkerEnd>,
     ) -> Result<Position, TxnError> {
         if let Some(txn) = &mut txn {
             let expired_ms = self.cx.now_ms - i64::from(self.config.id_expiration_ms);
             txn.replaced_commits.retain(|it| it.replacement_ms > expired_ms);
         }
-        let record = TxnRecord { transactional_id: id.clone(), value: txn.map(Arc::new) };
+        let record = TxnRecord { marker_ends, ..TxnRecord::new(id.clone(), txn) };
         let bytes_max = self.cx.batch_bytes_max;
         let bytes = self.batch_bytes + record.size_bytes_max();
         if bytes > bytes_max {
@@ -236,6 +247,7 @@ impl<'a> TxnDecider<'a> {
             partitions: txn.partitions.clone(),
             coordinator_epoch: self.cx.epoch,
             client_version: txn.client_version,
+            marker_ends: Vec::new(),
         }));
     }
 }

@@ -17,14 +17,20 @@ use super::types::TxnMarkers;
 use ottla_base::common::{TopicPartition, TransactionalId, lock};
 use ottla_base::machine::{Position, RuntimeState};
 use ottla_metadata::Image;
+use ottla_protocol::records::txn::MarkerEnd;
 
 /// The delay before the first retry. It doubles up to [`RETRY_BACKOFF_MAX`], because a partition
 /// may be unavailable for a long time with many transactions waiting for it.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// For each [`TxnMarkers`] of a write, in the same order, the partitions that must be retried.
-pub type PartitionsToRetry = Vec<OrdSet<TopicPartition>>;
+/// What has become of one transaction's markers.
+#[derive(Clone, Default)]
+pub struct MarkerResult {
+    pub to_retry: OrdSet<TopicPartition>,
+    /// Of the other partitions, those whose leaders have a bucket.
+    pub marker_ends: Vec<MarkerEnd>,
+}
 
 /// Completes with whether the flush has succeeded.
 pub type StateFlush = Pin<Box<dyn Future<Output = bool> + Send>>;
@@ -40,13 +46,13 @@ pub trait MarkerWriter: Send + Sync + 'static {
     /// If any of `partitions` flushes each append, a future that flushes this broker's log of `shard`.
     fn flush_state(&self, shard: i32, partitions: &OrdSet<TopicPartition>) -> Option<StateFlush>;
 
-    /// Writes `markers` and returns the partitions to retry. A partition counts as done if it no
+    /// Writes `markers` and returns their results in the same order. A partition counts as done if it no
     /// longer exists or has a newer epoch of the producer.
     fn write(
         &self,
         markers: Arc<[TxnMarkers]>,
         image: Arc<Image>,
-    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>>;
+    ) -> Pin<Box<dyn Future<Output = Vec<MarkerResult>> + Send>>;
 }
 
 /// Queues markers and drops duplicates. A rebuilt machine reissues markers that may already be in
@@ -134,13 +140,15 @@ async fn send_with_retries(coordinator: TxnCoordinator, mut markers: Vec<TxnMark
     let mut backoff = RETRY_BACKOFF;
     loop {
         let batch: Arc<[TxnMarkers]> = markers.into();
-        let remaining = coordinator.write_markers(&batch).await;
+        let results = coordinator.write_markers(&batch).await;
         markers = Vec::new();
-        for (sent, remaining) in batch.iter().zip(remaining) {
-            if remaining.is_empty() && coordinator.try_complete(sent).await {
+        for (sent, result) in batch.iter().zip(results) {
+            let mut rest = TxnMarkers { partitions: result.to_retry, ..sent.clone() };
+            rest.marker_ends.extend(result.marker_ends);
+            if rest.partitions.is_empty() && coordinator.try_complete(&rest).await {
                 coordinator.inner.marker_queue.release(sent);
             } else {
-                markers.push(TxnMarkers { partitions: remaining, ..sent.clone() });
+                markers.push(rest);
             }
         }
         if markers.is_empty() {
@@ -156,10 +164,14 @@ async fn send_with_retries(coordinator: TxnCoordinator, mut markers: Vec<TxnMark
 }
 
 impl TxnCoordinator {
-    async fn write_markers(&self, batch: &Arc<[TxnMarkers]>) -> PartitionsToRetry {
+    async fn write_markers(&self, batch: &Arc<[TxnMarkers]>) -> Vec<MarkerResult> {
         for txn in batch.iter() {
             if self.flush_state(&txn.transactional_id, &txn.partitions).await.is_err() {
-                return batch.iter().map(|it| it.partitions.clone()).collect();
+                let failure = |it: &TxnMarkers| MarkerResult {
+                    to_retry: it.partitions.clone(),
+                    marker_ends: Vec::new(),
+                };
+                return batch.iter().map(failure).collect();
             }
         }
         self.inner.writer.write(batch.clone(), self.inner.image.load_full()).await
@@ -173,6 +185,7 @@ impl TxnCoordinator {
             transactional_id: id.clone(),
             prepare_position: markers.prepare_position,
             coordinator_epoch: markers.coordinator_epoch,
+            marker_ends: markers.marker_ends.clone(),
         };
         shard.submit(request).await.is_ok()
     }

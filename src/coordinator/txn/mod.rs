@@ -18,6 +18,7 @@
 //! - `sweep.rs`: transaction timeouts and the expiry of idle ids. `ahead.rs`: both at once, when a
 //!   test lets time pass.
 //! - `settle.rs`: ends transactions for a test's reset, snapshot and restore.
+//! - `rewind.rs`: what a restore from the bucket leaves of the ids.
 //! - `markers.rs`: batches, sends and retries markers.
 //!
 //! # Invariants
@@ -42,6 +43,7 @@ mod machine;
 mod markers;
 mod packed_map;
 mod record;
+mod rewind;
 mod settle;
 mod state;
 mod sweep;
@@ -52,7 +54,8 @@ mod types;
 pub use adopt::AdoptTxnParams;
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
 pub use error::{RetriableTxnError, TxnCoordinatorError, TxnError};
-pub use markers::{MarkerWriter, PartitionsToRetry, StateFlush};
+pub use markers::{MarkerResult, MarkerWriter, StateFlush};
+pub use rewind::TxnRewind;
 pub use types::{
     AddPartitionsParams, EndTxnParams, IdleProducer, InitProducerIdParams, ProducerIdAndEpoch,
     TransactionVersion, TxnDescription, TxnFilter, TxnListing, TxnMarkers, TxnState,

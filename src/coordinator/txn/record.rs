@@ -16,14 +16,20 @@ use ottla_protocol::records::txn as stored;
 pub struct TxnRecord {
     pub transactional_id: TransactionalId,
     pub value: Option<Arc<TxnMetadata>>,
+    /// For a completed commit in a cluster with a bucket. Only a restore reads this.
+    pub marker_ends: Vec<stored::MarkerEnd>,
 }
 
 impl TxnRecord {
+    pub fn new(transactional_id: TransactionalId, txn: Option<TxnMetadata>) -> Self {
+        Self { transactional_id, value: txn.map(Arc::new), marker_ends: Vec::new() }
+    }
+
     /// An upper bound for the record's size in a batch, computed without encoding it.
     pub fn size_bytes_max(&self) -> usize {
         /// The batch's per-record overhead, the fixed-size fields and the tags.
         const RECORD_OVERHEAD_BYTES: usize = 128;
-        /// The topic's length prefixes and tags, and the partition index.
+        /// The topic's length prefixes and tags, and the partition index. The end of a marker fits in too.
         const PARTITION_OVERHEAD_BYTES: usize = 16;
         const REPLACED_COMMIT_BYTES: usize = 32;
         let partitions = self.value.as_ref().map(|txn| {
@@ -33,7 +39,9 @@ impl TxnRecord {
                 .sum::<usize>()
         });
         let commit_count = self.value.as_ref().map_or(0, |txn| txn.replaced_commits.len());
-        let lists_bytes = partitions.unwrap_or(0) + commit_count * REPLACED_COMMIT_BYTES;
+        let ends = self.marker_ends.iter().map(|it| it.topic.len() + PARTITION_OVERHEAD_BYTES);
+        let lists_bytes =
+            partitions.unwrap_or(0) + ends.sum::<usize>() + commit_count * REPLACED_COMMIT_BYTES;
         RECORD_OVERHEAD_BYTES + self.transactional_id.len() + lists_bytes
     }
 }
@@ -41,7 +49,10 @@ impl TxnRecord {
 impl Record for TxnRecord {
     fn encode(&self) -> JournalRecord {
         let key = stored::TransactionLogKey { transactional_id: self.transactional_id.clone() };
-        let value = self.value.as_deref().map(Into::into);
+        let value = self.value.as_deref().map(|txn| stored::TransactionLogValue {
+            marker_ends: self.marker_ends.clone(),
+            ..txn.into()
+        });
         expect_encoded(stored::TransactionRecord::Transaction(key, value).encode())
     }
 
@@ -49,9 +60,11 @@ impl Record for TxnRecord {
         let Some(key) = &record.key else { return Err("the record has no key".to_owned()) };
         let decoded = stored::TransactionRecord::decode(key, record.value.as_deref());
         match decoded.map_err(|error| error.to_string())? {
-            stored::TransactionRecord::Transaction(key, value) => {
+            stored::TransactionRecord::Transaction(key, mut value) => {
+                let marker_ends = value.as_mut().map(|it| std::mem::take(&mut it.marker_ends));
+                let marker_ends = marker_ends.unwrap_or_default();
                 let value = value.map(TxnMetadata::try_from).transpose()?.map(Arc::new);
-                Ok(Some(Self { transactional_id: key.transactional_id, value }))
+                Ok(Some(Self { transactional_id: key.transactional_id, value, marker_ends }))
             }
             stored::TransactionRecord::Unknown { .. } => Ok(None),
         }

@@ -142,6 +142,11 @@ impl TxnMachine {
         self.latest(id).map(|(txn, _)| txn)
     }
 
+    /// Like [`Self::get`], but not what a restore has left of an id, which no producer can go on with.
+    pub(super) fn get_live(&self, id: &str) -> Option<Arc<TxnMetadata>> {
+        self.get(id).filter(|txn| !txn.is_restored())
+    }
+
     /// The open transaction of `id`, if its latest record is still the one at `position`.
     pub(super) fn get_at_position(
         &self,
@@ -230,7 +235,8 @@ mod tests {
             let transactional_id: TransactionalId =
                 format!("orders-sink-0-{}", number % 5_001).into();
             expected.insert(transactional_id.clone(), txn.clone());
-            machine.apply(&TxnRecord { transactional_id, value: Some(txn) }, Position(number));
+            machine
+                .apply(&TxnRecord::new(transactional_id, Some((*txn).clone())), Position(number));
         }
         assert!(machine.recent.len() < 200 && machine.packed.size_bytes() < 40 * expected.len());
         assert!(expected.iter().all(|(id, txn)| machine.get(id).as_ref() == Some(txn)));

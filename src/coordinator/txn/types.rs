@@ -162,7 +162,7 @@ pub struct EndTxnParams {
 }
 
 /// The markers to write to the partitions of a prepared transaction.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct TxnMarkers {
     pub transactional_id: TransactionalId,
     /// The position of the prepare record, which identifies the transaction.
@@ -173,6 +173,8 @@ pub struct TxnMarkers {
     /// The leader epoch of the coordinator that issued the markers.
     pub coordinator_epoch: i32,
     pub client_version: TransactionVersion,
+    /// Of the partitions that have their marker already, as far as their leaders have told.
+    pub marker_ends: Vec<ottla_protocol::records::txn::MarkerEnd>,
 }
 
 /// The filter of a ListTransactions request.

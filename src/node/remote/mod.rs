@@ -2,12 +2,13 @@
 //!
 //! - `owner.rs`: the active controller keeps the bucket, and uploads the metadata of `snapshot.rs`.
 //! - `restore.rs`: it takes over another cluster's bucket, and writes what `plan.rs` makes of it.
-//!   `--open` does the same without changing the bucket.
+//!   `rewind.rs` takes the coordinators back. `--open` does the same without changing the bucket.
 //! - `startup.rs`: a broker waits for all that before it opens its logs.
 
 mod owner;
 mod plan;
 mod restore;
+mod rewind;
 mod snapshot;
 mod startup;
 #[cfg(test)]

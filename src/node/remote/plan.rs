@@ -7,6 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::BucketError;
+use super::rewind::UploadedEnds;
 use crate::settings;
 use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicName};
 use ottla_config::BrokerConfig;
@@ -47,6 +48,7 @@ pub(super) struct RestorePlan<'a> {
     pub newest_ms: i64,
     /// The brokers for all replicas, unless these keep theirs.
     pub brokers: Option<Range<i32>>,
+    pub ends: UploadedEnds,
 }
 
 pub(super) fn check_authorizer(image: &Image, config: &BrokerConfig) -> Result<(), BucketError> {

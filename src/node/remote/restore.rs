@@ -2,30 +2,29 @@
 //!
 //! 1. Read the snapshot, and refuse what cannot be restored.
 //! 2. Raise the generation in `cluster`, and stamp every manifest. The old cluster can add nothing then.
-//! 3. Abort the transactions that are open at the ends, and lower the groups' positions to those ends.
+//! 3. Abort the transactions that are open at the ends, and take the coordinators back to those ends (`rewind.rs`).
 //! 4. Write the metadata. Each partition's record has its end, which no leader may lack.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::plan::{RestoreKind, RestorePlan, check_authorizer};
+use super::rewind::{ShardRewind, UploadedEnds};
 use super::{BucketError, RETRY_PAUSE};
-use ottla_base::common::{CompactSort, LeaderEpoch, TopicName};
-use ottla_base::machine::JournalRecord;
+use ottla_base::common::{
+    LeaderEpoch, Offset, ProducerId, TopicName, TopicPartition, TransactionalId,
+};
 use ottla_broker::ControllerApis;
 use ottla_controller::{EPOCH_MARGIN, PARTITIONS_MAX, ReadImageParams, RestoreMetadataParams};
-use ottla_coordinator::PositionRewind;
-use ottla_metadata::{Image, SCHEMAS_TOPIC, TopicImage};
-use ottla_protocol::batch::{BatchBuilder, batches, records};
+use ottla_metadata::{Image, SCHEMAS_TOPIC, TXN_TOPIC, TopicImage};
 use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
 use ottla_remote::{
-    Bucket, Chunk, Cleanup, Manifest, ManifestChange, Owner, PartitionFolder, Precondition,
-    RemoteError, SnapshotFolder, Stamp, StoreError, retry,
+    Bucket, Cleanup, Compaction, Manifest, ManifestChange, Owner, Precondition, RemoteError,
+    SnapshotFolder, Stamp, StoreError, Transaction, retry,
 };
 
 const REQUESTS_MAX: usize = 32;
@@ -55,6 +54,11 @@ struct PartitionEnd {
     cleanup: Option<Cleanup>,
     /// The time of the newest record before the restore.
     newest_ms: i64,
+    /// Without what the restore has added.
+    uploaded_end: Offset,
+    aborted_txns: Vec<Transaction>,
+    /// The ids in this partition of `__transaction_state` whose transactions were aborted.
+    txn_ids: Vec<(ProducerId, TransactionalId)>,
 }
 
 impl Restore<'_> {
@@ -89,8 +93,15 @@ impl Restore<'_> {
         let is_alone = current.broker(self.apis.id).is_some() && !current.has_several_brokers();
         let brokers =
             (is_alone || config.ottla.brokers.is_some()).then(|| config.process_node_ids());
-        let mut plan =
-            RestorePlan { kind, config, current, target: Image::default(), brokers, newest_ms: 0 };
+        let mut plan = RestorePlan {
+            kind,
+            config,
+            current,
+            target: Image::default(),
+            brokers,
+            newest_ms: 0,
+            ends: UploadedEnds::default(),
+        };
         plan.add_snapshot(self.read_snapshot(&owner, kind).await?);
         if let Some(topic) = plan.surplus_topics().next().filter(|_| !is_same_cluster) {
             return Err(BucketError::ForeignTopic(topic.name.to_string()));
@@ -100,11 +111,15 @@ impl Restore<'_> {
             plan.warn_about_fewer_replicas();
             owner = self.take_over(Owner { generation, ..owner }, precondition).await?;
         }
-        // The positions of groups need the ends of all other topics.
+        // The groups need the ends of all other topics, and the transactions those of the groups too.
         let (internal, others): (Vec<_>, _) =
             plan.target.topics().iter().cloned().partition(|it| it.is_internal());
+        let (txns, groups): (Vec<_>, _) =
+            internal.into_iter().partition(|it| *it.name == *TXN_TOPIC);
         let cleanups = self.add_partitions(&mut plan, &others, &owner).await?;
-        self.add_partitions(&mut plan, &internal, &owner).await?;
+        self.add_partitions(&mut plan, &groups, &owner).await?;
+        self.add_partitions(&mut plan, &txns, &owner).await?;
+        plan.ends.log_aborted_txns();
         if kind != RestoreKind::Open {
             if !config.remote.backup
                 && cleanups
@@ -205,6 +220,9 @@ impl Restore<'_> {
         let (ends, mut cleanups) = (ends.await?, Vec::new());
         for ((topic, index, _), end) in partitions.into_iter().zip(ends) {
             plan.add_partition(topic, index, end.point);
+            let name = TopicPartition::new(topic.name.clone(), index);
+            plan.ends.add_partition(name, end.uploaded_end, &end.aborted_txns);
+            plan.ends.add_txn_ids(end.txn_ids);
             plan.newest_ms = plan.newest_ms.max(end.newest_ms);
             cleanups.extend(end.cleanup.map(|it| (topic.name.clone(), it)));
         }
@@ -241,10 +259,20 @@ impl Restore<'_> {
                 last_epoch,
                 next_epoch: leader_epoch + 1,
             };
-            PartitionEnd { point, cleanup: manifest.cleanup, newest_ms }
+            PartitionEnd {
+                point,
+                cleanup: manifest.cleanup,
+                newest_ms,
+                uploaded_end: manifest.inherited_end,
+                aborted_txns: Vec::new(),
+                txn_ids: Vec::new(),
+            }
         };
+        // Only a rebuild takes this state back. As it is, it would confirm commits that are lost.
+        let is_txn_state = *topic.name == *TXN_TOPIC;
+        let is_left_out = is_txn_state && plan.kind != RestoreKind::Rebuild;
         if plan.kind == RestoreKind::Open {
-            return Ok(describe(&manifest));
+            return Ok(describe(&if is_left_out { Manifest::default() } else { manifest }));
         }
         let stamp = Stamp { generation: owner.generation, leader_epoch };
         let mut change =
@@ -257,56 +285,21 @@ impl Restore<'_> {
         }
         // Otherwise a disk may have more than the bucket, and only the leader can tell.
         let is_lost = plan.kind == RestoreKind::Rebuild && current.is_none();
+        change.note_takeover();
         if is_lost {
             change.abort_open_txns(|_| true).await?;
+        } else if is_left_out {
+            change.begin_anew(0, Compaction::default()).await?;
         }
         change.swap().await?;
-        if let Some(rewind) = PositionRewind::new(&topic.name, &plan.target).filter(|_| is_lost) {
+        let mut txn_ids = Vec::new();
+        if (is_lost && topic.is_internal()) || (is_txn_state && !is_left_out) {
             let _permit = rewinds.acquire().await;
-            let batches = self.lower_positions(&folder, change.manifest(), rewind).await?;
-            change.append(batches).await?;
-            change.commit().await?;
+            let shard =
+                ShardRewind { plan, folder: &folder, now_ms: self.apis.env.clock.wall_ms() };
+            txn_ids = shard.run(&topic.name, &mut change).await?;
         }
-        Ok(describe(change.manifest()))
-    }
-
-    /// Returns the batches that continue `manifest`.
-    async fn lower_positions(
-        self,
-        folder: &PartitionFolder,
-        manifest: &Manifest,
-        mut rewind: PositionRewind<'_>,
-    ) -> Result<Bytes, RemoteError> {
-        let mut offset = manifest.start_offset;
-        while let Some(entry) = folder.find_chunk(manifest, offset, i64::MIN).await? {
-            replay_chunk(folder.read(manifest, &entry).await?, &mut rewind);
-            offset = entry.end_offset;
-        }
-        let now_ms = self.apis.env.clock.wall_ms();
-        let lowered = rewind.into_records(now_ms).into_iter().zip(manifest.end_offset..);
-        let batches = lowered.flat_map(|(JournalRecord { key, value }, offset)| {
-            let mut batch =
-                BatchBuilder::new(offset).leader_epoch(LeaderEpoch(manifest.stamp.leader_epoch));
-            batch.push(now_ms, key.as_deref(), value.as_deref(), &[]);
-            batch.build()
-        });
-        Ok(batches.collect())
-    }
-}
-
-fn replay_chunk(chunk: Chunk, rewind: &mut PositionRewind<'_>) {
-    let mut aborts = chunk.aborted_txns;
-    aborts.compact_sort_by_key(|it| (it.producer_id, it.marker_offset));
-    for (header, batch) in batches(&chunk.batches).flatten() {
-        let (id, offset) = (header.producer_id.0, header.base_offset);
-        let next_abort = aborts
-            .get(aborts.partition_point(|it| (it.producer_id, it.marker_offset) < (id, offset)));
-        let is_aborted =
-            next_abort.is_some_and(|it| it.producer_id == id && it.first_offset <= offset);
-        if !header.is_control() && !is_aborted {
-            for record in records(&batch).map_while(Result::ok) {
-                rewind.replay(&JournalRecord { key: record.key, value: record.value });
-            }
-        }
+        let aborted_txns = change.manifest().aborts_since_restore().copied().collect();
+        Ok(PartitionEnd { aborted_txns, txn_ids, ..describe(change.manifest()) })
     }
 }

@@ -33,6 +33,7 @@ fn restore(kind: RestoreKind, current: &Image, old: &Image, cleanup: Option<Clea
         target: Image::default(),
         brokers: None,
         newest_ms: 0,
+        ends: Default::default(),
     };
     plan.add_snapshot(snapshot_records(old).collect());
     plan.keep_cleanups(Vec::from_iter(cleanup.map(|it| ("t".into(), it))));

@@ -39,6 +39,8 @@ messages! {
     struct WritableTxnMarkerPartitionResult {
         partition_index: int32, "0+";
         error_code: int16, "0+";
+        // Ottla's own: the marker is below this. Only a broker with a bucket tells it.
+        end_offset: int64, "1+", tag 20000 = -1;
     }
 
     struct TxnOffsetCommitRequest "0-6" flexible "3+" {

@@ -83,6 +83,14 @@ messages! {
         transaction_start_timestamp_ms: int64, "0+";
         client_transaction_version: int16, "1+", tag 2 = 0;
         replaced_commits: [ReplacedCommit], "1+", tag 20000;
+        marker_ends: [MarkerEnd], "1+", tag 20001;
+    }
+
+    /// Ottla's own: a copy of the partition that reaches `end_offset` has the commit marker.
+    struct MarkerEnd {
+        topic: text, "1+";
+        partition: int32, "1+";
+        end_offset: int64, "1+";
     }
 
     /// Ottla's own: the last commit of a producer that got a new id while a partition was away, which

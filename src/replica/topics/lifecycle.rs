@@ -47,7 +47,7 @@ pub struct ReplicaLifecycle {
     has_new_defaults: AtomicBool,
 }
 
-/// The state of groups and schemas is always backed up, and that of transactions never. A node that only
+/// The state of groups, transactions and schemas is always backed up. A node that only
 /// reads a bucket downloads that state, and treats all other topics as tiered ones without a cleanup.
 fn settle_bucket_use(config: &mut TopicConfig, topic: &str) {
     let is_state = is_internal_topic(topic) || topic == SCHEMAS_TOPIC;
@@ -58,7 +58,6 @@ fn settle_bucket_use(config: &mut TopicConfig, topic: &str) {
             config.cleanup_policy.compact = false;
         }
         BucketUse::ReadOnly => {}
-        _ if topic == TXN_TOPIC => config.bucket_use = BucketUse::TieringOnly,
         _ if is_state && config.has_remote_store => config.bucket_use = BucketUse::Backup,
         _ => {}
     }

@@ -193,6 +193,7 @@ impl TxnFixture {
 
     pub fn complete(&mut self, transactional_id: TransactionalId, prepare_position: Position) {
         self.submit(MarkersWritten {
+            marker_ends: Vec::new(),
             transactional_id,
             prepare_position,
             coordinator_epoch: self.epoch,
@@ -212,7 +213,7 @@ impl TxnFixture {
         let mut txn = TxnMetadata::clone(&self.txns.get(ID).expect("the id exists"));
         txn.producer.epoch.0 = epoch;
         let producer = txn.producer;
-        let record = TxnRecord { transactional_id: ID.into(), value: Some(Arc::new(txn)) };
+        let record = TxnRecord::new(ID.into(), Some(txn));
         self.txns.replay(ReplayEntry::from_record(&record), Position(self.log.len() as i64));
         self.log.push(record);
         producer

@@ -39,7 +39,7 @@ impl MarkerWriter for FakeMarkerWriter {
         &self,
         markers: Arc<[TxnMarkers]>,
         image: Arc<Image>,
-    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
+    ) -> Pin<Box<dyn Future<Output = Vec<MarkerResult>> + Send>> {
         if !markers.iter().all(|txn| self.is_local(txn, &image)) {
             return Box::pin(std::future::pending());
         }
@@ -50,8 +50,14 @@ impl MarkerWriter for FakeMarkerWriter {
                 .iter()
                 .cloned()
                 .partition(|partition| unavailable.contains(partition));
+            let marker_ends = written.iter().map(|it| ottla_protocol::records::txn::MarkerEnd {
+                topic: it.topic.clone(),
+                partition: it.partition,
+                end_offset: 1,
+            });
+            let marker_ends = marker_ends.collect();
             self.written.lock().unwrap().extend(written);
-            remaining.into_iter().collect()
+            MarkerResult { to_retry: remaining.into_iter().collect(), marker_ends }
         });
         let remaining = remaining.collect();
         Box::pin(async { remaining })

@@ -381,7 +381,12 @@ fn the_markers_of_an_earlier_coordinator_epoch_complete_nothing() {
     let TxnMarkers { transactional_id, prepare_position, coordinator_epoch, .. } =
         fixture.pending_markers.remove(0);
     fixture.fail_over();
-    fixture.submit(MarkersWritten { transactional_id, prepare_position, coordinator_epoch });
+    fixture.submit(MarkersWritten {
+        transactional_id,
+        prepare_position,
+        coordinator_epoch,
+        marker_ends: Vec::new(),
+    });
     assert_eq!(fixture.state(), PrepareCommit);
     fixture.write_markers();
     assert_eq!(fixture.state(), CompleteCommit);
