@@ -258,6 +258,13 @@ impl BrokerServer {
         self.broker.groups.stop();
         self.broker.share_persister.coordinator().stop();
         self.broker.registry.unload();
+    }
+
+    /// Uploads what the bucket lacks, for which it needs the metadata, and then stops following that.
+    pub async fn finish_uploads(&mut self) {
+        if let Some(remote) = self.broker.replicas.reader.remote.get() {
+            Box::pin(remote.finish_uploads()).await;
+        }
         self.link.stop();
     }
 

@@ -160,7 +160,8 @@ impl PendingController {
             &apis.committed_metadata,
             Some(&apis.quorum),
         );
-        let mut tasks = start_background_tasks(&context, &apis);
+        let bucket_owner = BucketOwner::new(&context, &apis);
+        let mut tasks = start_background_tasks(&context, &apis, bucket_owner.clone());
         if own_broker.is_some() {
             tasks.push(abort_on_conflict(&apis));
             runtime.wait_until_leading().await?;
@@ -172,6 +173,7 @@ impl PendingController {
             runtime,
             listeners,
             connector: context.security.to_controllers.clone(),
+            bucket_owner,
             tasks,
             _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
             _import_rollback: import_rollback,
@@ -227,6 +229,7 @@ fn bootstrap_batches(
 fn start_background_tasks(
     context: &Arc<NodeContext>,
     apis: &Arc<ControllerApis>,
+    bucket_owner: Option<Arc<BucketOwner>>,
 ) -> Vec<AbortOnDropHandle<()>> {
     let NodeContext { env, config, .. } = &**context;
     let has_broker_role = config.node.has_broker_role();
@@ -262,11 +265,7 @@ fn start_background_tasks(
             quorum.set_retired_nodes(delta.after.node_marks().retired().map(|id| id.0).collect());
         }
     });
-    if let Some(bucket) = context.bucket.clone().filter(|_| !config.remote.read_only) {
-        let failure = context.restore_failure.clone();
-        let owner = BucketOwner::run(apis.clone(), bucket, failure, context.metrics.clone());
-        tasks.push(env.tasks.spawn_data(owner));
-    }
+    tasks.extend(bucket_owner.map(|owner| env.tasks.spawn_data(owner.run())));
     if !has_broker_role {
         // On a combined node the broker keeps the live settings current.
         let mut dynamic_config = DynamicConfigPublisher::new(context.live_config.clone());
@@ -325,6 +324,7 @@ pub struct ControllerServer {
     runtime: Arc<Runtime<Controller>>,
     listeners: ListenerGroup,
     connector: PeerConnector,
+    bucket_owner: Option<Arc<BucketOwner>>,
     tasks: Vec<AbortOnDropHandle<()>>,
     _parent_lock: Option<FileLock>,
     _import_rollback: Option<ImportRollback>,
@@ -366,6 +366,13 @@ impl ControllerServer {
         let error = quorum.give_way(conflict).await;
         self.listeners.close(self.apis.env.clock.deadline_in(SHUTDOWN_GRACE)).await;
         Err(error.into())
+    }
+
+    /// See [`BucketOwner::finish_uploads`].
+    pub async fn finish_uploads(&self) {
+        if let Some(owner) = &self.bucket_owner {
+            Box::pin(owner.finish_uploads()).await;
+        }
     }
 
     /// Leaves the quorum and closes its log. The listeners stay open until then, because the

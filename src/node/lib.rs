@@ -63,6 +63,7 @@ use std::time::Duration;
 
 use context::NodeContext;
 use directories::dirs;
+use futures_util::future::{OptionFuture, join};
 use ottla_base::env::Env;
 use ottla_base::machine::Journal;
 use ottla_metadata::{Endpoint, Publisher};
@@ -280,7 +281,7 @@ impl Node {
     }
 
     /// Hands the broker's leaderships over, closes the listeners, waits up to `grace` for requests
-    /// in progress, and flushes the logs.
+    /// in progress, uploads what the bucket lacks, and flushes the logs.
     ///
     /// # Errors
     /// Something could not be made durable. The next startup then recovers as after a crash.
@@ -317,6 +318,9 @@ impl Node {
         if let Some(broker) = broker {
             broker.stop_serving(deadline).await;
         }
+        let records = OptionFuture::from(broker.as_mut().map(|it| it.finish_uploads()));
+        let metadata = OptionFuture::from(controller.as_ref().map(|it| it.finish_uploads()));
+        join(records, metadata).await;
         self.attachment = None;
         if let Some(http) = self.http {
             http.close(HTTP_GRACE).await;

@@ -11,18 +11,20 @@ use std::time::Duration;
 use super::restore::Restore;
 use super::snapshot::snapshot_records;
 use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
+use crate::NodeContext;
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
 use ottla_base::machine::Journal;
-use ottla_base::telemetry::{Metrics, RateLimit, ScrapedMetric};
+use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::ControllerApis;
 use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
 use ottla_metadata::{Image, REMOTE_FEATURE};
 use ottla_remote::{
-    Bucket, BucketFormat, Owner, Precondition, RemoteError, SnapshotDraft, StoreError,
+    Bucket, BucketFormat, Owner, Precondition, RemoteError, SnapshotDraft, StoreError, retry,
 };
 
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_secs(5);
+const STOP_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 /// A deleted topic's folder must stay empty for this long, since an upload may be under way.
 const PURGE_PATIENCE: Duration = Duration::from_secs(600);
 
@@ -44,38 +46,66 @@ pub struct BucketOwner {
 }
 
 impl BucketOwner {
-    pub async fn run(
-        apis: Arc<ControllerApis>,
-        bucket: Bucket,
-        restore_failure: Arc<OnceLock<String>>,
-        metrics: Arc<Metrics>,
-    ) {
+    /// Returns `None` unless the node may write to a bucket.
+    pub fn new(context: &NodeContext, apis: &Arc<ControllerApis>) -> Option<Arc<Self>> {
+        let bucket = context.bucket.clone().filter(|_| !context.config.remote.read_only)?;
         let (owning_image, purged) = Default::default();
         let owner = Self {
             started: apis.env.clock.now(),
-            apis,
+            apis: apis.clone(),
             bucket,
             owning_image,
             purged,
             is_snapshot_settled: AtomicBool::new(false),
-            restore_failure,
+            restore_failure: context.restore_failure.clone(),
             snapshot_errors: Arc::default(),
             warnings: RateLimit::once_per(WARNING_INTERVAL),
         };
         let errors = owner.snapshot_errors.clone();
-        metrics.on_scrape(move |page| {
+        context.metrics.on_scrape(move |page| {
             page.put(ScrapedMetric::RemoteMetadataErrors, errors.load(Ordering::Relaxed))
         });
-        let mut leadership = owner.apis.quorum.leadership();
+        Some(Arc::new(owner))
+    }
+
+    pub async fn run(self: Arc<Self>) {
+        let mut leadership = self.apis.quorum.leadership();
         while leadership.wait_for(|it| it.is_leader).await.is_ok() {
             // A long purge must not keep a broker waiting for its token.
             tokio::select! {
                 biased;
-                _ = leadership.changed() => lock(&owner.purged).clear(),
-                () = owner.keep_purging() => {}
-                () = owner.keep_renewing() => {}
+                _ = leadership.changed() => lock(&self.purged).clear(),
+                () = self.keep_purging() => {}
+                () = self.keep_renewing() => {}
             }
         }
+    }
+
+    /// Uploads the last changes of the metadata, if the bucket's token is this controller's. A new token
+    /// would need the quorum, which may have stopped.
+    pub async fn finish_uploads(&self) {
+        let clock = &self.apis.env.clock;
+        let deadline = clock.deadline_in(self.apis.config.load().remote.shutdown_timeout);
+        let attempts =
+            retry(clock, &STOP_PAUSES, BucketError::is_transient, || self.replace_snapshot());
+        let cause = match clock.timeout_at(deadline, attempts).await {
+            Some(Ok(())) => return,
+            Some(Err(error)) => error.to_string(),
+            None => "ottla.remote.shutdown.timeout.ms has passed".to_owned(),
+        };
+        tracing::warn!(cause, "the controller stops with metadata that the bucket may lack");
+    }
+
+    async fn replace_snapshot(&self) -> Result<(), BucketError> {
+        let (image, owned) = (self.image(), self.owning_image.borrow().clone());
+        let Some(owned) = owned.filter(|it| it.end_offset < image.end_offset) else {
+            return Ok(());
+        };
+        let (owner, precondition) = self.bucket.owner().await?;
+        if owner.as_ref().is_some_and(|it| it.has_token(owned.remote().pending_token)) {
+            self.swap(image, owner, precondition).await?;
+        }
+        Ok(())
     }
 
     fn image(&self) -> Arc<Image> {

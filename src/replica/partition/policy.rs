@@ -65,6 +65,8 @@ pub enum UploadPressure {
     None,
     /// No segment waits for the local retention or the copy lag.
     CrowdedDisk,
+    /// No record waits for the copy lag.
+    Shutdown,
 }
 
 /// How far a log may be uploaded and evicted, whatever the bucket has.
@@ -203,7 +205,8 @@ impl LogPolicy {
                 self.evictable_end(log, stable_offset, now_ms)?
             }
         };
-        let ripe_end = if self.copy_lag.bytes == 0 || self.copy_lag.ms == 0 {
+        let has_lag = self.copy_lag.bytes != 0 && self.copy_lag.ms != 0;
+        let ripe_end = if !has_lag || pressure == UploadPressure::Shutdown {
             reached_end
         } else {
             self.copy_lag.exceeded_until(log, reached_end, now_ms)?.unwrap_or(0)

@@ -27,6 +27,14 @@ pub(super) struct TierState {
     /// The time of a retention check that has yet to reach the evicted records.
     pub expiry_ms: Option<i64>,
     pub uploads: Uploads,
+    /// The last time that this process has led, which outlasts the handover of a shutdown.
+    last_lead: Option<Lead>,
+}
+
+#[derive(Clone, Copy)]
+struct Lead {
+    epoch: LeaderEpoch,
+    uploaded_end: Offset,
 }
 
 /// Whether `log` lacks records that the bucket had when the cluster was restored.
@@ -52,6 +60,12 @@ pub(super) struct Uploads {
 impl TierState {
     pub fn begin_epoch(&mut self) {
         self.uploads = Uploads::default();
+    }
+
+    pub fn note_lead(&mut self, epoch: LeaderEpoch) {
+        let uploaded_end =
+            self.last_lead.filter(|it| it.epoch == epoch).map_or(0, |it| it.uploaded_end);
+        self.last_lead = Some(Lead { epoch, uploaded_end });
     }
 }
 
@@ -136,6 +150,24 @@ impl Partition {
                 BucketDuty::Lead => is_tiered || mode != BucketMode::Off,
                 BucketDuty::Reconcile => true,
             })
+        })
+    }
+
+    /// The present term and the epoch in which this replica has led, if the bucket may lack records of that
+    /// time. A later leader that has written any is left to upload them all.
+    pub(crate) fn unfinished_lead(&self) -> Option<(Term, LeaderEpoch)> {
+        let config = self.config();
+        self.with_state(|state, _| {
+            let (lead, log) = (state.tier.last_lead?, state.log()?);
+            let is_unfinished =
+                matches!(config.bucket_mode(), BucketMode::Backup | BucketMode::Tiered)
+                    && lead.uploaded_end.max(log.start_offset()) < state.high_watermark()
+                    && log.last_epoch() <= Some(lead.epoch)
+                    && log.damaged_from().is_none()
+                    && !state.is_reconciling()
+                    && !state.role().partition.is_closed()
+                    && state.mirror().is_none();
+            term_of(state, &config).filter(|_| is_unfinished).zip(Some(lead.epoch))
         })
     }
 
@@ -237,6 +269,7 @@ impl Partition {
         self.with_state(|state, _| {
             if term_of(state, &self.config()) == Some(term) {
                 state.tier.uploads = Uploads { end_offset, are_skipped };
+                state.tier.last_lead.iter_mut().for_each(|it| it.uploaded_end = end_offset);
             }
         });
     }

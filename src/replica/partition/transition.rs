@@ -229,6 +229,7 @@ impl Partition {
         if !state.is_leader() {
             return;
         }
+        state.tier.note_lead(state.role.leader_epoch);
         // No other copy has more, so what was lost stays lost.
         if let Some(log) = state.slot.log_mut() {
             log.give_up_damage();

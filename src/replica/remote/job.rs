@@ -8,7 +8,7 @@ use crate::log_dirs::DeletedFiles;
 use crate::partition::{
     BucketDuty, FlushScope, Partition, TierStatus, UploadPressure, UploadReach, UploadTerms,
 };
-use ottla_base::common::{Offset, RetryBackoff};
+use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
@@ -24,6 +24,8 @@ pub(super) enum Urgency {
     CrowdedDisk,
     /// A test pretends that this many milliseconds have passed.
     Ahead(i64),
+    /// The broker stops, and uploads what it has committed as the leader of this epoch.
+    Shutdown(LeaderEpoch),
 }
 
 impl RemoteStorage {
@@ -42,6 +44,7 @@ impl RemoteStorage {
             Urgency::Routine => (UploadPressure::None, 0),
             Urgency::CrowdedDisk => (UploadPressure::CrowdedDisk, 0),
             Urgency::Ahead(ms) => (UploadPressure::None, ms),
+            Urgency::Shutdown(_) => (UploadPressure::Shutdown, 0),
         };
         UploadTerms { reach, pressure, now_ms: self.env.clock.wall_ms().saturating_add(ahead_ms) }
     }
@@ -76,12 +79,16 @@ impl Job<'_> {
             return self.take_back_own_records().await.map(|()| false);
         }
         let generation = storage.ownership.check().await?;
-        if log.term.duty == BucketDuty::Follow {
-            let manifest = Arc::new(log.folder.manifest().await?);
-            self.adopt(&manifest).await?;
-            return self.release(manifest).await.map(|()| false);
-        }
-        let stamp = Stamp { generation, leader_epoch: log.term.leader_epoch.0 };
+        let leader_epoch = match self.urgency {
+            Urgency::Shutdown(epoch) => epoch,
+            _ if log.term.duty == BucketDuty::Follow => {
+                let manifest = Arc::new(log.folder.manifest().await?);
+                self.adopt(&manifest).await?;
+                return self.release(manifest).await.map(|()| false);
+            }
+            _ => log.term.leader_epoch,
+        };
+        let stamp = Stamp { generation, leader_epoch: leader_epoch.0 };
         let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
         let mut change = change.in_format(storage.format());
         if log.term.duty == BucketDuty::Reconcile {
@@ -93,6 +100,9 @@ impl Job<'_> {
         self.replace_backup_of_cut_mirror(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
+        if let Urgency::Shutdown(_) = self.urgency {
+            return self.finish_uploads(&mut change).await;
+        }
         let result = self.update_bucket(&mut change).await;
         // After a failure, the bucket still has what it had.
         self.release(change.landed().clone()).await?;

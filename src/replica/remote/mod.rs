@@ -4,6 +4,7 @@
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
 //!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`, `stand_in.rs`).
+//! - `shutdown.rs` uploads the rest when the broker stops, even after it has handed its partitions over.
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
 //!   only opened the bucket needs no token, because its jobs change nothing but its own logs.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
@@ -26,6 +27,7 @@ mod reads;
 mod reconcile;
 mod repair;
 mod schedule;
+mod shutdown;
 mod stand_in;
 #[cfg(test)]
 mod tests;
@@ -205,11 +207,15 @@ impl RemoteStorage {
 
     /// Returns `None` if the replica has nothing to do with the bucket.
     fn log_of(&self, partition: &Arc<Partition>) -> Option<Arc<RemoteLog>> {
-        let (key, term) = ((partition.topic_id, partition.index), partition.tier_term()?);
+        Some(self.log_in(partition, partition.tier_term()?))
+    }
+
+    fn log_in(&self, partition: &Arc<Partition>, term: Term) -> Arc<RemoteLog> {
+        let key = (partition.topic_id, partition.index);
         let mut logs = lock(&self.logs);
         let previous = logs.get(&key).filter(|it| Arc::ptr_eq(&it.partition, partition));
         if let Some(log) = previous.filter(|it| it.term == term) {
-            return Some(log.clone());
+            return log.clone();
         }
         let log = Arc::new(RemoteLog {
             id: self.next_log_id.fetch_add(1, Ordering::Relaxed),
@@ -223,7 +229,7 @@ impl RemoteStorage {
             damage_warnings: RateLimit::once_per(6 * WARNING_INTERVAL),
         });
         logs.insert(key, log.clone());
-        Some(log)
+        log
     }
 
     /// Runs `work` until it is done or the broker stops.

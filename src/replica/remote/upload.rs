@@ -84,7 +84,10 @@ impl Job<'_> {
         Ok(())
     }
 
-    async fn change_manifest(&self, change: &mut ManifestChange<'_>) -> Result<bool, TierError> {
+    pub(super) async fn change_manifest(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
         let retention = self.apply_retention(change.manifest()).await;
         let (time, status) = (storage.env.clock.now(), self.status().await?);

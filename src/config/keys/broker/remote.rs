@@ -97,9 +97,12 @@ config_keys! {
     /// Serves the topics in the store without changing anything there, as `--open` does.
     read_only: bool = "false", Any;
         key "ottla.remote.read.only", dynamic ReadOnly;
-    /// The longest that a stable record or a change of the metadata waits for its upload.
+    /// The longest that a record or a change of the metadata waits for its upload.
     upload_interval: Duration = "60000", AtLeast(10);
         key "ottla.remote.upload.interval.ms", dynamic ReadOnly;
+    /// The longest that a stopping node goes on uploading what the store lacks.
+    shutdown_timeout: Duration = "15000", AtLeast(0);
+        key "ottla.remote.shutdown.timeout.ms", dynamic ReadOnly;
     /// Disk space for downloaded records, in the first log directory.
     cache_bytes: i64 = "1073741824", AtLeast(1 << 20);
         key "ottla.remote.cache.bytes", dynamic ReadOnly;

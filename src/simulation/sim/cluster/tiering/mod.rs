@@ -30,8 +30,9 @@ pub const SWITCH: &str = "remote.storage.enable";
 pub const BACKUP: (&str, &str) = ("ottla.remote.backup", "true");
 pub const GENERATION_KEY: &str = "ottla.remote.restore.generation";
 const URL: (&str, &str) = ("ottla.remote.url", "file:///bucket");
-pub const STORE_SETTINGS: [(&str, &str); 4] = [
+pub const STORE_SETTINGS: [(&str, &str); 5] = [
     URL,
+    ("ottla.remote.shutdown.timeout.ms", "2500"),
     ("ottla.remote.upload.interval.ms", "1000"),
     ("remote.log.manager.task.interval.ms", "400"),
     ("remote.log.manager.task.retry.backoff.max.ms", "1000"),
