@@ -54,7 +54,7 @@ impl TieredNode {
     }
 
     /// Starts a node with an empty disk on the same bucket.
-    async fn restore(&self, bucket_use: BucketUse) -> Self {
+    pub(super) async fn restore(&self, bucket_use: BucketUse) -> Self {
         let (mut setup, mut record) = (setup("delete"), partition_record(1, 0, 1, &[1]));
         let end_offset = self.in_bucket().await.end;
         if let MetadataRecord::Partition(it) = &mut record {

@@ -4,6 +4,8 @@ mod backup;
 mod damage;
 mod reads;
 mod refill;
+mod shutdown;
+mod transactions;
 mod uploads;
 
 use std::ops::Range;
@@ -65,6 +67,13 @@ impl TieredNode {
         };
         let markers = vec![(Ok(self.node.partition(0)), end)];
         self.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
+    }
+
+    /// Its uploads end at the last stable offset.
+    async fn beside_earlier_release() -> Self {
+        let mut setup = TieredSetup::default();
+        setup.records.push(bucket_format(1));
+        setup.start().await
     }
 
     /// The bucket has 20 records, of which the last two are local too.

@@ -77,7 +77,7 @@ async fn one_chunk_tells_of_an_abort_whose_marker_is_local() {
     it.fill(4).await;
     it.begin_txn(7).await;
     it.fill(15).await;
-    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 3, 20], 0..4));
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 3, 20], 0..20));
     it.abort_txn(7).await;
     assert_eq!(it.settle().await, [0, 18, 21]);
     for (offset, expected) in [(1, None), (4, Some(4)), (16, Some(4)), (18, Some(4))] {

@@ -137,7 +137,7 @@ async fn a_deletion_frees_a_bucket_that_takes_no_chunk() {
 
 #[tokio::test(start_paused = true)]
 async fn no_chunk_shows_a_transaction_as_committed_before_its_marker_is_durable() {
-    let it = TieredSetup::default().start().await;
+    let it = TieredNode::beside_earlier_release().await;
     it.begin_txn(1).await;
     it.begin_txn(2).await;
     it.node.partition(0).with_log_mut(|log| log.flush().unwrap());
@@ -166,4 +166,24 @@ async fn a_replica_flushes_when_one_that_may_have_uploaded_has_left() {
     it.node.apply([assign(&[1]).into()]);
     it.settle().await;
     assert_eq!(durable_until(&it).unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_partition_puts_each_byte_a_few_times_and_keeps_few_chunks() {
+    let mut it = TieredSetup::default().start().await;
+    it.configure("internal.segment.bytes", "9999999");
+    let mut put_bytes = 0;
+    for _ in 0..7 {
+        let before = it.keys(".chunk");
+        it.fill(1).await;
+        it.settle().await;
+        let new = it
+            .store
+            .objects()
+            .into_iter()
+            .filter(|it| it.0.ends_with(".chunk") && !before.contains(&it.0));
+        put_bytes += new.map(|it| it.1.len()).sum::<usize>();
+    }
+    // The chunks have had 1, 2, 1, 4, 1, 2 and 1 records.
+    assert_eq!((put_bytes / record_at(NOW_MS).len(), it.keys(".chunk").len()), (12, 3));
 }

@@ -12,10 +12,6 @@ use regex::Regex;
 /// search counts and prints them. Keep each pattern so narrow that no other fault fits it.
 #[rustfmt::skip]
 pub const KNOWN_FAULTS: &[(&str, &str)] = &[
-    ("a restore aborts a committed transaction",
-     r"^a restore has aborted the transaction .* behind an open transaction$"),
-    ("an open transaction keeps later ones out of the backup",
-     r"^a restore has lost the transaction .* behind an open transaction$"),
     ("uploads stop at records that were lost while tiering was off",
      r"^the (uploads of broker \d do not catch up|bucket keeps lost records), after tiering was turned off before a damaged replica"),
     ("a crash after a deletion on a full disk looks like a loss",

@@ -93,6 +93,8 @@ fn a_transaction_must_end_as_its_producer_was_told() {
             model.writes.unique.insert(KEY, vec![0, 2]);
             let batches = vec![(KEY, 0), (KEY, 2)];
             model.writes.transactions.push(Transaction {
+                producer_id: 1,
+                producer_epoch: 0,
                 id: "id",
                 decision,
                 batches,

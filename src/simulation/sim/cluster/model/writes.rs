@@ -24,6 +24,8 @@ pub enum Decision {
 pub struct Transaction {
     /// The transactional id, and also the group whose offset it may commit.
     pub id: &'static str,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
     pub decision: Decision,
     pub batches: Vec<(PartitionKey, RecordValue)>,
     pub group_offset: Option<Offset>,
@@ -172,16 +174,30 @@ impl RecordModel {
             if let Some(&Outcome::Committed { marker }) = outcomes.get(&number)
                 && partition.is_in_bucket()
             {
-                let is_behind_open_txn = partition.history.stable_offset() <= marker;
-                batches.push(CommittedBatch { key, number, marker, is_behind_open_txn });
+                batches.push(CommittedBatch { key, number, marker });
             }
         }
         batches
     }
 
+    /// The acknowledged commits that an EndTxn can name, each with whether all its batches are still committed.
+    pub fn repeatable_commits(&self) -> Vec<(Transaction, bool)> {
+        let (all, outcomes) = (&self.writes.transactions, self.outcomes());
+        let producer = |txn: &Transaction| (txn.producer_id, txn.producer_epoch);
+        let is_alone =
+            |txn: &Transaction| all.iter().filter(|it| producer(it) == producer(txn)).count() == 1;
+        let is_whole = |txn: &Transaction| {
+            txn.batches
+                .iter()
+                .all(|it| matches!(outcomes.get(&it.1), Some(Outcome::Committed { .. })))
+        };
+        let commits = all.iter().filter(|it| it.decision == Decision::Committed && is_alone(it));
+        commits.map(|txn| (txn.clone(), is_whole(txn))).collect()
+    }
+
     pub fn verify_restored(&self, batches: &[CommittedBatch]) {
         let outcomes = self.outcomes();
-        for CommittedBatch { key, number, marker, is_behind_open_txn } in batches {
+        for CommittedBatch { key, number, marker } in batches {
             let partition = &self[*key];
             let verb = match outcomes.get(number) {
                 Some(Outcome::Committed { .. }) => continue,
@@ -189,13 +205,8 @@ impl RecordModel {
                 Some(_) => "aborted",
                 None => "lost",
             };
-            let place = match (is_behind_open_txn, partition.is_compacted()) {
-                (true, _) => "behind an open transaction",
-                (false, true) => "in a compacted log",
-                (false, false) => "in a plain log",
-            };
             report(format!(
-                "a restore has {verb} the transaction that was committed at {marker} {place}\n{partition}"
+                "a restore has {verb} the transaction that was committed at {marker}\n{partition}"
             ));
         }
     }
@@ -205,5 +216,4 @@ pub struct CommittedBatch {
     key: PartitionKey,
     number: RecordValue,
     marker: Offset,
-    is_behind_open_txn: bool,
 }

@@ -51,6 +51,7 @@ impl Run<'_> {
             tiering::delete_unknown_folders(self.cluster);
         }
         self.cluster.observer().records.verify_restored(&committed);
+        tiering::repeat_commits(self.cluster).await;
         let end = tiering::restored_end(self.cluster, LEDGER_TOPIC).unwrap_or(0);
         let mut client = self.cluster.insisting_client();
         assert_eq!(

@@ -10,10 +10,10 @@ mod scenarios;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use kafka_protocol::messages::{EndTxnRequest, IncrementalAlterConfigsRequest, TransactionalId};
 
 use super::RECOVERY_TIME;
 use super::client::{ClusterClient, Destination};
@@ -242,4 +242,29 @@ pub async fn lose_all_disks(cluster: &mut SimCluster) -> i64 {
     cluster.replace_all_hosts().await;
     set_generation(cluster, generation);
     generation
+}
+
+/// Repeats each commit from before a restore, as Flink does, and asserts that only whole ones let it go on.
+/// Returns how many of them do.
+pub async fn repeat_commits(cluster: &SimCluster) -> usize {
+    const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
+    let commits = cluster.observer().records.repeatable_commits();
+    let (mut client, mut confirmed_count) = (cluster.insisting_client(), 0);
+    for (txn, is_whole) in commits {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(TransactionalId(txn.id.into()))
+            .with_producer_id(txn.producer_id.into())
+            .with_producer_epoch(txn.producer_epoch)
+            .with_committed(true);
+        let response =
+            client.request(Destination::TxnCoordinator(txn.id), &request, 4, |it| it.error_code);
+        let code = response.await.expect("an answer").error_code;
+        let is_confirmed = code != INVALID_PRODUCER_ID_MAPPING;
+        assert!(
+            is_whole || !is_confirmed,
+            "a restore answers {code} to the commit of the torn {txn:?}"
+        );
+        confirmed_count += usize::from(is_confirmed);
+    }
+    confirmed_count
 }

@@ -79,6 +79,32 @@ fn the_checks_catch_a_restore_that_loses_keys() {
 }
 
 #[test]
+fn after_an_orderly_stop_a_restore_has_all_records_and_lets_a_sink_resume() {
+    for topology in [single(), Topology::combined().replicated(3, 2)] {
+        run_with_backup(topology, async |cluster| {
+            cluster.observer().records.renew_expectations();
+            let kinds = [ClientKind::Idempotent, ClientKind::Sink];
+            let mut clients = Workload::start_on(cluster, &[TOPIC, KEYS_TOPIC], &kinds);
+            cluster.clock.sleep(15 * SECOND).await;
+            cluster.stop(&cluster.topology.nodes()).await;
+            clients.abort();
+            let ends = |it: &SimCluster| {
+                Vec::from_iter(keys(it).into_iter().map(|key| manifest(it, key).end_offset))
+            };
+            let committed =
+                keys(cluster).into_iter().map(|key| cluster.observer().records.committed_end(key));
+            assert_eq!(ends(cluster), Vec::from_iter(committed));
+            let batches = cluster.observer().records.committed_txn_batches();
+            lose_all_disks(cluster).await;
+            cluster.start_complete().await;
+            verify(cluster).await;
+            cluster.observer().records.verify_restored(&batches);
+            assert!(repeat_commits(cluster).await > 0);
+        });
+    }
+}
+
+#[test]
 fn a_cluster_that_runs_on_during_its_restore_cannot_write_afterwards() {
     run_with_history(single(), async |old| {
         let mut new = old.neighbour();

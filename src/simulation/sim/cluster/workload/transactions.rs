@@ -87,6 +87,8 @@ impl TxnProducer {
     async fn write(&mut self) -> Option<()> {
         let txn = Transaction {
             id: self.id,
+            producer_id: self.producer.id,
+            producer_epoch: self.producer.epoch,
             decision: Decision::None,
             batches: Vec::new(),
             group_offset: None,
