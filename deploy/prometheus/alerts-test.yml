@@ -512,6 +512,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: ottla_remote_damaged_partitions{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: ottla_remote_damaged_partitions{job="ottla", instance="well"}
+        values: "0x25 1x5"
+    alert_rule_test:
+      - alertname: OttlaBucketHasLostRecords
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: The bucket has lost objects that the leader cannot upload again.
+              runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
+  - interval: 1m
+    input_series:
       - series: ottla_remote_waiting_partitions{job="ottla", instance="ill"}
         values: "1x30"
       - series: ottla_remote_waiting_partitions{job="ottla", instance="well"}

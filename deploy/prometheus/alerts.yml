@@ -171,6 +171,14 @@ groups:
           summary: The bucket takes no metadata, so a restore would get older topics, settings and rights.
           runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
 
+      - alert: OttlaBucketHasLostRecords
+        expr: ottla_remote_damaged_partitions{job="ottla"} > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: The bucket has lost objects that the leader cannot upload again.
+          runbook: docs/operate/runbooks.md#the-bucket-cannot-be-used
+
       - alert: OttlaLeaderWaitsForBucket
         expr: ottla_remote_waiting_partitions{job="ottla"} > 0
         for: 1m

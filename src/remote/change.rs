@@ -24,6 +24,14 @@ const CHUNKS_PER_PAGE: usize = if cfg!(any(test, feature = "testing")) { 4 } els
 const LISTED_OBJECT_BYTES: usize = 256;
 const PUT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
+/// What a look at a partition's folder has found.
+#[derive(Debug, Default, PartialEq)]
+pub struct Sweep {
+    pub deleted_count: usize,
+    pub lost_chunks: Vec<Entry>,
+    pub lost_pages: Vec<Entry>,
+}
+
 /// The next version of a manifest. After an error, begin anew.
 pub struct ManifestChange<'a> {
     folder: &'a PartitionFolder,
@@ -306,22 +314,44 @@ impl<'a> ManifestChange<'a> {
         self.manifest.pages.len() * CHUNKS_PER_PAGE * LISTED_OBJECT_BYTES
     }
 
-    /// Deletes what failed and deposed writers have left, and returns how many objects that were.
-    pub async fn sweep(&mut self) -> Result<usize, RemoteError> {
+    /// Puts a lost chunk again under its name, which changes no manifest.
+    pub async fn put_again(&self, entry: &Entry, chunk: Chunk) -> Result<(), RemoteError> {
+        invariant!(chunk.batches.len() as u64 == entry.size_bytes, "a chunk has other batches");
+        let key = self.folder.key(&entry.name(ObjectKind::Chunk));
+        Ok(self.put(&key, chunk.into_parts(&key).await).await?)
+    }
+
+    /// Deletes what failed and deposed writers have left, and finds what the folder has lost.
+    pub async fn sweep(&mut self) -> Result<Sweep, RemoteError> {
         invariant!(
             self.manifest == *self.landed,
             "only the bucket's manifest tells what is garbage"
         );
         let mut names = BTreeSet::from_iter(self.folder.store.list(&self.folder.path).await?);
-        for page in &self.manifest.pages {
-            names.remove(&page.name(ObjectKind::Page));
-            for chunk in &self.folder.page(page).await?.chunks {
-                names.remove(&chunk.name(ObjectKind::Chunk));
+        let mut sweep = Sweep::default();
+        let mut claim = |names: &mut BTreeSet<String>, chunks: &[Entry]| {
+            let lost = chunks.iter().filter(|it| !names.remove(&it.name(ObjectKind::Chunk)));
+            sweep.lost_chunks.extend(lost);
+        };
+        for entry in &self.manifest.pages {
+            let is_listed = names.remove(&entry.name(ObjectKind::Page));
+            match self.folder.page(entry).await {
+                Err(error @ RemoteError::Store(_)) => return Err(error),
+                // The folder may have the page only in its memory.
+                Ok(page) if is_listed => claim(&mut names, &page.chunks),
+                _ => sweep.lost_pages.push(*entry),
             }
         }
-        for chunk in &self.manifest.chunks {
-            names.remove(&chunk.name(ObjectKind::Chunk));
+        claim(&mut names, &self.manifest.chunks);
+        // The chunks of a lost page look like orphans.
+        if sweep.lost_pages.is_empty() {
+            sweep.deleted_count = self.delete_orphans(names).await?;
         }
+        Ok(sweep)
+    }
+
+    /// `names` are those that the manifest does not have.
+    async fn delete_orphans(&mut self, mut names: BTreeSet<String>) -> Result<usize, RemoteError> {
         let version = self.manifest.version;
         names.retain(|name| version_in_name(name).is_some_and(|it| it <= version));
         // A change that has failed half-way may have left keys here that are still named.

@@ -32,7 +32,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use change::ManifestChange;
+pub use change::{ManifestChange, Sweep};
 pub use chunk::Chunk;
 pub use folder::{Expiry, PartitionFolder};
 pub use manifest::{Cleanup, Compaction, Entry, Manifest, Stamp, Transaction};

@@ -1,6 +1,8 @@
 //! The cluster's metadata in the bucket. Secrets have a folder of their own, so that a policy of the
 //! store can keep readers out of it.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message;
 use xxhash_rust::xxh3::Xxh3Default;
@@ -132,15 +134,29 @@ impl Bucket {
         Ok(records)
     }
 
+    /// Whether all parts of `snapshot` are still there.
+    pub async fn has_snapshot(&self, snapshot: &Snapshot) -> Result<bool, StoreError> {
+        let keys = self.list_parts().await?;
+        Ok(snapshot.keys.iter().all(|key| keys.contains_key(key)))
+    }
+
+    /// Each key with the version in its name.
+    async fn list_parts(&self) -> Result<BTreeMap<String, u64>, StoreError> {
+        let mut parts = BTreeMap::new();
+        for path in [SnapshotFolder::Metadata, SnapshotFolder::Secrets].map(SnapshotFolder::path) {
+            let names = self.0.list(path).await?;
+            parts.extend(
+                names.iter().filter_map(|it| Some((format!("{path}{it}"), version_in_name(it)?))),
+            );
+        }
+        Ok(parts)
+    }
+
     /// Deletes the parts that `owner`, which has landed, has left behind.
     pub async fn sweep_snapshots(&self, owner: &Owner) -> Result<(), StoreError> {
-        let mut garbage = Vec::new();
-        for path in [SnapshotFolder::Metadata, SnapshotFolder::Secrets].map(SnapshotFolder::path) {
-            let mut names = self.0.list(path).await?;
-            names.retain(|name| version_in_name(name).is_some_and(|it| it < owner.version));
-            garbage.extend(names.iter().map(|name| format!("{path}{name}")));
-        }
-        garbage.retain(|key| !owner.snapshot.keys.contains(key));
+        let mut parts = self.list_parts().await?;
+        parts.retain(|key, version| *version < owner.version && !owner.snapshot.keys.contains(key));
+        let garbage = Vec::from_iter(parts.into_keys());
         if garbage.is_empty() { Ok(()) } else { self.0.delete(garbage).await }
     }
 }

@@ -57,7 +57,7 @@ impl TestBucket {
     }
 
     async fn sweep(&self) -> usize {
-        self.begin(1).await.unwrap().sweep().await.unwrap()
+        self.begin(1).await.unwrap().sweep().await.unwrap().deleted_count
     }
 
     /// Reads without a cached page.

@@ -394,6 +394,8 @@ scraped! {
     gauge RemoteLag: "ottla_remote_lag_seconds";
     /// Partitions that this broker is elected to lead, but does not serve before it has seen the bucket.
     gauge RemoteWaitingPartitions: "ottla_remote_waiting_partitions";
+    /// Partitions that this broker leads, and of which the bucket has lost objects that are not uploaded again.
+    gauge RemoteDamagedPartitions: "ottla_remote_damaged_partitions";
     /// Failed attempts of this controller to back up the metadata in the bucket.
     counter RemoteMetadataErrors: "ottla_remote_metadata_errors_total";
 

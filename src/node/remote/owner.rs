@@ -24,6 +24,7 @@ use ottla_remote::{
 };
 
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_secs(5);
+const SNAPSHOT_CHECK_INTERVALS: u64 = 10;
 const STOP_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 /// A deleted topic's folder must stay empty for this long, since an upload may be under way.
 const PURGE_PATIENCE: Duration = Duration::from_secs(600);
@@ -243,6 +244,12 @@ impl BucketOwner {
         let draft = draft.await.map_err(|error| BucketError::Encoding(error.to_string()))?;
         let draft = draft.map_err(|error| BucketError::Encoding(error.to_string()))?;
         let mut failure = None;
+        if version % SNAPSHOT_CHECK_INTERVALS == 0
+            && self.bucket.has_snapshot(&snapshot).await == Ok(false)
+        {
+            tracing::warn!("the bucket has lost a part of the metadata, which is uploaded again");
+            self.is_snapshot_settled.store(false, Ordering::Relaxed);
+        }
         let is_current =
             draft.equals(&snapshot) && self.is_snapshot_settled.load(Ordering::Relaxed);
         if !is_current {

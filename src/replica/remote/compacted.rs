@@ -70,7 +70,10 @@ impl Job<'_> {
         result
     }
 
-    async fn replace_chunks(&self, change: &mut ManifestChange<'_>) -> Result<(), TierError> {
+    pub(super) async fn replace_chunks(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
         let _turn =
             self.storage.replacement_permits.try_acquire().map_err(|_| TierError::Postponed)?;
         // This keeps the cleaner away.

@@ -107,6 +107,8 @@ impl RemoteStorage {
         }
         page.put(ScrapedMetric::RemoteLag, self.lag().as_secs());
         page.put(ScrapedMetric::RemoteWaitingPartitions, self.waiting_count());
+        let damaged = logs.iter().filter(|it| lock(&it.progress).has_lost_objects);
+        page.put(ScrapedMetric::RemoteDamagedPartitions, damaged.count());
         report_bytes(ScrapedMetric::RemoteLogSize, &sizes, page);
         report_bytes(ScrapedMetric::RemoteCopyLagBytes, &backlogs, page);
         let traffic = lock(&self.traffic);

@@ -4,6 +4,7 @@
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
 //!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`, `stand_in.rs`).
+//! - `sweep.rs` compares the manifest with the folder.
 //! - `shutdown.rs` uploads the rest when the broker stops, even after it has handed its partitions over.
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
 //!   only opened the bucket needs no token, because its jobs change nothing but its own logs.
@@ -29,6 +30,7 @@ mod repair;
 mod schedule;
 mod shutdown;
 mod stand_in;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod upload;

@@ -28,6 +28,9 @@ pub(super) struct Progress {
     has_deletions: bool,
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
+    pub has_swept: bool,
+    /// The last sweep has found objects missing, and has not brought them back.
+    pub has_lost_objects: bool,
     last_job: Option<Instant>,
     backoff: Duration,
 }
@@ -40,6 +43,8 @@ impl Progress {
             has_deletions: false,
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
+            has_swept: false,
+            has_lost_objects: false,
             last_job: None,
             backoff: Duration::ZERO,
         }

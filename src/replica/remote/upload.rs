@@ -1,4 +1,4 @@
-//! A leader's changes of the bucket: retention, uploads, and the removal of orphans.
+//! A leader's changes of the bucket: retention and uploads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) enum ChunkUpload {
     Throttled,
 }
 
-fn to_transaction(txn: &AbortedTxn) -> Transaction {
+pub(super) fn to_transaction(txn: &AbortedTxn) -> Transaction {
     let AbortedTxn { producer_id, first_offset, last_offset, .. } = *txn;
     Transaction {
         producer_id: producer_id.0,
@@ -47,6 +47,7 @@ impl Job<'_> {
             previous_upload.is_none() && lock(&self.log.progress).last_upload.is_some();
         // This leader or the one before it may have left orphans.
         if is_first_upload
+            || (!lock(&self.log.progress).has_swept && !change.landed().is_empty())
             || matches!(result, Err(TierError::Remote(_)))
             || self.log.mode() == BucketMode::Leaving
         {
@@ -169,7 +170,7 @@ impl Job<'_> {
         self.flush(move |log| log.durable_until() >= end_offset).await
     }
 
-    fn count_deletions(&self, count: usize) {
+    pub(super) fn count_deletions(&self, count: usize) {
         self.storage.count(&self.log.partition, |counts| counts.delete_requests += count as u64);
     }
 
@@ -225,11 +226,11 @@ impl Job<'_> {
         if !storage.copy_throttle.delay().is_zero() {
             return Ok(ChunkUpload::Throttled);
         }
-        let mut read = self.read_batches(base_offset..until, bytes_max).await;
+        let mut read = self.read_batches(base_offset..until, bytes_max, until).await;
         // The batches of the small chunks may be corrupt by now, or leave no room for the next.
         if base_offset < bucket_end && !read.as_ref().is_ok_and(|it| it.0.end_offset > bucket_end) {
             base_offset = bucket_end;
-            read = self.read_batches(base_offset..until, bytes_max).await;
+            read = self.read_batches(base_offset..until, bytes_max, until).await;
         }
         let (read, stable_offset) = read?;
         if read.batches.is_empty() {
@@ -251,13 +252,13 @@ impl Job<'_> {
     }
 
     /// Also returns the last stable offset, below which the aborts are complete.
-    async fn read_batches(
+    pub(super) async fn read_batches(
         &self,
         offsets: Range<Offset>,
         bytes_max: usize,
+        committed_end: Offset,
     ) -> Result<(CheckedBatches, Offset), TierError> {
         let Self { storage, log, .. } = self;
-        let until = offsets.end;
         let plan = storage.with_log(log, move |log, stable_offset| {
             // A sole replica may have lost its first segments, which leaves a gap in the bucket.
             let from = offsets.start.max(log.local_start_offset());
@@ -270,30 +271,8 @@ impl Job<'_> {
             storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max));
         let mut read = reading.await?;
         // An election may still cut a later marker.
-        read.aborted_txns.retain(|it| it.first_offset < stable_offset || it.last_offset < until);
+        read.aborted_txns
+            .retain(|it| it.first_offset < stable_offset || it.last_offset < committed_end);
         Ok((read, stable_offset))
-    }
-
-    /// A sweep may fail for good, as with a lost page, and must not hold up the uploads then.
-    async fn sweep_if_due(&self, change: &mut ManifestChange<'_>) {
-        let Self { storage, log, .. } = self;
-        if lock(&log.progress).next_sweep > storage.env.clock.now() {
-            return;
-        }
-        let listing_bytes = change.listing_bytes().min(storage.chunk_bytes);
-        let _memory = storage.upload_memory.acquire_many(listing_bytes as u32).await;
-        let result = change.sweep().await;
-        let pause = match &result {
-            Ok(count) => {
-                self.count_deletions(*count);
-                SWEEP_INTERVAL
-            }
-            Err(RemoteError::Store(_)) => storage.config.load().remote.task_retry_backoff_max,
-            Err(error) => {
-                tracing::warn!(partition = %log.partition.name(), %error, "cannot look for orphans");
-                SWEEP_INTERVAL
-            }
-        };
-        lock(&log.progress).next_sweep = storage.env.clock.deadline_in(pause);
     }
 }

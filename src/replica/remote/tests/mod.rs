@@ -5,6 +5,7 @@ mod damage;
 mod reads;
 mod refill;
 mod shutdown;
+mod sweep;
 mod transactions;
 mod uploads;
 

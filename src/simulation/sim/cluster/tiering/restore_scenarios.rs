@@ -105,6 +105,19 @@ fn after_an_orderly_stop_a_restore_has_all_records_and_lets_a_sink_resume() {
 }
 
 #[test]
+fn metadata_that_the_bucket_has_lost_is_back_within_ten_intervals() {
+    run_with_history(single(), async |cluster| {
+        cluster.clock.sleep(2 * UPLOAD_INTERVAL).await;
+        store(cluster).with_objects(|all| all.retain(|name, _| !name.starts_with("metadata/")));
+        cluster.clock.sleep(11 * UPLOAD_INTERVAL).await;
+        cluster.kill(&[1]).await;
+        lose_all_disks(cluster).await;
+        cluster.start_complete().await;
+        verify(cluster).await;
+    });
+}
+
+#[test]
 fn a_cluster_that_runs_on_during_its_restore_cannot_write_afterwards() {
     run_with_history(single(), async |old| {
         let mut new = old.neighbour();
