@@ -77,4 +77,12 @@ impl LogSlot {
             Self::Closed | Self::Removed => {}
         }
     }
+
+    /// Ends the damage of a replica that no other copy is going to mend.
+    pub fn give_up_damage(&mut self) {
+        match self.log_mut() {
+            Some(log) => log.give_up_damage(),
+            None => self.set_damaged_from(None),
+        }
+    }
 }

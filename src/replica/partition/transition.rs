@@ -106,7 +106,7 @@ impl Partition {
             Event::Reconciled(bucket_end) => {
                 state.tier.reconciled_epoch = Some(state.role.leader_epoch);
                 // The bucket was the last copy that could have more.
-                state.slot.set_damaged_from(None);
+                state.slot.give_up_damage();
                 state.set_high_watermark(state.high_watermark.max(bucket_end));
             }
             Event::LogCut => {
@@ -151,7 +151,7 @@ impl Partition {
             && !policy.can_reconcile(state.log())
             && policy.recopy_offset(state.log()).is_none()
         {
-            state.slot.set_damaged_from(None);
+            state.slot.give_up_damage();
         }
         if !may_purge(state) {
             state.last_out_of_sync = Some(self.disks.clock.now());
@@ -231,10 +231,7 @@ impl Partition {
         }
         state.tier.note_lead(state.role.leader_epoch);
         // No other copy has more, so what was lost stays lost.
-        if let Some(log) = state.slot.log_mut() {
-            log.give_up_damage();
-        }
-        state.slot.set_damaged_from(None);
+        state.slot.give_up_damage();
         match old_duty {
             Duty::Lead(leader) if !is_new_epoch => state.duty = Duty::Lead(leader),
             Duty::Lead(Leader { mirror, .. }) => {

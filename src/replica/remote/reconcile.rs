@@ -142,19 +142,22 @@ impl Job<'_> {
         let hole = if is_backed_up { self.find_hole(&mut change).await? } else { None };
         let compared = change.manifest().clone();
         let comparison = storage.with_log(log, move |log, _| {
-            Ok((continues(log, &compared), deleted_end(log, &compared)))
+            Ok((continues(log, &compared), deleted_end(log, &compared), live_txns(log)))
         });
-        let (is_continued, deleted_end) = comparison.await?;
+        let (is_continued, deleted_end, live) = comparison.await?;
         if !is_continued || hole.is_some() {
             reached!("hole filled from the bucket", hole.is_some());
             // The records that have replaced a coordinator's deleted ones may be among the lost.
             if is_backed_up && !is_internal_topic(&log.partition.topic) {
                 change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
             }
-            // A log that skips forgets its producers, so only a download can keep a transaction open.
-            let is_lost = if is_backed_up { |it: &Transaction| !it.is_whole } else { |_: &_| true };
+            // What was open here and at its upload may still be open, and is left to its coordinator.
+            change.note_whole_txns(|txn| {
+                let is_live = live.get(&ProducerId(txn.producer_id)) == Some(&txn.first_offset);
+                txn.is_whole || (txn.is_undecided && is_live)
+            });
             for Transaction { producer_id, first_offset, .. } in
-                change.abort_open_txns(is_lost).await?
+                change.abort_open_txns(|it| !it.is_whole).await?
             {
                 let partition = log.partition.name();
                 tracing::warn!(%partition, producer_id, first_offset, "aborting a transaction whose end is not in the bucket");

@@ -12,7 +12,7 @@ use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
-use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, Transaction};
+use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, Transaction};
 use ottla_storage::{AbortedTxn, CheckedBatches};
 
 /// After these, other partitions get their turn.

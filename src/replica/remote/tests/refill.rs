@@ -1,6 +1,6 @@
 //! A repair from the backup leaves no less to read than there was, and no more than was not deleted.
 
-use super::backup::{lose_segment, setup};
+use super::backup::{lose_segment, mixed_setup, setup};
 use super::*;
 use crate::{
     FollowerStep, LeaderRecords, MirrorAppendParams, PendingTruncation, Reliance, Truncation,
@@ -206,7 +206,7 @@ async fn a_transaction_keeps_its_outcome_if_its_marker_is_lost_on_both_sides() {
         it.settle().await;
         it.lose_chunk(3);
         let it = it.restart(shorten_segment(3, 0)).await;
-        assert_eq!(it.read(0).await, "atb\0");
+        assert_eq!(it.read(0).await, "atb\0\0");
         let plan = it.node.partition(0).with_log(|log| log.plan_read_committed(0, 5, 1 << 20));
         let read = plan.unwrap().unwrap().read_checked(1 << 20).unwrap();
         assert_eq!(read.aborted_txns.is_empty(), commit);
@@ -404,7 +404,7 @@ async fn a_log_is_not_compacted_while_it_awaits_its_backup() {
 
 #[tokio::test(start_paused = true)]
 async fn the_bucket_learns_of_an_abort_in_the_place_of_a_lost_commit() {
-    let it = setup("delete").start().await;
+    let it = mixed_setup("delete").start().await;
     it.write("ab").await;
     it.begin_txn(1).await;
     it.begin_txn(2).await;

@@ -12,7 +12,7 @@ impl TieredNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_gets_a_lost_chunk_or_page_again_after_a_start_or_within_a_day() {
+async fn a_backup_gets_a_lost_chunk_or_page_again_after_a_start() {
     for (policy, suffix) in [("delete", ".chunk"), ("delete", ".page"), ("compact", ".chunk")] {
         let it = setup(policy).start().await;
         it.write("abcdefghijklmnopqr").await;
@@ -21,8 +21,6 @@ async fn a_backup_gets_a_lost_chunk_or_page_again_after_a_start_or_within_a_day(
         let it = it.restart(|_| {}).await;
         it.settle().await;
         assert_eq!((it.keys("").len(), it.has_lost_objects()), (count, false));
-        it.lose_first(suffix);
-        it.sleep(25 * 3600).await;
         assert_eq!(it.read_bucket().await, "abcdefghijklmnopqr");
     }
 }

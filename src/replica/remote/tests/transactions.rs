@@ -54,6 +54,21 @@ async fn a_commit_behind_an_open_transaction_outlasts_the_disk_and_an_opened_buc
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_that_has_lost_its_end_aborts_no_transaction_that_it_still_has_open() {
+    for (setup, commit) in
+        [(setup("compact"), true), (TieredSetup::default(), true), (TieredSetup::default(), false)]
+    {
+        let it = setup.start().await;
+        it.begin_txn(1).await;
+        it.write("abcd").await;
+        let it = it.restart(shorten_segment(3, 1500)).await;
+        assert_eq!(it.settle().await[2], 5);
+        it.end_txn(1, commit).await;
+        assert_eq!(it.aborted_producers_at(0).await.is_empty(), commit);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_opened_bucket_keeps_its_abort_when_the_owner_commits() {
     let owner = setup("delete").start().await;
     owner.overlap_txns().await;
