@@ -39,7 +39,7 @@ pub enum RemoteError {
     Unreadable { key: String, problem: &'static str },
     #[error("a later leader has written the partition's manifest")]
     Fenced,
-    #[error("the bucket lacks the object `cluster`; check ottla.remote.url")]
+    #[error("the bucket lacks the object `cluster`; check ottla.remote.url and any endpoint")]
     NoOwner,
 }
 

@@ -1,9 +1,11 @@
 """Clusters of earlier versions change their binaries one by one, under load."""
 
 import os
+import tempfile
 from collections.abc import Callable
 from functools import partial
 from itertools import zip_longest
+from pathlib import Path
 
 import ask
 from keys import EAGER_CLEANER, Keys
@@ -60,7 +62,7 @@ def roll_forth_back_and_forth() -> None:
             load.report_counts()
 
 
-def upgrade_three_replicas(earlier_binary: str) -> None:
+def upgrade_three_replicas(earlier_binary: str, settings: dict[str, str], check_mixed: Callable[[], None] = lambda: None) -> None:
     """After each node's upgrade, an old and a new one are killed, as long as there are both."""
 
     def restart(node: Broker, end: Callable[[Broker], None], binary: str) -> None:
@@ -74,13 +76,14 @@ def upgrade_three_replicas(earlier_binary: str) -> None:
         eventually(lambda: check_safe_to_restart(node))
         cluster.wait_until_whole()
 
-    with ReplicatedCluster(MIN_ISR | EAGER_CLEANER) as cluster:
+    with ReplicatedCluster(MIN_ISR | EAGER_CLEANER | settings) as cluster:
         for node in cluster.nodes:
             node.binary = earlier_binary
         with Load(cluster.start()) as load, Ledger(cluster) as ledger:
             keys = Keys(cluster, DELETE_RETENTION_MS)
             load.work()
             for node, old in zip_longest(cluster.nodes, cluster.nodes[1:]):
+                check_mixed()
                 restart(node, stop, os.environ["SUBJECT"])
                 for victim in (old, node) if old else ():
                     restart(victim, Broker.kill, victim.binary)
@@ -91,8 +94,20 @@ def upgrade_three_replicas(earlier_binary: str) -> None:
             load.report_counts()
 
 
+def upgrade_with_a_backup() -> None:
+    with tempfile.TemporaryDirectory() as bucket:
+
+        def expect_format(number: int) -> None:
+            expect(Path(bucket, "cluster").read_bytes()[-5], number, "the bucket's format")
+
+        settings = {"ottla.remote.url": f"file://{bucket}", "ottla.remote.backup": "true", "ottla.remote.upload.interval.ms": "500"}
+        upgrade_three_replicas(BINARIES["0.4.0"], settings, lambda: expect_format(1))
+        expect_format(2)
+
+
 TESTS = {"a rolling upgrade, back, and forth to replication": roll_forth_back_and_forth}
 for version, path in BINARIES.items():
-    TESTS[f"three replicas of {version} are upgraded under load and kills"] = partial(upgrade_three_replicas, path)
+    TESTS[f"three replicas of {version} are upgraded under load and kills"] = partial(upgrade_three_replicas, path, {})
+TESTS["three replicas of 0.4.0 with a backup take up the later format at the end"] = upgrade_with_a_backup
 
 main(TESTS, {}, lambda: None)

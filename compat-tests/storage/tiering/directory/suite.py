@@ -5,6 +5,7 @@ import re
 
 import wire
 from backup import AUTHORIZER, BACKUPS, GENERATION, SETTINGS, Backup, open_bucket
+from commits import COMMITS
 from history import (
     MIB,
     OUTAGES,
@@ -19,7 +20,7 @@ from history import (
     options,
 )
 from local_broker import Broker
-from verdicts import Shared, check_each, detects, expect, finish, main, pattern, wait_until
+from verdicts import Shared, check, check_each, detects, expect, finish, main, pattern, wait_until
 
 
 class Directory:
@@ -140,6 +141,8 @@ with Shared(History, Directory()) as shared:
 check_each([a_new_replica_copies_only_the_tail_and_serves_everything, groups_work_on_a_bucket_that_has_none])
 check_each([a_mistyped_directory_is_not_waited_for, records_are_uploaded_while_the_metadata_cannot_be])
 check_each([the_console_names_a_partition_that_waits_for_a_lost_chunk])
+for test in COMMITS:
+    check(test.__name__, test, Directory())
 guards = [a_test_does_not_restore, only_their_owner_reads_the_secrets, the_console_of_an_opened_bucket_is_read_only]
 refusals = [acls_need_an_authorizer, only_a_restore_needs_the_secrets, a_restore_needs_the_present_generation]
 check_each(BACKUPS + guards + refusals, Shared(Backup, Directory()), prefix="backup/")
