@@ -7,7 +7,6 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::segment_files::SegmentFiles;
 use crate::directory::log_dir::PROBE_FILE;
@@ -30,16 +29,24 @@ const GARBAGE: [u8; 49] = [0xff; 49];
 /// still pass a read from the cache, and one of a few bytes that are stored with the file's inode.
 fn is_disk_working(files: &Files, dir: &Path) -> bool {
     // Readers probe at the same time, and must not remove each other's files.
-    static PROBE_COUNT: AtomicU64 = AtomicU64::new(0);
-    let number = PROBE_COUNT.fetch_add(1, Ordering::Relaxed);
-    let path = dir.join(format!(".{number}{PROBE_FILE}"));
-    let probe = files.open(&path, OpenMode::Create).and_then(|file| {
+    let mut number = 0_u64;
+    let (path, file) = loop {
+        let path = dir.join(format!(".{number}{PROBE_FILE}"));
+        match files.open(&path, OpenMode::CreateNew) {
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => number += 1,
+            result => break (path, result),
+        }
+    };
+    let is_created = file.is_ok();
+    let probe = file.and_then(|file| {
         file.write_all_at(&[&[b'\n'; BLOCK_BYTES as usize]], 0)?;
         file.sync_data()?;
         files.open_uncached(&path)?.read_uncached(0, BLOCK_BYTES as usize)
     });
     // The next startup removes it otherwise.
-    let _ = files.remove_file(&path);
+    if is_created {
+        let _ = files.remove_file(&path);
+    }
     probe.context("write", &path).err().is_none_or(|error| error.is_full())
 }
 
