@@ -67,13 +67,18 @@ impl Batch {
         EndTxnMarker::parse(&record.key?, &record.value?)
     }
 
-    /// Whether compaction can have made this batch of `original`.
-    pub fn is_part_of(&self, original: &Self) -> bool {
+    /// Whether both are intact forms of one batch, whichever records compaction has left in each.
+    pub fn is_form_of(&self, original: &Self) -> bool {
         let identity = |Self { header, .. }: &Self| {
             let producer = (header.producer_id, header.producer_epoch, header.base_sequence);
             (header.base_offset, header.last_offset_delta, header.leader_epoch, producer)
         };
-        if identity(self) != identity(original) || !self.is_intact() {
+        identity(self) == identity(original) && self.is_intact()
+    }
+
+    /// Whether compaction can have made this batch of `original`.
+    pub fn is_part_of(&self, original: &Self) -> bool {
+        if !self.is_form_of(original) {
             return false;
         }
         let records = original.records();

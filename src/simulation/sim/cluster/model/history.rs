@@ -83,6 +83,8 @@ impl fmt::Display for Flaw {
 
 #[derive(Clone, Default)]
 pub struct History {
+    /// Of a history that was put together from replicas, whose cleaners had left other records of a batch.
+    pub other_forms: Vec<Batch>,
     entries: Vec<Entry>,
     /// The indexes of the entries of each open transaction.
     open: BTreeMap<ProducerId, Vec<usize>>,
@@ -184,7 +186,10 @@ impl History {
 
     pub fn contains(&self, batch: &Batch, is_compacted: bool) -> bool {
         self.at(batch.header.base_offset).is_some_and(|entry| {
-            batch.bytes == entry.batch.bytes || (is_compacted && batch.is_part_of(&entry.batch))
+            let others = self.other_forms.iter().filter(|it| it.is_form_of(&entry.batch));
+            let mut forms = [&entry.batch].into_iter().chain(others);
+            batch.bytes == entry.batch.bytes
+                || (is_compacted && forms.any(|it| batch.is_part_of(it)))
         })
     }
 

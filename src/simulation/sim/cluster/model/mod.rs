@@ -328,8 +328,13 @@ impl RecordModel {
             self[key].excuse_start(snapshot.start_offset);
         }
         batches.sort_by_key(|it| (it.header.base_offset, -it.header.records_count));
-        batches.dedup_by_key(|it| it.header.base_offset);
         let model = &mut self[key];
+        batches.dedup_by(|other, first| {
+            if other.is_form_of(first) && !other.is_part_of(first) {
+                model.history.other_forms.push(other.clone());
+            }
+            other.header.base_offset == first.header.base_offset
+        });
         model.bucket = bucket;
         model.config = Some(first.config().clone());
         batches.into_iter().for_each(|batch| model.history.push(batch));
