@@ -124,7 +124,7 @@ pub struct Transaction {
     /// It may still be open in its leader's log, so its chunks cannot say whether it is aborted.
     #[prost(bool, tag = "5")]
     pub is_undecided: bool,
-    /// A leader that is catching up with the bucket has it open, and does not abort it.
+    /// A leader that is catching up with the bucket leaves it open.
     #[prost(bool, tag = "6")]
     pub is_whole: bool,
 }

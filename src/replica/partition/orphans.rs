@@ -24,7 +24,8 @@ fn aborts(state: &PartitionState) -> impl Iterator<Item = TxnEnd> {
     let open = producers.into_iter().flat_map(|it| it.with_open_txns());
     open.map(|(producer_id, producer)| TxnEnd {
         producer_id,
-        producer_epoch: producer.epoch,
+        // A log that has skipped records may not know the epoch.
+        producer_epoch: producer.epoch.max(ProducerEpoch(0)),
         commit: false,
         coordinator_epoch: producer.coordinator_epoch.max(0),
         transaction_version: 0,

@@ -14,7 +14,7 @@ use super::stand_in::{LOSS_PAUSES, is_lost_object};
 use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
-use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
@@ -139,23 +139,22 @@ impl Job<'_> {
         }
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
         storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
+        // What was open at its upload may still be so, and is left to its coordinator.
+        if !self.is_restoring().await? {
+            change.note_whole_txns(|txn| txn.is_whole || txn.is_undecided);
+        }
         let hole = if is_backed_up { self.find_hole(&mut change).await? } else { None };
         let compared = change.manifest().clone();
         let comparison = storage.with_log(log, move |log, _| {
-            Ok((continues(log, &compared), deleted_end(log, &compared), live_txns(log)))
+            Ok((continues(log, &compared), deleted_end(log, &compared)))
         });
-        let (is_continued, deleted_end, live) = comparison.await?;
+        let (is_continued, deleted_end) = comparison.await?;
         if !is_continued || hole.is_some() {
             reached!("hole filled from the bucket", hole.is_some());
             // The records that have replaced a coordinator's deleted ones may be among the lost.
             if is_backed_up && !is_internal_topic(&log.partition.topic) {
                 change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
             }
-            // What was open here and at its upload may still be open, and is left to its coordinator.
-            change.note_whole_txns(|txn| {
-                let is_live = live.get(&ProducerId(txn.producer_id)) == Some(&txn.first_offset);
-                txn.is_whole || (txn.is_undecided && is_live)
-            });
             for Transaction { producer_id, first_offset, .. } in
                 change.abort_open_txns(|it| !it.is_whole).await?
             {
@@ -268,7 +267,9 @@ impl Job<'_> {
     async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
         let open =
             manifest.open_txns().iter().filter(|_| history.end_offset == manifest.end_offset);
-        let open = open.map(|it| (ProducerId(it.producer_id), it.first_offset));
+        let open = open.map(|it| {
+            (ProducerId(it.producer_id), ProducerEpoch(it.producer_epoch as i16), it.first_offset)
+        });
         let base = LocalBase::of_bucket(history, manifest.epochs(), open);
         self.cut(self.position().await?, Truncation::Skip(base)).await
     }

@@ -38,11 +38,11 @@ impl LocalBase {
     pub fn of_bucket(
         history: History,
         epochs: impl Iterator<Item = (LeaderEpoch, Offset)>,
-        open_txns: impl Iterator<Item = (ProducerId, Offset)>,
+        open_txns: impl Iterator<Item = (ProducerId, ProducerEpoch, Offset)>,
     ) -> Self {
         let mut producers = BTreeMap::new();
-        for (id, first_offset) in open_txns {
-            let producer = producers.entry(id).or_insert(ProducerEntry::new(ProducerEpoch(-1)));
+        for (id, epoch, first_offset) in open_txns {
+            let producer = producers.entry(id).or_insert(ProducerEntry::new(epoch));
             producer.txn_first_offset = Some(first_offset);
         }
         let producer_snapshot =

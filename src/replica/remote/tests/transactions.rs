@@ -37,6 +37,7 @@ async fn a_commit_behind_an_open_transaction_outlasts_the_disk_and_an_opened_buc
     for (setup, bucket_use) in [
         (setup("delete"), None),
         (TieredSetup::default(), None),
+        (setup("delete"), Some(BucketUse::Backup)),
         (setup("delete"), Some(BucketUse::ReadOnly)),
     ] {
         let owner = setup.start().await;
@@ -47,6 +48,12 @@ async fn a_commit_behind_an_open_transaction_outlasts_the_disk_and_an_opened_buc
                 owner.restart(|files| files.remove_dir_all(Path::new("/data/t-0")).unwrap()).await
             }
         };
+        it.settle().await;
+        // Outside a restore, the coordinator or the search for orphans ends the other one.
+        let aborts = it.node.partition(0).aborts_of_open_txns();
+        assert_eq!(aborts.len(), usize::from(bucket_use.is_none()));
+        let markers = aborts.into_iter().map(|end| (Ok(it.node.partition(0)), end)).collect();
+        it.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
         assert_eq!(it.settle().await[2], 4);
         assert_eq!(it.aborted_producers_at(1).await, [2]);
         assert!(!it.aborted_producers_at(0).await.contains(&1));
@@ -54,7 +61,7 @@ async fn a_commit_behind_an_open_transaction_outlasts_the_disk_and_an_opened_buc
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_has_lost_its_end_aborts_no_transaction_that_it_still_has_open() {
+async fn a_log_that_has_lost_its_end_aborts_no_transaction_that_was_open_at_its_upload() {
     for (setup, commit) in
         [(setup("compact"), true), (TieredSetup::default(), true), (TieredSetup::default(), false)]
     {
