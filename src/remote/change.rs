@@ -38,6 +38,8 @@ pub struct ManifestChange<'a> {
     env: &'a Env,
     stamp: Stamp,
     format: BucketFormat,
+    /// Only a restore has this.
+    inherited_end: Option<Offset>,
     precondition: Precondition,
     manifest: Manifest,
     landed: Arc<Manifest>,
@@ -67,8 +69,18 @@ impl<'a> ManifestChange<'a> {
             return Err(RemoteError::Fenced);
         }
         let landed = Arc::new(manifest.clone());
-        let (format, garbage) = Default::default();
-        Ok(Self { folder, env, stamp, format, precondition, landed, manifest, garbage })
+        let (format, inherited_end, garbage) = Default::default();
+        Ok(Self {
+            folder,
+            env,
+            stamp,
+            format,
+            inherited_end,
+            precondition,
+            landed,
+            manifest,
+            garbage,
+        })
     }
 
     /// Otherwise it writes what every release reads.
@@ -76,11 +88,9 @@ impl<'a> ManifestChange<'a> {
         Self { format, ..self }
     }
 
-    /// Notes where a restore has found the partition, unless an earlier attempt has done so.
+    /// Notes where a restore has found the partition, unless an earlier one has done so.
     pub fn note_takeover(&mut self) {
-        if self.manifest.stamp.generation < self.stamp.generation {
-            self.manifest.inherited_end = self.manifest.end_offset;
-        }
+        self.inherited_end = self.manifest.inherited_end.or(Some(self.manifest.end_offset));
     }
 
     /// The manifest with the changes so far, which the bucket has only after [`Self::commit`].
@@ -216,10 +226,9 @@ impl<'a> ManifestChange<'a> {
         compaction: Compaction,
     ) -> Result<(), RemoteError> {
         self.raise_start(self.manifest.end_offset).await?;
-        let Manifest { version, stamp, cleared_until, inherited_end, .. } = self.manifest;
+        let Manifest { version, stamp, cleared_until, .. } = self.manifest;
         self.manifest = Manifest {
             cleared_until,
-            inherited_end,
             version,
             stamp,
             start_offset: offset,
@@ -293,6 +302,7 @@ impl<'a> ManifestChange<'a> {
         invariant!(self.manifest.is_consistent(), "{:?} has a hole", self.manifest);
         self.manifest.version += 1;
         self.manifest.stamp = self.stamp;
+        self.manifest.inherited_end = self.inherited_end;
         let key = self.folder.key(MANIFEST_NAME);
         let parts = vec![encode(&self.manifest, crc_of_key(&key))];
         let tag = self.folder.store.put(&key, parts, self.precondition.clone()).await?;

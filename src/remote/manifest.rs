@@ -54,9 +54,9 @@ pub struct Manifest {
     pub cleanup: Option<Cleanup>,
     #[prost(message, required, tag = "12")]
     pub compaction: Compaction,
-    /// The end when the last restore took the partition over. That restore has added what follows.
-    #[prost(int64, tag = "13")]
-    pub inherited_end: Offset,
+    /// Where the last leader has left the partition, while only restores have written since.
+    #[prost(int64, optional, tag = "13")]
+    pub inherited_end: Option<Offset>,
 }
 
 /// The policy that was in force for the log. A negative limit is none.
@@ -311,7 +311,8 @@ impl Manifest {
 
     /// The transactions whose markers follow [`Self::inherited_end`].
     pub fn aborts_since_restore(&self) -> impl Iterator<Item = &Transaction> {
-        self.late_aborts.iter().filter(|it| it.marker_offset >= self.inherited_end)
+        let end_offset = self.inherited_end.unwrap_or(self.end_offset);
+        self.late_aborts.iter().filter(move |it| it.marker_offset >= end_offset)
     }
 
     /// The batches that abort the open transactions, from the end on.

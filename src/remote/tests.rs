@@ -223,14 +223,18 @@ async fn the_aborts_of_uploaded_open_transactions_reach_their_chunks_and_leave_t
 #[tokio::test(start_paused = true)]
 async fn a_repeated_restore_knows_the_end_that_it_has_found_and_what_it_has_aborted() {
     let it = TestBucket::with_chunks(3).await;
-    for (generation, inherited_end, abort_count) in [(2, 3, 1), (2, 3, 1), (3, 4, 0)] {
+    for (generation, inherited_end, abort_count) in [(2, 3, 1), (2, 3, 1), (3, 3, 1), (5, 4, 0)] {
+        if generation == 5 {
+            let leader = Stamp { generation: 4, leader_epoch: 0 };
+            ManifestChange::begin(&it.folder, &it.env, leader).await.unwrap().swap().await.unwrap();
+        }
         let stamp = Stamp { generation, leader_epoch: 0 };
         let mut change = ManifestChange::begin(&it.folder, &it.env, stamp).await.unwrap();
         change.note_takeover();
         change.abort_open_txns(|_| true).await.unwrap();
         change.swap().await.unwrap();
         let manifest = change.manifest();
-        assert_eq!(manifest.inherited_end, inherited_end);
+        assert_eq!(manifest.inherited_end, Some(inherited_end));
         assert_eq!(manifest.aborts_since_restore().count(), abort_count);
     }
 }

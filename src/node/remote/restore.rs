@@ -263,7 +263,7 @@ impl Restore<'_> {
                 point,
                 cleanup: manifest.cleanup,
                 newest_ms,
-                uploaded_end: manifest.inherited_end,
+                uploaded_end: manifest.inherited_end.unwrap_or(manifest.end_offset),
                 aborted_txns: Vec::new(),
                 txn_ids: Vec::new(),
             }

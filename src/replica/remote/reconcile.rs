@@ -139,10 +139,13 @@ impl Job<'_> {
         }
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
         storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
-        // What was open at its upload may still be so, and is left to its coordinator.
-        if !self.is_restoring().await? {
-            change.note_whole_txns(|txn| txn.is_whole || txn.is_undecided);
-        }
+        // A live transaction stays as open as it would without the bucket. The log gets no other open
+        // one, which may have been aborted since and would end with its producer's next commit.
+        let live = storage.with_log(log, |log, _| Ok(live_txns(log))).await?;
+        change.note_whole_txns(|txn| {
+            let is_live = live.get(&ProducerId(txn.producer_id)) == Some(&txn.first_offset);
+            txn.is_whole || (txn.is_undecided && is_live)
+        });
         let hole = if is_backed_up { self.find_hole(&mut change).await? } else { None };
         let compared = change.manifest().clone();
         let comparison = storage.with_log(log, move |log, _| {

@@ -113,9 +113,12 @@ impl Job<'_> {
             (BytesMut::new(), Vec::new(), entry.base_offset);
         // Another leader may have had other segments.
         while offset < entry.end_offset && batches.len() < size_bytes {
-            let reading =
-                self.read_batches(offset..entry.end_offset, size_bytes, status.high_watermark);
-            let (read, _) = reading.await?;
+            let (read, stable_offset) =
+                self.read_batches(offset..entry.end_offset, size_bytes).await?;
+            // The lost chunk may have had an abort that is not stable here yet.
+            if stable_offset < entry.end_offset {
+                return Err(TierError::Postponed);
+            }
             if read.batches.is_empty() {
                 break;
             }
@@ -140,7 +143,8 @@ impl Job<'_> {
         status: TierStatus,
     ) -> Result<(), TierError> {
         let bucket_end = change.landed().end_offset;
-        if status.uploadable_end < bucket_end || status.is_corrupt {
+        let check = self.storage.with_log(self.log, |log, _| Ok(log.corrupt_segments().is_empty()));
+        if status.uploadable_end < bucket_end || !check.await? {
             return Err(TierError::Postponed);
         }
         if status.compaction.is_some() {

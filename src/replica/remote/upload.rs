@@ -226,11 +226,11 @@ impl Job<'_> {
         if !storage.copy_throttle.delay().is_zero() {
             return Ok(ChunkUpload::Throttled);
         }
-        let mut read = self.read_batches(base_offset..until, bytes_max, until).await;
+        let mut read = self.read_batches(base_offset..until, bytes_max).await;
         // The batches of the small chunks may be corrupt by now, or leave no room for the next.
         if base_offset < bucket_end && !read.as_ref().is_ok_and(|it| it.0.end_offset > bucket_end) {
             base_offset = bucket_end;
-            read = self.read_batches(base_offset..until, bytes_max, until).await;
+            read = self.read_batches(base_offset..until, bytes_max).await;
         }
         let (read, stable_offset) = read?;
         if read.batches.is_empty() {
@@ -256,10 +256,12 @@ impl Job<'_> {
         &self,
         offsets: Range<Offset>,
         bytes_max: usize,
-        committed_end: Offset,
     ) -> Result<(CheckedBatches, Offset), TierError> {
         let Self { storage, log, .. } = self;
+        let until = offsets.end;
         let plan = storage.with_log(log, move |log, stable_offset| {
+            // An open transaction may begin below the log's start, which the stable offset never does.
+            let stable_offset = if stable_offset > log.start_offset() { stable_offset } else { 0 };
             // A sole replica may have lost its first segments, which leaves a gap in the bucket.
             let from = offsets.start.max(log.local_start_offset());
             let plan = log.plan_read_committed(from, offsets.end, bytes_max).ok();
@@ -271,8 +273,7 @@ impl Job<'_> {
             storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max));
         let mut read = reading.await?;
         // An election may still cut a later marker.
-        read.aborted_txns
-            .retain(|it| it.first_offset < stable_offset || it.last_offset < committed_end);
+        read.aborted_txns.retain(|it| it.first_offset < stable_offset || it.last_offset < until);
         Ok((read, stable_offset))
     }
 }

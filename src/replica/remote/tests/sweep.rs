@@ -38,3 +38,18 @@ async fn only_the_lost_chunk_is_put_again_and_an_evicted_one_raises_the_alert_un
     it.sleep(700).await;
     assert!(!it.has_lost_objects());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_chunk_waits_for_the_outcome_of_its_transactions() {
+    let it = setup("delete").start().await;
+    it.begin_txn(1).await;
+    it.settle().await;
+    let key = it.keys(".chunk").remove(0);
+    it.lose_first(".chunk");
+    let it = it.restart(|_| {}).await;
+    it.settle().await;
+    assert!(it.has_lost_objects() && !it.store.objects().contains_key(&key));
+    it.abort_txn(1).await;
+    it.settle().await;
+    assert!(!it.has_lost_objects() && it.store.objects().contains_key(&key));
+}

@@ -48,12 +48,6 @@ async fn a_commit_behind_an_open_transaction_outlasts_the_disk_and_an_opened_buc
                 owner.restart(|files| files.remove_dir_all(Path::new("/data/t-0")).unwrap()).await
             }
         };
-        it.settle().await;
-        // Outside a restore, the coordinator or the search for orphans ends the other one.
-        let aborts = it.node.partition(0).aborts_of_open_txns();
-        assert_eq!(aborts.len(), usize::from(bucket_use.is_none()));
-        let markers = aborts.into_iter().map(|end| (Ok(it.node.partition(0)), end)).collect();
-        it.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
         assert_eq!(it.settle().await[2], 4);
         assert_eq!(it.aborted_producers_at(1).await, [2]);
         assert!(!it.aborted_producers_at(0).await.contains(&1));
@@ -61,7 +55,7 @@ async fn a_commit_behind_an_open_transaction_outlasts_the_disk_and_an_opened_buc
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_has_lost_its_end_aborts_no_transaction_that_was_open_at_its_upload() {
+async fn a_log_that_has_lost_its_end_aborts_no_transaction_that_it_still_has_open() {
     for (setup, commit) in
         [(setup("compact"), true), (TieredSetup::default(), true), (TieredSetup::default(), false)]
     {
@@ -108,4 +102,21 @@ async fn an_abort_reaches_evicted_records_before_and_after_its_marker_is_uploade
     assert!(it.settle().await[1] > 9);
     let it = it.restart(|_| {}).await;
     assert_eq!(it.aborted_producers_at(0).await, [7]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abort_reaches_a_batch_inside_which_the_log_starts() {
+    let it = TieredSetup::default().start().await;
+    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
+    let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
+    let mut builder = BatchBuilder::new(0).producer(producer);
+    (0..3).for_each(|_| builder.push(NOW_MS, None, Some(&[0; 1100]), &[]));
+    it.node.append(builder.build()).await;
+    it.node.partition(0).delete_records(1).unwrap();
+    it.fill(1).await;
+    it.settle().await;
+    it.abort_txn(7).await;
+    it.fill(9).await;
+    assert!(it.settle().await[1] > 4);
+    assert_eq!(it.aborted_producers_at(1).await, [7]);
 }

@@ -51,6 +51,7 @@ impl PartitionModel {
         if self.is_compacted() {
             damage.refetch_from = 0;
         }
+        self.damaged_offsets.push(damage.offsets.clone());
         if self.damages().next().is_none() {
             self.witnesses = self.electable.clone();
         }

@@ -46,6 +46,8 @@ pub struct PartitionModel {
     pub(super) start_at_commit: BTreeMap<Offset, Offset>,
     /// The batches that such a cut has taken, or has left without their marker.
     pub torn_batches: BTreeSet<RecordValue>,
+    /// What faults have ever taken from a replica's files.
+    pub(super) damaged_offsets: Vec<Range<Offset>>,
     /// The offsets at which batches had their markers, before a loss took those.
     pub(super) lost_markers: BTreeMap<RecordValue, Offset>,
     /// Since the partition was last whole, something may have changed its ISR.

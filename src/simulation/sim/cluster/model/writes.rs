@@ -156,7 +156,13 @@ impl RecordModel {
             let Some(Outcome::Aborted { marker }) = outcomes.get(number) else { continue };
             let abort = partition.history.at(*marker).expect("a marker");
             let has_only_damage = partition.losses.iter().all(|it| it.cause == Cause::FileDamage);
-            if has_only_damage && !partition.has_lost_batch_of(abort.batch.header.producer_id) {
+            // A log that no longer knows the transaction cannot tell that the bucket has all of it.
+            let is_forgotten = partition.damaged_offsets.iter().any(|offsets| {
+                let mut batches = partition.history.range(offsets.clone()).iter();
+                batches.any(|it| txn.batches.iter().any(|own| it.batch.number() == Some(own.1)))
+            });
+            let has_lost_batch = partition.has_lost_batch_of(abort.batch.header.producer_id);
+            if has_only_damage && !has_lost_batch && !is_forgotten {
                 report(format!(
                     "a refill has aborted a transaction at {marker} that was then committed, {}\n{partition}",
                     partition.circumstances()
