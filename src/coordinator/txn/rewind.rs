@@ -19,13 +19,11 @@ impl TxnMetadata {
         self.previous_producer_id == RESTORED
     }
 
-    /// Answers an EndTxn for a restored id. Flink goes on after `ProducerFenced`, so only an earlier epoch gets that.
+    /// Answers an EndTxn for a restored id. Flink goes on after `ProducerFenced`, so not even an earlier
+    /// epoch gets that: compaction may have taken the record that shows its commit to be lost.
     pub(super) fn check_repeated_commit(&self, request: &EndTxnParams) -> Result<(), TxnError> {
-        let ProducerIdAndEpoch { id, epoch } = request.producer;
-        if !request.commit || id != self.producer.id || epoch > self.producer.epoch {
-            return Err(TxnError::InvalidProducerIdMapping);
-        }
-        if epoch < self.producer.epoch { Err(TxnError::ProducerFenced) } else { Ok(()) }
+        let is_repeated = request.commit && request.producer == self.producer;
+        if is_repeated { Ok(()) } else { Err(TxnError::InvalidProducerIdMapping) }
     }
 }
 
@@ -44,7 +42,7 @@ struct IdHistory {
     commit: Option<TxnRecord>,
     /// That record is the last in the journal already.
     is_stored: bool,
-    /// No later commit counts, because it would confirm the lost one too.
+    /// No later commit counts, because its client would go on past the lost one.
     has_lost_commit: bool,
     last_producer_id: Option<ProducerId>,
     /// The producer of the last transaction that has ended.
@@ -177,8 +175,8 @@ mod tests {
             };
             match last.as_ref().map(|txn| txn.check_repeated_commit(&request)) {
                 Some(Ok(())) => "whole",
-                Some(Err(TxnError::ProducerFenced)) => "fenced",
-                _ => "stop",
+                None | Some(Err(TxnError::InvalidProducerIdMapping)) => "stop",
+                Some(Err(error)) => panic!("Flink may go on after {error:?}"),
             }
         };
         [0, 1, 2].map(answer).join(" ")
@@ -190,8 +188,8 @@ mod tests {
         let begin = |epoch| (Ongoing, epoch, None);
         #[rustfmt::skip] // columns
         let table: [(i16, &[Step], &str); 9] = [
-            (1, &[begin(1), commit(1, 10)],                           "fenced whole stop"),
-            (2, &[begin(1), commit(2, 10), begin(2)],                 "fenced whole stop"),
+            (1, &[begin(1), commit(1, 10)],                           "stop whole stop"),
+            (2, &[begin(1), commit(2, 10), begin(2)],                 "stop whole stop"),
             (1, &[begin(1), commit(1, 11)],                           "stop stop stop"),
             (1, &[begin(1), (CompleteCommit, 1, None)],               "stop stop stop"),
             (1, &[commit(0, 5), begin(1), commit(1, 11)],             "whole stop stop"),
