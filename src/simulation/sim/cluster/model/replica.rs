@@ -229,16 +229,21 @@ impl PartitionModel {
         self.leader_by_epoch.keys().next_back() <= Some(&snapshot.leader_epoch)
     }
 
+    /// Whether retention by size may delete a batch that `later_bytes` follow.
+    pub fn is_oversized_with(&self, later_bytes: usize) -> bool {
+        let config = self.config.as_ref().filter(|it| it.cleanup_policy.delete);
+        config.is_some_and(|it| (0..=later_bytes as i64).contains(&it.retention_bytes))
+    }
+
     /// Whether retention may delete all below `start`, if `pending_bytes` follow the history.
     pub(super) fn has_expired(&self, start: Offset, pending_bytes: usize, wall_ms: i64) -> bool {
         let Some(config) = self.config.as_ref().filter(|it| it.cleanup_policy.delete) else {
             return false;
         };
         let kept = self.history.range(start..Offset::MAX).iter().map(|it| it.batch.bytes.len());
-        let kept_bytes = (kept.sum::<usize>() + pending_bytes) as i64;
         let mut deleted = self.history.range(self.start_max..start).iter();
         let is_old = |timestamp| (0..wall_ms - timestamp).contains(&config.retention_ms);
-        (0..=kept_bytes).contains(&config.retention_bytes)
+        self.is_oversized_with(kept.sum::<usize>() + pending_bytes)
             || deleted.all(|it| is_old(it.batch.header.max_timestamp))
     }
 
@@ -258,12 +263,13 @@ impl PartitionModel {
             return;
         }
         if start > self.start_max {
-            // A deposed leader counts the records that it has taken since, which will not last.
+            // A deposed leader counts the records that it has taken since, even after a restart.
             let shared_end = match seen.snapshot.is_leader {
                 true => seen.snapshot.high_watermark.min(self.history.end()),
-                false => self.history.end(),
+                false => replica.held_end.min(self.history.end()),
             };
-            let pending = seen.read(replica.stale_from.unwrap_or(shared_end)..Offset::MAX);
+            let mut pending = seen.read(replica.stale_from.unwrap_or(shared_end)..Offset::MAX);
+            pending.retain(|it| !self.history.contains(it, false));
             let pending_bytes = pending.iter().map(|it| it.bytes.len()).sum();
             // The share coordinator deletes what it no longer needs, and its workers judge that.
             let is_pruned = self.name.starts_with(SHARE_TOPIC);

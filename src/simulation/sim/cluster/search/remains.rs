@@ -15,7 +15,7 @@ pub enum Demand {
     ServedOrKeptAside,
 }
 
-/// The committed batches that the replicas' disks hold after a fault, except those that a cleaner may change.
+/// The committed batches that the replicas' disks hold after a fault, except those that a cleaner or retention may take.
 pub struct Remains(Vec<HeldLog>);
 
 struct HeldLog {
@@ -42,17 +42,19 @@ impl Remains {
                 BTreeSet::new()
             };
             for id in &partition.registration.replicas {
-                let mut batches = BTreeMap::new();
-                for path in cluster.segments(id.0, &partition.name) {
-                    let mut found =
-                        cluster.disk(id.0).peek(&path, Batch::salvage).expect("a segment");
-                    found.retain(|it| {
-                        it.header.base_offset >= partition.start_max
-                            && !cleanable.contains(&it.header.base_offset)
-                            && partition.history.contains(it, false)
-                    });
-                    batches.extend(found.into_iter().map(|it| (it.header.base_offset, it)));
-                }
+                let read = |path: &PathBuf| cluster.disk(id.0).peek(path, Batch::salvage);
+                let paths = cluster.segments(id.0, &partition.name);
+                let mut found =
+                    Vec::from_iter(paths.iter().flat_map(|it| read(it).expect("a segment")));
+                let mut later_bytes: usize = found.iter().map(|it| it.bytes.len()).sum();
+                found.retain(|it| {
+                    later_bytes -= it.bytes.len();
+                    it.header.base_offset >= partition.start_max
+                        && !partition.is_oversized_with(later_bytes)
+                        && !cleanable.contains(&it.header.base_offset)
+                        && partition.history.contains(it, false)
+                });
+                let batches = found.into_iter().map(|it| (it.header.base_offset, it)).collect();
                 let dir = log_dir(cluster, *id, &partition.name);
                 logs.push(HeldLog { key, name: partition.name.clone(), batches, holder: *id, dir });
             }
