@@ -72,14 +72,15 @@ pub(crate) use keys::key::KeySupport;
 pub use keys::key::Validator;
 pub use keys::key::{ConfigKey, ConfigType, UpdateMode};
 pub use keys::known::{broker_key, may_be_secret, nearest_broker_key};
+pub use keys::moment::Moment;
 pub use keys::share_settings::{ShareOffsetReset, ShareSettings};
 pub use keys::streams_settings::StreamsSettings;
 pub use keys::subscription::SubscriptionConfig;
 pub use keys::tiering::{BucketMode, BucketUse};
 pub use keys::topic::{self, TopicConfig, is_throttled_replica};
 pub use keys::value::{
-    ClientAuth, CompressionType, EtagStyle, MigrationPolicy, S3Checksum, S3Encryption,
-    StoreCredentials, TimestampType,
+    ClientAuth, CompressionType, EtagStyle, MigrationPolicy, RestoredAccess, S3Checksum,
+    S3Encryption, StoreCredentials, TimestampType,
 };
 pub use per_listener::HTTP_LISTENER;
 pub use properties::{format_line as format_property, parse as parse_properties};

@@ -8,8 +8,8 @@ use ottla_base::common::{IntoBTree, Offset};
 use ottla_base::machine::{AppendMode, JournalBatch, Record};
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
-    BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE, REMOTE_FEATURE,
-    REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE, TXN_FEATURE,
+    BACKUP_FEATURE, BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE,
+    REMOTE_FEATURE, REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE, TXN_FEATURE,
 };
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -77,7 +77,8 @@ pub const FEATURES: &[SupportedFeature] = &[
 pub fn supported_features(config: &BrokerConfig) -> Vec<FeatureRange> {
     let usable =
         FEATURES.iter().filter(|it| it.name != REMOTE_FEATURE || config.remote.url.is_some());
-    usable.map(SupportedFeature::range).collect()
+    let backup = FeatureRange { name: BACKUP_FEATURE.into(), min: 0, max: 0 };
+    usable.map(SupportedFeature::range).chain(config.remote.backup.then_some(backup)).collect()
 }
 
 /// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.

@@ -86,7 +86,10 @@ pub enum MirrorError {
     OutOfRange,
     #[error("The target has {0} partitions, which is more than the source has.")]
     MorePartitions(i32),
-    #[error("An earlier copy is still being deleted from the remote store. Try again later.")]
+    #[error(
+        "An earlier copy is still in the remote store. Try again later. Restore points keep it \
+         unless you run `ottla tools bucket purge`."
+    )]
     Unpurged,
     #[error("{role} {id} runs a release without mirrors. Upgrade or unregister it first.")]
     OldNode { role: &'static str, id: i32 },

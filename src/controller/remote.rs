@@ -43,6 +43,7 @@ impl ControllerRequest for RenewRemoteTokenParams {
             confirmed_token: self.landed_token,
             pending_token: self.new_token,
             pending_offset: image.end_offset,
+            pending_ms: cx.now_ms,
             deleted_topics: Vec::new(),
             purged_topics: purged.map(|id| id.0).collect(),
         }));

@@ -423,6 +423,9 @@ pub const MIRROR_FEATURE: &str = "ottla.mirror.version";
 /// cannot read the remote store.
 pub const REMOTE_FEATURE: &str = "ottla.remote.version";
 
+/// A node with `ottla.remote.backup` registers with this, so that the others learn of it. It has no level.
+pub const BACKUP_FEATURE: &str = "ottla.remote.backup";
+
 /// The features that the controller finalizes when they are first needed, and never lowers.
 pub const AUTOMATIC_FEATURES: [&str; 3] = [SECURITY_FEATURE, MIRROR_FEATURE, REMOTE_FEATURE];
 

@@ -35,8 +35,8 @@ mod tests;
 
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
-    AUTOMATIC_FEATURES, BrokerRegistration, ConfigResource, ConfigResourceType, Configs,
-    ControllerRegistration, Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID,
+    AUTOMATIC_FEATURES, BACKUP_FEATURE, BrokerRegistration, ConfigResource, ConfigResourceType,
+    Configs, ControllerRegistration, Endpoint, FeatureRange, GROUP_TOPIC, Image, LOST_DIRECTORY_ID,
     METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, REMOTE_FEATURE,
     REPLICATION_FEATURE, SCHEMAS_TOPIC, SECURITY_FEATURE, SHARE_TOPIC, STREAMS_FEATURE,
     TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,

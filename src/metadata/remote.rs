@@ -4,7 +4,8 @@ use imbl::OrdSet;
 use uuid::Uuid;
 
 use super::image::Image;
-use ottla_base::common::{Offset, TopicId};
+use crate::BACKUP_FEATURE;
+use ottla_base::common::{BrokerId, Offset, TopicId};
 use ottla_protocol::records::metadata::{MetadataRecord, RemoteStateRecord};
 
 /// The topic config that turns tiering on. It has no default among the broker's keys.
@@ -23,6 +24,8 @@ pub struct RemoteImage {
     pub pending_token: Uuid,
     /// Where the metadata log ended when the pending token was chosen.
     pub pending_offset: Offset,
+    /// When that was. The store was within reach then. It is 0 after an earlier release.
+    pub pending_ms: i64,
     /// It never has the id of a topic that exists.
     pub deleted_topics: OrdSet<TopicId>,
 }
@@ -33,6 +36,7 @@ impl RemoteImage {
         self.confirmed_token = record.confirmed_token;
         self.pending_token = record.pending_token;
         self.pending_offset = record.pending_offset;
+        self.pending_ms = record.pending_ms;
         self.deleted_topics.extend(record.deleted_topics.iter().copied().map(TopicId));
         for id in &record.purged_topics {
             self.deleted_topics.remove(&TopicId(*id));
@@ -46,6 +50,7 @@ impl RemoteImage {
                 confirmed_token: self.confirmed_token,
                 pending_token: self.pending_token,
                 pending_offset: self.pending_offset,
+                pending_ms: self.pending_ms,
                 deleted_topics: ids.to_vec(),
                 purged_topics: Vec::new(),
             })
@@ -75,6 +80,15 @@ impl Image {
             || value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 
+    /// A registered node that has `ottla.remote.backup`.
+    pub fn node_with_backup(&self) -> Option<BrokerId> {
+        let brokers = self.brokers().map(|it| (it.id, &it.features));
+        let mut nodes = brokers.chain(self.controllers().map(|it| (it.id, &it.features)));
+        nodes
+            .find(|(_, features)| features.iter().any(|it| *it.name == *BACKUP_FEATURE))
+            .map(|it| it.0)
+    }
+
     /// Whether the store may have records of the topic. Only the brokers know which ones they back up.
     pub fn may_be_uploaded(&self, topic: &str) -> bool {
         self.remote.generation > 0 || self.is_tiered(topic)
@@ -94,6 +108,7 @@ mod tests {
                 confirmed_token: Uuid::from_u128(2),
                 pending_token: Uuid::from_u128(3),
                 pending_offset: 4,
+                pending_ms: 5,
                 deleted_topics: (0..topic_count).map(Uuid::from_u128).collect(),
                 purged_topics: Vec::new(),
             });

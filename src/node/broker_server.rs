@@ -199,10 +199,10 @@ impl BrokerServer {
         self.socket_server.open(listeners)?;
         keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.start_mode)));
         self.lifecycle.wait_until_unfenced().await;
-        if let Some(remote) = replicas.reader.remote.get()
+        if let Some(storage) = replicas.reader.remote.get()
             && self.context.config.remote.starts_from_bucket()
         {
-            remote.wait_for_leaders().await;
+            Box::pin(remote::wait_for_restore(&self.context, storage)).await?;
         }
         if keys.registry {
             keep(env.tasks.spawn_data(broker.clone().maintain_registry()));

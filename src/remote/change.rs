@@ -1,18 +1,18 @@
 //! Changing a partition in the bucket: put the new objects, swap the manifest, delete the old ones.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message;
 
 use crate::chunk::Chunk;
 use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::{
     Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, abort_markers,
-    version_in_name,
 };
 use crate::object::{BucketFormat, RemoteError, crc_of_key, encode};
+use crate::past::{GenerationName, Past, PointName, Points, swap_time};
 use crate::store::{Precondition, StoreError, retry};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Env;
@@ -23,28 +23,38 @@ use ottla_protocol::batch::batches;
 const CHUNKS_PER_PAGE: usize = if cfg!(any(test, feature = "testing")) { 4 } else { 256 };
 const LISTED_OBJECT_BYTES: usize = 256;
 const PUT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
+/// Beyond this, the marks leave the manifest with a point.
+const MARKS_BYTES_MAX: usize = if cfg!(any(test, feature = "testing")) { 256 } else { 2 << 10 };
 
-/// What a look at a partition's folder has found.
-#[derive(Debug, Default, PartialEq)]
-pub struct Sweep {
-    pub deleted_count: usize,
-    pub lost_chunks: Vec<Entry>,
-    pub lost_pages: Vec<Entry>,
+/// What a restore notes in a manifest. A leader's swap removes that.
+#[derive(Clone, Copy)]
+struct Takeover {
+    inherited_end: Offset,
+    is_regain: bool,
+}
+
+/// What the next version no longer has.
+#[derive(Default)]
+struct Discards {
+    chunks: Vec<Entry>,
+    pages: Vec<Entry>,
+    /// If not, the marks still lead to the earlier states.
+    has_records: bool,
 }
 
 /// The next version of a manifest. After an error, begin anew.
 pub struct ManifestChange<'a> {
-    folder: &'a PartitionFolder,
+    pub(crate) folder: &'a PartitionFolder,
     env: &'a Env,
     stamp: Stamp,
     format: BucketFormat,
-    /// Only a restore has this.
-    inherited_end: Option<Offset>,
+    pub(crate) points: Option<Points>,
+    takeover: Option<Takeover>,
+    caught_up_ms: Option<i64>,
     precondition: Precondition,
     manifest: Manifest,
     landed: Arc<Manifest>,
-    /// The keys that the next version no longer names.
-    garbage: Vec<String>,
+    discards: Discards,
 }
 
 impl<'a> ManifestChange<'a> {
@@ -69,17 +79,19 @@ impl<'a> ManifestChange<'a> {
             return Err(RemoteError::Fenced);
         }
         let landed = Arc::new(manifest.clone());
-        let (format, inherited_end, garbage) = Default::default();
+        let (format, points, takeover, caught_up_ms, discards) = Default::default();
         Ok(Self {
             folder,
             env,
             stamp,
             format,
-            inherited_end,
+            points,
+            takeover,
+            caught_up_ms,
             precondition,
             landed,
             manifest,
-            garbage,
+            discards,
         })
     }
 
@@ -88,9 +100,47 @@ impl<'a> ManifestChange<'a> {
         Self { format, ..self }
     }
 
-    /// Notes where a restore has found the partition, unless an earlier one has done so.
-    pub fn note_takeover(&mut self) {
-        self.inherited_end = self.manifest.inherited_end.or(Some(self.manifest.end_offset));
+    /// Otherwise it keeps no earlier state, and a sweep deletes all points.
+    pub fn with_points(self, points: Option<Points>) -> Self {
+        Self { points, ..self }
+    }
+
+    /// Keeps the manifest as that of the generation before this writer's, until an operator purges that.
+    pub async fn keep_generation(&mut self) -> Result<(), RemoteError> {
+        let (version, generation) = (self.landed.version, self.stamp.generation - 1);
+        if version > 0 {
+            self.put_landed(&GenerationName { version, generation }.text()).await?;
+            self.manifest.past.kept_version = version;
+            self.manifest.past.kept_generation = generation;
+        }
+        Ok(())
+    }
+
+    /// Goes back to an `earlier` state, after [`Self::keep_generation`].
+    pub fn roll_back(&mut self, earlier: Manifest) {
+        let Manifest { version, stamp, written_ms, past, .. } = std::mem::take(&mut self.manifest);
+        invariant!(past.kept_version == version, "a restore gives up what it has not kept");
+        let past = Past { revived_version: version + 1, ..past };
+        self.manifest = Manifest { version, stamp, written_ms, past, ..earlier };
+        self.discards.has_records = true;
+    }
+
+    /// Notes where a restore has found the partition, unless an earlier one has done so. See also
+    /// [`Manifest::is_regained`].
+    pub fn note_takeover(&mut self, is_regain: bool) {
+        let inherited_end = self.manifest.inherited_end.unwrap_or(self.manifest.end_offset);
+        self.takeover = Some(Takeover { inherited_end, is_regain });
+    }
+
+    /// This lands with the next swap, and causes none.
+    pub fn note_caught_up(&mut self, time_ms: i64) {
+        self.caught_up_ms = Some(time_ms);
+    }
+
+    /// Notes that the chunks are those of a compacted log as a whole.
+    pub fn note_rewrite(&mut self) {
+        self.manifest.past.rewrite_ms = self.env.clock.wall_ms();
+        self.manifest.past.rewrite_bytes = self.manifest.size_bytes();
     }
 
     /// The manifest with the changes so far, which the bucket has only after [`Self::commit`].
@@ -108,10 +158,6 @@ impl<'a> ManifestChange<'a> {
         Entry { version, random, base_offset, max_timestamp: -1, ..Entry::default() }
     }
 
-    fn discard(&mut self, entries: &[Entry], kind: ObjectKind) {
-        self.garbage.extend(entries.iter().map(|it| self.folder.key(&it.name(kind))));
-    }
-
     /// Uploads a chunk that continues the last one, or that replaces the last ones and ends later. It has
     /// the aborts of all transactions that begin below `stable_offset`.
     pub async fn add_chunk(
@@ -125,14 +171,20 @@ impl<'a> ManifestChange<'a> {
         let replaced = self.manifest.chunks.split_off(kept_count);
         let base_offset = replaced.first().map_or(old_end, |it| it.base_offset);
         invariant!(chunk.base_offset == base_offset, "a chunk leaves a hole");
-        self.discard(&replaced, ObjectKind::Chunk);
         let mut entry = self.new_entry(chunk.base_offset);
+        let mut repeated_bytes = 0;
         for (header, batch) in batches(&chunk.batches).flatten() {
             entry.max_timestamp = entry.max_timestamp.max(header.max_timestamp);
             if header.next_offset() > old_end {
                 self.manifest.note_batch(&header, batch);
+            } else {
+                repeated_bytes += batch.len() as u64;
             }
         }
+        // The cleaner may have removed some since.
+        let replaced_bytes: u64 = replaced.iter().map(|it| it.size_bytes).sum();
+        self.discards.has_records |= repeated_bytes != replaced_bytes;
+        self.discards.chunks.extend(replaced);
         entry.end_offset = self.manifest.end_offset;
         invariant!(entry.end_offset > old_end, "a chunk has no new record");
         self.manifest.note_outcomes(&entry, &chunk.aborted_txns, stable_offset);
@@ -186,10 +238,11 @@ impl<'a> ManifestChange<'a> {
         if offset <= self.manifest.start_offset {
             return Ok(());
         }
+        self.discards.has_records = true;
         while let Some(&page) = self.manifest.pages.first().filter(|it| it.base_offset < offset) {
             let Page { chunks, late_aborts } = match self.folder.page(&page).await {
                 // A lost page must not stop retention. A sweep finds its chunks.
-                Err(RemoteError::Missing(_) | RemoteError::Unreadable { .. }) => {
+                Err(error) if error.is_loss() => {
                     Page { chunks: vec![page], late_aborts: Vec::new() }
                 }
                 content => Arc::unwrap_or_clone(content?),
@@ -198,8 +251,8 @@ impl<'a> ManifestChange<'a> {
             if old.is_empty() {
                 break;
             }
-            self.discard(old, ObjectKind::Chunk);
-            self.discard(&[page], ObjectKind::Page);
+            self.discards.chunks.extend(old);
+            self.discards.pages.push(page);
             if !rest.is_empty() {
                 self.manifest.pages[0] =
                     self.put_page(Page { chunks: rest.to_vec(), late_aborts }).await?;
@@ -207,8 +260,8 @@ impl<'a> ManifestChange<'a> {
             }
             self.manifest.pages.remove(0);
         }
-        let old = Vec::from_iter(self.manifest.chunks.extract_if(.., |it| it.end_offset <= offset));
-        self.discard(&old, ObjectKind::Chunk);
+        let old = self.manifest.chunks.extract_if(.., |it| it.end_offset <= offset);
+        self.discards.chunks.extend(old);
         self.manifest.note_start(offset);
         Ok(())
     }
@@ -226,8 +279,12 @@ impl<'a> ManifestChange<'a> {
         compaction: Compaction,
     ) -> Result<(), RemoteError> {
         self.raise_start(self.manifest.end_offset).await?;
-        let Manifest { version, stamp, cleared_until, .. } = self.manifest;
+        self.discards.has_records |= offset != self.manifest.start_offset;
+        let Manifest { version, stamp, cleared_until, written_ms, past, .. } =
+            std::mem::take(&mut self.manifest);
         self.manifest = Manifest {
+            written_ms,
+            past,
             cleared_until,
             version,
             stamp,
@@ -254,7 +311,7 @@ impl<'a> ManifestChange<'a> {
     /// Takes back what is not committed. Its objects are orphans then.
     pub fn abandon(&mut self) {
         self.manifest.clone_from(&self.landed);
-        self.garbage.clear();
+        self.discards = Discards::default();
     }
 
     /// Notes of which open transactions the bucket has all that was written.
@@ -300,23 +357,67 @@ impl<'a> ManifestChange<'a> {
     /// Like [`Self::commit`], but in any case. No swap from an earlier version can land afterwards.
     pub async fn swap(&mut self) -> Result<usize, RemoteError> {
         invariant!(self.manifest.is_consistent(), "{:?} has a hole", self.manifest);
+        let now_ms = swap_time(self.landed.written_ms, self.env.clock.wall_ms());
+        self.keep_landed(now_ms).await?;
+        self.manifest.past.limit_times(now_ms);
+        let garbage = self.retire_discards();
         self.manifest.version += 1;
         self.manifest.stamp = self.stamp;
-        self.manifest.inherited_end = self.inherited_end;
+        self.manifest.written_ms = now_ms;
+        self.manifest.caught_up_ms = self.caught_up_ms.unwrap_or(self.landed.caught_up_ms);
+        self.manifest.inherited_end = self.takeover.map(|it| it.inherited_end);
+        self.manifest.is_regained = self.takeover.is_some_and(|it| it.is_regain);
         let key = self.folder.key(MANIFEST_NAME);
         let parts = vec![encode(&self.manifest, crc_of_key(&key))];
         let tag = self.folder.store.put(&key, parts, self.precondition.clone()).await?;
         self.precondition = Precondition::Unchanged(tag);
         self.landed = Arc::new(self.manifest.clone());
-        self.delete_garbage().await
-    }
-
-    async fn delete_garbage(&mut self) -> Result<usize, RemoteError> {
-        let count = self.garbage.len();
+        let count = garbage.len();
         if count > 0 {
-            self.folder.store.delete(std::mem::take(&mut self.garbage)).await?;
+            self.folder.store.delete(garbage).await?;
         }
         Ok(count)
+    }
+
+    /// Keeps the state that the swap at `now_ms` replaces, as a mark or as a point.
+    async fn keep_landed(&mut self, now_ms: i64) -> Result<(), StoreError> {
+        let (landed, version) = (self.landed.clone(), self.landed.version);
+        let is_extended = !self.discards.has_records
+            && landed.compaction == self.manifest.compaction
+            && (landed.cleanup == self.manifest.cleanup || landed.is_empty());
+        let marks_bytes: usize = landed.past.marks.iter().map(Message::encoded_len).sum();
+        if self.points.is_some() && (version == 0 || (is_extended && marks_bytes < MARKS_BYTES_MAX))
+        {
+            let has_grown = landed.end_offset != self.manifest.end_offset;
+            self.manifest.past.marks.extend(has_grown.then(|| landed.mark(now_ms)));
+            return Ok(());
+        }
+        if self.points.is_some() {
+            let name = PointName { version, since_ms: landed.past.since_ms, until_ms: now_ms };
+            self.put_landed(&name.text()).await?;
+            self.manifest.past.kept_version = version;
+        }
+        self.manifest.past.since_ms = now_ms;
+        self.manifest.past.marks.clear();
+        Ok(())
+    }
+
+    async fn put_landed(&self, name: &str) -> Result<(), StoreError> {
+        let key = self.folder.key(name);
+        self.put(&key, vec![encode(&*self.landed, crc_of_key(&key))]).await
+    }
+
+    /// Returns the keys of the discarded objects that no kept state can name. The others are left to a sweep.
+    fn retire_discards(&mut self) -> Vec<String> {
+        let Discards { chunks, pages, .. } = std::mem::take(&mut self.discards);
+        let past = &mut self.manifest.past;
+        let kept_version = past.kept_version;
+        let kept = chunks.iter().filter(|it| it.version < kept_version).map(|it| it.size_bytes);
+        past.retired_bytes = kept.fold(past.retired_bytes, u64::saturating_add);
+        let chunks = chunks.iter().map(|it| (it, ObjectKind::Chunk));
+        let objects = chunks.chain(pages.iter().map(|it| (it, ObjectKind::Page)));
+        let garbage = objects.filter(|(it, _)| it.version >= kept_version);
+        garbage.map(|(it, kind)| self.folder.key(&it.name(kind))).collect()
     }
 
     /// About how much memory [`Self::sweep`] needs.
@@ -329,47 +430,5 @@ impl<'a> ManifestChange<'a> {
         invariant!(chunk.batches.len() as u64 == entry.size_bytes, "a chunk has other batches");
         let key = self.folder.key(&entry.name(ObjectKind::Chunk));
         Ok(self.put(&key, chunk.into_parts(&key).await).await?)
-    }
-
-    /// Deletes what failed and deposed writers have left, and finds what the folder has lost.
-    pub async fn sweep(&mut self) -> Result<Sweep, RemoteError> {
-        invariant!(
-            self.manifest == *self.landed,
-            "only the bucket's manifest tells what is garbage"
-        );
-        let mut names = BTreeSet::from_iter(self.folder.store.list(&self.folder.path).await?);
-        let mut sweep = Sweep::default();
-        let mut claim = |names: &mut BTreeSet<String>, chunks: &[Entry]| {
-            let lost = chunks.iter().filter(|it| !names.remove(&it.name(ObjectKind::Chunk)));
-            sweep.lost_chunks.extend(lost);
-        };
-        for entry in &self.manifest.pages {
-            let is_listed = names.remove(&entry.name(ObjectKind::Page));
-            match self.folder.page(entry).await {
-                Err(error @ RemoteError::Store(_)) => return Err(error),
-                // The folder may have the page only in its memory.
-                Ok(page) if is_listed => claim(&mut names, &page.chunks),
-                _ => sweep.lost_pages.push(*entry),
-            }
-        }
-        claim(&mut names, &self.manifest.chunks);
-        // The chunks of a lost page look like orphans.
-        if sweep.lost_pages.is_empty() {
-            sweep.deleted_count = self.delete_orphans(names).await?;
-        }
-        Ok(sweep)
-    }
-
-    /// `names` are those that the manifest does not have.
-    async fn delete_orphans(&mut self, mut names: BTreeSet<String>) -> Result<usize, RemoteError> {
-        let version = self.manifest.version;
-        names.retain(|name| version_in_name(name).is_some_and(|it| it <= version));
-        // A change that has failed half-way may have left keys here that are still named.
-        self.garbage = names.iter().map(|name| self.folder.key(name)).collect();
-        // Until the version has moved on, a swap may yet add an object that has it.
-        if names.iter().any(|name| version_in_name(name) == Some(version)) {
-            return self.swap().await;
-        }
-        self.delete_garbage().await
     }
 }

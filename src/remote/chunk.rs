@@ -41,6 +41,9 @@ pub struct ChunkDownload {
     pub(crate) key: String,
     pub(crate) body: Body,
     pub(crate) remaining_bytes: usize,
+    /// See [`crate::Entry::surplus_bytes`].
+    pub(crate) surplus_bytes: usize,
+    pub(crate) end_offset: Offset,
     pub(crate) late_aborts: Vec<Transaction>,
     pub(crate) crc: u32,
     pub(crate) footer: Vec<u8>,
@@ -68,10 +71,17 @@ impl ChunkDownload {
     }
 
     /// Returns the aborted transactions that overlap the chunk.
-    pub async fn finish(self) -> Result<Vec<Transaction>, RemoteError> {
+    pub async fn finish(mut self) -> Result<Vec<Transaction>, RemoteError> {
+        let early_bytes = self.surplus_bytes.min(self.footer.len());
+        self.crc = crc32c::crc32c_append(self.crc, self.footer.drain(..early_bytes).as_slice());
+        self.remaining_bytes = self.surplus_bytes - early_bytes;
+        while self.remaining_bytes > 0 {
+            self.read_into(&mut Vec::new(), 1).await?;
+        }
         let footer: Footer = read_message(&self.key, self.body, self.footer, self.crc).await?;
         // A late abort replaces one whose marker an election has cut.
         let mut txns = [self.late_aborts, footer.aborted_txns].concat();
+        txns.retain(|it| it.first_offset < self.end_offset);
         txns.sort_by_key(Transaction::key);
         txns.dedup_by_key(|it| it.key());
         Ok(txns)

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use crate::chunk::{Chunk, ChunkDownload};
-use crate::manifest::{
-    Entry, Manifest, ObjectKind, Page, shows_a_swap, start_of_run, version_in_name,
-};
+use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run, version_in_name};
 use crate::object::{RemoteError, crc_of_key, get_message};
+use crate::past::Past;
 use crate::store::{Precondition, Store};
+use crate::sweep::version_of;
 use ottla_base::common::{Offset, lock};
 
 pub(crate) const MANIFEST_NAME: &str = "manifest";
@@ -78,7 +78,9 @@ impl PartitionFolder {
     /// Whether any chunk or page is left that a sweep after an empty `manifest` would delete.
     pub async fn has_orphans(&self, manifest: &Manifest) -> Result<bool, RemoteError> {
         let names = self.store.list(&self.path).await?;
-        Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| it <= manifest.version))
+        let versions =
+            manifest.past.kept_version.max(manifest.past.lost_version)..=manifest.version;
+        Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| versions.contains(&it)))
     }
 
     /// Whether any object was written after a swap that came later than `manifest`.
@@ -87,17 +89,19 @@ impl PartitionFolder {
         Ok(names.iter().any(|name| version_in_name(name) > Some(manifest.version)))
     }
 
-    /// Like [`Self::manifest_to_swap`], but fails if other objects show that there has been one. An empty
-    /// one in its place would make them orphans.
-    pub async fn manifest_unless_lost(&self) -> Result<(Manifest, Precondition), RemoteError> {
-        let (manifest, precondition) = self.manifest_to_swap().await?;
-        if manifest.version > 0 || !shows_a_swap(&self.store.list(&self.path).await?) {
-            return Ok((manifest, precondition));
-        }
-        // A leader may have written both just now.
-        let problem = "is lost; put it back, or move its folder away to give the partition up";
-        let found = Some(self.manifest_to_swap().await?).filter(|(it, _)| it.version > 0);
-        found.ok_or_else(|| RemoteError::unreadable(&self.key(MANIFEST_NAME), problem))
+    /// Like [`Self::manifest_to_swap`], but an empty manifest stands in for a lost one. That does not take
+    /// the objects which are left for orphans.
+    pub async fn manifest_to_take_over(&self) -> Result<(Manifest, Precondition), RemoteError> {
+        let precondition = match self.manifest_to_swap().await {
+            Ok((manifest, precondition)) if manifest.version == 0 => precondition,
+            Err(error) if error.is_loss() => Precondition::None,
+            result => return result,
+        };
+        let names = self.store.list(&self.path).await?;
+        let last = names.iter().filter_map(|name| version_of(name)).max().filter(|it| *it > 0);
+        let version = last.map_or(0, |it| it.saturating_add(1));
+        let past = Past { lost_version: version, ..Past::default() };
+        Ok((Manifest { version, past, ..Manifest::default() }, precondition))
     }
 
     /// The chunk of `offset` and the size of all later ones, without a request. A page that is not at
@@ -147,6 +151,12 @@ impl PartitionFolder {
         Ok(expiry.consume(&manifest.chunks).map_or(manifest.end_offset, |it| it.base_offset))
     }
 
+    /// Reads the chunk of an `offset` that the manifest has.
+    pub async fn read_at(&self, manifest: &Manifest, offset: Offset) -> Result<Chunk, RemoteError> {
+        let chunk = self.find_chunk(manifest, offset, i64::MIN).await?;
+        self.read(manifest, &chunk.expect("a consistent manifest has no hole")).await
+    }
+
     /// Downloads a chunk into memory, and checks it.
     pub async fn read(&self, manifest: &Manifest, chunk: &Entry) -> Result<Chunk, RemoteError> {
         let mut download = self.download(manifest, chunk).await?;
@@ -179,6 +189,8 @@ impl PartitionFolder {
             key,
             body: object.body,
             remaining_bytes: chunk.size_bytes as usize,
+            surplus_bytes: chunk.surplus_bytes as usize,
+            end_offset: chunk.end_offset,
             late_aborts,
             footer: Vec::new(),
         })

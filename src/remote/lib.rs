@@ -6,13 +6,17 @@
 //! - `snapshot.rs`: the metadata that a restore needs.
 //! - `manifest.rs`, `chunk.rs`: the objects of a partition. `folder.rs` reads them, and `change.rs`
 //!   changes them.
+//! - `past.rs`: the earlier states that are kept. `moment.rs` reads them, and `sweep.rs` deletes what
+//!   no state needs.
+//! - `survey.rs`: checking and copying a partition.
 //!
 //! # Invariants
 //!
 //! - Only `cluster` and manifests change, and only by a swap, which is a conditional put.
 //! - A writer that finds a higher [`Stamp`] in a manifest stops.
 //! - An object's name has the version of the manifest that its writer read, and only the swap from
-//!   that version may add it. So it is garbage exactly if a higher version does not name it.
+//!   that version may add it. So it is garbage exactly if neither a higher version nor a kept
+//!   state names it.
 //! - A failed swap may have landed, or may land later.
 //!
 //! # Out of scope
@@ -25,20 +29,29 @@ mod folder;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod manifest;
+mod moment;
 mod object;
 mod owner;
+mod past;
+#[cfg(test)]
+mod past_tests;
 mod snapshot;
 mod store;
+mod survey;
+mod sweep;
 #[cfg(test)]
 mod tests;
 
-pub use change::{ManifestChange, Sweep};
+pub use change::ManifestChange;
 pub use chunk::Chunk;
 pub use folder::{Expiry, PartitionFolder};
 pub use manifest::{Cleanup, Compaction, Entry, Manifest, Stamp, Transaction};
 pub use object::{BucketFormat, RemoteError};
 pub use owner::{Bucket, Owner};
-pub use snapshot::{SnapshotDraft, SnapshotFolder};
+pub use past::{Past, Points, swap_time};
+pub use snapshot::{SnapshotDraft, SnapshotFolder, is_about_access};
 pub use store::{Precondition, Store, StoreError, open_store, retry};
 #[cfg(any(test, feature = "testing"))]
 pub use store::{SimStore, StoreFaults};
+pub use survey::{Scrutiny, SurveyParams};
+pub use sweep::{Keeping, Sweep};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::past::{Mark, Past, Points};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_config::TopicConfig;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, parse_txn_marker};
@@ -57,6 +58,17 @@ pub struct Manifest {
     /// Where the last leader has left the partition, while only restores have written since.
     #[prost(int64, optional, tag = "13")]
     pub inherited_end: Option<Offset>,
+    /// See [`crate::swap_time`].
+    #[prost(int64, tag = "14")]
+    pub written_ms: i64,
+    #[prost(message, required, tag = "15")]
+    pub past: Past,
+    /// A cluster has regained the bucket with older disks, and no leader has compared those yet.
+    #[prost(bool, tag = "16")]
+    pub is_regained: bool,
+    /// The bucket has all that its leader could upload at this time. It is 0 if that is unknown.
+    #[prost(int64, tag = "17")]
+    pub caught_up_ms: i64,
 }
 
 /// The policy that was in force for the log. A negative limit is none.
@@ -106,7 +118,7 @@ pub(crate) struct EpochStart {
     #[prost(int32, tag = "1")]
     epoch: i32,
     #[prost(int64, tag = "2")]
-    offset: Offset,
+    pub offset: Offset,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -180,6 +192,9 @@ pub struct Entry {
     /// Retention counts from here: the largest timestamp, or without any the time of the upload.
     #[prost(int64, tag = "7")]
     pub(crate) newest_ms: i64,
+    /// The object has later batches of this size, which an earlier state leaves out.
+    #[prost(uint64, tag = "8")]
+    pub surplus_bytes: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -279,6 +294,23 @@ impl Manifest {
     /// The latest time from which the retention of any chunk counts.
     pub fn newest_ms(&self) -> i64 {
         self.entries().map(|it| it.newest_ms).fold(0, i64::max)
+    }
+
+    /// Whether to upload a cleaned log anew, although the `points` then keep its old chunks. Waiting until
+    /// it has doubled keeps those below twice the new bytes.
+    pub fn is_worth_rewriting(&self, points: Points, now_ms: i64) -> bool {
+        self.size_bytes() / 2 >= self.past.rewrite_bytes
+            || now_ms.saturating_sub(self.past.rewrite_ms) >= points.patience_ms()
+    }
+
+    pub(crate) fn mark(&self, until_ms: i64) -> Mark {
+        Mark {
+            until_ms,
+            end_offset: self.end_offset,
+            size_bytes: self.size_bytes(),
+            max_timestamp: self.max_timestamp().unwrap_or(-1),
+            open_txns: self.open_txns.clone(),
+        }
     }
 
     /// Each leader epoch with its first offset.

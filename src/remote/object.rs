@@ -7,6 +7,7 @@ use futures_util::stream::BoxStream;
 use prost::Message;
 
 use crate::store::{Precondition, Store, StoreError};
+use ottla_config::Moment;
 
 /// The manifest of a partition of 500 TB is still smaller.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -17,13 +18,18 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 pub enum BucketFormat {
     /// Uploads end at the last stable offset.
     StableRecords = 1,
-    /// Uploads reach the high watermark, and include the state of transactions.
+    /// Uploads reach the high watermark, and include the state of transactions. There may be points.
     CommittedRecords = 2,
 }
 
 impl BucketFormat {
     pub fn of_level(level: i16) -> Self {
         Self::try_from(i32::from(level)).unwrap_or_default()
+    }
+
+    /// An earlier release would delete what the points need.
+    pub fn has_points(self) -> bool {
+        self >= Self::CommittedRecords
     }
 }
 
@@ -41,9 +47,24 @@ pub enum RemoteError {
     Fenced,
     #[error("the bucket lacks the object `cluster`; check ottla.remote.url and any endpoint")]
     NoOwner,
+    #[error(
+        "the bucket has no restore point for {0}; `ottla tools bucket list` shows those that it has"
+    )]
+    NoMoment(Moment),
+    #[error("the folder `{0}` in the bucket has lost its state of {1}, or that was purged")]
+    NoState(String, Moment),
 }
 
 impl RemoteError {
+    /// Whether the store answers, but without the object as it was written.
+    pub fn is_loss(&self) -> bool {
+        matches!(self, Self::Missing(_) | Self::Unreadable { .. } | Self::NoState(..))
+    }
+
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Store(StoreError::Unavailable(_)))
+    }
+
     pub(crate) fn unreadable(key: &str, problem: &'static str) -> Self {
         Self::Unreadable { key: key.to_owned(), problem }
     }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
 
-use crate::folder::{MANIFEST_NAME, PartitionFolder};
-use crate::manifest::version_in_name;
+use crate::folder::PartitionFolder;
 use crate::object::{BucketFormat, RemoteError, crc_of_key, encode_in, get_message};
+use crate::past::Points;
 use crate::snapshot::Snapshot;
 use crate::store::{Precondition, ReadOnlyStore, Store, StoreError};
 use ottla_base::common::{Offset, TopicId};
@@ -39,6 +39,23 @@ pub struct Owner {
     pub is_restoring: bool,
     #[prost(enumeration = "BucketFormat", tag = "8")]
     pub format: i32,
+    #[prost(message, optional, tag = "9")]
+    pub points: Option<Points>,
+    /// The time of the swap.
+    #[prost(int64, tag = "10")]
+    pub written_ms: i64,
+    /// The snapshot has been the same since this time.
+    #[prost(int64, tag = "11")]
+    pub since_ms: i64,
+    /// The version that was last kept, as a point or a generation.
+    #[prost(uint64, tag = "12")]
+    pub kept_version: u64,
+    /// The version with which the last restore began. That may have brought deleted topics back.
+    #[prost(uint64, tag = "13")]
+    pub restored_version: u64,
+    /// The moment to which the restore goes back, while it `is_restoring`. It is empty for the newest.
+    #[prost(string, tag = "14")]
+    pub restored_moment: String,
 }
 
 impl Owner {
@@ -134,18 +151,5 @@ impl Bucket {
     pub async fn partitions(&self, id: TopicId) -> Result<Vec<i32>, StoreError> {
         let names = self.0.list(&topic_path(id)).await?;
         Ok(names.iter().filter_map(|it| it.strip_suffix('/')?.parse().ok()).collect())
-    }
-
-    /// Deletes the objects that Ottla has written for a topic, and returns how many there were.
-    pub async fn purge_topic(&self, id: TopicId) -> Result<usize, StoreError> {
-        let mut count = 0;
-        for index in self.partitions(id).await? {
-            let path = self.partition(id, index).path;
-            let mut names = self.0.list(&path).await?;
-            names.retain(|name| name == MANIFEST_NAME || version_in_name(name).is_some());
-            count += names.len();
-            self.0.delete(names.iter().map(|name| format!("{path}{name}")).collect()).await?;
-        }
-        Ok(count)
     }
 }

@@ -1,20 +1,26 @@
 //! The cluster's metadata in the bucket. Secrets have a folder of their own, so that a policy of the
 //! store can keep readers out of it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::manifest::{Entry, ObjectKind, shows_a_swap, version_in_name};
+use crate::manifest::{Entry, ObjectKind, shows_a_swap};
 use crate::object::{RemoteError, crc_of_key, encode, get_message};
 use crate::owner::{Bucket, Owner};
+use crate::past::{GenerationName, PastNames, PointName};
 use crate::store::{Precondition, SECRETS_FOLDER, StoreError};
+use crate::sweep::{Keeping, is_between_points, version_of};
 use ottla_base::env::Random;
+use ottla_config::{Moment, RestoredAccess};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_protocol::wire::EncodeError;
 
+pub(crate) const METADATA_FOLDER: &str = "metadata/";
+/// The type of the settings that have the highest schema ids.
+const BROKER_LOGGER: i8 = 8;
 const PART_BYTES: usize = if cfg!(any(test, feature = "testing")) { 4 << 10 } else { 4 << 20 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,9 +41,27 @@ impl SnapshotFolder {
 
     fn path(self) -> &'static str {
         match self {
-            Self::Metadata => "metadata/",
+            Self::Metadata => METADATA_FOLDER,
             Self::Secrets => SECRETS_FOLDER,
         }
+    }
+}
+
+pub fn is_about_access(record: &MetadataRecord) -> bool {
+    matches!(
+        record,
+        MetadataRecord::AccessControlEntry(_)
+            | MetadataRecord::UserScramCredential(_)
+            | MetadataRecord::DelegationToken(_)
+            | MetadataRecord::ClientQuota(_)
+    )
+}
+
+/// Clients may still have the later ids, so these never go back.
+fn is_about_ids(record: &MetadataRecord) -> bool {
+    match record {
+        MetadataRecord::Config(it) => it.resource_type == BROKER_LOGGER,
+        record => matches!(record, MetadataRecord::ProducerIds(_)),
     }
 }
 
@@ -134,29 +158,95 @@ impl Bucket {
         Ok(records)
     }
 
+    /// The records in `folder` that a restore to `moment` gets.
+    pub async fn read_snapshot_at(
+        &self,
+        owner: &Owner,
+        folder: SnapshotFolder,
+        moment: Option<Moment>,
+        access: RestoredAccess,
+    ) -> Result<Vec<MetadataRecord>, RemoteError> {
+        let Some(moment) = moment else { return self.read_snapshot(&owner.snapshot, folder).await };
+        let earlier = self.owner_at(owner, moment).await?;
+        let mut records = self.read_snapshot(&earlier.snapshot, folder).await?;
+        let newest = match (self.read_snapshot(&owner.snapshot, folder).await, access) {
+            // This is a way around lost metadata.
+            (Err(error), RestoredAccess::Point) if error.is_loss() => return Ok(records),
+            (result, _) => result?,
+        };
+        let is_newest = |it: &MetadataRecord| {
+            is_about_ids(it) || (access == RestoredAccess::Newest && is_about_access(it))
+        };
+        records.retain(|it| !is_newest(it));
+        records.extend(newest.into_iter().filter(is_newest));
+        Ok(records)
+    }
+
+    /// Keeps `owner` as a point, before a swap at `until_ms` replaces its snapshot.
+    pub async fn keep_point(&self, owner: &Owner, until_ms: i64) -> Result<(), StoreError> {
+        let name = PointName { version: owner.version, since_ms: owner.since_ms, until_ms };
+        self.keep(owner, &name.text()).await
+    }
+
+    /// Keeps `owner` until an operator purges its generation.
+    pub async fn keep_generation(&self, owner: &Owner) -> Result<(), StoreError> {
+        let name = GenerationName { version: owner.version, generation: owner.generation };
+        self.keep(owner, &name.text()).await
+    }
+
+    async fn keep(&self, owner: &Owner, name: &str) -> Result<(), StoreError> {
+        let key = format!("{METADATA_FOLDER}{name}");
+        self.0.put(&key, vec![encode(owner, crc_of_key(&key))], Precondition::None).await.map(drop)
+    }
+
     /// Whether all parts of `snapshot` are still there.
     pub async fn has_snapshot(&self, snapshot: &Snapshot) -> Result<bool, StoreError> {
         let keys = self.list_parts().await?;
-        Ok(snapshot.keys.iter().all(|key| keys.contains_key(key)))
+        Ok(snapshot.keys.iter().all(|key| keys.contains(key)))
     }
 
-    /// Each key with the version in its name.
-    async fn list_parts(&self) -> Result<BTreeMap<String, u64>, StoreError> {
-        let mut parts = BTreeMap::new();
+    /// The keys of the parts, and of the points and generations.
+    async fn list_parts(&self) -> Result<BTreeSet<String>, StoreError> {
+        let mut keys = BTreeSet::new();
         for path in [SnapshotFolder::Metadata, SnapshotFolder::Secrets].map(SnapshotFolder::path) {
-            let names = self.0.list(path).await?;
-            parts.extend(
-                names.iter().filter_map(|it| Some((format!("{path}{it}"), version_in_name(it)?))),
-            );
+            keys.extend(self.0.list(path).await?.iter().map(|name| format!("{path}{name}")));
         }
-        Ok(parts)
+        Ok(keys)
     }
 
-    /// Deletes the parts that `owner`, which has landed, has left behind.
-    pub async fn sweep_snapshots(&self, owner: &Owner) -> Result<(), StoreError> {
-        let mut parts = self.list_parts().await?;
-        parts.retain(|key, version| *version < owner.version && !owner.snapshot.keys.contains(key));
-        let garbage = Vec::from_iter(parts.into_keys());
-        if garbage.is_empty() { Ok(()) } else { self.0.delete(garbage).await }
+    /// Deletes what `owner`, which has landed, has left behind and is not `keeping`.
+    pub async fn sweep_snapshots(
+        &self,
+        owner: &Owner,
+        keeping: Keeping,
+    ) -> Result<(), RemoteError> {
+        let name_of = |key: &String| key.rsplit('/').next().unwrap_or_default().to_owned();
+        let mut garbage = self.list_parts().await?;
+        let past = PastNames::among(&Vec::from_iter(garbage.iter().map(name_of)));
+        garbage.retain(|key| {
+            version_of(&name_of(key)).is_some_and(|it| it < owner.version)
+                && !owner.snapshot.keys.contains(key)
+        });
+        let oldest = past.oldest_point(keeping.points(), owner.since_ms);
+        if let Some(PointName { version, .. }) = oldest {
+            garbage.retain(|key| !is_between_points(&name_of(key), version, owner.kept_version));
+        }
+        let generations =
+            past.generations.values().filter(|it| keeping.has_generation(it.generation));
+        let kept = generations.map(|it| (it.text(), it.version));
+        for (name, version) in Vec::from_iter(kept.chain(oldest.map(|it| (it.text(), it.version))))
+        {
+            garbage.remove(&format!("{METADATA_FOLDER}{name}"));
+            match self.kept_owner(&name).await {
+                Err(error) if error.is_loss() => {
+                    garbage.retain(|key| version_of(&name_of(key)) >= Some(version))
+                }
+                kept => kept?.snapshot.keys.iter().for_each(|key| _ = garbage.remove(key)),
+            }
+        }
+        if !garbage.is_empty() {
+            self.0.delete(Vec::from_iter(garbage)).await?;
+        }
+        Ok(())
     }
 }

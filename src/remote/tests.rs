@@ -12,18 +12,18 @@ use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord, UserScramCredentialRecord};
 
-const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(1));
+pub(crate) const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(1));
 const CONFLICT: RemoteError = RemoteError::Store(StoreError::Conflict);
 
-struct TestBucket {
-    env: Env,
-    store: SimStore,
-    bucket: Bucket,
-    folder: PartitionFolder,
+pub(crate) struct TestBucket {
+    pub env: Env,
+    pub store: SimStore,
+    pub bucket: Bucket,
+    pub folder: PartitionFolder,
 }
 
 /// One record of an open transaction, whose timestamp is its offset.
-fn chunk(offset: Offset) -> Chunk {
+pub(crate) fn chunk(offset: Offset) -> Chunk {
     let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
     let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
     let mut builder = BatchBuilder::new(offset).producer(producer);
@@ -33,7 +33,7 @@ fn chunk(offset: Offset) -> Chunk {
 
 impl TestBucket {
     /// Four chunks make a page.
-    async fn with_chunks(count: Offset) -> Self {
+    pub async fn with_chunks(count: Offset) -> Self {
         let (clock, random) = (Clock::simulated(0), Random::seeded(1));
         let (store, files) =
             (SimStore::new(clock.clone(), random.clone()), Files::Sim(Default::default()));
@@ -46,22 +46,22 @@ impl TestBucket {
         it
     }
 
-    async fn begin(&self, leader_epoch: i32) -> Result<ManifestChange<'_>, RemoteError> {
+    pub async fn begin(&self, leader_epoch: i32) -> Result<ManifestChange<'_>, RemoteError> {
         ManifestChange::begin(&self.folder, &self.env, Stamp { generation: 1, leader_epoch }).await
     }
 
-    async fn upload(&self, chunk: Chunk) -> ManifestChange<'_> {
+    pub async fn upload(&self, chunk: Chunk) -> ManifestChange<'_> {
         let mut change = self.begin(0).await.unwrap();
         change.add_chunk(chunk, Offset::MAX).await.unwrap();
         change
     }
 
-    async fn sweep(&self) -> usize {
+    pub async fn sweep(&self) -> usize {
         self.begin(1).await.unwrap().sweep().await.unwrap().deleted_count
     }
 
     /// Reads without a cached page.
-    async fn read(&self, offset: Offset) -> Result<(Bytes, Vec<Transaction>), RemoteError> {
+    pub async fn read(&self, offset: Offset) -> Result<(Bytes, Vec<Transaction>), RemoteError> {
         let folder = self.bucket.partition(TOPIC, 0);
         let manifest = folder.manifest().await?;
         let entry = folder.find_chunk(&manifest, offset, i64::MIN).await?.unwrap();
@@ -73,11 +73,11 @@ impl TestBucket {
         self.read(offset).await.unwrap().1.iter().map(|it| it.marker_offset).collect()
     }
 
-    fn keys(&self, suffix: &str) -> Vec<String> {
+    pub fn keys(&self, suffix: &str) -> Vec<String> {
         self.store.objects().into_keys().filter(|key| key.ends_with(suffix)).collect()
     }
 
-    fn put(&self, key: &str, content: impl Into<Bytes>) {
+    pub fn put(&self, key: &str, content: impl Into<Bytes>) {
         self.store.with_objects(|all| all.insert(key.to_owned(), content.into()));
     }
 }
@@ -120,7 +120,7 @@ async fn neither_a_stale_sweep_nor_a_purge_deletes_what_it_does_not_know() {
     let foreign = it.folder.key(&(Entry::default().name(ObjectKind::Chunk) + ".bak"));
     it.put(&foreign, "copy");
     assert_eq!((it.sweep().await, it.keys(".chunk").len()), (0, 7));
-    it.bucket.purge_topic(TOPIC).await.unwrap();
+    it.bucket.purge_topic(TOPIC, Keeping::Nothing).await.unwrap();
     assert_eq!(it.keys(""), [foreign]);
 }
 
@@ -187,7 +187,7 @@ async fn a_late_abort_reaches_all_its_chunks_and_replaces_a_marker_that_was_cut(
     assert!(it.markers_in_chunk(7).await.is_empty());
 }
 
-fn marker(offset: Offset, commit: bool) -> Chunk {
+pub(crate) fn marker(offset: Offset, commit: bool) -> Chunk {
     let end = TxnEnd {
         producer_id: ProducerId(7),
         producer_epoch: ProducerEpoch(0),
@@ -230,7 +230,7 @@ async fn a_repeated_restore_knows_the_end_that_it_has_found_and_what_it_has_abor
         }
         let stamp = Stamp { generation, leader_epoch: 0 };
         let mut change = ManifestChange::begin(&it.folder, &it.env, stamp).await.unwrap();
-        change.note_takeover();
+        change.note_takeover(false);
         change.abort_open_txns(|_| true).await.unwrap();
         change.swap().await.unwrap();
         let manifest = change.manifest();
@@ -261,7 +261,7 @@ async fn a_snapshot_keeps_its_secrets_apart_and_a_sweep_takes_only_earlier_ones(
     };
     let (earlier, snapshot, next) = (put(0).await, put(1).await, put(2).await);
     let owner = Owner { version: 2, snapshot, ..Owner::default() };
-    bucket.sweep_snapshots(&owner).await.unwrap();
+    bucket.sweep_snapshots(&owner, Keeping::All(None)).await.unwrap();
     for (folder, records) in [(SnapshotFolder::Metadata, topics), (SnapshotFolder::Secrets, users)]
     {
         assert!(bucket.read_snapshot(&earlier, folder).await.is_err());
@@ -279,7 +279,7 @@ async fn a_lost_manifest_or_owner_is_told_from_an_interrupted_first_swap() {
         bucket.0.put(&key, Vec::new(), Precondition::None).await.unwrap();
         let draft = SnapshotDraft::new([TopicRecord::default().into()].into_iter()).unwrap();
         bucket.put_snapshot(draft, version, &env.random).await.unwrap();
-        assert_eq!(folder.manifest_unless_lost().await.is_ok(), version == 0);
+        assert_eq!(folder.manifest_at(None).await.is_ok(), version == 0);
         assert_eq!(bucket.check_unused().await.is_ok(), version == 0);
     }
 }

@@ -396,6 +396,8 @@ scraped! {
     gauge RemoteWaitingPartitions: "ottla_remote_waiting_partitions";
     /// Partitions that this broker leads, and of which the bucket has lost objects that are not uploaded again.
     gauge RemoteDamagedPartitions: "ottla_remote_damaged_partitions";
+    /// Bytes that this broker's leaders have given up, and that the bucket keeps for its restore points.
+    gauge RemotePointBytes["topic"]: "ottla_remote_point_bytes";
     /// Failed attempts of this controller to back up the metadata in the bucket.
     counter RemoteMetadataErrors: "ottla_remote_metadata_errors_total";
 

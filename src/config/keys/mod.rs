@@ -4,7 +4,7 @@
 //!   remaining broker keys, grouped by why they have none. `group_settings` resolves a group's values.
 //! - `subscription` declares the keys of a subscription to clients' metrics, and `dialect` those
 //!   in which Kafka 3 differs.
-//! - `tiering` has the rules of a topic's remote storage.
+//! - `tiering` has the rules of a topic's remote storage, and `moment` names a state of the bucket.
 //! - `table` has the macros, `key` and `duration` parse values, and `value` converts them to field
 //!   types.
 //! - `reference` generates the reference in `docs/reference/settings.md`.
@@ -16,6 +16,7 @@ pub(crate) mod group;
 pub(crate) mod group_settings;
 pub(crate) mod key;
 pub(crate) mod known;
+pub(crate) mod moment;
 #[cfg(test)]
 mod reference;
 pub(crate) mod share_settings;

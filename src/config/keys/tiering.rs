@@ -1,6 +1,7 @@
 //! A topic's limits for remote storage, and the rules between them. The messages are Kafka's.
 
 use super::broker::RemoteKeys;
+use super::moment::Moment;
 use super::topic::TopicConfig;
 use crate::error::ConfigError;
 
@@ -52,11 +53,30 @@ impl RemoteKeys {
         self.read_only || self.restore_generation.is_some()
     }
 
+    /// `ottla.remote.restore.point`
+    pub fn moment(&self) -> Option<Moment> {
+        self.restore_point.as_ref()?.parse().ok()
+    }
+
+    fn check_moment(&self) -> Result<(), ConfigError> {
+        const KEY: &str = "ottla.remote.restore.point";
+        let Some(text) = &self.restore_point else { return Ok(()) };
+        text.parse::<Moment>().map_err(|reason| ConfigError::invalid_value(KEY, text, reason))?;
+        match self.starts_from_bucket() {
+            true => Ok(()),
+            false => Err(ConfigError::rule(format!(
+                "`{KEY}` needs `--open` or `ottla.remote.restore.generation`"
+            ))),
+        }
+    }
+
     pub(crate) fn bucket_use(&self) -> Result<BucketUse, ConfigError> {
+        self.check_moment()?;
         let is_restore = self.restore_generation.is_some();
         let switches = [
             ("backup", self.backup),
             ("restore.generation", is_restore),
+            ("replace.generation", self.replace_generation.is_some()),
             ("read.only", self.read_only),
         ];
         if let Some((name, _)) = switches.iter().find(|(_, is_on)| *is_on && self.url.is_none()) {

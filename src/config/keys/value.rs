@@ -144,6 +144,11 @@ string_enums! {
         Static = "static",
         Platform = "platform",
     }
+    /// `ottla.remote.restore.access`: whose users, ACLs and quotas a restore to a point gets.
+    RestoredAccess {
+        Newest = "newest",
+        Point = "point",
+    }
     /// `ottla.remote.s3.checksum`: the checksum that a put carries.
     S3Checksum {
         None = "none",

@@ -1,27 +1,32 @@
 //! What a node does with the bucket as a whole (D48, D49). The partitions' objects belong to `replica`.
 //!
 //! - `owner.rs`: the active controller keeps the bucket, and uploads the metadata of `snapshot.rs`.
+//!   `purge.rs` removes the deleted topics.
 //! - `restore.rs`: it takes over another cluster's bucket, and writes what `plan.rs` makes of it.
-//!   `rewind.rs` takes the coordinators back. `--open` does the same without changing the bucket.
+//!   `takeover.rs` does that for one partition, and `rewind.rs` takes the coordinators back. `--open`
+//!   does the same without changing the bucket.
 //! - `startup.rs`: a broker waits for all that before it opens its logs.
 
 mod owner;
 mod plan;
+mod purge;
 mod restore;
 mod rewind;
 mod snapshot;
 mod startup;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
 use ottla_base::machine::SubmitError;
+use ottla_config::Moment;
 use ottla_controller::ControllerError;
 use ottla_remote::{RemoteError, StoreError};
 
 pub use owner::BucketOwner;
-pub use startup::{restored_cluster_id, wait_for_bucket};
+pub use startup::{restored_cluster_id, wait_for_bucket, wait_for_restore};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -36,6 +41,31 @@ enum BucketError {
          gone for good, ottla.remote.restore.generation={generation} restores it here"
     )]
     Taken { cluster_id: String, generation: i64 },
+    #[error(
+        "the bucket lacks the object `cluster`; check ottla.remote.url and any endpoint. If the bucket \
+         is gone for good, start all nodes with ottla.remote.replace.generation={0} to go on with an \
+         empty one, which gives up all evicted records and restore points"
+    )]
+    Lost(i64),
+    #[error(
+        "{count} partition(s) have lost objects, first {first}. Put those back, or choose another \
+         restore point. To go on without their records, add ottla.remote.skip.lost.records=true: \
+         transactions may then be incomplete, deleted keys may return, and a partition without its \
+         manifest is empty. `ottla tools bucket verify` lists all that is lost"
+    )]
+    LostRecords { count: usize, first: String },
+    #[error("{0} has not come yet; check the zone in ottla.remote.restore.point")]
+    FutureMoment(Moment),
+    #[error(
+        "a restore to a time needs empty directories, because these have later records; move them \
+         away, or leave ottla.remote.restore.point out"
+    )]
+    MomentWithDisks,
+    #[error(
+        "a restore with another ottla.remote.restore.point (`{moment}`) has been interrupted; repeat \
+         that, or restore from generation {generation} on empty directories"
+    )]
+    OtherMoment { moment: String, generation: i64 },
     #[error(transparent)]
     Controller(#[from] ControllerError),
     #[error(transparent)]

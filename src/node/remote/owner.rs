@@ -3,40 +3,46 @@
 //! The active controller commits a random token to the metadata log, and then swaps it into the object
 //! `cluster`. Of two clusters with the same disks only one can do that, and the other stops writing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::purge::TopicPurge;
 use super::restore::Restore;
 use super::snapshot::snapshot_records;
 use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use crate::NodeContext;
-use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
 use ottla_base::machine::Journal;
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::ControllerApis;
-use ottla_controller::{ReadImageParams, RenewRemoteTokenParams};
+use ottla_controller::{ReadImageParams, RenewRemoteTokenParams, RestoreMetadataParams};
 use ottla_metadata::{Image, REMOTE_FEATURE};
+use ottla_protocol::records::metadata::RemoteStateRecord;
 use ottla_remote::{
-    Bucket, BucketFormat, Owner, Precondition, RemoteError, SnapshotDraft, StoreError, retry,
+    Bucket, BucketFormat, Keeping, Owner, Points, Precondition, RemoteError, SnapshotDraft,
+    StoreError, retry, swap_time,
 };
 
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const SNAPSHOT_CHECK_INTERVALS: u64 = 10;
 const STOP_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
-/// A deleted topic's folder must stay empty for this long, since an upload may be under way.
-const PURGE_PATIENCE: Duration = Duration::from_secs(600);
+const POINTS_RETENTION_MS: i64 = 3 * 24 * 3600 * 1000;
+
+/// What a swap has put into the bucket.
+pub(super) struct Claim {
+    pub image: Arc<Image>,
+    pub owner: Owner,
+    time: Instant,
+}
 
 /// A controller's work on the bucket.
 pub struct BucketOwner {
     apis: Arc<ControllerApis>,
     bucket: Bucket,
-    /// The image whose token this controller has last put into the bucket.
-    owning_image: tokio::sync::watch::Sender<Option<Arc<Image>>>,
-    /// The deleted topics that the metadata may forget.
-    purged: Mutex<BTreeSet<TopicId>>,
+    /// The last token that this controller has put into the bucket.
+    claim: tokio::sync::watch::Sender<Option<Arc<Claim>>>,
+    purge: TopicPurge,
     warnings: RateLimit,
     started: Instant,
     /// Whether this controller has replaced the snapshot and deleted all earlier ones. It does so once in
@@ -50,13 +56,12 @@ impl BucketOwner {
     /// Returns `None` unless the node may write to a bucket.
     pub fn new(context: &NodeContext, apis: &Arc<ControllerApis>) -> Option<Arc<Self>> {
         let bucket = context.bucket.clone().filter(|_| !context.config.remote.read_only)?;
-        let (owning_image, purged) = Default::default();
         let owner = Self {
             started: apis.env.clock.now(),
             apis: apis.clone(),
+            purge: TopicPurge::new(apis, &bucket),
             bucket,
-            owning_image,
-            purged,
+            claim: Default::default(),
             is_snapshot_settled: AtomicBool::new(false),
             restore_failure: context.restore_failure.clone(),
             snapshot_errors: Arc::default(),
@@ -75,8 +80,8 @@ impl BucketOwner {
             // A long purge must not keep a broker waiting for its token.
             tokio::select! {
                 biased;
-                _ = leadership.changed() => lock(&self.purged).clear(),
-                () = self.keep_purging() => {}
+                _ = leadership.changed() => drop(self.purge.take_purged_topics()),
+                () = self.purge.run(self.claim.subscribe()) => {}
                 () = self.keep_renewing() => {}
             }
         }
@@ -98,7 +103,7 @@ impl BucketOwner {
     }
 
     async fn replace_snapshot(&self) -> Result<(), BucketError> {
-        let (image, owned) = (self.image(), self.owning_image.borrow().clone());
+        let (image, owned) = (self.image(), self.claimed_image());
         let Some(owned) = owned.filter(|it| it.end_offset < image.end_offset) else {
             return Ok(());
         };
@@ -111,6 +116,10 @@ impl BucketOwner {
 
     fn image(&self) -> Arc<Image> {
         self.apis.committed_metadata.image()
+    }
+
+    fn claimed_image(&self) -> Option<Arc<Image>> {
+        self.claim.borrow().as_ref().map(|it| it.image.clone())
     }
 
     async fn keep_renewing(&self) {
@@ -186,22 +195,48 @@ impl BucketOwner {
             Some(it) if it.has_token(remote.pending_token) => {}
             // The last swap may still land, so no other token may take its place.
             None if remote.confirmed_token.is_nil() => {
-                return self.swap(image, owner, precondition).await;
+                return Ok(self.swap(image, owner, precondition).await?.image);
             }
             Some(it) if it.has_token(remote.confirmed_token) => {
-                return self.swap(image, owner, precondition).await;
+                return Ok(self.swap(image, owner, precondition).await?.image);
             }
-            None => return Err(RemoteError::NoOwner.into()),
+            None => return self.replace_bucket(image, precondition).await,
             Some(it) => return Err(BucketError::taken(it.clone())),
         }
         let (landed_token, new_token) = (remote.pending_token, self.apis.env.random.uuid());
-        let purged_topics = Vec::from_iter(std::mem::take(&mut *lock(&self.purged)));
+        let purged_topics = self.purge.take_purged_topics();
         let params = RenewRemoteTokenParams { landed_token, new_token, purged_topics };
         self.apis.handle.submit(params).await??;
         let image = Some(self.image()).filter(|it| it.remote().pending_token == new_token);
-        let image = self.swap(image.ok_or(StoreError::Conflict)?, owner, precondition).await?;
-        self.owning_image.send_replace(Some(image.clone()));
+        let claim = self.swap(image.ok_or(StoreError::Conflict)?, owner, precondition).await?;
+        let image = claim.image.clone();
+        self.claim.send_replace(Some(Arc::new(claim)));
         Ok(image)
+    }
+
+    /// Takes an empty bucket as at the cluster's first start, if the operator has given the old one up.
+    async fn replace_bucket(
+        &self,
+        image: Arc<Image>,
+        precondition: Precondition,
+    ) -> Result<Arc<Image>, BucketError> {
+        let (random, generation) = (&self.apis.env.random, image.remote().generation);
+        if self.apis.config.load().remote.replace_generation != Some(generation) {
+            return Err(BucketError::Lost(generation));
+        }
+        self.bucket.probe(random.uuid()).await?;
+        self.bucket.check_unused().await?;
+        let pending_token = random.uuid();
+        let record = RemoteStateRecord {
+            generation: generation + 1,
+            pending_token,
+            pending_offset: image.end_offset,
+            ..Default::default()
+        };
+        self.apis.handle.submit(RestoreMetadataParams { records: &[record.into()] }).await?;
+        tracing::warn!(generation = generation + 1, "an empty bucket replaces the lost one");
+        let image = Some(self.image()).filter(|it| it.remote().pending_token == pending_token);
+        Ok(self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await?.image)
     }
 
     async fn restore(
@@ -229,53 +264,64 @@ impl BucketOwner {
         result
     }
 
+    /// A node that merely lacks a setting must not end the points, so only an explicit one shortens them.
+    fn points(&self, image: &Image, previous: &Owner) -> Option<Points> {
+        let keys = &self.apis.config.load().remote;
+        let has_backup = keys.backup || image.node_with_backup().is_some();
+        let default_ms = if has_backup { POINTS_RETENTION_MS } else { 0 };
+        let previous_ms = previous.points.map_or(0, |it| it.retention_ms);
+        let retention_ms = keys.points_retention_ms.unwrap_or(default_ms.max(previous_ms));
+        let clock = &self.apis.env.clock;
+        let elapsed =
+            self.claim.borrow().as_ref().map_or(keys.upload_interval, |it| clock.now() - it.time);
+        Points::renewed(previous.points, retention_ms, clock.wall_ms(), elapsed.as_millis() as i64)
+    }
+
     async fn swap(
         &self,
         image: Arc<Image>,
         previous: Option<Owner>,
         precondition: Precondition,
-    ) -> Result<Arc<Image>, BucketError> {
+    ) -> Result<Claim, BucketError> {
         let (env, remote, source) = (&self.apis.env, image.remote(), image.clone());
         let previous = previous.unwrap_or_default();
         let format =
             previous.format().max(BucketFormat::of_level(image.feature_level(REMOTE_FEATURE)));
-        let Owner { version, mut snapshot, .. } = previous;
         let draft = env.tasks.spawn_blocking(move || SnapshotDraft::new(snapshot_records(&source)));
         let draft = draft.await.map_err(|error| BucketError::Encoding(error.to_string()))?;
         let draft = draft.map_err(|error| BucketError::Encoding(error.to_string()))?;
-        let mut failure = None;
-        if version % SNAPSHOT_CHECK_INTERVALS == 0
-            && self.bucket.has_snapshot(&snapshot).await == Ok(false)
-        {
+        let is_checked = previous.version.is_multiple_of(SNAPSHOT_CHECK_INTERVALS);
+        if is_checked && self.bucket.has_snapshot(&previous.snapshot).await == Ok(false) {
             tracing::warn!("the bucket has lost a part of the metadata, which is uploaded again");
             self.is_snapshot_settled.store(false, Ordering::Relaxed);
         }
         let is_current =
-            draft.equals(&snapshot) && self.is_snapshot_settled.load(Ordering::Relaxed);
-        if !is_current {
-            self.is_snapshot_settled.store(false, Ordering::Relaxed);
-            // Without a new token, brokers would neither upload nor free a full bucket.
-            match self.bucket.put_snapshot(draft, version, &env.random).await {
-                Ok(new) => snapshot = new,
-                Err(error) => {
-                    self.snapshot_errors.fetch_add(1, Ordering::Relaxed);
-                    failure = Some(error);
-                }
-            }
-        }
-        let owner = Owner {
+            draft.equals(&previous.snapshot) && self.is_snapshot_settled.load(Ordering::Relaxed);
+        let written_ms = swap_time(previous.written_ms, env.clock.wall_ms());
+        let mut owner = Owner {
             cluster_id: self.apis.cluster_id.to_string(),
             generation: remote.generation,
             token: remote.pending_token.into(),
             token_offset: remote.pending_offset,
-            version: version + 1,
-            snapshot,
+            version: previous.version + 1,
             is_restoring: false,
+            restored_moment: String::new(),
             format: format.into(),
+            points: self.points(&image, &previous).filter(|_| format.has_points()),
+            written_ms,
+            since_ms: previous.since_ms.min(written_ms),
+            ..previous.clone()
         };
-        self.bucket.swap_owner(&owner, precondition).await?;
+        let mut failure = None;
         if !is_current {
-            let sweep = self.bucket.sweep_snapshots(&owner).await;
+            self.is_snapshot_settled.store(false, Ordering::Relaxed);
+            // Without a new token, brokers would neither upload nor free a full bucket.
+            failure = self.put_snapshot(draft, &image, &previous, &mut owner).await.err();
+            self.snapshot_errors.fetch_add(u64::from(failure.is_some()), Ordering::Relaxed);
+        }
+        self.bucket.swap_owner(&owner, precondition).await?;
+        if !is_current || (is_checked && owner.kept_version > 0) {
+            let sweep = self.bucket.sweep_snapshots(&owner, Keeping::All(owner.points)).await;
             self.is_snapshot_settled.store(sweep.is_ok() && failure.is_none(), Ordering::Relaxed);
         }
         if let Some(error) =
@@ -283,65 +329,55 @@ impl BucketOwner {
         {
             tracing::error!(%error, "cannot back up the metadata, so a restore would get an older state");
         }
-        Ok(image)
+        Ok(Claim { image, owner, time: env.clock.now() })
     }
 
-    /// A topic is purged only after a token that follows its deletion has reached the bucket.
-    async fn keep_purging(&self) {
-        let mut images = self.owning_image.subscribe();
-        let (mut empty_since, mut has_surveyed) = (BTreeMap::new(), false);
-        while images.changed().await.is_ok() {
-            let image = images.borrow_and_update().clone().unwrap_or_default();
-            if !has_surveyed {
-                has_surveyed = self.report_unknown_folders().await.is_ok();
-            }
-            if let Err(error) = self.purge(&image, &mut empty_since).await {
-                tracing::warn!(%error, "deleted topics stay in the bucket for now");
-            }
+    /// Gives `owner` a new snapshot, and keeps the `previous` one if that is to be a point.
+    async fn put_snapshot(
+        &self,
+        draft: SnapshotDraft,
+        image: &Image,
+        previous: &Owner,
+        owner: &mut Owner,
+    ) -> Result<(), StoreError> {
+        let is_changed = !draft.equals(&previous.snapshot);
+        let is_kept = is_changed && self.is_point(image, previous, owner).await?;
+        if is_kept {
+            self.bucket.keep_point(previous, owner.written_ms).await?;
         }
-    }
-
-    async fn report_unknown_folders(&self) -> Result<(), StoreError> {
-        let mut folders = self.bucket.topics().await?;
-        let image = self.image();
-        let is_known =
-            |id| image.topics().by_id(id).is_some() || image.remote().deleted_topics.contains(&id);
-        folders.retain(|(_, id)| !id.is_some_and(is_known));
-        if let Some((first, _)) = folders.first() {
-            tracing::warn!(
-                count = folders.len(),
-                ?first,
-                "folders in the bucket's `topics/` belong to no known topic, and are left untouched"
-            );
+        let random = &self.apis.env.random;
+        owner.snapshot = self.bucket.put_snapshot(draft, previous.version, random).await?;
+        if is_changed {
+            owner.since_ms = owner.written_ms;
+        }
+        if is_kept {
+            owner.kept_version = previous.version;
         }
         Ok(())
     }
 
-    async fn purge(
+    /// Each upload interval has one point, and so has the last state of a topic with records in the bucket.
+    async fn is_point(
         &self,
         image: &Image,
-        empty_since: &mut BTreeMap<TopicId, Instant>,
-    ) -> Result<(), StoreError> {
-        let deleted = &image.remote().deleted_topics;
-        empty_since.retain(|id, _| deleted.contains(id));
-        if deleted.is_empty() {
-            return Ok(());
+        previous: &Owner,
+        owner: &Owner,
+    ) -> Result<bool, StoreError> {
+        if owner.points.is_none() || previous.points.is_none() {
+            return Ok(false);
         }
-        let present =
-            BTreeSet::from_iter(self.bucket.topics().await?.into_iter().filter_map(|it| it.1));
-        for id in deleted {
-            let now = self.apis.env.clock.now();
-            let is_deleted = self.image().remote().deleted_topics.contains(id);
-            if !is_deleted || lock(&self.purged).contains(id) {
-                continue;
-            }
-            if present.contains(id) && self.bucket.purge_topic(*id).await? > 0 {
-                empty_since.remove(id);
-            }
-            if *empty_since.entry(*id).or_insert(now) + PURGE_PATIENCE <= now {
-                lock(&self.purged).insert(*id);
+        let interval_ms = self.apis.config.load().remote.upload_interval.as_millis() as i64;
+        let is_same_interval = previous.since_ms / interval_ms == owner.written_ms / interval_ms;
+        let Some(claimed) = self.claimed_image().filter(|_| is_same_interval) else {
+            return Ok(true);
+        };
+        for id in &image.remote().deleted_topics {
+            if claimed.topics().by_id(*id).is_some()
+                && !self.bucket.partitions(*id).await?.is_empty()
+            {
+                return Ok(true);
             }
         }
-        Ok(())
+        Ok(false)
     }
 }

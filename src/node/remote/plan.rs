@@ -20,7 +20,7 @@ use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
     RestorePoint,
 };
-use ottla_remote::{Cleanup, Owner};
+use ottla_remote::{Cleanup, Owner, is_about_access};
 
 /// Records may name schemas that the bucket lacks, so their ids are not given out again.
 const SCHEMA_ID_GAP: i32 = 1_000;
@@ -81,6 +81,12 @@ impl RestorePlan<'_> {
                     // An older `false` would give up the evicted records.
                     let is_outranked = match &*it.name {
                         REMOTE_STORAGE_KEY => self.target.is_tiered(&it.resource_name),
+                        // A mistake in these may be why the disks were put back. `keep_cleanups` follows.
+                        "retention.ms" | "retention.bytes" | "cleanup.policy"
+                            if self.is_regained(&it.resource_name) =>
+                        {
+                            true
+                        }
                         key => own.is_some_and(|own| own.contains_key(key)),
                     };
                     names.contains(&it.resource_name) && !is_outranked
@@ -96,6 +102,13 @@ impl RestorePlan<'_> {
                 self.target.apply_record(&record);
             }
         }
+    }
+
+    /// Whether older disks may have records of the topic that are to stay.
+    fn is_regained(&self, topic: &str) -> bool {
+        self.kind == RestoreKind::Regain
+            && self.current.topic(topic).is_some()
+            && !self.config.remote.restore_discards_local_records
     }
 
     fn takes_topic(&self, name: &str, id: TopicId) -> bool {
@@ -284,14 +297,4 @@ impl RestorePlan<'_> {
             ..Default::default()
         }
     }
-}
-
-fn is_about_access(record: &MetadataRecord) -> bool {
-    matches!(
-        record,
-        MetadataRecord::AccessControlEntry(_)
-            | MetadataRecord::UserScramCredential(_)
-            | MetadataRecord::DelegationToken(_)
-            | MetadataRecord::ClientQuota(_)
-    )
 }

@@ -1,11 +1,12 @@
 //! Restoring a cluster from its bucket (D49). Each step can be repeated.
 //!
-//! 1. Read the snapshot, and refuse what cannot be restored.
+//! 1. Read the snapshot, look for lost objects, and refuse what cannot be restored.
 //! 2. Raise the generation in `cluster`, and stamp every manifest. The old cluster can add nothing then.
+//!    Each keeps its earlier generation, and goes back to the restore point if there is one (`takeover.rs`).
 //! 3. Abort the transactions that are open at the ends, and take the coordinators back to those ends (`rewind.rs`).
 //! 4. Write the metadata. Each partition's record has its end, which no leader may lack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,18 +14,17 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::plan::{RestoreKind, RestorePlan, check_authorizer};
-use super::rewind::{ShardRewind, UploadedEnds};
+use super::rewind::UploadedEnds;
+use super::takeover::{Source, Takeover};
 use super::{BucketError, RETRY_PAUSE};
-use ottla_base::common::{
-    LeaderEpoch, Offset, ProducerId, TopicName, TopicPartition, TransactionalId,
-};
+use ottla_base::common::{Offset, TopicName, TopicPartition};
 use ottla_broker::ControllerApis;
-use ottla_controller::{EPOCH_MARGIN, PARTITIONS_MAX, ReadImageParams, RestoreMetadataParams};
+use ottla_config::Moment;
+use ottla_controller::{PARTITIONS_MAX, ReadImageParams, RestoreMetadataParams};
 use ottla_metadata::{Image, SCHEMAS_TOPIC, TXN_TOPIC, TopicImage};
-use ottla_protocol::records::metadata::{MetadataRecord, RestorePoint};
+use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_remote::{
-    Bucket, Cleanup, Compaction, Manifest, ManifestChange, Owner, Precondition, RemoteError,
-    SnapshotFolder, Stamp, StoreError, Transaction, retry,
+    Bucket, Cleanup, Owner, Precondition, RemoteError, SnapshotFolder, StoreError, retry,
 };
 
 const REQUESTS_MAX: usize = 32;
@@ -37,28 +37,6 @@ const PAUSES: [Duration; 7] = [RETRY_PAUSE; 7];
 pub(super) struct Restore<'a> {
     pub apis: &'a ControllerApis,
     pub bucket: &'a Bucket,
-}
-
-/// One partition's part in a restore.
-struct PartitionRestore<'a> {
-    plan: &'a RestorePlan<'a>,
-    topic: &'a TopicImage,
-    index: i32,
-    has_folder: bool,
-    owner: &'a Owner,
-    rewinds: &'a tokio::sync::Semaphore,
-}
-
-struct PartitionEnd {
-    point: RestorePoint,
-    cleanup: Option<Cleanup>,
-    /// The time of the newest record before the restore.
-    newest_ms: i64,
-    /// Without what the restore has added.
-    uploaded_end: Offset,
-    aborted_txns: Vec<Transaction>,
-    /// The ids in this partition of `__transaction_state` whose transactions were aborted.
-    txn_ids: Vec<(ProducerId, TransactionalId)>,
 }
 
 impl Restore<'_> {
@@ -93,6 +71,7 @@ impl Restore<'_> {
         let is_alone = current.broker(self.apis.id).is_some() && !current.has_several_brokers();
         let brokers =
             (is_alone || config.ottla.brokers.is_some()).then(|| config.process_node_ids());
+        self.check_moment(&owner, kind)?;
         let mut plan = RestorePlan {
             kind,
             config,
@@ -107,18 +86,14 @@ impl Restore<'_> {
             return Err(BucketError::ForeignTopic(topic.name.to_string()));
         }
         check_authorizer(&plan.target, config)?;
+        let topics = Vec::from_iter(plan.target.topics().iter().cloned());
+        let sources = self.list_sources(&topics).await?;
+        let losses = self.check_losses(&plan, &sources).await?;
         if let Some(generation) = config.remote.restore_generation {
             plan.warn_about_fewer_replicas();
-            owner = self.take_over(Owner { generation, ..owner }, precondition).await?;
+            owner = self.take_over(owner, generation, precondition).await?;
         }
-        // The groups need the ends of all other topics, and the transactions those of the groups too.
-        let (internal, others): (Vec<_>, _) =
-            plan.target.topics().iter().cloned().partition(|it| it.is_internal());
-        let (txns, groups): (Vec<_>, _) =
-            internal.into_iter().partition(|it| *it.name == *TXN_TOPIC);
-        let cleanups = self.add_partitions(&mut plan, &others, &owner).await?;
-        self.add_partitions(&mut plan, &groups, &owner).await?;
-        self.add_partitions(&mut plan, &txns, &owner).await?;
+        let cleanups = self.add_all_partitions(&mut plan, sources, &owner, losses).await?;
         plan.ends.log_aborted_txns();
         if kind != RestoreKind::Open {
             if !config.remote.backup
@@ -141,15 +116,75 @@ impl Restore<'_> {
         Ok(())
     }
 
-    async fn take_over(self, old: Owner, precondition: Precondition) -> Result<Owner, BucketError> {
+    fn moment_text(self) -> String {
+        self.apis.config.load().remote.moment().map(|it| it.to_string()).unwrap_or_default()
+    }
+
+    fn check_moment(self, owner: &Owner, kind: RestoreKind) -> Result<(), BucketError> {
+        let keys = &self.apis.config.load().remote;
+        let is_repeated = keys.restore_generation.is_some_and(|it| it < owner.generation);
+        if is_repeated && owner.restored_moment != self.moment_text() {
+            let (moment, generation) = (owner.restored_moment.clone(), owner.generation);
+            return Err(BucketError::OtherMoment { moment, generation });
+        }
+        match keys.moment() {
+            Some(Moment::Time(ms)) if ms > self.apis.env.clock.wall_ms().max(owner.written_ms) => {
+                Err(BucketError::FutureMoment(Moment::Time(ms)))
+            }
+            Some(Moment::Time(_)) if kind == RestoreKind::Regain => {
+                Err(BucketError::MomentWithDisks)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the first lost offset of each partition that has one, if the operator does without them.
+    async fn check_losses(
+        self,
+        plan: &RestorePlan<'_>,
+        sources: &[Source<'_>],
+    ) -> Result<BTreeMap<TopicPartition, Offset>, BucketError> {
+        let losses = self.for_each(sources, |source| {
+            Takeover { restore: self, plan, source }.find_loss().boxed()
+        });
+        let losses = sources.iter().zip(losses.await?);
+        let losses = Vec::from_iter(losses.filter_map(|(it, loss)| Some((it.name(), loss?))));
+        if let Some((name, loss)) =
+            losses.first().filter(|_| !plan.config.remote.skips_lost_records)
+        {
+            let first = format!("{name} from offset {}: {}", loss.offset, loss.cause);
+            return Err(BucketError::LostRecords { count: losses.len(), first });
+        }
+        let mut offsets = BTreeMap::new();
+        for (partition, loss) in losses {
+            tracing::error!(%partition, from = loss.offset, cause = %loss.cause, "lost records are skipped");
+            offsets.insert(partition, loss.offset);
+        }
+        Ok(offsets)
+    }
+
+    async fn take_over(
+        self,
+        old: Owner,
+        generation: i64,
+        precondition: Precondition,
+    ) -> Result<Owner, BucketError> {
         let ControllerApis { env, cluster_id, .. } = self.apis;
         self.bucket.probe(env.random.uuid()).await?;
-        tracing::info!(generation = old.generation, "restoring from the bucket");
+        tracing::info!(generation, "restoring from the bucket");
         if old.cluster_id != **cluster_id {
             tracing::warn!(old = old.cluster_id, new = %cluster_id, "the restored cluster keeps the id that its directories or settings have");
         }
+        let mut kept_version = old.kept_version;
+        if old.generation == generation {
+            self.bucket.keep_generation(&old).await?;
+            kept_version = old.version;
+        }
         let owner = Owner {
-            generation: old.generation + 1,
+            generation: generation + 1,
+            kept_version,
+            restored_version: old.version + 1,
+            restored_moment: self.moment_text(),
             token: env.random.uuid().into(),
             token_offset: 0,
             version: old.version + 1,
@@ -165,14 +200,16 @@ impl Restore<'_> {
         owner: &Owner,
         kind: RestoreKind,
     ) -> Result<Vec<MetadataRecord>, BucketError> {
-        let mut records =
-            self.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await?;
+        let keys = &self.apis.config.load_full().remote;
+        let read = |folder| {
+            self.bucket.read_snapshot_at(owner, folder, keys.moment(), keys.restore_access)
+        };
+        let mut records = read(SnapshotFolder::Metadata).await?;
         if records.is_empty() && kind != RestoreKind::Regain {
             return Err(BucketError::NoSnapshot);
         }
         if kind == RestoreKind::Rebuild {
-            records
-                .extend(self.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Secrets).await?);
+            records.extend(read(SnapshotFolder::Secrets).await?);
         }
         Ok(records)
     }
@@ -191,40 +228,58 @@ impl Restore<'_> {
         stream::iter(0..items.len()).map(attempts).buffered(REQUESTS_MAX).try_collect().await
     }
 
-    /// Returns what was in force for the partitions with records.
-    async fn add_partitions(
+    async fn list_sources<'a>(
         self,
-        plan: &mut RestorePlan<'_>,
-        topics: &[Arc<TopicImage>],
-        owner: &Owner,
-    ) -> Result<Vec<(TopicName, Cleanup)>, BucketError> {
+        topics: &'a [Arc<TopicImage>],
+    ) -> Result<Vec<Source<'a>>, BucketError> {
         let folders = self.for_each(topics, |topic| self.list_folders(topic).boxed()).await?;
-        let mut partitions = Vec::new();
+        let mut sources = Vec::new();
         for (topic, folders) in topics.iter().zip(folders) {
             // Partitions may have been added and uploaded since the snapshot.
             let count = folders.last().map_or(0, |it| it + 1).max(topic.partition_count());
-            partitions.extend((0..count).map(|index| (&**topic, index, folders.contains(&index))));
+            let source = |index| Source { topic, index, has_folder: folders.contains(&index) };
+            sources.extend((0..count).map(source));
         }
+        Ok(sources)
+    }
+
+    /// Returns what was in force for the partitions with records, apart from the internal ones.
+    async fn add_all_partitions(
+        self,
+        plan: &mut RestorePlan<'_>,
+        sources: Vec<Source<'_>>,
+        owner: &Owner,
+        losses: BTreeMap<TopicPartition, Offset>,
+    ) -> Result<Vec<(TopicName, Cleanup)>, BucketError> {
+        // The groups need the ends of all other topics, and the transactions those of the groups too.
+        let (internal, others): (Vec<_>, _) =
+            sources.into_iter().partition(|it| it.topic.is_internal());
+        let (txns, groups): (Vec<_>, _) =
+            internal.into_iter().partition(|it| *it.topic.name == *TXN_TOPIC);
+        let cleanups = self.add_partitions(plan, &others, owner).await?;
+        self.add_partitions(plan, &groups, owner).await?;
+        plan.ends.note_losses(losses);
+        self.add_partitions(plan, &txns, owner).await?;
+        Ok(cleanups)
+    }
+
+    async fn add_partitions(
+        self,
+        plan: &mut RestorePlan<'_>,
+        sources: &[Source<'_>],
+        owner: &Owner,
+    ) -> Result<Vec<(TopicName, Cleanup)>, BucketError> {
         let (shared, rewinds) = (&*plan, &tokio::sync::Semaphore::new(REWINDS_MAX));
-        let ends = self.for_each(&partitions, |&(topic, index, has_folder)| {
-            self.take_partition(PartitionRestore {
-                plan: shared,
-                topic,
-                index,
-                has_folder,
-                owner,
-                rewinds,
-            })
-            .boxed()
+        let ends = self.for_each(sources, |source| {
+            Takeover { restore: self, plan: shared, source }.run(owner, rewinds).boxed()
         });
         let (ends, mut cleanups) = (ends.await?, Vec::new());
-        for ((topic, index, _), end) in partitions.into_iter().zip(ends) {
-            plan.add_partition(topic, index, end.point);
-            let name = TopicPartition::new(topic.name.clone(), index);
-            plan.ends.add_partition(name, end.uploaded_end, &end.aborted_txns);
+        for (source, end) in sources.iter().zip(ends) {
+            plan.add_partition(source.topic, source.index, end.point);
+            plan.ends.add_partition(source.name(), end.uploaded_end, &end.aborted_txns);
             plan.ends.add_txn_ids(end.txn_ids);
             plan.newest_ms = plan.newest_ms.max(end.newest_ms);
-            cleanups.extend(end.cleanup.map(|it| (topic.name.clone(), it)));
+            cleanups.extend(end.cleanup.map(|it| (source.topic.name.clone(), it)));
         }
         cleanups.dedup();
         Ok(cleanups)
@@ -235,71 +290,5 @@ impl Restore<'_> {
         let count_max = i64::from(topic.partition_count()) + PARTITIONS_MAX;
         let indexes = self.bucket.partitions(topic.id).await?.into_iter();
         Ok(indexes.filter(|it| i64::from(*it) < count_max).collect())
-    }
-
-    async fn take_partition(
-        self,
-        partition: PartitionRestore<'_>,
-    ) -> Result<PartitionEnd, BucketError> {
-        let PartitionRestore { plan, topic, index, has_folder, owner, rewinds } = partition;
-        let folder = self.bucket.partition(topic.id, index);
-        let (manifest, precondition) = match has_folder {
-            true => folder.manifest_unless_lost().await?,
-            false => folder.manifest_to_swap().await?,
-        };
-        let newest_ms = manifest.newest_ms();
-        let current = plan.current.topics().by_id(topic.id).and_then(|it| it.partition(index));
-        let known_epochs =
-            current.into_iter().chain(topic.partition(index)).map(|it| it.leader_epoch.0);
-        let leader_epoch = known_epochs.fold(manifest.stamp.leader_epoch, i32::max) + EPOCH_MARGIN;
-        let describe = |manifest: &Manifest| {
-            let last_epoch = manifest.last_epoch().unwrap_or(LeaderEpoch::NONE).0;
-            let point = RestorePoint {
-                end_offset: manifest.end_offset,
-                last_epoch,
-                next_epoch: leader_epoch + 1,
-            };
-            PartitionEnd {
-                point,
-                cleanup: manifest.cleanup,
-                newest_ms,
-                uploaded_end: manifest.inherited_end.unwrap_or(manifest.end_offset),
-                aborted_txns: Vec::new(),
-                txn_ids: Vec::new(),
-            }
-        };
-        // Only a rebuild takes this state back. As it is, it would confirm commits that are lost.
-        let is_txn_state = *topic.name == *TXN_TOPIC;
-        let is_left_out = is_txn_state && plan.kind != RestoreKind::Rebuild;
-        if plan.kind == RestoreKind::Open {
-            return Ok(describe(&if is_left_out { Manifest::default() } else { manifest }));
-        }
-        let stamp = Stamp { generation: owner.generation, leader_epoch };
-        let mut change =
-            ManifestChange::new(&folder, &self.apis.env, stamp, manifest, precondition)?;
-        // Another attempt at this restore may have won, whose leaders a higher stamp would lock out.
-        if change.manifest().stamp.generation == owner.generation
-            && self.bucket.owner().await?.0.as_ref() != Some(owner)
-        {
-            return Err(StoreError::Conflict.into());
-        }
-        // Otherwise a disk may have more than the bucket, and only the leader can tell.
-        let is_lost = plan.kind == RestoreKind::Rebuild && current.is_none();
-        change.note_takeover();
-        if is_lost {
-            change.abort_open_txns(|_| true).await?;
-        } else if is_left_out {
-            change.begin_anew(0, Compaction::default()).await?;
-        }
-        change.swap().await?;
-        let mut txn_ids = Vec::new();
-        if (is_lost && topic.is_internal()) || (is_txn_state && !is_left_out) {
-            let _permit = rewinds.acquire().await;
-            let shard =
-                ShardRewind { plan, folder: &folder, now_ms: self.apis.env.clock.wall_ms() };
-            txn_ids = shard.run(&topic.name, &mut change).await?;
-        }
-        let aborted_txns = change.manifest().aborts_since_restore().copied().collect();
-        Ok(PartitionEnd { aborted_txns, txn_ids, ..describe(change.manifest()) })
     }
 }

@@ -44,6 +44,13 @@ impl UploadedEnds {
         self.offsets.insert(name, end_offset);
     }
 
+    /// No commit that reaches beyond a lost object counts as whole.
+    pub fn note_losses(&mut self, first_offsets: BTreeMap<TopicPartition, Offset>) {
+        for (name, offset) in first_offsets {
+            self.offsets.entry(name).and_modify(|end| *end = offset.min(*end));
+        }
+    }
+
     pub fn add_txn_ids(&mut self, ids: Vec<(ProducerId, TransactionalId)>) {
         for (producer_id, id) in ids {
             self.aborted_txns.entry(producer_id).and_modify(|it| it.transactional_id = Some(id));
@@ -98,9 +105,13 @@ impl ShardRewind<'_> {
         sink: &mut (dyn FnMut(&JournalRecord) + Send),
     ) -> Result<(), RemoteError> {
         let mut offset = manifest.start_offset;
-        while let Some(entry) = self.folder.find_chunk(manifest, offset, i64::MIN).await? {
-            replay_chunk(self.folder.read(manifest, &entry).await?, sink);
-            offset = entry.end_offset;
+        while let Some((entry, _)) = self.folder.known_chunk(manifest, offset) {
+            match self.folder.read_at(manifest, offset).await {
+                Err(error) if error.is_loss() && self.plan.config.remote.skips_lost_records => {}
+                chunk => replay_chunk(chunk?, sink),
+            }
+            // The read has brought the page that `entry` may have stood for.
+            offset = self.folder.known_chunk(manifest, offset).map_or(entry, |it| it.0).end_offset;
         }
         Ok(())
     }

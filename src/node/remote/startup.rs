@@ -8,6 +8,7 @@ use crate::controller_link::{ControllerLink, catch_up};
 use crate::{NodeContext, NodeError};
 use ottla_base::telemetry::RateLimit;
 use ottla_remote::{Bucket, RemoteError};
+use ottla_replica::RemoteStorage;
 
 /// A restore that takes longer gets a warning.
 const RESTORE_PATIENCE: Duration = Duration::from_secs(10);
@@ -65,6 +66,27 @@ pub async fn wait_for_bucket(
         catch_up(&link.client).await;
     }
     Ok(())
+}
+
+/// Waits a while for the partitions that catch up with the bucket. The start is refused if that would cost
+/// records of the disks, so that the operator chooses before clients write.
+pub async fn wait_for_restore(
+    context: &NodeContext,
+    remote: &RemoteStorage,
+) -> Result<(), NodeError> {
+    remote.wait_for_leaders().await;
+    let Some(generation) = context.config.remote.restore_generation else { return Ok(()) };
+    let partitions = remote.find_local_records().await;
+    let Some(first) = partitions.first() else { return Ok(()) };
+    Err(NodeError::Remote(format!(
+        "{} partition(s), first {first}, have records on these disks that the bucket has deleted or \
+         replaced. No record was changed. To keep the disks' records, start without \
+         ottla.remote.restore.generation; those partitions then lack the bucket's later records, and are \
+         not uploaded. To give them up, start all nodes with ottla.remote.restore.generation={} and \
+         ottla.remote.restore.discard.local.records=true",
+        partitions.len(),
+        generation + 1
+    )))
 }
 
 async fn check_ownership(

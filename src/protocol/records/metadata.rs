@@ -418,6 +418,7 @@ messages! {
         pending_offset: int64, "0+";
         deleted_topics: [uuid], "0+";
         purged_topics: [uuid], "0+";
+        pending_ms: int64, "0+", tag 0;
     }
 }
 

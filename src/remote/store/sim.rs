@@ -89,7 +89,7 @@ impl SimStore {
         self.bucket().objects.clone()
     }
 
-    /// The same bucket for a test's checks. Its gets are ready at once, never fail and are not counted.
+    /// The same bucket for a test's checks. Its reads are ready at once, never fail and are not counted.
     pub fn view(&self) -> Self {
         Self { is_view: true, ..self.clone() }
     }
@@ -203,13 +203,17 @@ impl Store for SimStore {
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> StoreCall<'a, Vec<String>> {
-        self.bucket().counts.lists += 1;
         let folder = folder.trim_start_matches('/').to_owned();
-        Box::pin(self.call(move |bucket| {
+        let listing = move |bucket: &mut Bucket| {
             let paths = bucket.objects.keys().filter_map(|key| key.strip_prefix(&folder));
             let names = BTreeSet::from_iter(paths.filter_map(|it| it.split_inclusive('/').next()));
             Ok(Vec::from_iter(names.into_iter().map(str::to_owned)))
-        }))
+        };
+        if self.is_view {
+            return Box::pin(std::future::ready(listing(&mut self.bucket())));
+        }
+        self.bucket().counts.lists += 1;
+        Box::pin(self.call(listing))
     }
 
     fn delete(&self, keys: Vec<String>) -> StoreCall<'_, ()> {

@@ -24,11 +24,15 @@ impl RemoteStorage {
         manifest: &Manifest,
         status: &TierStatus,
     ) -> bool {
+        let now_ms = self.env.clock.wall_ms();
         status.compaction.is_some_and(|it| it.is_ahead_of(manifest.compaction))
             && status.uploadable_end >= manifest.end_offset
             && !status.is_corrupt
             && !log.partition.is_rewriting()
             && self.replacement_permits.available_permits() > 0
+            && (self.ownership.points().is_none_or(|it| manifest.is_worth_rewriting(it, now_ms))
+                || !can_extend(manifest, status)
+                || completeness(manifest, status.uploadable_end, status).is_lacking())
     }
 }
 
@@ -38,6 +42,20 @@ fn completeness(manifest: &Manifest, end_offset: Offset, status: &TierStatus) ->
     let relied_on_until = status.relied_on_until;
     let purged_below = compaction.purged_below;
     LogCopy { start_offset, end_offset, relied_on_until, purged_below }.completeness(Sequel::NONE)
+}
+
+/// Whether the log still has all tombstones and markers that follow the chunks of `manifest`.
+fn can_extend(manifest: &Manifest, status: &TierStatus) -> bool {
+    // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
+    let kept = LogCopy {
+        start_offset: Offset::MIN,
+        // The small chunks at the end may be read again.
+        end_offset: manifest.merge_base(u64::MAX, 0),
+        relied_on_until: 0,
+        purged_below: manifest.compaction.purged_below,
+    };
+    let sequel = status.compaction.map(|it| Sequel::of_same_log(it.purged_below));
+    sequel.is_some_and(|it| !kept.completeness(it).is_lacking())
 }
 
 impl Job<'_> {
@@ -93,6 +111,7 @@ impl Job<'_> {
             self.upload_all(change, status.uploadable_end).await?;
         }
         reached!("upload of a whole compacted log");
+        change.note_rewrite();
         if change.manifest().end_offset < bucket_end {
             return Err(TierError::Disagreement { bucket_end, problem: "has fewer records" });
         }
@@ -105,20 +124,9 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         mut status: TierStatus,
     ) -> Result<(), TierError> {
-        let compaction = change.manifest().compaction;
-        // The small chunks at the end may be read again.
-        let end_offset = change.manifest().merge_base(u64::MAX, 0);
-        // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
-        let kept = LogCopy {
-            start_offset: Offset::MIN,
-            end_offset,
-            relied_on_until: 0,
-            purged_below: compaction.purged_below,
-        };
-        let mut until = None;
+        let (kept, mut until) = (change.manifest().clone(), None);
         loop {
-            let purged_below = status.compaction.ok_or(TierError::Postponed)?.purged_below;
-            if kept.completeness(Sequel::of_same_log(purged_below)).is_lacking() {
+            if !can_extend(&kept, &status) {
                 return Err(TierError::Postponed);
             }
             // A pass stores what it relies on before it changes a record.

@@ -7,11 +7,12 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::cache::{CHUNKS_AHEAD_MAX, Outcome};
+use super::stand_in::{empty_batch, is_lost_object};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::BucketDuty;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_base::reached;
-use ottla_remote::{Entry, Manifest, RemoteError, Transaction};
+use ottla_remote::{Entry, Manifest, Transaction};
 use ottla_storage::{AbortedTxn, ChunkFile};
 
 const WRITE_BYTES_MIN: usize = 256 << 10;
@@ -113,12 +114,10 @@ impl RemoteStorage {
         let storage = self.clone();
         self.fetch_throttle.record(source.chunk.size_bytes as usize);
         self.spawn(async move {
-            let result = storage.download(&source).await.map_err(|error| match error {
-                TierError::Remote(
-                    cause @ (RemoteError::Missing(_) | RemoteError::Unreadable { .. }),
-                ) => TierError::LostChunk { cause, end_offset: source.chunk.end_offset },
-                error => error,
-            });
+            let result = match storage.download(&source).await {
+                Err(loss) if is_lost_object(&loss) => storage.skip(&source, loss).await,
+                result => result,
+            };
             storage.count(&source.log.partition, |counts| {
                 counts.fetch_requests += 1;
                 counts.fetch_bytes += result.as_ref().map_or(0, |_| source.chunk.size_bytes);
@@ -130,6 +129,30 @@ impl RemoteStorage {
             drop(permit);
             sender.send_replace(Some(result.map(Arc::new)));
         });
+    }
+
+    /// Gives readers a batch without records for a lost chunk, if the operator wants that.
+    async fn skip(&self, source: &ChunkSource, loss: TierError) -> Result<ChunkFile, TierError> {
+        let ChunkSource { log, manifest, chunk } = source;
+        if !self.config.load().remote.skips_lost_records {
+            return Err(loss.into_lost_chunk(chunk.end_offset));
+        }
+        // The chunk may only have been replaced.
+        let newest = self.read_manifest(log).await?;
+        if log.folder.known_chunk(&newest, chunk.end_offset - 1).is_none_or(|it| it.0 != *chunk) {
+            return Err(loss);
+        }
+        let (from, to) = (chunk.base_offset, chunk.end_offset);
+        tracing::error!(partition = %log.partition.name(), from, to, %loss, "lost records are skipped");
+        let batch = empty_batch(manifest, to - 1, manifest.newest_ms());
+        let (dirs, dir_index) =
+            (self.log_dirs.clone(), self.cache_dir().ok_or(TierError::Postponed)?);
+        let writing = self.on_disk(dir_index, move || {
+            let mut file = dirs.opened()[dir_index].storage().create_chunk_file(to - 1)?;
+            file.append(&batch)?;
+            file.index(Vec::new(), Offset::MAX).map(|()| file)
+        });
+        writing.await
     }
 
     async fn download(&self, source: &ChunkSource) -> Result<ChunkFile, TierError> {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::{RemoteLog, RemoteStorage};
 use crate::partition::{BucketDuty, Partition};
@@ -78,18 +77,12 @@ impl RemoteStorage {
         })
     }
 
-    fn uploading_logs(&self) -> Vec<Arc<RemoteLog>> {
+    pub(super) fn uploading_logs(&self) -> Vec<Arc<RemoteLog>> {
         let mut logs = Vec::from_iter(lock(&self.logs).values().cloned());
         logs.retain(|it| {
             it.term.duty == BucketDuty::Lead && it.partition.config().bucket_mode().has_copy()
         });
         logs
-    }
-
-    /// The longest present wait for an upload.
-    pub fn lag(&self) -> Duration {
-        let oldest = self.uploading_logs().iter().map(|it| lock(&it.progress).caught_up_at).min();
-        oldest.map_or(Duration::ZERO, |time| self.env.clock.now() - time)
     }
 
     /// How many elected replicas do not serve before they have seen the bucket.
@@ -99,11 +92,14 @@ impl RemoteStorage {
 
     pub(crate) fn report(&self, page: &mut MetricsPage) {
         let (mut sizes, mut backlogs) = (BTreeMap::new(), BTreeMap::new());
-        let logs = self.uploading_logs();
+        let (logs, mut point_bytes) = (self.uploading_logs(), BTreeMap::new());
         for log in &logs {
             let (topic, progress) = (&*log.partition.topic, *lock(&log.progress));
             *sizes.entry(topic).or_insert(0) += log.manifest().map_or(0, |it| it.size_bytes());
             *backlogs.entry(topic).or_insert(0) += progress.pending_bytes;
+            let retired = log.manifest().zip(progress.expired_bytes);
+            *point_bytes.entry(topic).or_insert(0) +=
+                retired.map_or(0, |(it, expired)| it.past.retired_bytes.saturating_sub(expired));
         }
         page.put(ScrapedMetric::RemoteLag, self.lag().as_secs());
         page.put(ScrapedMetric::RemoteWaitingPartitions, self.waiting_count());
@@ -111,6 +107,7 @@ impl RemoteStorage {
         page.put(ScrapedMetric::RemoteDamagedPartitions, damaged.count());
         report_bytes(ScrapedMetric::RemoteLogSize, &sizes, page);
         report_bytes(ScrapedMetric::RemoteCopyLagBytes, &backlogs, page);
+        report_bytes(ScrapedMetric::RemotePointBytes, &point_bytes, page);
         let traffic = lock(&self.traffic);
         traffic.total.report(&[], page);
         traffic.by_topic.iter().for_each(|(topic, counts)| counts.report(&[topic], page));

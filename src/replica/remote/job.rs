@@ -70,7 +70,7 @@ impl Job<'_> {
     pub async fn run(self) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
         if storage.config.load().remote.read_only {
-            return self.catch_up(&Arc::new(log.folder.manifest().await?), None).await;
+            return self.catch_up(&Arc::new(storage.read_manifest(log).await?), None).await;
         }
         if log.term.duty == BucketDuty::Reconcile
             && !log.mode().has_copy()
@@ -83,6 +83,7 @@ impl Job<'_> {
             Urgency::Shutdown(epoch) => epoch,
             _ if log.term.duty == BucketDuty::Follow => {
                 let manifest = Arc::new(log.folder.manifest().await?);
+                self.check_regain(&manifest).await?;
                 self.adopt(&manifest).await?;
                 return self.release(manifest).await.map(|()| false);
             }
@@ -90,13 +91,15 @@ impl Job<'_> {
         };
         let stamp = Stamp { generation, leader_epoch: leader_epoch.0 };
         let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
-        let mut change = change.in_format(storage.format());
+        let mut change = change.in_format(storage.format()).with_points(storage.ownership.points());
         if log.term.duty == BucketDuty::Reconcile {
             return self.reconcile(change).await;
         }
         if log.mode() == BucketMode::Leaving && !self.status().await?.is_adopted {
             return self.finish_deletion(&mut change).await.map(|()| false);
         }
+        self.check_regain(change.landed()).await?;
+        self.inherit_lag(change.landed()).await?;
         self.replace_backup_of_cut_mirror(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
@@ -156,9 +159,11 @@ impl Job<'_> {
             return Ok(());
         }
         let evicted_end = self.find_evicted_end(&manifest).await?;
+        let is_replaced = self.is_bucket_replaced(&manifest, evicted_end).await?;
         let problem = self.storage.with_log(self.log, move |log, _| {
-            // This replica was away while tiering was disabled, and now does what the others did then.
-            if (bucket_end + 1..=manifest.cleared_until).contains(&evicted_end) {
+            // The operator has given these up, by disabling tiering while this replica was away, or
+            // together with the bucket.
+            if is_replaced || (bucket_end + 1..=manifest.cleared_until).contains(&evicted_end) {
                 let _ = log.advance_start_offset(evicted_end);
             }
             Ok(if evicted_end > bucket_end.max(log.start_offset()) {
@@ -172,6 +177,19 @@ impl Job<'_> {
         problem
             .await?
             .map_or(Ok(()), |problem| Err(TierError::Disagreement { bucket_end, problem }))
+    }
+
+    /// Whether the evicted records were in a bucket that `ottla.remote.replace.generation` has given up.
+    async fn is_bucket_replaced(
+        &self,
+        manifest: &Manifest,
+        evicted_end: Offset,
+    ) -> Result<bool, TierError> {
+        let replaced = self.storage.config.load().remote.replace_generation;
+        Ok(replaced == Some(self.log.generation - 1)
+            && evicted_end > 0
+            && manifest.version == 0
+            && !self.log.folder.has_later_objects(manifest).await?)
     }
 
     /// How far the bucket must reach. A log that has lost its first segments, or whose source has, goes on

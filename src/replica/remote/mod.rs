@@ -4,13 +4,14 @@
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
 //!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`, `stand_in.rs`).
+//! - `regain.rs` keeps the records of older disks that the bucket would take away.
 //! - `sweep.rs` compares the manifest with the folder.
 //! - `shutdown.rs` uploads the rest when the broker stops, even after it has handed its partitions over.
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
 //!   only opened the bucket needs no token, because its jobs change nothing but its own logs.
 //! - `reads.rs` finds the chunks for fetches and lookups, and `download.rs` brings them into `cache.rs`.
 //! - `repair.rs` supplies records for a corrupt segment.
-//! - `gauges.rs` has the metrics, and the sizes for the console.
+//! - `gauges.rs` has the metrics, and the sizes for the console. `lag.rs` says what a restore would lose.
 //!
 //! # Invariants
 //! - Only flushed records below the high watermark are uploaded. The exception is an elected replica with
@@ -23,9 +24,11 @@ mod compacted;
 mod download;
 mod gauges;
 mod job;
+mod lag;
 mod ownership;
 mod reads;
 mod reconcile;
+mod regain;
 mod repair;
 mod schedule;
 mod shutdown;
@@ -55,9 +58,9 @@ use crate::partition::{Partition, Term};
 use crate::replication::{ReplicaFollower, ReplicationThrottle};
 use crate::topics::TopicTable;
 use ottla_base::common::{Offset, TopicId, lock};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, Instant};
 use ottla_base::telemetry::RateLimit;
-use ottla_config::{BrokerConfig, BucketMode};
+use ottla_config::{BrokerConfig, BucketMode, Moment};
 use ottla_metadata::Publisher;
 use ottla_remote::{Bucket, Manifest, PartitionFolder, RemoteError};
 use ottla_storage::{DiskError, Log};
@@ -94,11 +97,30 @@ enum TierError {
     NotOwner,
     #[error("the bucket's records end at offset {bucket_end}, and this replica {problem}")]
     Disagreement { bucket_end: Offset, problem: &'static str },
-    #[error("{cause}; the records after it begin at offset {end_offset}")]
+    #[error(
+        "the disk has records that the regained bucket has deleted or replaced, and goes on with them. The \
+         bucket keeps its own, and gets no new ones. To give up the disk's instead, restore again with \
+         ottla.remote.restore.discard.local.records=true"
+    )]
+    LocalRecords,
+    #[error(
+        "{cause}; the records after it begin at offset {end_offset}; \
+         ottla.remote.skip.lost.records=true goes on there"
+    )]
     LostChunk { cause: RemoteError, end_offset: Offset },
     /// Nothing is wrong. For example, the term is over or the owner's token is being renewed.
     #[error("the work was put off")]
     Postponed,
+}
+
+impl TierError {
+    /// Explains the loss of the chunk that ends at `end_offset`.
+    fn into_lost_chunk(self, end_offset: Offset) -> Self {
+        match self {
+            Self::Remote(cause) if cause.is_loss() => Self::LostChunk { cause, end_offset },
+            error => error,
+        }
+    }
 }
 
 /// What this broker knows of a partition's objects, for one term of its replica.
@@ -107,6 +129,8 @@ struct RemoteLog {
     id: u64,
     partition: Arc<Partition>,
     term: Term,
+    /// What is known of one bucket does not hold for the next.
+    generation: i64,
     folder: PartitionFolder,
     manifest: Mutex<Option<Arc<Manifest>>>,
     progress: Mutex<Progress>,
@@ -160,6 +184,8 @@ pub struct RemoteStorage {
     copy_throttle: ReplicationThrottle,
     fetch_throttle: ReplicationThrottle,
     traffic: Mutex<Traffic>,
+    /// Since when this broker has lacked the backup that other nodes have.
+    left_out_since: Mutex<Option<Instant>>,
     job_warnings: RateLimit,
     read_warnings: RateLimit,
     stopping: CancellationToken,
@@ -185,6 +211,7 @@ impl RemoteStorage {
             follower: replicas.follower.clone(),
             logs: Mutex::default(),
             traffic: Mutex::default(),
+            left_out_since: Mutex::default(),
             next_log_id: AtomicU64::default(),
             chunk_bytes: CHUNK_BYTES_MAX.min(half_bytes),
             job_permits: Semaphore::new(JOBS_MAX),
@@ -214,15 +241,17 @@ impl RemoteStorage {
 
     fn log_in(&self, partition: &Arc<Partition>, term: Term) -> Arc<RemoteLog> {
         let key = (partition.topic_id, partition.index);
+        let generation = self.metadata.image().remote().generation;
         let mut logs = lock(&self.logs);
         let previous = logs.get(&key).filter(|it| Arc::ptr_eq(&it.partition, partition));
-        if let Some(log) = previous.filter(|it| it.term == term) {
+        if let Some(log) = previous.filter(|it| it.term == term && it.generation == generation) {
             return log.clone();
         }
         let log = Arc::new(RemoteLog {
             id: self.next_log_id.fetch_add(1, Ordering::Relaxed),
             partition: partition.clone(),
             term,
+            generation,
             folder: self.bucket.partition(key.0, key.1),
             manifest: Mutex::default(),
             progress: Mutex::new(Progress::new(self.env.clock.now())),
@@ -232,6 +261,14 @@ impl RemoteStorage {
         });
         logs.insert(key, log.clone());
         log
+    }
+
+    /// The manifest for readers. A cluster whose bucket a restore has taken over goes on reading its own
+    /// generation, whatever the other one deletes.
+    async fn read_manifest(&self, log: &RemoteLog) -> Result<Manifest, RemoteError> {
+        let keys = &self.config.load_full().remote;
+        let own = Some(Moment::Generation(log.generation)).filter(|_| log.generation > 0);
+        log.folder.manifest_at(if keys.read_only { keys.moment() } else { own }).await
     }
 
     /// Runs `work` until it is done or the broker stops.

@@ -6,9 +6,10 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use super::TierError;
+use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant};
 use ottla_metadata::{Image, Publisher};
-use ottla_remote::{Bucket, Owner, RemoteError};
+use ottla_remote::{Bucket, Owner, Points, RemoteError};
 
 /// The jobs that begin within this time share one request.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
@@ -21,6 +22,7 @@ pub(super) struct Ownership {
     metadata: Arc<Publisher>,
     broker_epoch: i64,
     answer: Mutex<Option<(Instant, Result<i64, TierError>)>>,
+    points: std::sync::Mutex<Option<Points>>,
 }
 
 fn knows_token(image: &Image, owner: &Owner) -> bool {
@@ -40,7 +42,13 @@ impl Ownership {
             metadata,
             broker_epoch,
             answer: Mutex::default(),
+            points: Default::default(),
         }
+    }
+
+    /// The owner's rule, as of the last answer.
+    pub fn points(&self) -> Option<Points> {
+        *lock(&self.points)
     }
 
     /// Returns the bucket's generation.
@@ -78,6 +86,7 @@ impl Ownership {
         if owner.token_offset <= self.broker_epoch {
             return Err(TierError::Postponed);
         }
+        *lock(&self.points) = owner.points;
         Ok(owner.generation)
     }
 }

@@ -1,4 +1,4 @@
-//! Reading evicted records. A missing or corrupt chunk is an error, and is never skipped.
+//! Reading evicted records. A missing or corrupt chunk is an error, unless the operator has it skipped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -210,7 +210,7 @@ impl RemoteStorage {
         match log.manifest() {
             Some(manifest) if !is_suspect && manifest.end_offset >= end_offset => Ok(manifest),
             known => {
-                let manifest = log.keep_manifest(log.folder.manifest().await?);
+                let manifest = log.keep_manifest(self.read_manifest(log).await?);
                 // The chunks of a replaced log have other bounds.
                 if known.is_some_and(|it| it.compaction != manifest.compaction) {
                     self.cache.remove_all(log.id);
@@ -241,7 +241,14 @@ impl RemoteStorage {
                 let start = manifest.start_offset.min(local_start);
                 log.partition.in_term(log.term, |log, _| log.advance_start_offset(start).is_ok());
             }
-            match log.folder.find_chunk(&manifest, offset, timestamp).await? {
+            let chunk = match log.folder.find_chunk(&manifest, offset, timestamp).await {
+                // A lost page stands for its chunks, and its download fails in the same way.
+                Err(error) if error.is_loss() => {
+                    Some(log.folder.known_chunk(&manifest, offset).ok_or(error)?.0)
+                }
+                result => result?,
+            };
+            match chunk {
                 Some(chunk) if chunk.base_offset < local_start => {
                     self.load(ChunkSource { log: log.clone(), manifest, chunk }).await.map(Some)
                 }

@@ -94,7 +94,7 @@ fn has_outlived(log: &Log, manifest: &Manifest) -> bool {
 }
 
 /// Whether the log has other committed records than the bucket, at offsets that both have.
-fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest) -> bool {
+pub(super) fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest) -> bool {
     let from = common_end(log, manifest).max(log.start_offset()).max(manifest.start_offset);
     from < stable_offset && !continues(log, manifest)
 }
@@ -126,6 +126,10 @@ impl Job<'_> {
         if self.has_lost_folder(&manifest).await? {
             change.swap().await?;
             return self.take_back_own_records().await.map(|()| false);
+        }
+        match self.check_regain(&manifest).await {
+            Err(TierError::LocalRecords) => return self.lead(0).await.map(|()| false),
+            result => result?,
         }
         let compared = manifest.clone();
         let may_be_cut = self.was_mirror_since(&manifest).await?;
@@ -317,10 +321,12 @@ impl Job<'_> {
         match self.read_chunk(manifest, offset).await {
             Ok(Some((chunk, _memory))) => self.append(chunk.batches, manifest).await,
             // A directory that is not mounted lacks the manifest too.
-            Err(loss) if is_lost_object(&loss) => match self.log.folder.manifest().await {
-                Ok(found) if found.version == manifest.version => Err(loss),
-                _ => Err(TierError::Postponed),
-            },
+            Err(loss) if is_lost_object(&loss) => {
+                match self.storage.read_manifest(self.log).await {
+                    Ok(found) if found.version == manifest.version => Err(loss),
+                    _ => Err(TierError::Postponed),
+                }
+            }
             result => result.map(drop),
         }
     }

@@ -1,12 +1,12 @@
 //! The bucket as the last source for the repair of a segment.
 
+use super::stand_in::is_lost_object;
 use super::{RemoteStorage, TierError};
 use crate::partition::Partition;
 use crate::repair::ReplicaRecords;
 use ottla_base::common::Offset;
 use ottla_base::reached;
 use ottla_protocol::batch::batches;
-use ottla_remote::RemoteError;
 
 impl RemoteStorage {
     /// Answers as another replica would, with the rest of the chunk that has `offset`.
@@ -17,9 +17,7 @@ impl RemoteStorage {
     ) -> Option<ReplicaRecords> {
         match self.read_rest_of_chunk(partition, offset).await {
             Ok(records) => Some(records),
-            Err(TierError::Remote(RemoteError::Missing(_) | RemoteError::Unreadable { .. })) => {
-                Some(ReplicaRecords::default())
-            }
+            Err(error) if is_lost_object(&error) => Some(ReplicaRecords::default()),
             Err(_) => None,
         }
     }

@@ -22,6 +22,8 @@ pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct Progress {
     /// All that could be uploaded at this time is in the bucket.
     pub caught_up_at: Instant,
+    /// How long records had waited before that, under earlier leaders. It is unknown at first.
+    pub inherited_lag: Option<Duration>,
     /// The size of the local records after the bucket's end.
     pub pending_bytes: u64,
     /// Whether the bucket has records below the log's start.
@@ -29,6 +31,8 @@ pub(super) struct Progress {
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
     pub has_swept: bool,
+    /// See [`ottla_remote::Sweep::expired_bytes`].
+    pub expired_bytes: Option<u64>,
     /// The last sweep has found objects missing, and has not brought them back.
     pub has_lost_objects: bool,
     last_job: Option<Instant>,
@@ -39,6 +43,8 @@ impl Progress {
     pub fn new(now: Instant) -> Self {
         Self {
             caught_up_at: now,
+            inherited_lag: None,
+            expired_bytes: None,
             pending_bytes: 0,
             has_deletions: false,
             last_upload: None,
@@ -48,6 +54,11 @@ impl Progress {
             last_job: None,
             backoff: Duration::ZERO,
         }
+    }
+
+    pub fn catch_up(&mut self, time: Instant) {
+        self.caught_up_at = time;
+        self.inherited_lag = self.inherited_lag.and(Some(Duration::ZERO));
     }
 
     fn has_rested_for(&self, time: Duration, now: Instant) -> bool {
@@ -119,6 +130,7 @@ impl RemoteStorage {
         if self.cache_dir() == Some(dir_index) {
             self.cache.trim(room_bytes);
             self.forget_counts_of_deleted_topics();
+            self.check_backup_setting();
         }
         let mut logs =
             Vec::from_iter(self.topics.partitions_in(dir_index).filter_map(|it| self.log_of(&it)));
@@ -191,7 +203,7 @@ impl RemoteStorage {
             let is_uploaded = status.uploadable_end <= bucket_end || progress.pending_bytes == 0;
             // While jobs fail, the bucket's end may be that of another cluster's records.
             if is_uploaded && progress.backoff.is_zero() {
-                progress.caught_up_at = now;
+                progress.catch_up(now);
             }
             *progress
         };
@@ -209,9 +221,15 @@ impl RemoteStorage {
                 !it.is_empty()
                     && (it.cleanup != cleanup || self.is_replacement_due(log, &it, status))
             })
-            || progress.has_deletions
+            || (progress.has_deletions && progress.has_rested_for(self.deletion_pause(), now))
             || status.has_retention_check
             || progress.next_sweep <= now
+    }
+
+    /// Each deletion costs a point, so those of one upload interval go together.
+    fn deletion_pause(&self) -> Duration {
+        let interval = self.config.load().remote.upload_interval;
+        self.ownership.points().map_or(Duration::ZERO, |_| interval)
     }
 
     /// Tells the leader's followers and its cleaner that the bucket has the records below `end_offset`.
@@ -228,6 +246,7 @@ impl RemoteStorage {
     ) -> bool {
         let deadline = progress.caught_up_at + self.config.load().remote.upload_interval;
         let is_ripe = bucket_end < status.active_base
+            || progress.inherited_lag > Some(Duration::ZERO)
             || progress.pending_bytes >= self.chunk_bytes as u64
             || deadline <= self.env.clock.deadline_in(self.tick());
         is_ripe
@@ -284,7 +303,8 @@ impl RemoteStorage {
                 _,
                 TierError::NotOwner
                 | TierError::Remote(RemoteError::NoOwner)
-                | TierError::Disagreement { .. },
+                | TierError::Disagreement { .. }
+                | TierError::LocalRecords,
             ) => {
                 tracing::error!(%partition, %error, "nothing is uploaded or evicted")
             }

@@ -11,7 +11,7 @@ use super::job::Job;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::reached;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, build_empty_batch};
-use ottla_remote::{Manifest, RemoteError};
+use ottla_remote::Manifest;
 use ottla_storage::Reliance;
 
 /// An object counts as lost only if it still is after each of these.
@@ -19,7 +19,7 @@ pub(super) const LOSS_PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(4)];
 
 pub(super) fn is_lost_object(error: &TierError) -> bool {
-    matches!(error, TierError::Remote(RemoteError::Missing(_) | RemoteError::Unreadable { .. }))
+    matches!(error, TierError::Remote(cause) if cause.is_loss())
 }
 
 fn epoch_at(manifest: &Manifest, offset: Offset) -> LeaderEpoch {
@@ -27,7 +27,7 @@ fn epoch_at(manifest: &Manifest, offset: Offset) -> LeaderEpoch {
 }
 
 /// A batch without records, as compaction leaves them.
-fn empty_batch(manifest: &Manifest, offset: Offset, now_ms: i64) -> Bytes {
+pub(super) fn empty_batch(manifest: &Manifest, offset: Offset, now_ms: i64) -> Bytes {
     let mut builder = BatchBuilder::new(offset).leader_epoch(epoch_at(manifest, offset));
     builder.push(now_ms, None, None, &[]);
     let header = BatchHeader::parse(&builder.build()).expect("a batch that was just built");
@@ -80,7 +80,7 @@ impl Job<'_> {
     }
 
     /// Brings the log to the end of its next chunk. A restore fails with `loss` instead, because its
-    /// operator can put the object back, and nobody relies on the partition yet.
+    /// operator can put the object back or agree to skip it, and nobody relies on the partition yet.
     pub(super) async fn stand_in_for_chunk(
         &self,
         manifest: &Manifest,
@@ -89,13 +89,14 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let has_own_records =
             storage.with_log(log, |log, _| Ok(log.unreturned_end().is_some())).await?;
-        if (self.is_restoring().await? && !has_own_records)
-            || storage.config.load().remote.read_only
-        {
-            return Err(loss);
-        }
+        let keys = &storage.config.load_full().remote;
         let mut from = self.position().await?.end_offset;
         let to = log.folder.known_chunk(manifest, from).ok_or(TierError::Postponed)?.0.end_offset;
+        if !keys.skips_lost_records
+            && (keys.read_only || (self.is_restoring().await? && !has_own_records))
+        {
+            return Err(loss.into_lost_chunk(to));
+        }
         reached!("stand-in for a lost chunk");
         tracing::error!(
             partition = %log.partition.name(), from, to, %loss,

@@ -1,20 +1,31 @@
 //! A leader's look at its folder, once it leads and then daily. It deletes the orphans, and uploads again what
 //! the bucket has lost.
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 
-use super::TierError;
 use super::job::Job;
 use super::schedule::SWEEP_INTERVAL;
 use super::upload::to_transaction;
+use super::{RemoteStorage, TierError};
 use crate::partition::TierStatus;
-use ottla_base::common::lock;
+use ottla_base::common::{lock, millis};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_remote::{Chunk, Cleanup, Entry, ManifestChange, RemoteError, Sweep};
 
 /// A loss that stays is looked at again after this many upload intervals, so that its alert can end.
 const LOSS_CHECK_INTERVALS: u32 = 10;
+
+impl RemoteStorage {
+    /// Only a sweep deletes the points that have expired.
+    fn sweep_interval(&self) -> Duration {
+        let interval_min = self.config.load().remote.upload_interval;
+        let patience = self.ownership.points().map(|it| millis(it.patience_ms()).max(interval_min));
+        patience.map_or(SWEEP_INTERVAL, |it| it.min(SWEEP_INTERVAL))
+    }
+}
 
 impl Job<'_> {
     /// A sweep that fails must not hold up the uploads.
@@ -33,7 +44,7 @@ impl Job<'_> {
             _ if progress.has_lost_objects => {
                 keys.upload_interval.saturating_mul(LOSS_CHECK_INTERVALS)
             }
-            _ => SWEEP_INTERVAL,
+            _ => storage.sweep_interval(),
         };
         progress.has_swept = true;
         progress.next_sweep = storage.env.clock.deadline_in(pause);
@@ -46,6 +57,7 @@ impl Job<'_> {
         let sweep = change.sweep().await?;
         drop(memory);
         self.count_deletions(sweep.deleted_count);
+        lock(&log.progress).expired_bytes = Some(sweep.expired_bytes);
         let first =
             sweep.lost_chunks.iter().chain(&sweep.lost_pages).map(|it| it.base_offset).min();
         let Some(from) = first.filter(|_| log.mode().has_copy()) else {
@@ -100,7 +112,8 @@ impl Job<'_> {
         entry: &Entry,
         status: &TierStatus,
     ) -> Result<bool, TierError> {
-        if entry.base_offset < status.local_start || status.compaction.is_some() {
+        let is_local = entry.base_offset >= status.local_start && entry.surplus_bytes == 0;
+        if !is_local || status.compaction.is_some() {
             return Ok(false);
         }
         let size_bytes = entry.size_bytes as usize;

@@ -12,7 +12,9 @@ use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
-use ottla_remote::{Chunk, Cleanup, Expiry, Manifest, ManifestChange, Transaction};
+use ottla_remote::{
+    Chunk, Cleanup, Expiry, Manifest, ManifestChange, RemoteError, StoreError, Transaction,
+};
 use ottla_storage::{AbortedTxn, CheckedBatches};
 
 /// After these, other partitions get their turn.
@@ -45,13 +47,21 @@ impl Job<'_> {
         let result = self.change_manifest(change).await;
         let is_first_upload =
             previous_upload.is_none() && lock(&self.log.progress).last_upload.is_some();
+        let has_objects = !change.landed().is_empty() || change.landed().past.is_kept();
         // This leader or the one before it may have left orphans.
         if is_first_upload
-            || (!lock(&self.log.progress).has_swept && !change.landed().is_empty())
+            || (!lock(&self.log.progress).has_swept && has_objects)
             || matches!(result, Err(TierError::Remote(_)))
             || self.log.mode() == BucketMode::Leaving
         {
             lock(&self.log.progress).next_sweep = self.storage.env.clock.now();
+        }
+        // Only the expiry of points frees a full bucket that has them.
+        if let Err(TierError::Remote(RemoteError::Store(error))) = &result
+            && *error != StoreError::Conflict
+            && change.landed().past.is_kept()
+        {
+            change.abandon();
         }
         if *change.manifest() == **change.landed() {
             self.sweep_if_due(change).await;
@@ -91,7 +101,9 @@ impl Job<'_> {
     ) -> Result<bool, TierError> {
         let Self { storage, log, .. } = self;
         let retention = self.apply_retention(change.manifest()).await;
-        let (time, status) = (storage.env.clock.now(), self.status().await?);
+        let (time, time_ms) = (storage.env.clock.now(), storage.env.clock.wall_ms());
+        let status = self.status().await?;
+        change.note_caught_up(time_ms - storage.lag_of(log).as_millis() as i64);
         let manifest = change.manifest();
         let config = Arc::clone(&log.partition.config());
         if config.bucket_mode() == BucketMode::Leaving {
@@ -135,9 +147,13 @@ impl Job<'_> {
             return has_more;
         }
         change.note_cleanup(Cleanup::of(&config));
+        let is_caught_up = change.manifest().end_offset >= status.uploadable_end;
+        if is_caught_up {
+            change.note_caught_up(time_ms);
+        }
         self.count_deletions(change.commit().await?);
-        if change.manifest().end_offset >= status.uploadable_end {
-            lock(&log.progress).caught_up_at = time;
+        if is_caught_up {
+            lock(&log.progress).catch_up(time);
         }
         retention.and(has_more)
     }

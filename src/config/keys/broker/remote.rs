@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::keys::table::config_keys;
-use crate::keys::value::{EtagStyle, S3Checksum, S3Encryption, StoreCredentials};
+use crate::keys::value::{EtagStyle, RestoredAccess, S3Checksum, S3Encryption, StoreCredentials};
 use ottla_base::common::Secret;
 
 config_keys! {
@@ -90,10 +90,31 @@ config_keys! {
     /// Whether the topics that are not tiered are uploaded too. They stay whole on the disks.
     backup: bool = "false", Any;
         key "ottla.remote.backup", dynamic ReadOnly;
+    /// How long the store keeps what is deleted, so that it can be restored; 0 deletes all restore
+    /// points. With a backup it defaults to three days. Without the setting, it never gets shorter.
+    points_retention_ms: Option<i64> = null, AtLeast(0);
+        key "ottla.remote.points.retention.ms", dynamic ReadOnly;
     /// Takes over the store if it has this generation, and restores the cluster from it. That raises
     /// the generation, so the setting acts only once.
     restore_generation: Option<i64> = null, AtLeast(1);
         key "ottla.remote.restore.generation", dynamic ReadOnly;
+    /// The state that a restore or `--open` gives instead of the newest: a time such as
+    /// `2027-01-04T08:00:00Z`, or an earlier generation such as `generation-1`.
+    restore_point: Option<String> = null, NotEmpty;
+        key "ottla.remote.restore.point", dynamic ReadOnly;
+    /// Whether a restore to a point gets the `newest` users, ACLs and quotas, or those of the `point`.
+    restore_access: RestoredAccess = "newest", OneOf(RestoredAccess::NAMES);
+        key "ottla.remote.restore.access", dynamic ReadOnly;
+    /// Lets a restore with older disks give up their records that the store has deleted or replaced.
+    restore_discards_local_records: bool = "false", Any;
+        key "ottla.remote.restore.discard.local.records", dynamic ReadOnly;
+    /// Lets restores, downloads and readers go on without the records of lost objects.
+    skips_lost_records: bool = "false", Any;
+        key "ottla.remote.skip.lost.records", dynamic ReadOnly;
+    /// Lets a cluster of this generation take an empty store in place of its lost one, and give up
+    /// the evicted records. That raises the generation, so the setting acts only once.
+    replace_generation: Option<i64> = null, AtLeast(1);
+        key "ottla.remote.replace.generation", dynamic ReadOnly;
     /// Serves the topics in the store without changing anything there, as `--open` does.
     read_only: bool = "false", Any;
         key "ottla.remote.read.only", dynamic ReadOnly;

@@ -1,0 +1,166 @@
+//! Reading the bucket as it was at an earlier moment.
+
+use crate::folder::{MANIFEST_NAME, PartitionFolder};
+use crate::manifest::{Entry, Manifest, shows_a_swap};
+use crate::object::{RemoteError, get_message};
+use crate::owner::{Bucket, Owner};
+use crate::past::{Mark, PastNames};
+use crate::snapshot::METADATA_FOLDER;
+use ottla_config::Moment;
+
+/// Whether the newest `manifest` tells the state at `moment`.
+fn covers(manifest: &Manifest, moment: Option<Moment>) -> bool {
+    match moment {
+        _ if manifest.version == 0 => false,
+        None => true,
+        Some(Moment::Time(time_ms)) => manifest.past.since_ms <= time_ms,
+        Some(Moment::Generation(generation)) => manifest.stamp.generation <= generation,
+    }
+}
+
+/// The object that has the state at `moment`. Restores that did not know the partition have not kept it.
+fn state_name(past: &PastNames, moment: Moment) -> Option<String> {
+    match moment {
+        Moment::Time(ms) => past.point_at(ms).filter(|it| ms < it.until_ms).map(|it| it.text()),
+        Moment::Generation(it) => past.generations.range(it..).next().map(|(_, name)| name.text()),
+    }
+}
+
+impl PartitionFolder {
+    /// The manifest at `moment`, or else the newest. Unlike [`Self::manifest`], this fails if other objects
+    /// show that a missing one has been there.
+    pub async fn manifest_at(&self, moment: Option<Moment>) -> Result<Manifest, RemoteError> {
+        let mut newest = self.manifest().await;
+        if let Ok(manifest) = &newest
+            && covers(manifest, moment)
+        {
+            return self.cut(manifest.clone(), moment).await;
+        }
+        let names = self.store.list(&self.path).await?;
+        if let Some(name) = moment.and_then(|it| state_name(&PastNames::among(&names), it)) {
+            return self.cut(self.kept_manifest(&name).await?, moment).await;
+        }
+        // A leader may have written its first manifest just now.
+        if newest.as_ref().is_ok_and(|it| it.version == 0) && shows_a_swap(&names) {
+            newest = self.manifest().await;
+        }
+        let newest = newest?;
+        match moment {
+            _ if covers(&newest, moment) => self.cut(newest, moment).await,
+            _ if !shows_a_swap(&names) && newest.version == 0 => Ok(newest),
+            Some(Moment::Generation(it))
+                if newest.version > 0 && newest.past.kept_generation < it =>
+            {
+                Ok(Manifest::default())
+            }
+            Some(it) if newest.version > 0 => Err(RemoteError::NoState(self.path.clone(), it)),
+            _ => Err(RemoteError::Missing(self.key(MANIFEST_NAME))),
+        }
+    }
+
+    /// Reads a point or a generation.
+    pub(crate) async fn kept_manifest(&self, name: &str) -> Result<Manifest, RemoteError> {
+        let key = self.key(name);
+        let manifest: Option<Manifest> = get_message(&*self.store, &key).await?.0;
+        let manifest = Some(manifest.ok_or_else(|| RemoteError::Missing(key.clone()))?);
+        manifest
+            .filter(Manifest::is_consistent)
+            .ok_or_else(|| RemoteError::unreadable(&key, "is malformed"))
+    }
+
+    /// Takes away what was added after `moment`.
+    async fn cut(
+        &self,
+        mut manifest: Manifest,
+        moment: Option<Moment>,
+    ) -> Result<Manifest, RemoteError> {
+        let Some(Moment::Time(time_ms)) = moment else { return Ok(manifest) };
+        let marks = std::mem::take(&mut manifest.past.marks);
+        let Some(mark) = marks.into_iter().find(|it| time_ms < it.until_ms) else {
+            return Ok(manifest);
+        };
+        let whole_count = manifest.pages.partition_point(|it| it.end_offset <= mark.end_offset);
+        if let Some(page) = manifest.pages.split_off(whole_count).first() {
+            let page = self.page(page).await?;
+            manifest.chunks.clone_from(&page.chunks);
+            manifest.late_aborts.extend(&page.late_aborts);
+        }
+        Some(end_at(manifest, mark))
+            .filter(Manifest::is_consistent)
+            .ok_or_else(|| RemoteError::unreadable(&self.key(MANIFEST_NAME), "is malformed"))
+    }
+}
+
+/// No page of `manifest` reaches beyond the mark.
+fn end_at(mut manifest: Manifest, mark: Mark) -> Manifest {
+    let Mark { end_offset, size_bytes, max_timestamp, open_txns, .. } = mark;
+    manifest.chunks.retain(|it| it.base_offset < end_offset);
+    let surplus_bytes = manifest.size_bytes().saturating_sub(size_bytes);
+    // Later records have been merged into this chunk.
+    if let Some(last) = manifest.chunks.last_mut().filter(|it| it.end_offset > end_offset) {
+        *last = Entry {
+            end_offset,
+            size_bytes: last.size_bytes.saturating_sub(surplus_bytes),
+            surplus_bytes: last.surplus_bytes.saturating_add(surplus_bytes),
+            max_timestamp: last.max_timestamp.min(max_timestamp),
+            ..*last
+        };
+    }
+    manifest.epochs.retain(|it| it.offset < end_offset);
+    manifest.late_aborts.retain(|it| it.marker_offset < end_offset);
+    Manifest {
+        start_offset: manifest.start_offset.min(end_offset),
+        end_offset,
+        open_txns,
+        inherited_end: None,
+        ..manifest
+    }
+}
+
+impl Bucket {
+    /// What `owner` was at `moment`.
+    pub async fn owner_at(&self, owner: &Owner, moment: Moment) -> Result<Owner, RemoteError> {
+        let past = self.past_owners().await?;
+        let name = match moment {
+            Moment::Generation(it) if it == owner.generation => return Ok(owner.clone()),
+            Moment::Generation(it) => past.generations.get(&it).map(|it| it.text()),
+            Moment::Time(ms) if owner.points.is_none_or(|it| ms < it.start_ms) => None,
+            Moment::Time(ms) if owner.since_ms <= ms => return Ok(owner.clone()),
+            Moment::Time(ms) => past.point_at(ms).map(|it| it.text()),
+        };
+        self.kept_owner(&name.ok_or(RemoteError::NoMoment(moment))?).await
+    }
+
+    /// The oldest state that can be restored by its time.
+    pub async fn oldest_owner(&self, owner: &Owner) -> Result<Owner, RemoteError> {
+        match self.past_owners().await?.oldest_point(owner.points, owner.since_ms) {
+            Some(point) => self.kept_owner(&point.text()).await,
+            None => Ok(owner.clone()),
+        }
+    }
+
+    /// The states that restores have kept, oldest first.
+    pub async fn earlier_generations(&self) -> Result<Vec<Owner>, RemoteError> {
+        let mut owners = Vec::new();
+        for name in self.past_owners().await?.generations.values() {
+            owners.push(self.kept_owner(&name.text()).await?);
+        }
+        Ok(owners)
+    }
+
+    /// For each state of the metadata that has not expired, the last moment at which it was current.
+    pub async fn metadata_moments(&self, owner: &Owner) -> Result<Vec<Moment>, RemoteError> {
+        let mut points = self.past_owners().await?.points;
+        points.retain(|point| owner.points.is_some_and(|it| it.start_ms < point.until_ms));
+        Ok(points.iter().map(|it| Moment::Time(it.until_ms - 1)).collect())
+    }
+
+    pub(crate) async fn past_owners(&self) -> Result<PastNames, RemoteError> {
+        Ok(PastNames::among(&self.0.list(METADATA_FOLDER).await?))
+    }
+
+    pub(crate) async fn kept_owner(&self, name: &str) -> Result<Owner, RemoteError> {
+        let key = format!("{METADATA_FOLDER}{name}");
+        get_message(&*self.0, &key).await?.0.ok_or(RemoteError::Missing(key))
+    }
+}
