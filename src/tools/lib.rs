@@ -20,6 +20,7 @@ mod acls;
 mod admin;
 mod argparse;
 mod broker_api_versions;
+mod bucket;
 mod client;
 mod client_metrics;
 mod cluster;

@@ -134,6 +134,8 @@ pub const TOOLS: &[Tool] = &[
         .with_summary("Create, renew, expire and describe delegation tokens"),
 
     // The process and its files.
+    tool("kafka-bucket", Support::Main(super::bucket::main))
+        .with_summary("List a bucket's restore points; verify, copy and purge it"),
     tool("kafka-dump-log", Support::Main(super::dump_log::main))
         .with_summary("Print segments, indexes and snapshots"),
     tool("kafka-run-class", Support::Main(super::run_class::main))

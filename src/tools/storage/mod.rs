@@ -91,20 +91,25 @@ fn load_config(path: &str) -> ToolResult<BrokerConfig> {
 
 /// Without `is_kafka_script`, the variables count too, as they do for `ottla --config`.
 fn load_settings(path: &str, is_kafka_script: bool) -> ToolResult<BrokerConfig> {
+    load_sources(Some(path), StartupSources { is_kafka_script, ..StartupSources::default() })
+}
+
+/// Adds the variables and the file at `path` to `sources`.
+pub(crate) fn load_sources(
+    path: Option<&str>,
+    sources: StartupSources,
+) -> ToolResult<BrokerConfig> {
     let files = Files::Real;
-    let content = files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX);
-    let content = content.map_err(|error| ToolError::from_file_error(path.as_ref(), &error))?;
+    let read = |path: &str| {
+        let content = files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX);
+        let content = content.map_err(|error| ToolError::from_file_error(path.as_ref(), &error))?;
+        ToolResult::Ok((path.to_owned(), content))
+    };
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
-    let file = Some((path.to_owned(), content));
-    match config::load(&StartupSources {
-        file,
-        variables,
-        files,
-        is_kafka_script,
-        ..StartupSources::default()
-    }) {
+    let (file, path) = (path.map(read).transpose()?, path.unwrap_or("the arguments"));
+    match config::load(&StartupSources { file, variables, files, ..sources }) {
         Ok((config, warnings)) => {
             Notes::report(path, |notes| {
                 for (name, nearest) in warnings.unknown {

@@ -1,0 +1,109 @@
+//! The topics of a bucket. Only its metadata knows their names.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{REQUESTS_MAX, Site};
+use crate::{ToolError, ToolResult};
+use ottla_base::common::{TopicId, format_uuid};
+use ottla_config::{Moment, RestoredAccess};
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_remote::{PartitionFolder, SnapshotFolder};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TopicState {
+    Current,
+    /// This is the last state that has it.
+    Deleted(Moment),
+    /// No metadata has it. It may also have been created just now.
+    Unknown,
+}
+
+pub struct StoredTopic {
+    pub id: TopicId,
+    pub name: String,
+    pub state: TopicState,
+}
+
+impl StoredTopic {
+    pub fn id_text(&self) -> String {
+        format_uuid(self.id.0)
+    }
+}
+
+/// The names of the topics among `records`.
+pub fn topic_names(records: &[MetadataRecord]) -> BTreeMap<TopicId, String> {
+    let topics = records.iter().filter_map(|record| match record {
+        MetadataRecord::Topic(it) => Some((TopicId(it.topic_id), it.name.to_string())),
+        _ => None,
+    });
+    topics.collect()
+}
+
+impl Site {
+    async fn names_at(&self, moment: Option<Moment>) -> ToolResult<BTreeMap<TopicId, String>> {
+        let (folder, access) = (SnapshotFolder::Metadata, RestoredAccess::Point);
+        Ok(topic_names(&self.bucket.read_snapshot_at(&self.owner, folder, moment, access).await?))
+    }
+
+    /// The topics that have a folder, by name.
+    pub(super) async fn stored_topics(&self) -> ToolResult<Vec<StoredTopic>> {
+        let mut ids = Vec::from_iter(self.bucket.topics().await?.into_iter().filter_map(|it| it.1));
+        let generations = self.bucket.earlier_generations().await?;
+        let mut moments =
+            Vec::from_iter(generations.iter().map(|it| Moment::Generation(it.generation)));
+        moments.extend(self.bucket.metadata_moments(&self.owner).await?);
+        let mut topics = Vec::new();
+        for moment in moments.into_iter().map(Some).chain([None]).rev() {
+            if ids.is_empty() {
+                break;
+            }
+            let mut names = self.names_at(moment).await?;
+            let state = moment.map_or(TopicState::Current, TopicState::Deleted);
+            ids.retain(|&id| {
+                names.remove(&id).map(|name| topics.push(StoredTopic { id, name, state })).is_none()
+            });
+        }
+        let state = TopicState::Unknown;
+        topics.extend(ids.into_iter().map(|id| StoredTopic { id, name: "-".to_owned(), state }));
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(topics)
+    }
+
+    /// `word` is a topic's name or id.
+    pub(super) async fn find_topic(&self, word: &str) -> ToolResult<StoredTopic> {
+        let mut topics = self.stored_topics().await?;
+        topics.retain(|it| {
+            it.id_text() == word || (it.name == word && it.state != TopicState::Unknown)
+        });
+        match topics.len() {
+            0 => Err(ToolError::message(format!("The bucket has no records of a topic {word:?}."))),
+            1 => Ok(topics.remove(0)),
+            _ => Err(ToolError::message(format!(
+                "Several topics have had this name. Give one of their ids, which `list` explains: {}",
+                Vec::from_iter(topics.iter().map(StoredTopic::id_text)).join(", ")
+            ))),
+        }
+    }
+
+    /// Does `step` for each partition of the topics that has a folder, several at a time. The results are
+    /// in the order of the topics and indexes.
+    pub(super) async fn for_each_partition<T>(
+        &self,
+        ids: &[TopicId],
+        step: impl AsyncFn(PartitionFolder, TopicId, i32) -> ToolResult<T>,
+    ) -> ToolResult<Vec<(TopicId, i32, T)>> {
+        let listings = stream::iter(ids).map(|id| self.bucket.partitions(*id));
+        let listings: Vec<Vec<i32>> = listings.buffered(REQUESTS_MAX).try_collect().await?;
+        let mut partitions = Vec::new();
+        for (id, mut indexes) in ids.iter().zip(listings) {
+            indexes.sort_unstable();
+            partitions.extend(indexes.into_iter().map(|index| (*id, index)));
+        }
+        let steps = stream::iter(partitions).map(async |(id, index)| {
+            Ok((id, index, step(self.bucket.partition(id, index), id, index).await?))
+        });
+        steps.buffered(REQUESTS_MAX).try_collect().await
+    }
+}
