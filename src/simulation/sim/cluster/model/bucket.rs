@@ -10,6 +10,7 @@ use super::batch::Batch;
 use super::history::Outcome;
 use super::partition::PartitionModel;
 use ottla_base::common::{Offset, TopicId};
+use ottla_config::Moment;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_remote::{Bucket, Entry, Manifest, SimStore};
 
@@ -22,7 +23,7 @@ pub struct BucketCopy {
 }
 
 /// The result of a call to a store's view.
-fn ready<T>(call: impl Future<Output = T>) -> T {
+pub(super) fn ready<T>(call: impl Future<Output = T>) -> T {
     match pin!(call).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
         Poll::Pending => unreachable!("a view answers at once"),
@@ -38,8 +39,21 @@ pub(super) fn partition_of_manifest(key: &str) -> Option<PartitionKey> {
 impl BucketCopy {
     /// Reads the partition's objects, except for the chunks that `known` has.
     pub fn read(store: &SimStore, key: PartitionKey, known: &Self) -> Self {
+        Self::read_at(store, key, None, known)
+    }
+
+    pub fn read_at(
+        store: &SimStore,
+        key: PartitionKey,
+        moment: Option<Moment>,
+        known: &Self,
+    ) -> Self {
         let folder = Bucket(Arc::new(store.view())).partition(TopicId(key.topic_id), key.index);
-        let manifest = ready(folder.manifest()).expect("an intact manifest");
+        let manifest = match moment {
+            Some(_) => ready(folder.manifest_at(moment)),
+            None => ready(folder.manifest()),
+        };
+        let manifest = manifest.expect("an intact manifest");
         let mut chunks = Vec::new();
         let mut offset = 0;
         while let Some(entry) =
@@ -106,6 +120,7 @@ impl PartitionModel {
         if self.name.starts_with(SHARE_TOPIC) || self.has_expired(start_offset, 0, wall_ms) {
             self.excuse_start(start_offset);
         }
+        self.bucket_states.push(copy.clone());
         let is_cut = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
         if is_cut && end_offset == before.end_offset {
             return;

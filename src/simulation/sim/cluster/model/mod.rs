@@ -5,6 +5,7 @@
 //!
 //! - `batch.rs`, `history.rs`: the committed batches, and the comparison of a copy with them.
 //! - `partition.rs`, `replica.rs`, `bucket.rs`: the checks of the metadata and answers, and of the copies.
+//! - `points.rs`: the bucket's earlier states.
 //! - `commits.rs`: what a leader's log adds to the history, and takes from it.
 //! - `writes.rs`: duplicates, order and transactions.
 //! - `excuses.rs`: what an injected fault may cost.
@@ -15,6 +16,7 @@ mod commits;
 mod excuses;
 mod history;
 mod partition;
+mod points;
 mod replica;
 #[cfg(test)]
 mod tests;
@@ -215,7 +217,9 @@ impl RecordModel {
 impl RecordModel {
     /// With `None`, another cluster may write to the bucket too, so it is not judged.
     pub fn watch_bucket(&mut self, store: Option<SimStore>) {
-        self.partitions.values_mut().for_each(|it| it.bucket = None);
+        self.partitions
+            .values_mut()
+            .for_each(|it| (it.bucket, it.bucket_states) = Default::default());
         self.checked_put_count = 0;
         self.store = store;
     }

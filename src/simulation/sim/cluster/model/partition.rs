@@ -29,6 +29,8 @@ pub struct PartitionModel {
     pub history: History,
     /// `None` unless the cluster has a bucket that only it writes to.
     pub bucket: Option<BucketCopy>,
+    /// The copies that the bucket was seen to have, oldest first.
+    pub(super) bucket_states: Vec<BucketCopy>,
     pub replicas: BTreeMap<NodeId, ReplicaModel>,
     /// No copy may start after this. Only deletions that were asked for, and retention, raise it.
     pub start_max: Offset,

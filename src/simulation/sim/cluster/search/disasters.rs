@@ -3,11 +3,13 @@
 use super::super::hosts::SimCluster;
 use super::super::offsets::{GROUP, commit_offset, fetch_offset};
 use super::super::scenarios::SECOND;
+use super::super::tiering::points;
 use super::super::{LEDGER_TOPIC, RECOVERY_TIME, pick, tiering, topics};
 use super::faults::Fault;
 use super::plan::Feature;
 use super::remains::{Demand, Remains};
 use super::run::Run;
+use ottla_config::Moment;
 
 impl Run<'_> {
     /// All disks are lost under load, and the restore meets faults of the store and of the nodes.
@@ -64,6 +66,42 @@ impl Run<'_> {
             "a group is beyond the restored end"
         );
         self.forget_expectations().await;
+    }
+
+    /// Otherwise a time does not name one state.
+    pub fn has_true_clocks(&self) -> bool {
+        !self.injected.contains(&Fault::ClockStep)
+    }
+
+    /// Ends a run. The operator deletes records and a topic, and new nodes restore any earlier time.
+    pub async fn undo_mistakes(&mut self) {
+        let has_other_state =
+            [Feature::TestCalls, Feature::Mirror].iter().any(|it| self.plan.has(*it));
+        if !self.plan.has_long_points()
+            || !self.has_true_clocks()
+            || has_other_state
+            || self.random.below(2) == 0
+        {
+            return;
+        }
+        let (keys, owner) = (self.keys(), points::owner(self.cluster).await);
+        // Earlier metadata may lack the topics.
+        let start_ms = points::first_time_with(self.cluster, &keys).await;
+        let span_ms = (owner.written_ms - start_ms).max(0) as u64;
+        let time_ms = start_ms + self.random.below(span_ms + 1) as i64;
+        let moment = Moment::Time(time_ms);
+        tracing::info!(%moment, "undo mistakes");
+        let states = points::states_at(self.cluster, &keys, moment);
+        points::make_mistakes(self.cluster, &keys).await;
+        self.cluster.kill(&self.cluster.topology.nodes()).await;
+        let mut new = points::successor(self.cluster, moment).await;
+        for _ in 0..self.random.below(3) {
+            new.start_all().await;
+            self.pause(&[100, 1_000]).await;
+            new.cut_power(&[pick(&self.random, &new.topology.nodes())]).await;
+        }
+        points::verify_states(&mut new, &keys, &states).await;
+        new.kill(&new.topology.nodes()).await;
     }
 
     pub async fn put_old_disks_back(&mut self) {

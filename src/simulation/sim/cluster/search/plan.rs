@@ -68,6 +68,7 @@ pub struct Plan {
 
 pub const KEYS_TOPIC: &str = "keys";
 pub const TIERED_TOPIC: &str = "tiered";
+const LONG_POINTS: &str = "86400000";
 pub const LOG_DIRS: [&str; 2] = ["/data", "/more"];
 
 impl Plan {
@@ -112,6 +113,10 @@ impl Plan {
 
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    pub fn has_long_points(&self) -> bool {
+        self.topology.settings.contains(&(tiering::points::POINTS_KEY, LONG_POINTS))
     }
 
     pub fn has_bucket(&self) -> bool {
@@ -222,6 +227,11 @@ impl Plan {
         if random.below(3) == 0 {
             // Then the id does not tell a cluster from one that empty disks have founded.
             settings.push(("ottla.cluster.id", "MkU3OEVBNTcwNTJENDM2Qk"));
+        }
+        if self.has_bucket() {
+            // The points outlast the run, expire within it, or are off.
+            let retention = pick(random, &[LONG_POINTS, LONG_POINTS, "15000", "15000", "0"]);
+            settings.push((tiering::points::POINTS_KEY, retention));
         }
         self.topology.settings = settings;
         self.topology.uses_names =

@@ -60,6 +60,7 @@ pub fn run_plan(seed: u64, plan: &Plan) -> RunResult {
             }
         }
         Box::pin(run.verify_end()).await;
+        Box::pin(run.undo_mistakes()).await;
         RunResult { trace: run.cluster.trace(), injected: run.injected }
     })
 }
@@ -225,6 +226,9 @@ impl<'a> Run<'a> {
         if self.plan.has_bucket() {
             tiering::wait_for_uploads(self.cluster, &self.keys()).await;
             self.cluster.observer().records.iter_mut().for_each(|it| it.may_leave_bucket = false);
+            if self.has_true_clocks() {
+                self.cluster.observer().records.check_points(&self.random);
+            }
         }
         self.cluster.observer().records.check_whole_logs();
     }
@@ -275,11 +279,15 @@ impl<'a> Run<'a> {
         if self.plan.has(Feature::Balancer) {
             self.verify_balance().await;
         }
-        let has_sweep = self.plan.has_bucket() && self.random.below(4) == 0;
+        let has_sweep = self.plan.has_bucket()
+            && self.random.below(4) == 0
+            && !self.plan.has_long_points()
+            && self.has_true_clocks();
         if has_sweep {
             // What has landed after the last sweep waits a day, or for a leader's first upload.
             self.cluster.clock.sleep_until(self.store_calm_at).await;
             self.cluster.stop(&self.cluster.topology.nodes()).await;
+            tiering::forget_generations(self.cluster);
             self.recover().await;
         }
         let mut client = self.cluster.client();

@@ -3,7 +3,10 @@
 //!
 //! - `scenarios.rs`: owners of the bucket, outages and elections.
 //! - `restore_scenarios.rs`: restores and `--open`.
+//! - `points.rs`, `point_scenarios.rs`: mistakes, and restores to the time before them.
 
+mod point_scenarios;
+pub mod points;
 mod restore_scenarios;
 mod scenarios;
 
@@ -20,7 +23,7 @@ use super::client::{ClusterClient, Destination};
 use super::hosts::SimCluster;
 use super::model::{BucketCopy, PartitionKey};
 use super::scenarios::SECOND;
-use ottla_base::common::{Offset, TopicId};
+use ottla_base::common::{Offset, TopicId, millis};
 use ottla_base::env::Random;
 use ottla_metadata::ConfigResourceType;
 use ottla_remote::{Bucket, Manifest, SimStore, SnapshotFolder, StoreFaults};
@@ -212,8 +215,16 @@ pub fn delete_unknown_folders(cluster: &SimCluster) {
     });
 }
 
+/// Once these objects are gone, the sweeps must find all that only the earlier generations had.
+pub fn forget_generations(cluster: &SimCluster) {
+    store(cluster).with_objects(|objects| objects.retain(|name, _| !name.ends_with(".generation")));
+}
+
+/// Waits until the points have expired, and asserts that nothing is left but the newest state.
 pub async fn wait_for_sweep(cluster: &SimCluster, keys: &[PartitionKey]) {
-    let deadline = cluster.clock.deadline_in(RECOVERY_TIME);
+    let retention_ms = points::owner(cluster).await.points.map_or(0, |it| it.retention_ms);
+    // Retention and compaction go on making points for a while.
+    let deadline = cluster.clock.deadline_in(RECOVERY_TIME + 6 * millis(retention_ms));
     while let count @ 1.. = count_orphans(cluster, keys).await {
         let names = Vec::from_iter(store(cluster).objects().into_keys());
         let probe_count = names.iter().filter(|it| it.starts_with("probe-")).count();
@@ -228,7 +239,7 @@ pub async fn wait_for_sweep(cluster: &SimCluster, keys: &[PartitionKey]) {
 
 fn set_generation(cluster: &mut SimCluster, generation: i64) {
     cluster.topology.settings.retain(|it| it.0 != GENERATION_KEY);
-    cluster.topology.settings.push((GENERATION_KEY, ["1", "2"][generation as usize - 1]));
+    cluster.topology.settings.push((GENERATION_KEY, ["1", "2", "3"][generation as usize - 1]));
 }
 
 pub fn restored_end(cluster: &SimCluster, topic: &str) -> Option<Offset> {

@@ -32,7 +32,7 @@ fn prepare(cluster: &mut SimCluster) {
 }
 
 /// Runs `test` on a complete cluster whose topic has these further `configs`.
-fn run(
+pub fn run(
     topology: Topology,
     configs: &[(&'static str, &'static str)],
     test: impl AsyncFnOnce(&mut SimCluster),
