@@ -99,3 +99,10 @@ fn the_nodes_of_a_restored_cluster_are_not_retired() {
         restore(RestoreKind::Rebuild, &Image::default(), &image(":ottla.retired.nodes=1"), None);
     assert_eq!(restored.node_marks().retired().count(), 0);
 }
+
+#[test]
+fn older_disks_take_no_setting_that_would_delete_their_records() {
+    let newer = image("t:retention.ms=1 t:cleanup.policy=compact t:segment.ms=9");
+    let target = restore(RestoreKind::Regain, &image(""), &newer, None);
+    assert_eq!(target.topic_configs("t"), image("t:segment.ms=9").topic_configs("t"));
+}

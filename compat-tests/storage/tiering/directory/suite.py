@@ -20,6 +20,7 @@ from history import (
     options,
 )
 from local_broker import Broker
+from mistakes import MISTAKES
 from verdicts import Shared, check, check_each, detects, expect, finish, main, pattern, wait_until
 
 
@@ -111,7 +112,8 @@ def the_console_names_a_partition_that_waits_for_a_lost_chunk() -> None:
         wait_until(lambda: re.search("remotelogsizebytes [1-9]", broker.request("GET", "metrics").text), "the record is uploaded")
         wait_until(lambda: has_topic(store, "plain"), "the topic is uploaded")
     for chunk in store.path.glob("topics/*/0/*.chunk"):
-        chunk.unlink()
+        # A restore that finds it missing would be refused.
+        chunk.write_bytes(b"")
     with Broker(*options(PACE | store.settings | {GENERATION: 1})) as broker:
         wait_until(lambda: "before it serves 1 partition" in broker.request("GET", "").text, "the console warns")
 
@@ -141,7 +143,7 @@ with Shared(History, Directory()) as shared:
 check_each([a_new_replica_copies_only_the_tail_and_serves_everything, groups_work_on_a_bucket_that_has_none])
 check_each([a_mistyped_directory_is_not_waited_for, records_are_uploaded_while_the_metadata_cannot_be])
 check_each([the_console_names_a_partition_that_waits_for_a_lost_chunk])
-for test in COMMITS:
+for test in COMMITS + MISTAKES:
     check(test.__name__, test, Directory())
 guards = [a_test_does_not_restore, only_their_owner_reads_the_secrets, the_console_of_an_opened_bucket_is_read_only]
 refusals = [acls_need_an_authorizer, only_a_restore_needs_the_secrets, a_restore_needs_the_present_generation]

@@ -1,4 +1,4 @@
-"""Three brokers lose their disks under a job of Flink, which then goes on as step 4 of docs/guides/restore.md says.
+"""Three brokers lose their disks under a job of Flink, which then goes on as docs/reference/tiered-storage.md says.
 
 Each transaction writes to every partition, so a whole one implies that the earlier ones are whole. A job with sparse output lacks that."""
 

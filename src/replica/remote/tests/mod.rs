@@ -2,6 +2,7 @@
 
 mod backup;
 mod damage;
+mod points;
 mod reads;
 mod refill;
 mod shutdown;
