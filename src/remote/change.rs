@@ -16,7 +16,7 @@ use crate::past::{GenerationName, Past, PointName, Points, swap_time};
 use crate::store::{Precondition, StoreError, retry};
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::env::Env;
-use ottla_base::invariant;
+use ottla_base::{invariant, reached};
 use ottla_protocol::batch::batches;
 
 /// Every replica keeps up to this many entries in memory. A reader takes pages of any length.
@@ -116,10 +116,16 @@ impl<'a> ManifestChange<'a> {
         Ok(())
     }
 
+    /// From now on, what is given up is deleted at once.
+    pub(crate) fn forget_past(&mut self) {
+        self.manifest.past.kept_version = 0;
+    }
+
     /// Goes back to an `earlier` state, after [`Self::keep_generation`].
     pub fn roll_back(&mut self, earlier: Manifest) {
         let Manifest { version, stamp, written_ms, past, .. } = std::mem::take(&mut self.manifest);
         invariant!(past.kept_version == version, "a restore gives up what it has not kept");
+        reached!("restore to a point");
         let past = Past { revived_version: version + 1, ..past };
         self.manifest = Manifest { version, stamp, written_ms, past, ..earlier };
         self.discards.has_records = true;
@@ -393,6 +399,7 @@ impl<'a> ManifestChange<'a> {
             return Ok(());
         }
         if self.points.is_some() {
+            reached!("point");
             let name = PointName { version, since_ms: landed.past.since_ms, until_ms: now_ms };
             self.put_landed(&name.text()).await?;
             self.manifest.past.kept_version = version;

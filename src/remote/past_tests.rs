@@ -196,6 +196,16 @@ async fn a_purged_or_lost_point_is_an_error_and_never_another_state() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn once_the_points_are_off_and_swept_deletions_are_immediate_again() {
+    let it = TestBucket::with_chunks(3).await;
+    delete_first_chunk(&it).await;
+    assert_eq!(it.sweep().await, 2);
+    let mut change = it.begin(1).await.unwrap();
+    change.raise_start(2).await.unwrap();
+    assert_eq!(change.commit().await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_chunks_of_a_lost_manifest_outlast_the_one_that_stands_in() {
     let it = TestBucket::with_chunks(3).await;
     it.store.with_objects(|all| all.remove(&it.folder.key("manifest")));

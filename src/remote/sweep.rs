@@ -197,11 +197,17 @@ impl ManifestChange<'_> {
             return Ok(sweep);
         }
         let keeping = Keeping::All(self.points);
+        let is_past_over = manifest.past.is_kept()
+            && self.points.is_none()
+            && PastNames::among(&names).generations.is_empty();
         sweep.expired_bytes = folder.find_garbage(&manifest, &mut names, keeping).await?;
         // Until the version has moved on, a swap may yet add an object that has it.
-        if names.iter().any(|name| version_of(name) == Some(manifest.version)) {
+        if is_past_over || names.iter().any(|name| version_of(name) == Some(manifest.version)) {
             // A change that has failed half-way may have given up objects that are still named.
             self.abandon();
+            if is_past_over {
+                self.forget_past();
+            }
             self.swap().await?;
         }
         sweep.deleted_count = folder.delete(names).await?;

@@ -106,6 +106,11 @@ impl<'a> TxnRewind<'a> {
         self.ids.iter().filter_map(|(id, history)| Some((id, history.last_producer_id?)))
     }
 
+    /// The ids that have committed more than the bucket has.
+    pub fn ids_with_lost_commits(&self) -> impl Iterator<Item = &TransactionalId> {
+        self.ids.iter().filter(|(_, history)| history.has_lost_commit).map(|(id, _)| id)
+    }
+
     pub fn into_records(self) -> Vec<JournalRecord> {
         let changed = self.ids.into_iter().filter(|(_, history)| !history.is_stored);
         changed.map(|(id, it)| it.commit.unwrap_or(TxnRecord::new(id, None)).encode()).collect()

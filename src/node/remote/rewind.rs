@@ -92,6 +92,12 @@ impl ShardRewind<'_> {
                 |topic: &str, index| ends.offsets.get(&TopicPartition::new(topic, index)).copied();
             let mut rewind = TxnRewind::new(&uploaded_end);
             self.replay(change.manifest(), &mut |record| rewind.replay(record)).await?;
+            for id in rewind.ids_with_lost_commits() {
+                tracing::warn!(
+                    transactional_id = &**id,
+                    "a committed transaction has not come back whole"
+                );
+            }
             let aborted = rewind.producer_ids().filter(|it| ends.aborted_txns.contains_key(&it.1));
             txn_ids.extend(aborted.map(|(id, producer_id)| (producer_id, id.clone())));
             self.append(change, rewind.into_records()).await?;

@@ -108,7 +108,7 @@ pub(crate) fn load_sources(
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
-    let (file, path) = (path.map(read).transpose()?, path.unwrap_or("the arguments"));
+    let (file, path) = (path.map(read).transpose()?, path.unwrap_or("the variables or --set"));
     match config::load(&StartupSources { file, variables, files, ..sources }) {
         Ok((config, warnings)) => {
             Notes::report(path, |notes| {

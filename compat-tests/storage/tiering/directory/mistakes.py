@@ -20,7 +20,7 @@ def bucket(store, action: str, *arguments: str, code: int = 0) -> str:
     command = [binary(), "tools", "bucket", action, *options(store.settings), *arguments]
     result = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
     expect(result.returncode, code, result.stdout + result.stderr)
-    return result.stdout + result.stderr
+    return result.stdout + (result.stderr if code else "")
 
 
 def start(store, *arguments: str, data=None) -> Broker:
