@@ -105,13 +105,28 @@ impl<'a> ManifestChange<'a> {
         Self { points, ..self }
     }
 
-    /// Keeps the manifest as that of the generation before this writer's, until an operator purges that.
-    pub async fn keep_generation(&mut self) -> Result<(), RemoteError> {
-        let (version, generation) = (self.landed.version, self.stamp.generation - 1);
+    /// Keeps the manifest for those of the earlier `generations` that have ended with it, until an
+    /// operator purges them.
+    pub async fn keep_generations(&mut self, generations: &[i64]) -> Result<(), RemoteError> {
+        self.notice_loss().await?;
+        let Manifest { version, stamp, .. } = *self.landed;
         if version > 0 {
-            self.put_landed(&GenerationName { version, generation }.text()).await?;
+            for &generation in generations.iter().filter(|it| **it >= stamp.generation) {
+                self.put_landed(&GenerationName { version, generation }.text()).await?;
+            }
             self.manifest.past.kept_version = version;
-            self.manifest.past.kept_generation = generation;
+        }
+        Ok(())
+    }
+
+    /// A first manifest in the place of a lost one would hide the earlier states, and sweep their objects.
+    async fn notice_loss(&mut self) -> Result<(), RemoteError> {
+        if self.landed.version == 0
+            && let Some(lost) = self.folder.lost_manifest().await?
+        {
+            self.manifest.version = lost.version;
+            self.discards.has_records = true;
+            self.landed = Arc::new(lost);
         }
         Ok(())
     }
@@ -121,7 +136,7 @@ impl<'a> ManifestChange<'a> {
         self.manifest.past.kept_version = 0;
     }
 
-    /// Goes back to an `earlier` state, after [`Self::keep_generation`].
+    /// Goes back to an `earlier` state, after [`Self::keep_generations`].
     pub fn roll_back(&mut self, earlier: Manifest) {
         let Manifest { version, stamp, written_ms, past, .. } = std::mem::take(&mut self.manifest);
         invariant!(past.kept_version == version, "a restore gives up what it has not kept");
@@ -317,7 +332,8 @@ impl<'a> ManifestChange<'a> {
     /// Takes back what is not committed. Its objects are orphans then.
     pub fn abandon(&mut self) {
         self.manifest.clone_from(&self.landed);
-        self.discards = Discards::default();
+        let has_records = std::mem::take(&mut self.manifest.past.is_lost);
+        self.discards = Discards { has_records, ..Discards::default() };
     }
 
     /// Notes of which open transactions the bucket has all that was written.
@@ -363,6 +379,12 @@ impl<'a> ManifestChange<'a> {
     /// Like [`Self::commit`], but in any case. No swap from an earlier version can land afterwards.
     pub async fn swap(&mut self) -> Result<usize, RemoteError> {
         invariant!(self.manifest.is_consistent(), "{:?} has a hole", self.manifest);
+        if self.points.is_some() {
+            self.notice_loss().await?;
+        }
+        if self.landed.version == 0 {
+            self.manifest.past.first_generation = self.stamp.generation;
+        }
         let now_ms = swap_time(self.landed.written_ms, self.env.clock.wall_ms());
         self.keep_landed(now_ms).await?;
         self.manifest.past.limit_times(now_ms);
@@ -391,6 +413,9 @@ impl<'a> ManifestChange<'a> {
         let is_extended = !self.discards.has_records
             && landed.compaction == self.manifest.compaction
             && (landed.cleanup == self.manifest.cleanup || landed.is_empty());
+        if !is_extended {
+            self.manifest.past.reduced_version = version;
+        }
         let marks_bytes: usize = landed.past.marks.iter().map(Message::encoded_len).sum();
         if self.points.is_some() && (version == 0 || (is_extended && marks_bytes < MARKS_BYTES_MAX))
         {

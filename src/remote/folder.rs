@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use crate::chunk::{Chunk, ChunkDownload};
 use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run, version_in_name};
 use crate::object::{RemoteError, crc_of_key, get_message};
-use crate::past::Past;
+use crate::past::{Past, PastNames};
 use crate::store::{Precondition, Store};
 use crate::sweep::version_of;
 use ottla_base::common::{Offset, lock};
@@ -78,8 +78,7 @@ impl PartitionFolder {
     /// Whether any chunk or page is left that a sweep after an empty `manifest` would delete.
     pub async fn has_orphans(&self, manifest: &Manifest) -> Result<bool, RemoteError> {
         let names = self.store.list(&self.path).await?;
-        let versions =
-            manifest.past.kept_version.max(manifest.past.lost_version)..=manifest.version;
+        let versions = manifest.past.kept_version..=manifest.version;
         Ok(names.iter().filter_map(|name| version_in_name(name)).any(|it| versions.contains(&it)))
     }
 
@@ -89,19 +88,13 @@ impl PartitionFolder {
         Ok(names.iter().any(|name| version_in_name(name) > Some(manifest.version)))
     }
 
-    /// Like [`Self::manifest_to_swap`], but an empty manifest stands in for a lost one. That does not take
-    /// the objects which are left for orphans.
-    pub async fn manifest_to_take_over(&self) -> Result<(Manifest, Precondition), RemoteError> {
-        let precondition = match self.manifest_to_swap().await {
-            Ok((manifest, precondition)) if manifest.version == 0 => precondition,
-            Err(error) if error.is_loss() => Precondition::None,
-            result => return result,
-        };
+    /// What stands for the manifest, if other objects show that there has been one.
+    pub(crate) async fn lost_manifest(&self) -> Result<Option<Manifest>, RemoteError> {
         let names = self.store.list(&self.path).await?;
         let last = names.iter().filter_map(|name| version_of(name)).max().filter(|it| *it > 0);
-        let version = last.map_or(0, |it| it.saturating_add(1));
-        let past = Past { lost_version: version, ..Past::default() };
-        Ok((Manifest { version, past, ..Manifest::default() }, precondition))
+        let since_ms = PastNames::among(&names).points.last().map_or(0, |it| it.until_ms);
+        let past = Past { since_ms, is_lost: true, ..Past::default() };
+        Ok(last.map(|it| Manifest { version: it.saturating_add(1), past, ..Manifest::default() }))
     }
 
     /// The chunk of `offset` and the size of all later ones, without a request. A page that is not at

@@ -18,11 +18,11 @@ fn covers(manifest: &Manifest, moment: Option<Moment>) -> bool {
     }
 }
 
-/// The object that has the state at `moment`. Restores that did not know the partition have not kept it.
+/// The object that has the state at `moment`.
 fn state_name(past: &PastNames, moment: Moment) -> Option<String> {
     match moment {
         Moment::Time(ms) => past.point_at(ms).filter(|it| ms < it.until_ms).map(|it| it.text()),
-        Moment::Generation(it) => past.generations.range(it..).next().map(|(_, name)| name.text()),
+        Moment::Generation(it) => past.generations.get(&it).map(|name| name.text()),
     }
 }
 
@@ -48,9 +48,7 @@ impl PartitionFolder {
         match moment {
             _ if covers(&newest, moment) => self.cut(newest, moment).await,
             _ if !shows_a_swap(&names) && newest.version == 0 => Ok(newest),
-            Some(Moment::Generation(it))
-                if newest.version > 0 && newest.past.kept_generation < it =>
-            {
+            Some(Moment::Generation(it)) if it < newest.past.first_generation => {
                 Ok(Manifest::default())
             }
             Some(it) if newest.version > 0 => Err(RemoteError::NoState(self.path.clone(), it)),
@@ -62,8 +60,11 @@ impl PartitionFolder {
     pub(crate) async fn kept_manifest(&self, name: &str) -> Result<Manifest, RemoteError> {
         let key = self.key(name);
         let manifest: Option<Manifest> = get_message(&*self.store, &key).await?.0;
-        let manifest = Some(manifest.ok_or_else(|| RemoteError::Missing(key.clone()))?);
-        manifest
+        let manifest = manifest.ok_or_else(|| RemoteError::Missing(key.clone()))?;
+        if manifest.past.is_lost {
+            return Err(RemoteError::unreadable(&key, "stands for a manifest that was lost"));
+        }
+        Some(manifest)
             .filter(Manifest::is_consistent)
             .ok_or_else(|| RemoteError::unreadable(&key, "is malformed"))
     }
@@ -117,6 +118,31 @@ fn end_at(mut manifest: Manifest, mark: Mark) -> Manifest {
     }
 }
 
+impl Owner {
+    /// Until a restore to a point has ended, only some partitions have gone back.
+    pub fn is_half_restored(&self) -> bool {
+        self.is_restoring && !self.restored_moment.is_empty()
+    }
+
+    /// Fails if `moment` names no one state of all partitions.
+    pub fn check_moment(&self, moment: Option<Moment>, now_ms: i64) -> Result<(), RemoteError> {
+        let is_before_restore = match moment {
+            Some(time @ Moment::Time(ms)) if ms > now_ms.max(self.written_ms) => {
+                return Err(RemoteError::FutureMoment(time));
+            }
+            Some(time @ Moment::Time(ms)) => {
+                ms <= self.written_ms || time.to_string() == self.restored_moment
+            }
+            Some(Moment::Generation(generation)) => generation < self.generation,
+            None => false,
+        };
+        match self.is_half_restored() && !is_before_restore {
+            true => Err(RemoteError::HalfRestored(self.restored_moment.clone())),
+            false => Ok(()),
+        }
+    }
+}
+
 impl Bucket {
     /// What `owner` was at `moment`.
     pub async fn owner_at(&self, owner: &Owner, moment: Moment) -> Result<Owner, RemoteError> {
@@ -139,13 +165,9 @@ impl Bucket {
         }
     }
 
-    /// The states that restores have kept, oldest first.
-    pub async fn earlier_generations(&self) -> Result<Vec<Owner>, RemoteError> {
-        let mut owners = Vec::new();
-        for name in self.past_owners().await?.generations.values() {
-            owners.push(self.kept_owner(&name.text()).await?);
-        }
-        Ok(owners)
+    /// The generations that restores have kept, in order.
+    pub async fn generation_numbers(&self) -> Result<Vec<i64>, RemoteError> {
+        Ok(self.past_owners().await?.generations.into_keys().collect())
     }
 
     /// For each state of the metadata that has not expired, the last moment at which it was current.

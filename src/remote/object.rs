@@ -51,6 +51,13 @@ pub enum RemoteError {
         "the bucket has no restore point for {0}; `ottla tools bucket list` shows those that it has"
     )]
     NoMoment(Moment),
+    #[error("the restore point {0} has not come yet; check its zone")]
+    FutureMoment(Moment),
+    #[error(
+        "a restore to {0} has not ended, so the bucket's newest state is a mix; repeat that restore, or \
+         choose a restore point from before it, which `ottla tools bucket list` shows"
+    )]
+    HalfRestored(String),
     #[error("the folder `{0}` in the bucket has lost its state of {1}, or that was purged")]
     NoState(String, Moment),
 }

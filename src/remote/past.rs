@@ -62,15 +62,15 @@ pub struct Past {
     /// The version that was last kept. It may name any object of a lower one.
     #[prost(uint64, tag = "3")]
     pub(crate) kept_version: u64,
-    /// The last generation that has been kept.
+    /// The generation of the first manifest, or 0 if that is unknown. Earlier ones had no records.
     #[prost(int64, tag = "4")]
-    pub(crate) kept_generation: i64,
+    pub(crate) first_generation: i64,
     /// The version that a restore has last taken back, and which so names objects that were given up.
     #[prost(uint64, tag = "5")]
     pub(crate) revived_version: u64,
-    /// Objects below this version belong to a manifest that was lost. Only a purge deletes them.
-    #[prost(uint64, tag = "6")]
-    pub(crate) lost_version: u64,
+    /// This stands for a manifest that was lost, and that may have named any object of a lower version.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_lost: bool,
     /// The size of all chunks that were ever given up and kept.
     #[prost(uint64, tag = "7")]
     pub retired_bytes: u64,
@@ -79,6 +79,9 @@ pub struct Past {
     pub(crate) rewrite_ms: i64,
     #[prost(uint64, tag = "9")]
     pub(crate) rewrite_bytes: u64,
+    /// The last version that had records which the next one gave up.
+    #[prost(uint64, tag = "10")]
+    pub(crate) reduced_version: u64,
 }
 
 impl Past {

@@ -88,7 +88,7 @@ impl History {
         let earlier = self.it.folder.manifest_at(Some(moment)).await.unwrap();
         self.generation += 1;
         let mut change = self.begin().await;
-        change.keep_generation().await.unwrap();
+        change.keep_generations(&[self.generation - 1]).await.unwrap();
         change.roll_back(earlier);
         change.swap().await.unwrap();
     }
@@ -190,7 +190,7 @@ async fn a_purged_or_lost_point_is_an_error_and_never_another_state() {
     let it = TestBucket::with_chunks(3).await;
     let (_, moment) = delete_first_chunk(&it).await;
     assert_eq!(it.folder.manifest_at(Some(moment)).await.unwrap().start_offset, 0);
-    assert_eq!(it.folder.purge_past(Keeping::Nothing).await, Ok(2));
+    assert_eq!(it.folder.purge_past(Keeping::NoDeletedRecords).await, Ok(2));
     assert!(matches!(it.folder.manifest_at(Some(moment)).await, Err(RemoteError::NoState(..))));
     assert_eq!(it.read(1).await.unwrap().0, chunk(1).batches);
 }
@@ -206,17 +206,72 @@ async fn once_the_points_are_off_and_swept_deletions_are_immediate_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_chunks_of_a_lost_manifest_outlast_the_one_that_stands_in() {
+async fn a_purge_leaves_the_points_that_have_no_deleted_records() {
+    let it = TestBucket::with_chunks(3).await;
+    let (points, _) = delete_first_chunk(&it).await;
+    let after = Moment::Time(it.env.clock.wall_ms());
+    for offset in 3..30 {
+        it.env.clock.sleep(SECOND).await;
+        it.upload(chunk(offset)).await.with_points(points).commit().await.unwrap();
+    }
+    assert!(it.keys(".point").len() > 1);
+    assert_eq!(it.folder.purge_past(Keeping::NoDeletedRecords).await, Ok(2));
+    assert_eq!(it.folder.manifest_at(Some(after)).await.unwrap().end_offset, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_its_manifest_neither_hides_nor_sweeps_the_points() {
+    let it = TestBucket::with_chunks(3).await;
+    let (points, before) = delete_first_chunk(&it).await;
+    let lost_moment = Moment::Time(it.env.clock.wall_ms());
+    it.store.with_objects(|all| all.remove(&it.folder.key("manifest")));
+    for offset in 0..9 {
+        it.env.clock.sleep(SECOND).await;
+        let mut change = it.upload(chunk(offset)).await.with_points(points);
+        change.commit().await.unwrap();
+        change.sweep().await.unwrap();
+    }
+    let manifest = it.folder.manifest_at(Some(before)).await.unwrap();
+    assert_eq!(content(&it.folder, &manifest).await.batches.len(), 3);
+    assert!(it.folder.manifest_at(Some(lost_moment)).await.unwrap_err().is_loss());
+}
+
+impl TestBucket {
+    async fn take_over(&self, generation: i64) -> ManifestChange<'_> {
+        let stamp = Stamp { generation, leader_epoch: 0 };
+        let mut change = ManifestChange::begin(&self.folder, &self.env, stamp).await.unwrap();
+        change.keep_generations(&Vec::from_iter(1..generation)).await.unwrap();
+        change.swap().await.unwrap();
+        change
+    }
+
+    async fn end_of_generation(&self, generation: i64) -> Result<Offset, RemoteError> {
+        Ok(self.folder.manifest_at(Some(Moment::Generation(generation))).await?.end_offset)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_chunks_of_a_lost_manifest_stay_with_their_generation() {
     let it = TestBucket::with_chunks(3).await;
     it.store.with_objects(|all| all.remove(&it.folder.key("manifest")));
-    let (manifest, precondition) = it.folder.manifest_to_take_over().await.unwrap();
-    let stamp = Stamp { generation: 1, leader_epoch: 0 };
-    ManifestChange::new(&it.folder, &it.env, stamp, manifest, precondition)
-        .unwrap()
-        .swap()
-        .await
-        .unwrap();
-    assert_eq!((it.sweep().await, it.keys(".chunk").len()), (0, 3));
+    assert_eq!(it.take_over(2).await.sweep().await.unwrap().deleted_count, 0);
+    assert!(it.end_of_generation(1).await.unwrap_err().is_loss());
+    assert_eq!(it.folder.purge_past(Keeping::AllButGeneration(None, 1)).await, Ok(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_generation_has_neither_later_records_nor_depends_on_another() {
+    let it = TestBucket::with_chunks(0).await;
+    let mut change = it.take_over(2).await;
+    change.add_chunk(chunk(0), 0).await.unwrap();
+    change.commit().await.unwrap();
+    // The restore to generation 3 has not reached this partition.
+    let mut change = it.take_over(4).await;
+    change.raise_start(1).await.unwrap();
+    change.commit().await.unwrap();
+    it.folder.purge_past(Keeping::AllButGeneration(None, 3)).await.unwrap();
+    assert_eq!([it.end_of_generation(1).await, it.end_of_generation(2).await], [Ok(0), Ok(1)]);
+    assert_eq!(it.keys(".chunk").len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,6 +27,8 @@ pub enum Keeping {
     /// The points that have not expired, and the generations.
     All(Option<Points>),
     AllButGeneration(Option<Points>, i64),
+    /// Only the points since the last deletion.
+    NoDeletedRecords,
     Nothing,
 }
 
@@ -34,7 +36,7 @@ impl Keeping {
     pub(crate) fn points(self) -> Option<Points> {
         match self {
             Self::All(points) | Self::AllButGeneration(points, _) => points,
-            Self::Nothing => None,
+            Self::NoDeletedRecords | Self::Nothing => None,
         }
     }
 
@@ -42,7 +44,7 @@ impl Keeping {
         match self {
             Self::All(_) => true,
             Self::AllButGeneration(_, purged) => purged != generation,
-            Self::Nothing => false,
+            Self::NoDeletedRecords | Self::Nothing => false,
         }
     }
 }
@@ -113,12 +115,15 @@ impl PartitionFolder {
         keeping: Keeping,
     ) -> Result<u64, RemoteError> {
         let (past, names) = (&manifest.past, PastNames::among(&*garbage));
-        let lost_version = if let Keeping::Nothing = keeping { 0 } else { past.lost_version };
-        garbage.retain(|name| {
-            version_of(name).is_some_and(|it| (lost_version..=manifest.version).contains(&it))
-        });
+        garbage.retain(|name| version_of(name).is_some_and(|it| it <= manifest.version));
+        let oldest = match keeping {
+            Keeping::NoDeletedRecords => {
+                names.points.iter().copied().find(|it| it.version > past.reduced_version)
+            }
+            _ => names.oldest_point(keeping.points(), past.since_ms),
+        };
         let (mut oldest_version, mut expired_bytes) = (None, past.retired_bytes);
-        if let Some(point) = names.oldest_point(keeping.points(), past.since_ms) {
+        if let Some(point) = oldest {
             let oldest = self.spare(&point.text(), garbage).await?;
             expired_bytes = oldest.as_ref().map_or(0, |it| it.past.retired_bytes);
             // The points after a restore may name what the ones before it had given up.

@@ -70,8 +70,20 @@ impl RemoteKeys {
         }
     }
 
+    /// A number that was meant as days or hours would delete all points at once.
+    fn check_points_retention(&self) -> Result<(), ConfigError> {
+        let interval_ms = self.upload_interval.as_millis() as i64;
+        let Some(ms) = self.points_retention_ms.filter(|it| (1..interval_ms).contains(it)) else {
+            return Ok(());
+        };
+        let reason =
+            "It is in milliseconds, and must be 0 or at least ottla.remote.upload.interval.ms";
+        Err(ConfigError::invalid_value("ottla.remote.points.retention.ms", &ms.to_string(), reason))
+    }
+
     pub(crate) fn bucket_use(&self) -> Result<BucketUse, ConfigError> {
         self.check_moment()?;
+        self.check_points_retention()?;
         let is_restore = self.restore_generation.is_some();
         let switches = [
             ("backup", self.backup),
@@ -264,6 +276,19 @@ mod tests {
         ] {
             let error = topic.with_overrides([(name, value)]).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
+        }
+    }
+
+    #[test]
+    fn settings_of_restore_points_that_cannot_be_meant_stop_the_start() {
+        for (line, reason) in [
+            ("ottla.remote.points.retention.ms=3", "in milliseconds"),
+            ("ottla.remote.restore.point=yesterday", "with its zone"),
+            ("ottla.remote.restore.point=generation-1", "needs `--open` or"),
+        ] {
+            let file = Some(("server.properties".to_owned(), format!("{URL}\n{line}").into()));
+            let error = load(&StartupSources { file, ..StartupSources::default() }).unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
         }
     }
 

@@ -42,6 +42,12 @@ enum BucketError {
     )]
     Taken { cluster_id: String, generation: i64 },
     #[error(
+        "a restore has taken the bucket from this cluster. If that was a trial, stop it, and start all \
+         nodes here with ottla.remote.restore.generation={generation} and \
+         ottla.remote.restore.point=generation-{own_generation}"
+    )]
+    Overtaken { generation: i64, own_generation: i64 },
+    #[error(
         "the bucket lacks the object `cluster`; check ottla.remote.url and any endpoint. If the bucket \
          is gone for good, start all nodes with ottla.remote.replace.generation={0} to go on with an \
          empty one, which gives up all evicted records and restore points"
@@ -54,18 +60,18 @@ enum BucketError {
          manifest is empty. `ottla tools bucket verify` lists all that is lost"
     )]
     LostRecords { count: usize, first: String },
-    #[error("{0} has not come yet; check the zone in ottla.remote.restore.point")]
-    FutureMoment(Moment),
     #[error(
-        "a restore to a time needs empty directories, because these have later records; move them \
-         away, or leave ottla.remote.restore.point out"
+        "these directories have records from after {0}, so a restore to it needs empty ones; move \
+         them away, or leave ottla.remote.restore.point out"
     )]
-    MomentWithDisks,
+    MomentWithDisks(Moment),
+    #[error("the data directory is of another ottla.remote.restore.point; give a new one")]
+    OpenedMoment,
     #[error(
-        "a restore with another ottla.remote.restore.point (`{moment}`) has been interrupted; repeat \
-         that, or restore from generation {generation} on empty directories"
+        "a restore with another ottla.remote.restore.point has been interrupted; repeat that, or \
+         begin anew from generation {0} on empty directories"
     )]
-    OtherMoment { moment: String, generation: i64 },
+    OtherMoment(i64),
     #[error(transparent)]
     Controller(#[from] ControllerError),
     #[error(transparent)]

@@ -201,6 +201,12 @@ impl BucketOwner {
                 return Ok(self.swap(image, owner, precondition).await?.image);
             }
             None => return self.replace_bucket(image, precondition).await,
+            Some(it)
+                if (1..it.generation).contains(&remote.generation) && it.restored_version > 0 =>
+            {
+                let (generation, own_generation) = (it.generation, remote.generation);
+                return Err(BucketError::Overtaken { generation, own_generation });
+            }
             Some(it) => return Err(BucketError::taken(it.clone())),
         }
         let (landed_token, new_token) = (remote.pending_token, self.apis.env.random.uuid());

@@ -10,7 +10,7 @@ use super::BucketError;
 use super::rewind::UploadedEnds;
 use crate::settings;
 use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicName};
-use ottla_config::BrokerConfig;
+use ottla_config::{BrokerConfig, Moment};
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
     ConfigResourceType, Image, MAINTENANCE_KEY, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY,
@@ -49,6 +49,17 @@ pub(super) struct RestorePlan<'a> {
     /// The brokers for all replicas, unless these keep theirs.
     pub brokers: Option<Range<i32>>,
     pub ends: UploadedEnds,
+    /// These are known once the bucket is taken over.
+    pub kept_generations: Vec<i64>,
+}
+
+/// What an opened bucket's metadata has in place of a token's time, to tell its moment from others.
+pub(super) fn opened_mark(moment: Option<Moment>) -> i64 {
+    match moment {
+        Some(Moment::Time(ms)) => ms,
+        Some(Moment::Generation(generation)) => -generation,
+        None => 0,
+    }
 }
 
 pub(super) fn check_authorizer(image: &Image, config: &BrokerConfig) -> Result<(), BucketError> {
@@ -235,7 +246,12 @@ impl RestorePlan<'_> {
         let mut records = Vec::new();
         if self.kind == RestoreKind::Open {
             records.push(
-                RemoteStateRecord { generation: READ_ONLY_GENERATION, ..Default::default() }.into(),
+                RemoteStateRecord {
+                    generation: READ_ONLY_GENERATION,
+                    pending_ms: opened_mark(self.config.remote.moment()),
+                    ..Default::default()
+                }
+                .into(),
             );
             records.extend(
                 self.surplus_topics().map(|it| RemoveTopicRecord { topic_id: it.id.0 }.into()),

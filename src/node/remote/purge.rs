@@ -62,10 +62,10 @@ impl TopicPurge {
             |id| image.topics().by_id(id).is_some() || image.remote().deleted_topics.contains(&id);
         folders.retain(|(_, id)| !id.is_some_and(is_known));
         if image.remote().generation > 1
-            && let Some(first) = self.bucket.earlier_generations().await?.first()
+            && let Some(generation) = self.bucket.generation_numbers().await?.first()
         {
             tracing::info!(
-                generation = first.generation,
+                generation,
                 "the bucket keeps what it had before a restore, until `ottla tools bucket purge`"
             );
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
-use super::plan::{RestoreKind, RestorePlan, check_authorizer};
+use super::plan::{RestoreKind, RestorePlan, check_authorizer, opened_mark};
 use super::rewind::UploadedEnds;
 use super::takeover::{Source, Takeover};
 use super::{BucketError, RETRY_PAUSE};
@@ -71,7 +71,7 @@ impl Restore<'_> {
         let is_alone = current.broker(self.apis.id).is_some() && !current.has_several_brokers();
         let brokers =
             (is_alone || config.ottla.brokers.is_some()).then(|| config.process_node_ids());
-        self.check_moment(&owner, kind)?;
+        self.check_moment(&owner, kind, current)?;
         let mut plan = RestorePlan {
             kind,
             config,
@@ -80,6 +80,7 @@ impl Restore<'_> {
             brokers,
             newest_ms: 0,
             ends: UploadedEnds::default(),
+            kept_generations: Vec::new(),
         };
         plan.add_snapshot(self.read_snapshot(&owner, kind).await?);
         if let Some(topic) = plan.surplus_topics().next().filter(|_| !is_same_cluster) {
@@ -92,6 +93,7 @@ impl Restore<'_> {
         if let Some(generation) = config.remote.restore_generation {
             plan.warn_about_fewer_replicas();
             owner = self.take_over(owner, generation, precondition).await?;
+            self.keep_other_topics(&mut plan, &owner).await?;
         }
         let cleanups = self.add_all_partitions(&mut plan, sources, &owner, losses).await?;
         plan.ends.log_aborted_txns();
@@ -120,19 +122,30 @@ impl Restore<'_> {
         self.apis.config.load().remote.moment().map(|it| it.to_string()).unwrap_or_default()
     }
 
-    fn check_moment(self, owner: &Owner, kind: RestoreKind) -> Result<(), BucketError> {
+    fn check_moment(
+        self,
+        owner: &Owner,
+        kind: RestoreKind,
+        current: &Image,
+    ) -> Result<(), BucketError> {
         let keys = &self.apis.config.load().remote;
+        owner.check_moment(keys.moment(), self.apis.env.clock.wall_ms())?;
         let is_repeated = keys.restore_generation.is_some_and(|it| it < owner.generation);
         if is_repeated && owner.restored_moment != self.moment_text() {
-            let (moment, generation) = (owner.restored_moment.clone(), owner.generation);
-            return Err(BucketError::OtherMoment { moment, generation });
+            return Err(BucketError::OtherMoment(owner.generation));
         }
-        match keys.moment() {
-            Some(Moment::Time(ms)) if ms > self.apis.env.clock.wall_ms().max(owner.written_ms) => {
-                Err(BucketError::FutureMoment(Moment::Time(ms)))
+        let Some(moment) = keys.moment() else { return Ok(()) };
+        // No log goes back by itself.
+        match (kind, moment) {
+            (RestoreKind::Regain, Moment::Generation(it)) if it >= current.remote().generation => {
+                Ok(())
             }
-            Some(Moment::Time(_)) if kind == RestoreKind::Regain => {
-                Err(BucketError::MomentWithDisks)
+            (RestoreKind::Regain, _) => Err(BucketError::MomentWithDisks(moment)),
+            (RestoreKind::Open, _)
+                if current.is_read_only()
+                    && current.remote().pending_ms != opened_mark(Some(moment)) =>
+            {
+                Err(BucketError::OpenedMoment)
             }
             _ => Ok(()),
         }
@@ -171,12 +184,13 @@ impl Restore<'_> {
     ) -> Result<Owner, BucketError> {
         let ControllerApis { env, cluster_id, .. } = self.apis;
         self.bucket.probe(env.random.uuid()).await?;
-        tracing::info!(generation, "restoring from the bucket");
+        let point = Some(self.moment_text()).filter(|it| !it.is_empty());
+        tracing::info!(generation, point, "restoring from the bucket");
         if old.cluster_id != **cluster_id {
             tracing::warn!(old = old.cluster_id, new = %cluster_id, "the restored cluster keeps the id that its directories or settings have");
         }
         let mut kept_version = old.kept_version;
-        if old.generation == generation {
+        if old.generation == generation && !old.is_half_restored() {
             self.bucket.keep_generation(&old).await?;
             kept_version = old.version;
         }
@@ -193,6 +207,30 @@ impl Restore<'_> {
         };
         self.bucket.swap_owner(&owner, precondition).await?;
         Ok(owner)
+    }
+
+    /// The earlier generation also has topics that are not restored, and that the new one may purge.
+    async fn keep_other_topics(
+        self,
+        plan: &mut RestorePlan<'_>,
+        owner: &Owner,
+    ) -> Result<(), BucketError> {
+        plan.kept_generations = self.bucket.generation_numbers().await?;
+        let records =
+            match self.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await {
+                Err(error) if error.is_loss() => Vec::new(),
+                records => records?,
+            };
+        let mut outgoing = Image::default();
+        records.iter().for_each(|it| outgoing.apply_record(it));
+        let others =
+            outgoing.topics().iter().filter(|it| plan.target.topics().by_id(it.id).is_none());
+        let others = Vec::from_iter(others.cloned());
+        let (plan, sources) = (&*plan, self.list_sources(&others).await?);
+        let keeping = self.for_each(&sources, |source| {
+            Takeover { restore: self, plan, source }.keep(owner).boxed()
+        });
+        keeping.await.map(drop)
     }
 
     async fn read_snapshot(

@@ -81,8 +81,8 @@ pub async fn wait_for_restore(
     Err(NodeError::Remote(format!(
         "{} partition(s), first {first}, have records on these disks that the bucket has deleted or \
          replaced. No record was changed. To keep the disks' records, start without \
-         ottla.remote.restore.generation; those partitions then lack the bucket's later records, and are \
-         not uploaded. To give them up, start all nodes with ottla.remote.restore.generation={} and \
+         ottla.remote.restore.generation; those partitions then lack the bucket's later records and are \
+         not uploaded, and their groups need a reset. To give them up, start all nodes with ottla.remote.restore.generation={} and \
          ottla.remote.restore.discard.local.records=true",
         partitions.len(),
         generation + 1

@@ -11,8 +11,8 @@ use ottla_controller::EPOCH_MARGIN;
 use ottla_metadata::{TXN_TOPIC, TopicImage};
 use ottla_protocol::records::metadata::RestorePoint;
 use ottla_remote::{
-    Cleanup, Compaction, Manifest, ManifestChange, Owner, PartitionFolder, RemoteError, Scrutiny,
-    Stamp, StoreError, SurveyParams, Transaction,
+    Cleanup, Compaction, Manifest, ManifestChange, Owner, PartitionFolder, Precondition,
+    RemoteError, Scrutiny, Stamp, StoreError, SurveyParams, Transaction,
 };
 
 /// A partition that is to be restored.
@@ -160,15 +160,39 @@ impl Takeover<'_> {
         Ok(PartitionEnd { aborted_txns, txn_ids, newest_ms, ..end })
     }
 
+    /// Only keeps the earlier generation, of a partition that is not restored.
+    pub async fn keep(self, owner: &Owner) -> Result<(), BucketError> {
+        let folder = self.folder();
+        let (manifest, precondition) = match folder.manifest_to_swap().await {
+            Err(error) if error.is_loss() => return Ok(()),
+            result => result?,
+        };
+        if manifest.version > 0 && manifest.stamp.generation < owner.generation {
+            let stamp = Stamp { generation: owner.generation, ..manifest.stamp };
+            let change = ManifestChange::new(
+                &folder,
+                &self.restore.apis.env,
+                stamp,
+                manifest,
+                precondition,
+            )?;
+            let mut change = change.with_points(owner.points);
+            change.keep_generations(&self.plan.kept_generations).await?;
+            change.swap().await?;
+        }
+        Ok(())
+    }
+
     /// Keeps the earlier generation and goes back to the moment, unless an earlier attempt has done so.
     async fn begin<'a>(
         &'a self,
         folder: &'a PartitionFolder,
         owner: &Owner,
     ) -> Result<ManifestChange<'a>, BucketError> {
-        let (manifest, precondition) = match self.source.has_folder {
-            true => folder.manifest_to_take_over().await?,
-            false => folder.manifest_to_swap().await?,
+        let (manifest, precondition) = match folder.manifest_to_swap().await {
+            // The look for losses has let this pass.
+            Err(error) if error.is_loss() => (Manifest::default(), Precondition::None),
+            result => result?,
         };
         let is_repeated = manifest.stamp.generation == owner.generation;
         let stamp =
@@ -181,9 +205,11 @@ impl Takeover<'_> {
             let is_owner = self.restore.bucket.owner().await?.0.as_ref() == Some(owner);
             return if is_owner { Ok(change) } else { Err(StoreError::Conflict.into()) };
         }
-        change.keep_generation().await?;
-        if self.plan.config.remote.moment().is_some() {
-            change.roll_back(self.read_state(folder).await?);
+        let has_moment = self.plan.config.remote.moment().is_some();
+        let earlier = if has_moment { Some(self.read_state(folder).await?) } else { None };
+        change.keep_generations(&self.plan.kept_generations).await?;
+        if let Some(earlier) = earlier {
+            change.roll_back(earlier);
         }
         Ok(change)
     }

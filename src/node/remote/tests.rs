@@ -34,6 +34,7 @@ fn restore(kind: RestoreKind, current: &Image, old: &Image, cleanup: Option<Clea
         brokers: None,
         newest_ms: 0,
         ends: Default::default(),
+        kept_generations: Vec::new(),
     };
     plan.add_snapshot(snapshot_records(old).collect());
     plan.keep_cleanups(Vec::from_iter(cleanup.map(|it| ("t".into(), it))));

@@ -167,7 +167,8 @@ impl Job<'_> {
                 let _ = log.advance_start_offset(evicted_end);
             }
             Ok(if evicted_end > bucket_end.max(log.start_offset()) {
-                Some("has evicted later ones, so its manifest was removed or replaced")
+                Some("has evicted later ones, so its manifest was removed or replaced; if the bucket is an older \
+                 copy, ottla.remote.skip.lost.records=true goes on after the gap")
             } else if !manifest.is_empty() && !continues(log, &manifest) {
                 Some("has fewer or other records")
             } else {
@@ -193,13 +194,14 @@ impl Job<'_> {
     }
 
     /// How far the bucket must reach. A log that has lost its first segments, or whose source has, goes on
-    /// after a gap, unless the folder shows that there was a later manifest.
+    /// after a gap, and so does one whose lost records are to be skipped, unless the folder shows that there was a later manifest.
     async fn find_evicted_end(&self, manifest: &Manifest) -> Result<Offset, TierError> {
         let reading =
             self.storage.with_log(self.log, |log, _| Ok((log.history(), log.local_start_offset())));
         let (Some(history), local_start) = reading.await? else { return Ok(0) };
         let evicted_end = history.end_offset.min(local_start);
-        let has_gap = !history.is_confirmed()
+        let may_skip = self.storage.config.load().remote.skips_lost_records;
+        let has_gap = (!history.is_confirmed() || may_skip)
             && evicted_end > manifest.end_offset.max(manifest.cleared_until)
             && !self.log.folder.has_later_objects(manifest).await?;
         Ok(if has_gap { manifest.end_offset } else { evicted_end })

@@ -50,9 +50,8 @@ impl Site {
     /// The topics that have a folder, by name.
     pub(super) async fn stored_topics(&self) -> ToolResult<Vec<StoredTopic>> {
         let mut ids = Vec::from_iter(self.bucket.topics().await?.into_iter().filter_map(|it| it.1));
-        let generations = self.bucket.earlier_generations().await?;
-        let mut moments =
-            Vec::from_iter(generations.iter().map(|it| Moment::Generation(it.generation)));
+        let generations = self.bucket.generation_numbers().await?;
+        let mut moments = Vec::from_iter(generations.into_iter().map(Moment::Generation));
         moments.extend(self.bucket.metadata_moments(&self.owner).await?);
         let mut topics = Vec::new();
         for moment in moments.into_iter().map(Some).chain([None]).rev() {

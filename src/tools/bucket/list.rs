@@ -50,11 +50,9 @@ pub async fn print_topics(site: &Site, out: &mut Output) -> ToolResult {
         }
         None => writeln!(out, "It keeps no restore points by time.")?,
     }
-    let mut generations = Vec::new();
-    for earlier in bucket.earlier_generations().await? {
-        let name = Moment::Generation(earlier.generation);
+    let generations = bucket.generation_numbers().await?;
+    for name in generations.iter().copied().map(Moment::Generation) {
         writeln!(out, "The restore point {name} stays until it is purged.")?;
-        generations.push(earlier.generation);
     }
     let topics = site.stored_topics().await?;
     let ids = Vec::from_iter(topics.iter().map(|it| it.id));

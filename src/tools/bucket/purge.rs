@@ -14,11 +14,16 @@ pub struct PurgeOptions {
     #[arg(long, group = "subject")]
     topic: Option<String>,
     /// What a restore has kept of this generation
-    #[arg(long, group = "subject", value_name = "N")]
+    #[arg(long, group = "subject", value_name = "N", value_parser = parse_generation)]
     generation: Option<i64>,
     /// Do it, instead of printing what would be done
     #[arg(long)]
     execute: bool,
+}
+
+/// Also takes the name that `list` prints.
+fn parse_generation(text: &str) -> Result<i64, std::num::ParseIntError> {
+    text.trim_start_matches("generation-").parse()
 }
 
 pub async fn run(site: &Site, options: &PurgeOptions, out: &mut Output) -> ToolResult {
@@ -46,8 +51,9 @@ async fn purge_topic(
     match topic.state {
         TopicState::Current => writeln!(
             out,
-            "The topic {name} ({id}) exists. It keeps its records, and loses its restore points and \
-             earlier generations."
+            "The topic {name} ({id}) exists. It loses its earlier generations, and its restore points up \
+             to its last deletion, so a restore to those returns it empty. Its newest state stays, which may have deleted records in a chunk with \
+             later ones, or until a compacted log is next uploaded anew."
         )?,
         TopicState::Deleted(_) => writeln!(
             out,
@@ -64,7 +70,7 @@ async fn purge_topic(
     }
     let ids = [topic.id];
     let purges = site.for_each_partition(&ids, async |folder, _, _| match topic.state {
-        TopicState::Current => Ok(folder.purge_past(Keeping::Nothing).await?),
+        TopicState::Current => Ok(folder.purge_past(Keeping::NoDeletedRecords).await?),
         _ => Ok(folder.purge(Keeping::Nothing).await?),
     });
     Ok(purges.await?.iter().map(|it| it.2).sum())
@@ -77,7 +83,7 @@ async fn purge_generation(
     out: &mut Output,
 ) -> ToolResult<usize> {
     let Site { bucket, owner, .. } = site;
-    if bucket.earlier_generations().await?.iter().all(|it| it.generation != generation) {
+    if !bucket.generation_numbers().await?.contains(&generation) {
         let current = owner.generation;
         return Err(ToolError::message(format!(
             "The bucket keeps no earlier generation {generation}. Its present one is {current}."

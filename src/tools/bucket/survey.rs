@@ -48,11 +48,7 @@ impl Progress<'_> {
 /// The metadata that a restore to `moment` would get.
 async fn read_metadata(site: &Site, moment: Option<Moment>) -> ToolResult<Vec<MetadataRecord>> {
     let Site { bucket, owner, keys, env } = site;
-    if let Some(time @ Moment::Time(ms)) = moment
-        && ms > env.clock.wall_ms().max(owner.written_ms)
-    {
-        return Err(ToolError::message(format!("{time} has not come yet. Check its zone.")));
-    }
+    owner.check_moment(moment, env.clock.wall_ms())?;
     let read = |folder| bucket.read_snapshot_at(owner, folder, moment, keys.restore_access);
     Ok([read(SnapshotFolder::Metadata).await?, read(SnapshotFolder::Secrets).await?].concat())
 }
@@ -121,6 +117,22 @@ pub async fn verify(
     if is_whole { Ok(()) } else { Err(ToolError::Exit(1)) }
 }
 
+async fn open_target(site: &Site, url: String) -> ToolResult<Bucket> {
+    let target = open_bucket(&RemoteKeys { url: Some(url), ..site.keys.clone() }, &site.env)?;
+    // An interrupted copy leaves these, and a directory or its file system has the others.
+    let is_harmless = |name: &String| {
+        ["topics/", "metadata/", "secrets/", "lost+found/"].contains(&&**name)
+            || name.starts_with('.')
+            || name.starts_with("probe-")
+    };
+    if let Some(name) = target.0.list("/").await?.iter().find(|it| !is_harmless(it)) {
+        return Err(ToolError::message(format!("It is not empty, but has {name:?}.")));
+    }
+    target.check_unused().await?;
+    target.probe(site.env.random.uuid()).await?;
+    Ok(target)
+}
+
 /// The object `cluster` comes last, so that an interrupted copy cannot be restored, and can be repeated.
 pub async fn copy(
     site: &Site,
@@ -129,16 +141,18 @@ pub async fn copy(
     out: &mut Output,
 ) -> ToolResult {
     let Site { owner, env, .. } = site;
-    let target = open_bucket(&RemoteKeys { url: Some(url), ..site.keys.clone() }, env)?;
-    if target.owner().await?.0.is_some() {
-        return Err(ToolError::message("Nothing was copied, because --to has a cluster already."));
-    }
-    target.check_unused().await?;
-    target.probe(env.random.uuid()).await?;
+    let target = open_target(site, url).await.map_err(|error| {
+        ToolError::message(format!("Nothing was copied, because --to cannot be used. {error}"))
+    })?;
     // With points, all partitions are copied as of one time, however long that takes.
     let now = owner.points.map(|_| Moment::Time(env.clock.wall_ms().max(owner.written_ms)));
     let records = read_metadata(site, moment).await?;
     let is_whole = visit_topics(site, &records, moment.or(now), Task::CopyTo(&target), out).await?;
+    if !is_whole && !site.keys.skips_lost_records {
+        return Err(ToolError::message(
+            "The copy was not finished. To do without those records, add --set ottla.remote.skip.lost.records=true",
+        ));
+    }
     let draft = SnapshotDraft::new(records.into_iter()).map_err(ToolError::message)?;
     let copy = Owner {
         cluster_id: owner.cluster_id.clone(),
@@ -154,5 +168,5 @@ pub async fn copy(
         out,
         "Restore the copy with its URL in {URL_KEY}, and ottla.remote.restore.generation={generation}"
     )?;
-    if is_whole { Ok(()) } else { Err(ToolError::Exit(1)) }
+    Ok(())
 }

@@ -97,7 +97,7 @@ def a_trial_on_a_copy_leaves_the_original_alone(store) -> None:
         with start(copy, f"--set={GENERATION}={generation}") as trial:
             expect(read(trial, "orders"), VALUES)
             delete_records(trial, copy, "orders")
-        assert "has a cluster already" in bucket(store, "copy", f"--to={copy.settings['ottla.remote.url']}", code=1)
+        assert "not empty" in bucket(store, "copy", f"--to={copy.settings['ottla.remote.url']}", code=1)
         broker.tool("console-producer", "--topic=orders", input="more")
         wait_until(lambda: points(store, "orders") == [["newest", "0", "4"]], "the original goes on uploading")
 
@@ -143,6 +143,27 @@ def lost_objects_are_named_and_skipped_only_by_the_setting(store) -> None:
     assert list(folder.glob("*.chunk")), "the chunks of the lost manifest were deleted"
 
 
+def a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics(store) -> None:
+    with start(store) as broker:
+        fill(broker, store, "emptied")
+        delete_records(broker, store, "emptied")
+        fill(broker, store, "later")
+        broker.tool("topics", "--create", "--topic=unused")
+    [[before, *_], _], data = points(store, "emptied"), new_directory()
+    with start(store, *options({GENERATION: 1, POINT: before}), data=data) as broker:
+        broker.tool("console-producer", "--topic=emptied", input="a mistake")
+    undo = {GENERATION: 2, POINT: "generation-1"}
+    command = [binary(), f"--data-dir={data}", "--port=0", "--http-port=0", *options(store.settings | undo)]
+    assert "needs empty ones" in subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False).stderr
+    with start(store, *options(undo)) as broker:
+        expect([read(broker, "emptied"), read(broker, "later")], [[], VALUES])
+        delete_records(broker, store, "later")
+        broker.tool("console-producer", "--topic=unused", input="a mistake")
+    bucket(store, "purge", "--generation=generation-2", "--execute")
+    with start(store, *options(undo | {GENERATION: 3})) as broker:
+        expect([read(broker, "unused"), read(broker, "later")], [[], VALUES])
+
+
 def lag_seconds(broker) -> int:
     return int(re.search(r"^ottla_remote_lag_seconds (\d+)", broker.request("GET", "metrics").text, re.MULTILINE)[1])
 
@@ -166,6 +187,7 @@ def the_lag_outlasts_a_restart_and_a_new_bucket_ends_it(store) -> None:
 
 MISTAKES = [
     deleted_records_and_topics_are_restored_with_the_newest_users,
+    a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics,
     a_trial_on_a_copy_leaves_the_original_alone,
     a_purge_deletes_only_what_is_deleted_and_only_when_told,
     lost_objects_are_named_and_skipped_only_by_the_setting,

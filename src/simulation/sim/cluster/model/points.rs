@@ -53,17 +53,17 @@ impl RecordModel {
         let Some(store) = &self.store else { return };
         let bucket = Bucket(Arc::new(store.view()));
         let Some(owner) = ready(bucket.owner()).expect("an intact owner").0 else { return };
-        let generations = ready(bucket.earlier_generations()).expect("intact generations");
+        let generations = ready(bucket.generation_numbers()).expect("intact generations");
         for (key, partition) in &self.partitions {
             if self.image.topics().by_id(TopicId(key.topic_id)).is_none() {
                 continue;
             }
             partition.check_points(store, *key, &owner, random);
-            for earlier in &generations {
-                let moment = Some(Moment::Generation(earlier.generation));
+            for &generation in &generations {
+                let moment = Some(Moment::Generation(generation));
                 let found = BucketCopy::read_at(store, *key, moment, &BucketCopy::default());
                 let mut states = partition.bucket_states.iter().map(|it| &it.manifest);
-                let last = states.rfind(|it| it.stamp.generation == earlier.generation);
+                let last = states.rfind(|it| it.stamp.generation == generation);
                 assert!(
                     last.is_none_or(|it| it.version <= found.manifest.version),
                     "a restore has not kept the earlier generation\n{partition}"

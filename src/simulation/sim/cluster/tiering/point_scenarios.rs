@@ -208,3 +208,28 @@ fn a_restore_skips_a_lost_chunk_only_by_the_setting() {
         new.stop(&[1]).await;
     });
 }
+
+#[test]
+fn the_mix_that_an_interrupted_restore_to_a_time_leaves_is_never_restored() {
+    run(with_backup(single()), &[], async |old| {
+        write(old, 5).await;
+        verify(old).await;
+        old.clock.sleep(2 * SECOND).await;
+        let (keys, before) = (keys(old), now(old));
+        old.clock.sleep(SECOND).await;
+        write(old, 5).await;
+        old.stop(&[1]).await;
+        let last_states = states_at(old, &keys, Moment::Generation(1));
+        store(old).set_faults(StoreFaults { latency_max: SECOND / 2, ..Default::default() });
+        let mut interrupted = successor(old, before).await;
+        interrupted.start(1).await;
+        let has_begun = |it: &SimCluster| manifest(it, keys[0]).stamp.generation == 2;
+        old.wait_until(6 * RECOVERY_TIME, "a partition has gone back", has_begun).await;
+        interrupted.kill(&[1]).await;
+        set_outage(old, false);
+        assert_refusal(&mut successor(old, Moment::Generation(2)).await, 1, "is a mix").await;
+        let mut new = successor(old, Moment::Generation(1)).await;
+        verify_states(&mut new, &keys, &last_states).await;
+        new.stop(&[1]).await;
+    });
+}
