@@ -25,7 +25,7 @@ enum Shard {
 }
 
 /// A partition that is not restored begins at 0 when somebody creates it again.
-fn restored_end(topic: Option<&TopicImage>, index: i32) -> Offset {
+pub fn restored_end(topic: Option<&TopicImage>, index: i32) -> Offset {
     topic.and_then(|it| it.partition(index)?.restore_point.as_ref()).map_or(0, |it| it.end_offset)
 }
 

@@ -114,6 +114,9 @@ impl Machine for GroupMachine {
             }
             soft.classic_groups.insert(id.clone(), group);
         }
+        if decider.image.is_read_only() {
+            decider.rewind_offsets();
+        }
         let decision = decider.decision;
         (soft, decision)
     }
@@ -129,6 +132,7 @@ impl Machine for GroupMachine {
         if decider.timers.fire(&fired.timer, fired.deadline) {
             match fired.timer {
                 GroupTimer::OffsetExpiry => decider.expire_offsets(groups, &mut soft.expiry_cursor),
+                GroupTimer::OffsetRewind => decider.rewind_offsets(),
                 timer => decider.handle_group_timer(groups, timer),
             }
         }

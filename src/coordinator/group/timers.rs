@@ -24,6 +24,8 @@ pub enum GroupTimer {
     InitialDelay(GroupId),
     /// The next scan for expired offsets.
     OffsetExpiry,
+    /// The next batch of offsets that an opened bucket lowers.
+    OffsetRewind,
 }
 
 impl GroupTimer {
@@ -36,7 +38,7 @@ impl GroupTimer {
             | Self::InitialDelay(id)
             | Self::Join(id)
             | Self::Sync(id) => Some(id),
-            Self::OffsetExpiry => None,
+            Self::OffsetExpiry | Self::OffsetRewind => None,
         }
     }
 }

@@ -141,6 +141,7 @@ class Backup:
         for key, records in read_all(broker).items():
             expect(records, self.records[key], f"the records of {key}")
         expect(group_offset(broker, "plain"), GROUP_OFFSET, "the group's offset")
+        expect(group_offset(broker, "exempt"), 0, "the group's offset in a topic that has returned empty")
 
     def expect_all_in_bucket(self) -> None:
         with open_bucket(self.store) as broker:
@@ -190,7 +191,6 @@ def an_opened_bucket_refuses_changes(backup: Backup) -> None:
 def a_restored_cluster_has_everything(backup: Backup) -> None:
     with backup.restore() as broker:
         backup.expect_all_on(broker)
-        expect(group_offset(broker, "exempt"), 0, "the group's offset in a topic that has returned empty")
         assert "message.max.bytes=2000000" in broker.tool("configs", "--describe", "--broker-defaults"), "a setting is lost"
 
 

@@ -92,7 +92,10 @@ impl GroupDecider<'_> {
             GroupTimer::ClassicJoin(id, member_id) => (id, member_id, RebalanceReason::JoinTimeout),
             GroupTimer::ClassicSync(id, member_id) => (id, member_id, RebalanceReason::SyncTimeout),
             GroupTimer::InitialDelay(id) => return self.end_initial_delay(groups, id),
-            GroupTimer::Join(_) | GroupTimer::Sync(_) | GroupTimer::OffsetExpiry => return,
+            GroupTimer::Join(_)
+            | GroupTimer::Sync(_)
+            | GroupTimer::OffsetExpiry
+            | GroupTimer::OffsetRewind => return,
         };
         let Some(member) = group.members.get(member_id) else { return };
         let has_revoked = member.current.state != MemberState::Unrevoked;

@@ -5,6 +5,7 @@
 //! - `delete.rs`: OffsetDelete, and the cleanup after a topic is deleted.
 //! - `expiry.rs`: retention.
 //! - `replace.rs`: a test's reset, snapshot and restore.
+//! - `rewind.rs`: the offsets of an opened bucket.
 //!
 //! A transactional commit is pending, and invisible to OffsetFetch, until its commit marker is
 //! replayed. An offset with a pending commit never expires. The offsets themselves are stored in
@@ -15,6 +16,7 @@ mod commit;
 mod delete;
 mod expiry;
 mod replace;
+mod rewind;
 
 pub use delete::DeleteTopicOffsets;
 pub use replace::GroupOffset;

@@ -1,8 +1,14 @@
 //! Committing, fetching, deleting and expiring offsets; listing and describing groups.
 
+use std::sync::Arc;
+
 use super::fixture::*;
 use super::*;
 use ottla_base::common::TopicId;
+use ottla_metadata::{Image, READ_ONLY_GENERATION};
+use ottla_protocol::records::metadata::{
+    PartitionRecord, RemoteStateRecord, RestorePoint, TopicRecord,
+};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -285,4 +291,30 @@ fn records_are_those_that_kafka_writes() {
     assert_eq!((second.generation_id, second.leader.clone()), (1, Some(member.member_id)));
     assert_eq!(second.state_timestamp_ms, Some(START_MS + 3_000), "when the generation began");
     assert_eq!(second.members[0].subscription, protocol("range").metadata);
+}
+
+#[test]
+fn an_opened_bucket_lowers_the_offsets_beyond_its_ends() {
+    let mut fixture = GroupFixture::new();
+    let mut image = Image::default();
+    image.apply_record(&TopicRecord { name: "t".into(), ..Default::default() }.into());
+    for (partition_id, offset) in (0..).zip([11, 9, 12, 13]) {
+        let restore_point = vec![RestorePoint { end_offset: 10, ..Default::default() }];
+        let partition = PartitionRecord { partition_id, restore_point, ..Default::default() };
+        image.apply_record(&partition.into());
+        let mut commit = commit_as("", -1, offset);
+        commit.topics[0].partitions[0].partition = partition_id;
+        assert_eq!(fixture.commit(commit), "ok");
+    }
+    fixture.image = Arc::new(image.clone());
+    fixture.fail_over();
+    assert_eq!(fixture.offsets(), ["t-0=11", "t-1=9", "t-2=12", "t-3=13"], "a cluster goes on");
+
+    let opened = RemoteStateRecord { generation: READ_ONLY_GENERATION, ..Default::default() };
+    image.apply_record(&opened.into());
+    fixture.image = Arc::new(image);
+    fixture.batch_bytes_max = 61 + 2 * fixture.log.last().unwrap().size_bytes_max();
+    fixture.fail_over();
+    fixture.advance_ms(0);
+    assert_eq!(fixture.offsets(), ["t-0=10", "t-1=9", "t-2=10", "t-3=10"]);
 }
