@@ -14,12 +14,12 @@ COORDINATOR_ERRORS = {14, 15, 16}
 INVALID_PRODUCER_ID_MAPPING = 49
 
 
-def begin(broker, name: str) -> Producer:
+def begin(broker, name: str, topic: str = TOPIC) -> Producer:
     producer = Producer(client_settings(broker) | {"transactional.id": name})
-    producer.list_topics(TOPIC, PATIENCE_SECONDS)
+    producer.list_topics(topic, PATIENCE_SECONDS)
     producer.init_transactions(PATIENCE_SECONDS)
     producer.begin_transaction()
-    producer.produce(TOPIC, name)
+    producer.produce(topic, name)
     expect(producer.flush(PATIENCE_SECONDS), 0, "unsent records")
     return producer
 
@@ -75,6 +75,19 @@ def a_commit_beside_an_open_transaction_comes_back_and_only_it_can_be_repeated(s
         eventually(lambda: expect(read(broker), ["sink-1"] * 2))
 
 
+def a_commit_whose_records_were_not_uploaded_is_named_and_cannot_be_repeated(store) -> None:
+    settings = options(PACE | SETTINGS | store.settings)
+    with Broker(f"--data-dir={new_directory()}", *settings) as broker:
+        broker.tool("topics", "--create", "--topic=exempt", "--config=remote.log.copy.disable=true")
+        begin(broker, "sink", "exempt").commit_transaction(PATIENCE_SECONDS)
+        wait_until(lambda: describe(broker, "sink").transaction_state == "CompleteCommit", "the commit is complete")
+        txn = describe(broker, "sink")
+    with Broker(f"--data-dir={new_directory()}", *settings, f"--set={GENERATION}=1") as broker:
+        expect(commit_again(broker, txn), INVALID_PRODUCER_ID_MAPPING, "the repeated commit")
+        named = [line for line in broker.log().splitlines() if "has not come back whole" in line]
+        assert len(named) == 1 and "sink" in named[0], named
+
+
 def an_orderly_stop_uploads_records_offsets_and_settings(store) -> None:
     for node_count in 1, 3:
         shutil.rmtree(store.path)
@@ -90,4 +103,8 @@ def an_orderly_stop_uploads_records_offsets_and_settings(store) -> None:
             assert "123456789" in broker.tool("configs", "--describe", f"--topic={TOPIC}"), "a setting is lost"
 
 
-COMMITS = [a_commit_beside_an_open_transaction_comes_back_and_only_it_can_be_repeated, an_orderly_stop_uploads_records_offsets_and_settings]
+COMMITS = [
+    a_commit_beside_an_open_transaction_comes_back_and_only_it_can_be_repeated,
+    a_commit_whose_records_were_not_uploaded_is_named_and_cannot_be_repeated,
+    an_orderly_stop_uploads_records_offsets_and_settings,
+]

@@ -143,6 +143,23 @@ def lost_objects_are_named_and_skipped_only_by_the_setting(store) -> None:
     assert list(folder.glob("*.chunk")), "the chunks of the lost manifest were deleted"
 
 
+def a_tiered_log_goes_on_after_the_records_that_an_older_bucket_lacks(store) -> None:
+    data, older = new_directory(), new_directory()
+    with start(store, data=data) as broker:
+        fill(broker, store, "orders", *TIERED)
+    shutil.copytree(store.path, older, dirs_exist_ok=True)
+    with start(store, data=data) as broker:
+        broker.tool("console-producer", "--topic=orders", input="evicted")
+        broker.tool("configs", "--alter", "--topic=orders", "--add-config=local.retention.ms=1")
+        wait_until(lambda: [int(it.stem) for it in data.glob("orders-0/*.log")] == [4], "all records are evicted")
+    shutil.rmtree(store.path)
+    shutil.copytree(older, store.path)
+    with start(store, *options({GENERATION: 1, SKIP: "true"}), data=data) as broker:
+        broker.tool("console-producer", "--topic=orders", input="more")
+        wait_until(lambda: points(store, "orders")[-1][2] == "5", "the uploads go on")
+        expect(read(broker, "orders"), [*VALUES, "more"])
+
+
 def a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics(store) -> None:
     with start(store) as broker:
         fill(broker, store, "emptied")
@@ -191,5 +208,6 @@ MISTAKES = [
     a_trial_on_a_copy_leaves_the_original_alone,
     a_purge_deletes_only_what_is_deleted_and_only_when_told,
     lost_objects_are_named_and_skipped_only_by_the_setting,
+    a_tiered_log_goes_on_after_the_records_that_an_older_bucket_lacks,
     the_lag_outlasts_a_restart_and_a_new_bucket_ends_it,
 ]

@@ -117,6 +117,8 @@ fn a_cluster_reads_its_history_after_another_has_taken_the_bucket_and_deleted_it
             .await;
         trial.clock.sleep(3 * SECOND).await;
         assert!(manifest(live, key(live)).is_empty());
+        let advice = "generation=2 and ottla.remote.restore.point=generation-1";
+        assert!(live.warnings.of(1).iter().any(|it| it.contains(advice)));
         trial.stop(&[1]).await;
         live.stop(&[1]).await;
         live.start_complete().await;
