@@ -102,7 +102,7 @@ impl SimCluster {
     fn run_boxed(seed: u64, topology: Topology, test: BoxedTest<'_>) {
         let random = Random::seeded(seed);
         Scheduler::run(Random::seeded(random.next_u64()), async |scheduler| {
-            let cluster = Self::new(scheduler, random, topology);
+            let cluster = Self::new(scheduler, random, topology, START_MS);
             let clock = cluster.clock.clone();
             let _log = cluster.warnings.subscribe(&clock);
             tracing::info!(topology = ?cluster.topology);
@@ -112,14 +112,14 @@ impl SimCluster {
         })
     }
 
-    fn new(scheduler: Scheduler, random: Random, topology: Topology) -> Self {
+    fn new(scheduler: Scheduler, random: Random, topology: Topology, wall_ms: i64) -> Self {
         let delay_max = Duration::from_millis([0, 1, 1, 5][random.below(4) as usize]);
         let network = SimNetwork::new(Random::seeded(random.next_u64()), delay_max);
         topology
             .nodes()
             .into_iter()
             .for_each(|node| network.set_name(&host_name(node), &[ip(node)]));
-        let clock = Clock::simulated(START_MS);
+        let clock = Clock::simulated(wall_ms);
         let client_env = Env {
             clock: clock.clone(),
             random: Random::seeded(random.next_u64()),
@@ -146,9 +146,10 @@ impl SimCluster {
         }
     }
 
-    /// Another cluster with the same settings and store, on a network of its own.
+    /// Another cluster with the same settings, store and time, on a network of its own.
     pub fn neighbour(&self) -> Self {
-        let other = Self::new(self.scheduler.clone(), self.random.clone(), self.topology.clone());
+        let (scheduler, random) = (self.scheduler.clone(), self.random.clone());
+        let other = Self::new(scheduler, random, self.topology.clone(), self.clock.wall_ms());
         Self { store: self.store.clone(), warnings: self.warnings.clone(), ..other }
     }
 
