@@ -34,6 +34,8 @@ type UploadedEnd<'a> = &'a (dyn Fn(&str, i32) -> Option<Offset> + Sync);
 pub struct TxnRewind<'a> {
     uploaded_end: UploadedEnd<'a>,
     ids: BTreeMap<TransactionalId, IdHistory>,
+    /// These outlast the tombstones that an interrupted restore has written.
+    producer_ids: BTreeMap<TransactionalId, ProducerId>,
 }
 
 #[derive(Default)]
@@ -44,7 +46,6 @@ struct IdHistory {
     is_stored: bool,
     /// No later commit counts, because its client would go on past the lost one.
     has_lost_commit: bool,
-    last_producer_id: Option<ProducerId>,
     /// The producer of the last transaction that has ended.
     ended: Option<ProducerIdAndEpoch>,
     /// A producer with several transactions in one epoch, which no EndTxn tells apart.
@@ -60,7 +61,7 @@ enum CommitFate {
 
 impl<'a> TxnRewind<'a> {
     pub fn new(uploaded_end: UploadedEnd<'a>) -> Self {
-        Self { uploaded_end, ids: BTreeMap::new() }
+        Self { uploaded_end, ids: BTreeMap::new(), producer_ids: BTreeMap::new() }
     }
 
     fn fate(&self, marker_ends: &[MarkerEnd]) -> CommitFate {
@@ -85,7 +86,7 @@ impl<'a> TxnRewind<'a> {
             *history = IdHistory::default();
         }
         history.is_stored = txn.is_restored() && fate == CommitFate::Whole;
-        history.last_producer_id = Some(txn.producer.id);
+        self.producer_ids.insert(record.transactional_id.clone(), txn.producer.id);
         match txn.state {
             TxnState::Ongoing if history.ended == Some(txn.producer) => {
                 history.ambiguous = history.ended;
@@ -103,7 +104,7 @@ impl<'a> TxnRewind<'a> {
 
     /// The transactional ids, each with its last producer id.
     pub fn producer_ids(&self) -> impl Iterator<Item = (&TransactionalId, ProducerId)> {
-        self.ids.iter().filter_map(|(id, history)| Some((id, history.last_producer_id?)))
+        self.producer_ids.iter().map(|(id, producer_id)| (id, *producer_id))
     }
 
     /// The ids that have committed more than the bucket has.
@@ -185,6 +186,16 @@ mod tests {
             }
         };
         [0, 1, 2].map(answer).join(" ")
+    }
+
+    #[test]
+    fn a_repeated_restore_knows_the_ids_that_the_first_has_deleted() {
+        let txn = TxnMetadata { state: Ongoing, ..TxnMetadata::new(ProducerId(7)) };
+        let mut journal = vec![TxnRecord::new("id".into(), Some(txn)).encode()];
+        journal.extend(rewind(&journal));
+        let mut repeat = TxnRewind::new(&|_, _| None);
+        journal.iter().for_each(|record| repeat.replay(record));
+        assert_eq!(Vec::from_iter(repeat.producer_ids()), [(&"id".into(), ProducerId(7))]);
     }
 
     #[test]
