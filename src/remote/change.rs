@@ -125,6 +125,7 @@ impl<'a> ManifestChange<'a> {
             && let Some(lost) = self.folder.lost_manifest().await?
         {
             self.manifest.version = lost.version;
+            self.manifest.past.first_generation = lost.past.first_generation;
             self.discards.has_records = true;
             self.landed = Arc::new(lost);
         }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use crate::chunk::{Chunk, ChunkDownload};
-use crate::manifest::{Entry, Manifest, ObjectKind, Page, start_of_run, version_in_name};
+use crate::manifest::{Entry, Manifest, ObjectKind, Page, Stamp, start_of_run, version_in_name};
 use crate::object::{RemoteError, crc_of_key, get_message};
 use crate::past::{Past, PastNames};
 use crate::store::{Precondition, Store};
@@ -88,13 +88,31 @@ impl PartitionFolder {
         Ok(names.iter().any(|name| version_in_name(name) > Some(manifest.version)))
     }
 
-    /// What stands for the manifest, if other objects show that there has been one.
+    /// What stands for the manifest, if other objects show that there has been one. It follows all the
+    /// states that were kept, so that it replaces none of them.
     pub(crate) async fn lost_manifest(&self) -> Result<Option<Manifest>, RemoteError> {
         let names = self.store.list(&self.path).await?;
         let last = names.iter().filter_map(|name| version_of(name)).max().filter(|it| *it > 0);
-        let since_ms = PastNames::among(&names).points.last().map_or(0, |it| it.until_ms);
-        let past = Past { since_ms, is_lost: true, ..Past::default() };
-        Ok(last.map(|it| Manifest { version: it.saturating_add(1), past, ..Manifest::default() }))
+        let Some(last) = last else { return Ok(None) };
+        let kept = PastNames::among(&names);
+        let generation = kept.generations.keys().last().map_or(0, |it| it.saturating_add(1));
+        let past = Past {
+            since_ms: kept.points.last().map_or(0, |it| it.until_ms),
+            first_generation: self.kept_first_generation(&kept).await?,
+            is_lost: true,
+            ..Past::default()
+        };
+        let stamp = Stamp { generation, leader_epoch: 0 };
+        Ok(Some(Manifest { version: last.saturating_add(1), stamp, past, ..Manifest::default() }))
+    }
+
+    /// The generation of the first manifest, as far as the kept generations tell it, or else 0.
+    pub(crate) async fn kept_first_generation(&self, kept: &PastNames) -> Result<i64, RemoteError> {
+        let Some(name) = kept.generations.values().next() else { return Ok(0) };
+        match self.kept_manifest(&name.text()).await {
+            Err(error) if error.is_loss() => Ok(0),
+            result => Ok(result?.past.first_generation),
+        }
     }
 
     /// The chunk of `offset` and the size of all later ones, without a request. A page that is not at

@@ -4,9 +4,23 @@ use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::{Entry, Manifest, shows_a_swap};
 use crate::object::{RemoteError, get_message};
 use crate::owner::{Bucket, Owner};
-use crate::past::{Mark, PastNames};
+use crate::past::{Mark, PastNames, Points};
 use crate::snapshot::METADATA_FOLDER;
 use ottla_config::Moment;
+
+/// A point or a generation that a listing has found, and that can be read without another.
+pub struct KeptState {
+    /// The last moment at which it was current.
+    pub moment: Moment,
+    name: String,
+}
+
+/// The points that have not expired, in order.
+fn kept_points(past: &PastNames, points: Option<Points>) -> impl Iterator<Item = KeptState> {
+    let start_ms = points.map_or(i64::MAX, |it| it.start_ms);
+    let names = past.points.iter().filter(move |it| start_ms < it.until_ms);
+    names.map(|it| KeptState { moment: Moment::Time(it.until_ms - 1), name: it.text() })
+}
 
 /// Whether the newest `manifest` tells the state at `moment`.
 fn covers(manifest: &Manifest, moment: Option<Moment>) -> bool {
@@ -37,7 +51,8 @@ impl PartitionFolder {
             return self.cut(manifest.clone(), moment).await;
         }
         let names = self.store.list(&self.path).await?;
-        if let Some(name) = moment.and_then(|it| state_name(&PastNames::among(&names), it)) {
+        let kept = PastNames::among(&names);
+        if let Some(name) = moment.and_then(|it| state_name(&kept, it)) {
             return self.cut(self.kept_manifest(&name).await?, moment).await;
         }
         // A leader may have written its first manifest just now.
@@ -45,15 +60,27 @@ impl PartitionFolder {
             newest = self.manifest().await;
         }
         let newest = newest?;
+        let first_generation = match newest.version {
+            0 => self.kept_first_generation(&kept).await?,
+            _ => newest.past.first_generation,
+        };
         match moment {
             _ if covers(&newest, moment) => self.cut(newest, moment).await,
             _ if !shows_a_swap(&names) && newest.version == 0 => Ok(newest),
-            Some(Moment::Generation(it)) if it < newest.past.first_generation => {
-                Ok(Manifest::default())
-            }
+            Some(Moment::Generation(it)) if it < first_generation => Ok(Manifest::default()),
             Some(it) if newest.version > 0 => Err(RemoteError::NoState(self.path.clone(), it)),
             _ => Err(RemoteError::Missing(self.key(MANIFEST_NAME))),
         }
+    }
+
+    /// The points that have not expired, in order.
+    pub async fn points(&self, points: Option<Points>) -> Result<Vec<KeptState>, RemoteError> {
+        let past = PastNames::among(&self.store.list(&self.path).await?);
+        Ok(kept_points(&past, points).collect())
+    }
+
+    pub async fn manifest_of(&self, state: &KeptState) -> Result<Manifest, RemoteError> {
+        self.kept_manifest(&state.name).await
     }
 
     /// Reads a point or a generation.
@@ -119,7 +146,8 @@ fn end_at(mut manifest: Manifest, mark: Mark) -> Manifest {
 }
 
 impl Owner {
-    /// Until a restore to a point has ended, only some partitions have gone back.
+    /// Until a restore to a point has ended, only some partitions have gone back. That time is a point of
+    /// its own, which is never served.
     pub fn is_half_restored(&self) -> bool {
         self.is_restoring && !self.restored_moment.is_empty()
     }
@@ -131,7 +159,7 @@ impl Owner {
                 return Err(RemoteError::FutureMoment(time));
             }
             Some(time @ Moment::Time(ms)) => {
-                ms <= self.written_ms || time.to_string() == self.restored_moment
+                ms < self.since_ms || time.to_string() == self.restored_moment
             }
             Some(Moment::Generation(generation)) => generation < self.generation,
             None => false,
@@ -154,7 +182,11 @@ impl Bucket {
             Moment::Time(ms) if owner.since_ms <= ms => return Ok(owner.clone()),
             Moment::Time(ms) => past.point_at(ms).map(|it| it.text()),
         };
-        self.kept_owner(&name.ok_or(RemoteError::NoMoment(moment))?).await
+        let kept = self.kept_owner(&name.ok_or(RemoteError::NoMoment(moment))?).await?;
+        match kept.is_half_restored() {
+            true => Err(RemoteError::MomentInRestore(moment, Moment::Time(kept.since_ms - 1))),
+            false => Ok(kept),
+        }
     }
 
     /// The oldest state that can be restored by its time.
@@ -170,11 +202,18 @@ impl Bucket {
         Ok(self.past_owners().await?.generations.into_keys().collect())
     }
 
-    /// For each state of the metadata that has not expired, the last moment at which it was current.
-    pub async fn metadata_moments(&self, owner: &Owner) -> Result<Vec<Moment>, RemoteError> {
-        let mut points = self.past_owners().await?.points;
-        points.retain(|point| owner.points.is_some_and(|it| it.start_ms < point.until_ms));
-        Ok(points.iter().map(|it| Moment::Time(it.until_ms - 1)).collect())
+    /// The generations of the metadata, and then its points that have not expired.
+    pub async fn kept_states(&self, owner: &Owner) -> Result<Vec<KeptState>, RemoteError> {
+        let past = self.past_owners().await?;
+        let generations = past
+            .generations
+            .values()
+            .map(|it| KeptState { moment: Moment::Generation(it.generation), name: it.text() });
+        Ok(generations.chain(kept_points(&past, owner.points)).collect())
+    }
+
+    pub async fn owner_of(&self, state: &KeptState) -> Result<Owner, RemoteError> {
+        self.kept_owner(&state.name).await
     }
 
     pub(crate) async fn past_owners(&self) -> Result<PastNames, RemoteError> {

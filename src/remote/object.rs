@@ -58,6 +58,11 @@ pub enum RemoteError {
          choose a restore point from before it, which `ottla tools bucket list` shows"
     )]
     HalfRestored(String),
+    #[error(
+        "at {0} a restore was taking the partitions back, so they were a mix; the last time before \
+         that restore is {1}"
+    )]
+    MomentInRestore(Moment, Moment),
     #[error("the folder `{0}` in the bucket has lost its state of {1}, or that was purged")]
     NoState(String, Moment),
 }

@@ -12,6 +12,7 @@ use crate::past::Points;
 use crate::snapshot::Snapshot;
 use crate::store::{Precondition, ReadOnlyStore, Store, StoreError};
 use ottla_base::common::{Offset, TopicId};
+use ottla_config::Moment;
 
 const OWNER_KEY: &str = "cluster";
 const TOPICS_FOLDER: &str = "topics/";
@@ -56,9 +57,38 @@ pub struct Owner {
     /// The moment to which the restore goes back, while it `is_restoring`. It is empty for the newest.
     #[prost(string, tag = "14")]
     pub restored_moment: String,
+    /// Only a point has these: the topics that the next snapshot lacks.
+    #[prost(message, repeated, tag = "15")]
+    pub deletions: Vec<Deletion>,
+}
+
+/// The groups lose a topic's offsets at once, while the bucket's metadata may keep the topic for longer.
+#[derive(Clone, PartialEq, Message)]
+pub struct Deletion {
+    #[prost(bytes = "vec", tag = "1")]
+    topic_id: Vec<u8>,
+    #[prost(int64, tag = "2")]
+    time_ms: i64,
+}
+
+impl Deletion {
+    pub fn new(id: TopicId, time_ms: i64) -> Self {
+        Self { topic_id: id.0.into(), time_ms }
+    }
 }
 
 impl Owner {
+    /// The last moment at which the topic existed, given the `last` one of this state.
+    pub fn last_moment_of(&self, id: TopicId, last: Moment) -> Moment {
+        let deletion = self.deletions.iter().find(|it| it.topic_id == id.0.as_bytes());
+        match (last, deletion) {
+            (Moment::Time(ms), Some(it)) => {
+                Moment::Time(ms.min(it.time_ms.saturating_sub(1).max(self.since_ms)))
+            }
+            _ => last,
+        }
+    }
+
     pub fn has_token(&self, token: Uuid) -> bool {
         self.token == token.as_bytes()
     }

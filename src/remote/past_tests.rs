@@ -275,6 +275,21 @@ async fn a_generation_has_neither_later_records_nor_depends_on_another() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_generations_of_a_deleted_topic_outlast_later_restores() {
+    let it = TestBucket::with_chunks(0).await;
+    let mut change = it.take_over(2).await;
+    change.add_chunk(chunk(0), 0).await.unwrap();
+    change.commit().await.unwrap();
+    it.take_over(3).await;
+    it.folder.purge(Keeping::All(None)).await.unwrap();
+    for generation in 4..6 {
+        assert_eq!([it.end_of_generation(1).await, it.end_of_generation(2).await], [Ok(0), Ok(1)]);
+        it.take_over(generation).await.sweep().await.unwrap();
+    }
+    assert_eq!(it.keys(".chunk").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_survey_names_what_is_missing_or_corrupt_and_copies_the_rest() {
     let it = TestBucket::with_chunks(7).await;
     let keys = it.keys(".chunk");

@@ -154,13 +154,6 @@ impl PartitionFolder {
         let oldest = self.kept_manifest(&point.text()).await?;
         Ok(manifest.past.retired_bytes.saturating_sub(oldest.past.retired_bytes))
     }
-
-    /// The last moment of each point that has not expired.
-    pub async fn moments(&self, points: Points) -> Result<Vec<Moment>, RemoteError> {
-        let mut names = PastNames::among(&self.store.list(&self.path).await?).points;
-        names.retain(|it| points.start_ms < it.until_ms);
-        Ok(names.iter().map(|it| Moment::Time(it.until_ms - 1)).collect())
-    }
 }
 
 impl Loss {

@@ -36,6 +36,10 @@ pub(super) struct Claim {
     time: Instant,
 }
 
+fn is_same_state(draft: &SnapshotDraft, owner: &Owner) -> bool {
+    draft.equals(&owner.snapshot) && !owner.is_half_restored()
+}
+
 /// A controller's work on the bucket.
 pub struct BucketOwner {
     apis: Arc<ControllerApis>,
@@ -75,6 +79,14 @@ impl BucketOwner {
     }
 
     pub async fn run(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.purge.time_deletions() => {}
+            () = self.own_while_active() => {}
+        }
+    }
+
+    async fn own_while_active(&self) {
         let mut leadership = self.apis.quorum.leadership();
         while leadership.wait_for(|it| it.is_leader).await.is_ok() {
             // A long purge must not keep a broker waiting for its token.
@@ -302,7 +314,7 @@ impl BucketOwner {
             self.is_snapshot_settled.store(false, Ordering::Relaxed);
         }
         let is_current =
-            draft.equals(&previous.snapshot) && self.is_snapshot_settled.load(Ordering::Relaxed);
+            is_same_state(&draft, &previous) && self.is_snapshot_settled.load(Ordering::Relaxed);
         let written_ms = swap_time(previous.written_ms, env.clock.wall_ms());
         let mut owner = Owner {
             cluster_id: self.apis.cluster_id.to_string(),
@@ -325,6 +337,10 @@ impl BucketOwner {
             failure = self.put_snapshot(draft, &image, &previous, &mut owner).await.err();
             self.snapshot_errors.fetch_add(u64::from(failure.is_some()), Ordering::Relaxed);
         }
+        // The earlier metadata does not fit the partitions that have gone back.
+        if let Some(error) = failure.take_if(|_| previous.is_half_restored()) {
+            return Err(error.into());
+        }
         self.bucket.swap_owner(&owner, precondition).await?;
         if !is_current || (is_checked && owner.kept_version > 0) {
             let sweep = self.bucket.sweep_snapshots(&owner, Keeping::All(owner.points)).await;
@@ -346,10 +362,12 @@ impl BucketOwner {
         previous: &Owner,
         owner: &mut Owner,
     ) -> Result<(), StoreError> {
-        let is_changed = !draft.equals(&previous.snapshot);
+        let is_changed = !is_same_state(&draft, previous);
         let is_kept = is_changed && self.is_point(image, previous, owner).await?;
         if is_kept {
-            self.bucket.keep_point(previous, owner.written_ms).await?;
+            let deletions = self.purge.deletions_since(previous.since_ms);
+            let point = Owner { deletions, ..previous.clone() };
+            self.bucket.keep_point(&point, owner.written_ms).await?;
         }
         let random = &self.apis.env.random;
         owner.snapshot = self.bucket.put_snapshot(draft, previous.version, random).await?;
@@ -373,7 +391,8 @@ impl BucketOwner {
             return Ok(false);
         }
         let interval_ms = self.apis.config.load().remote.upload_interval.as_millis() as i64;
-        let is_same_interval = previous.since_ms / interval_ms == owner.written_ms / interval_ms;
+        let is_same_interval = previous.since_ms / interval_ms == owner.written_ms / interval_ms
+            && !previous.is_half_restored();
         let Some(claimed) = self.claimed_image().filter(|_| is_same_interval) else {
             return Ok(true);
         };

@@ -1,4 +1,4 @@
-//! Removing deleted topics from the bucket, once no restore point has them.
+//! Deleted topics: when they were deleted, and their removal from the bucket once no restore point has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use ottla_base::common::{TopicId, lock};
 use ottla_base::env::Instant;
 use ottla_broker::ControllerApis;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_remote::{Bucket, Keeping, RemoteError, SnapshotFolder};
+use ottla_remote::{Bucket, Deletion, Keeping, RemoteError, SnapshotFolder};
 
 /// A deleted topic's folder must stay empty for this long, since an upload may be under way.
 const PURGE_PATIENCE: Duration = Duration::from_secs(600);
@@ -21,6 +21,8 @@ pub(super) struct TopicPurge {
     bucket: Bucket,
     /// The deleted topics that the metadata may forget.
     purged: Mutex<BTreeSet<TopicId>>,
+    /// When this node has learned of each deletion.
+    deletion_times: Mutex<BTreeMap<TopicId, i64>>,
 }
 
 /// What one term of a controller knows of the deleted topics.
@@ -33,7 +35,30 @@ struct Progress {
 
 impl TopicPurge {
     pub fn new(apis: &Arc<ControllerApis>, bucket: &Bucket) -> Self {
-        Self { apis: apis.clone(), bucket: bucket.clone(), purged: Mutex::default() }
+        let (purged, deletion_times) = Default::default();
+        Self { apis: apis.clone(), bucket: bucket.clone(), purged, deletion_times }
+    }
+
+    pub async fn time_deletions(&self) {
+        let metadata = &self.apis.committed_metadata;
+        let (mut applied, mut known) = (metadata.applied_offset(), metadata.image());
+        while applied.changed().await.is_ok() {
+            let image = metadata.image();
+            let (old, new) = (&known.remote().deleted_topics, &image.remote().deleted_topics);
+            if !old.ptr_eq(new) {
+                let (mut times, now_ms) =
+                    (lock(&self.deletion_times), self.apis.env.clock.wall_ms());
+                times.retain(|id, _| new.contains(id));
+                times.extend(new.iter().filter(|id| !old.contains(*id)).map(|id| (*id, now_ms)));
+            }
+            known = image;
+        }
+    }
+
+    pub fn deletions_since(&self, since_ms: i64) -> Vec<Deletion> {
+        let times = lock(&self.deletion_times);
+        let new = times.iter().filter(|(_, ms)| since_ms <= **ms);
+        new.map(|(id, ms)| Deletion::new(*id, *ms)).collect()
     }
 
     pub fn take_purged_topics(&self) -> Vec<TopicId> {

@@ -24,7 +24,7 @@ use ottla_controller::{PARTITIONS_MAX, ReadImageParams, RestoreMetadataParams};
 use ottla_metadata::{Image, SCHEMAS_TOPIC, TXN_TOPIC, TopicImage};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_remote::{
-    Bucket, Cleanup, Owner, Precondition, RemoteError, SnapshotFolder, StoreError, retry,
+    Bucket, Cleanup, Owner, Precondition, RemoteError, SnapshotFolder, StoreError, retry, swap_time,
 };
 
 const REQUESTS_MAX: usize = 32;
@@ -39,7 +39,7 @@ pub(super) struct Restore<'a> {
     pub bucket: &'a Bucket,
 }
 
-impl Restore<'_> {
+impl<'r> Restore<'r> {
     pub async fn open(self) -> Result<(), BucketError> {
         let (owner, precondition) = self.bucket.owner().await?;
         let owner = owner.ok_or(RemoteError::NoOwner)?;
@@ -134,17 +134,16 @@ impl Restore<'_> {
         if is_repeated && owner.restored_moment != self.moment_text() {
             return Err(BucketError::OtherMoment(owner.generation));
         }
-        let Some(moment) = keys.moment() else { return Ok(()) };
+        let is_other_moment = current.remote().pending_ms != opened_mark(keys.moment());
         // No log goes back by itself.
-        match (kind, moment) {
-            (RestoreKind::Regain, Moment::Generation(it)) if it >= current.remote().generation => {
+        match (kind, keys.moment()) {
+            (RestoreKind::Regain, Some(Moment::Generation(it)))
+                if it >= current.remote().generation =>
+            {
                 Ok(())
             }
-            (RestoreKind::Regain, _) => Err(BucketError::MomentWithDisks(moment)),
-            (RestoreKind::Open, _)
-                if current.is_read_only()
-                    && current.remote().pending_ms != opened_mark(Some(moment)) =>
-            {
+            (RestoreKind::Regain, Some(moment)) => Err(BucketError::MomentWithDisks(moment)),
+            (RestoreKind::Open, _) if current.is_read_only() && is_other_moment => {
                 Err(BucketError::OpenedMoment)
             }
             _ => Ok(()),
@@ -189,13 +188,18 @@ impl Restore<'_> {
         if old.cluster_id != **cluster_id {
             tracing::warn!(old = old.cluster_id, new = %cluster_id, "the restored cluster keeps the id that its directories or settings have");
         }
-        let mut kept_version = old.kept_version;
+        let (mut kept_version, mut since_ms) = (old.kept_version, old.since_ms);
         if old.generation == generation && !old.is_half_restored() {
             self.bucket.keep_generation(&old).await?;
             kept_version = old.version;
+            if point.is_some() {
+                since_ms = swap_time(old.written_ms, env.clock.wall_ms());
+                self.bucket.keep_point(&old, since_ms).await?;
+            }
         }
         let owner = Owner {
             generation: generation + 1,
+            since_ms,
             kept_version,
             restored_version: old.version + 1,
             restored_moment: self.moment_text(),
@@ -266,19 +270,12 @@ impl Restore<'_> {
         stream::iter(0..items.len()).map(attempts).buffered(REQUESTS_MAX).try_collect().await
     }
 
-    async fn list_sources<'a>(
+    async fn list_sources(
         self,
-        topics: &'a [Arc<TopicImage>],
-    ) -> Result<Vec<Source<'a>>, BucketError> {
-        let folders = self.for_each(topics, |topic| self.list_folders(topic).boxed()).await?;
-        let mut sources = Vec::new();
-        for (topic, folders) in topics.iter().zip(folders) {
-            // Partitions may have been added and uploaded since the snapshot.
-            let count = folders.last().map_or(0, |it| it + 1).max(topic.partition_count());
-            let source = |index| Source { topic, index, has_folder: folders.contains(&index) };
-            sources.extend((0..count).map(source));
-        }
-        Ok(sources)
+        topics: &'r [Arc<TopicImage>],
+    ) -> Result<Vec<Source<'r>>, BucketError> {
+        let sources = self.for_each(topics, |topic| self.list_partitions(topic).boxed()).await?;
+        Ok(sources.into_iter().flatten().collect())
     }
 
     /// Returns what was in force for the partitions with records, apart from the internal ones.
@@ -313,7 +310,9 @@ impl Restore<'_> {
         });
         let (ends, mut cleanups) = (ends.await?, Vec::new());
         for (source, end) in sources.iter().zip(ends) {
-            plan.add_partition(source.topic, source.index, end.point);
+            if !source.is_surplus {
+                plan.add_partition(source.topic, source.index, end.point);
+            }
             plan.ends.add_partition(source.name(), end.uploaded_end, &end.aborted_txns);
             plan.ends.add_txn_ids(end.txn_ids);
             plan.newest_ms = plan.newest_ms.max(end.newest_ms);
@@ -323,10 +322,30 @@ impl Restore<'_> {
         Ok(cleanups)
     }
 
-    /// The indexes of the topic's partitions that have a folder.
-    async fn list_folders(self, topic: &TopicImage) -> Result<BTreeSet<i32>, BucketError> {
+    async fn list_partitions(self, topic: &TopicImage) -> Result<Vec<Source<'_>>, BucketError> {
         let count_max = i64::from(topic.partition_count()) + PARTITIONS_MAX;
         let indexes = self.bucket.partitions(topic.id).await?.into_iter();
-        Ok(indexes.filter(|it| i64::from(*it) < count_max).collect())
+        let folders = BTreeSet::from_iter(indexes.filter(|it| i64::from(*it) < count_max));
+        let (mut count, moment) =
+            (topic.partition_count(), self.apis.config.load().remote.moment());
+        // Partitions may have been added and uploaded since the snapshot.
+        for &index in folders.range(count..).rev() {
+            let has_records = match self.bucket.partition(topic.id, index).manifest_at(moment).await
+            {
+                Err(error) if error.is_loss() => true,
+                state => state?.end_offset > 0,
+            };
+            if has_records {
+                count = index + 1;
+                break;
+            }
+        }
+        let source = |index| Source {
+            topic,
+            index,
+            has_folder: folders.contains(&index),
+            is_surplus: index >= count,
+        };
+        Ok((0..count).chain(folders.range(count..).copied()).map(source).collect())
     }
 }

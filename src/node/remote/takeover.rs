@@ -20,6 +20,8 @@ pub(super) struct Source<'a> {
     pub topic: &'a TopicImage,
     pub index: i32,
     pub has_folder: bool,
+    /// It was added after the restore's moment, so only its folder goes back.
+    pub is_surplus: bool,
 }
 
 impl Source<'_> {
@@ -109,7 +111,11 @@ impl Takeover<'_> {
 
     /// Higher than any that the old cluster can have used.
     fn leader_epoch(self, manifest: &Manifest) -> i32 {
-        let Source { topic, index, .. } = *self.source;
+        let Source { topic, index, is_surplus, .. } = *self.source;
+        // Its leaders begin anew if it is added again.
+        if is_surplus {
+            return 0;
+        }
         let current = self.plan.current.topics().by_id(topic.id).and_then(|it| it.partition(index));
         let known = current.into_iter().chain(topic.partition(index)).map(|it| it.leader_epoch.0);
         known.fold(manifest.stamp.leader_epoch, i32::max) + EPOCH_MARGIN
@@ -130,7 +136,8 @@ impl Takeover<'_> {
             let has_state = source.has_folder && !self.is_left_out();
             let state =
                 if has_state { self.read_state(&folder).await? } else { Manifest::default() };
-            return Ok(PartitionEnd::of(&state, self.leader_epoch(&state)));
+            let end = PartitionEnd::of(&state, self.leader_epoch(&state));
+            return Ok(PartitionEnd { aborted_txns: state.open_txns().to_vec(), ..end });
         }
         let mut change = self.begin(&folder, owner).await?;
         let (topic, newest_ms) = (source.topic, change.manifest().newest_ms());

@@ -1,20 +1,24 @@
 //! The topics of a bucket. Only its metadata knows their names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{REQUESTS_MAX, Site};
 use crate::{ToolError, ToolResult};
 use ottla_base::common::{TopicId, format_uuid};
-use ottla_config::{Moment, RestoredAccess};
+use ottla_config::Moment;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_remote::{PartitionFolder, SnapshotFolder};
+use ottla_remote::{KeptState, PartitionFolder, SnapshotFolder};
+
+/// How many states of the metadata are in memory at once.
+const SNAPSHOTS_MAX: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TopicState {
     Current,
-    /// This is the last state that has it.
+    /// This is the last moment that has it.
     Deleted(Moment),
     /// No metadata has it. It may also have been created just now.
     Unknown,
@@ -42,27 +46,36 @@ pub fn topic_names(records: &[MetadataRecord]) -> BTreeMap<TopicId, String> {
 }
 
 impl Site {
-    async fn names_at(&self, moment: Option<Moment>) -> ToolResult<BTreeMap<TopicId, String>> {
-        let (folder, access) = (SnapshotFolder::Metadata, RestoredAccess::Point);
-        Ok(topic_names(&self.bucket.read_snapshot_at(&self.owner, folder, moment, access).await?))
+    /// The topics of a `kept` state, or else of the newest.
+    async fn topics_in(&self, kept: Option<&KeptState>) -> ToolResult<Vec<StoredTopic>> {
+        let owner = match kept {
+            Some(kept) => self.bucket.owner_of(kept).await?,
+            None => self.owner.clone(),
+        };
+        if kept.is_some() && owner.is_half_restored() {
+            return Ok(Vec::new());
+        }
+        let records = self.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await?;
+        let topics = topic_names(&records).into_iter().map(|(id, name)| {
+            let moment = kept.map(|it| owner.last_moment_of(id, it.moment));
+            StoredTopic { id, name, state: moment.map_or(TopicState::Current, TopicState::Deleted) }
+        });
+        Ok(topics.collect())
     }
 
     /// The topics that have a folder, by name.
     pub(super) async fn stored_topics(&self) -> ToolResult<Vec<StoredTopic>> {
-        let mut ids = Vec::from_iter(self.bucket.topics().await?.into_iter().filter_map(|it| it.1));
-        let generations = self.bucket.generation_numbers().await?;
-        let mut moments = Vec::from_iter(generations.into_iter().map(Moment::Generation));
-        moments.extend(self.bucket.metadata_moments(&self.owner).await?);
-        let mut topics = Vec::new();
-        for moment in moments.into_iter().map(Some).chain([None]).rev() {
-            if ids.is_empty() {
-                break;
-            }
-            let mut names = self.names_at(moment).await?;
-            let state = moment.map_or(TopicState::Current, TopicState::Deleted);
-            ids.retain(|&id| {
-                names.remove(&id).map(|name| topics.push(StoredTopic { id, name, state })).is_none()
-            });
+        let folders = self.bucket.topics().await?;
+        let mut ids = BTreeSet::from_iter(folders.into_iter().filter_map(|it| it.1));
+        let mut topics = self.topics_in(None).await?;
+        topics.retain(|it| ids.remove(&it.id));
+        let kept = self.bucket.kept_states(&self.owner).await?;
+        let readings = stream::iter(kept.iter().rev()).map(|it| self.topics_in(Some(it)));
+        let mut readings = pin!(readings.buffered(SNAPSHOTS_MAX));
+        while !ids.is_empty()
+            && let Some(found) = readings.try_next().await?
+        {
+            topics.extend(found.into_iter().filter(|it| ids.remove(&it.id)));
         }
         let state = TopicState::Unknown;
         topics.extend(ids.into_iter().map(|id| StoredTopic { id, name: "-".to_owned(), state }));

@@ -1,6 +1,9 @@
 //! `kafka-bucket list`
 
 use std::collections::BTreeMap;
+use std::pin::pin;
+
+use futures_util::{StreamExt, stream};
 
 use super::Site;
 use super::catalog::TopicState;
@@ -8,6 +11,9 @@ use crate::columns::Columns;
 use crate::{Output, ToolResult};
 use ottla_config::Moment;
 use ottla_remote::{Manifest, PartitionFolder, RemoteError};
+
+/// How many points of a partition are read at once.
+const POINTS_MAX: usize = 8;
 
 #[derive(Clone, Copy, Default)]
 struct Sizes {
@@ -85,18 +91,25 @@ async fn find_deletions(
     site: &Site,
     folder: &PartitionFolder,
 ) -> ToolResult<Vec<(Option<Moment>, Manifest)>> {
-    let moments = match site.owner.points {
-        Some(points) => folder.moments(points).await?,
-        None => Vec::new(),
-    };
+    let points = folder.points(site.owner.points).await?;
+    let kept =
+        stream::iter(&points).map(async |it| (Some(it.moment), folder.manifest_of(it).await));
+    let newest = stream::once(async { (None, folder.manifest_at(None).await) });
+    let mut readings = pin!(kept.buffered(POINTS_MAX).chain(newest));
     let mut states = Vec::<(_, Manifest)>::new();
-    for moment in moments.into_iter().map(Some).chain([None]) {
-        let state = unless_lost(folder.manifest_at(moment).await)?;
+    while let Some((moment, state)) = readings.next().await {
+        let state = unless_lost(state)?;
         states.pop_if(|(_, last)| {
             last.start_offset == state.start_offset
                 && last.compaction == state.compaction
                 && last.end_offset <= state.end_offset
         });
+        // A restore has ended that state, at a time that cannot be restored.
+        if let Some((moment, last)) = states.last_mut()
+            && (1..state.stamp.generation).contains(&last.stamp.generation)
+        {
+            *moment = Some(Moment::Generation(last.stamp.generation));
+        }
         states.push((moment, state));
     }
     Ok(states)

@@ -64,6 +64,7 @@ def a_commit_beside_an_open_transaction_comes_back_and_only_it_can_be_repeated(s
         broker.kill()
     with open_bucket(store) as broker:
         shown = read(broker), broker.tool("get-offsets", "--topic", TOPIC)
+        assert f"{TOPIC}-0@1" in broker.log(), "the aborted transaction is not named"
     shutil.rmtree(data)
     with Broker(*arguments, f"--set={GENERATION}=1") as broker:
         expect(shown[0], ["sink-1"], "the committed records")

@@ -5,8 +5,8 @@ import shutil
 import subprocess
 
 import wire
-from backup import GENERATION, SETTINGS, new_consumer
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, TopicPartition
+from backup import GENERATION, SETTINGS, client_settings, new_consumer
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicPartition
 from history import PACE, expect_refusal, new_directory, options
 from local_broker import Broker, binary
 from verdicts import PATIENCE_SECONDS, eventually, expect, wait_until
@@ -31,10 +31,21 @@ def open_at(store, *arguments: str) -> Broker:
     return Broker(f"--open={store.settings['ottla.remote.url']}", *options(PACE), *arguments)
 
 
-def read(broker, topic: str) -> list[str]:
+def refusal(*arguments: str) -> str:
+    command = [binary(), "--port=0", "--http-port=0", *arguments]
+    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False).stderr
+
+
+def write(broker, index: int, value: str) -> None:
+    producer = Producer(client_settings(broker))
+    producer.produce("orders", value, partition=index)
+    expect(producer.flush(PATIENCE_SECONDS), 0, "unsent records")
+
+
+def read(broker, topic: str, index: int = 0) -> list[str]:
     values = []
     with new_consumer(broker, {"enable.partition.eof": True}) as consumer:
-        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+        consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING)])
         while (message := wait_until(lambda: consumer.consume(1, 1), "the topic has ended")[0]).error() != KafkaError._PARTITION_EOF:
             values.append(message.value().decode())
     return values
@@ -170,8 +181,7 @@ def a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics(store) -> 
     with start(store, *options({GENERATION: 1, POINT: before}), data=data) as broker:
         broker.tool("console-producer", "--topic=emptied", input="a mistake")
     undo = {GENERATION: 2, POINT: "generation-1"}
-    command = [binary(), f"--data-dir={data}", "--port=0", "--http-port=0", *options(store.settings | undo)]
-    assert "needs empty ones" in subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False).stderr
+    assert "needs empty ones" in refusal(f"--data-dir={data}", *options(store.settings | undo))
     with start(store, *options(undo)) as broker:
         expect([read(broker, "emptied"), read(broker, "later")], [[], VALUES])
         delete_records(broker, store, "later")
@@ -179,6 +189,29 @@ def a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics(store) -> 
     bucket(store, "purge", "--generation=generation-2", "--execute")
     with start(store, *options(undo | {GENERATION: 3})) as broker:
         expect([read(broker, "unused"), read(broker, "later")], [[], VALUES])
+
+
+def a_restore_to_a_time_has_the_partitions_of_then_and_lists_only_whole_states(store) -> None:
+    with start(store) as broker:
+        fill(broker, store, "orders")
+        delete_records(broker, store, "orders")
+        broker.tool("topics", "--alter", "--topic=orders", "--partitions=4")
+        write(broker, 2, "lost")
+        fill(broker, store, "later")
+    before = points(store, "orders")[0][0]
+    with start(store, *options({GENERATION: 1, POINT: before})) as broker:
+        assert "PartitionCount: 1" in broker.tool("topics", "--describe", "--topic=orders")
+    last_moment = re.search(r"^later .* last at (\S+)", bucket(store, "list"), re.MULTILINE)[1]
+    data = new_directory()
+    with open_at(store, f"--set={POINT}={last_moment}", f"--data-dir={data}") as opened:
+        expect([read(opened, "later"), read(opened, "orders"), read(opened, "orders", 2)], [VALUES, [], ["lost"]])
+    assert "another ottla.remote.restore.point" in refusal(f"--open={store.settings['ottla.remote.url']}", f"--data-dir={data}")
+    assert ["generation-1", "0", "1"] in points(store, "orders"), points(store, "orders")
+    with start(store, f"--set={GENERATION}=2") as broker:
+        broker.tool("topics", "--alter", "--topic=orders", "--partitions=3")
+        write(broker, 2, "new")
+    with open_at(store) as opened:
+        expect(read(opened, "orders", 2), ["new"])
 
 
 def lag_seconds(broker) -> int:
@@ -205,6 +238,7 @@ def the_lag_outlasts_a_restart_and_a_new_bucket_ends_it(store) -> None:
 MISTAKES = [
     deleted_records_and_topics_are_restored_with_the_newest_users,
     a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics,
+    a_restore_to_a_time_has_the_partitions_of_then_and_lists_only_whole_states,
     a_trial_on_a_copy_leaves_the_original_alone,
     a_purge_deletes_only_what_is_deleted_and_only_when_told,
     lost_objects_are_named_and_skipped_only_by_the_setting,

@@ -1,5 +1,7 @@
 //! Mistakes that the bucket undoes, and restores that must destroy nothing.
 
+use std::sync::Arc;
+
 use super::super::topology::Topology;
 use super::super::workload::Consumer;
 use super::super::{operator, topics};
@@ -7,7 +9,9 @@ use super::points::*;
 use super::scenarios::*;
 use super::*;
 use crate::sim::client::topic_name;
+use ottla_base::common::TopicId;
 use ottla_config::Moment;
+use ottla_remote::Bucket;
 
 fn now(cluster: &SimCluster) -> Moment {
     Moment::Time(cluster.clock.wall_ms())
@@ -229,9 +233,30 @@ fn the_mix_that_an_interrupted_restore_to_a_time_leaves_is_never_restored() {
         old.wait_until(6 * RECOVERY_TIME, "a partition has gone back", has_begun).await;
         interrupted.kill(&[1]).await;
         set_outage(old, false);
+        let meanwhile = now(old);
         assert_refusal(&mut successor(old, Moment::Generation(2)).await, 1, "is a mix").await;
         let mut new = successor(old, Moment::Generation(1)).await;
         verify_states(&mut new, &keys, &last_states).await;
         new.stop(&[1]).await;
+        assert_refusal(&mut successor(old, meanwhile).await, 1, "were a mix").await;
+    });
+}
+
+#[test]
+fn a_point_knows_when_its_topic_was_deleted_although_the_store_was_away() {
+    run_with_history(with_backup(single()), async |cluster| {
+        let id = key(cluster).topic_id;
+        set_outage(cluster, true);
+        let before_ms = cluster.clock.wall_ms();
+        topics::delete(&mut cluster.insisting_client(), Destination::AnyBroker, id).await;
+        let deletion = before_ms - 1..cluster.clock.wall_ms();
+        cluster.clock.sleep(5 * SECOND).await;
+        set_outage(cluster, false);
+        cluster.clock.sleep(RECOVERY_TIME).await;
+        let bucket = Bucket(Arc::new(store(cluster).view()));
+        let states = bucket.kept_states(&owner(cluster).await).await.unwrap();
+        let state = states.last().expect("a point");
+        let last = bucket.owner_of(state).await.unwrap().last_moment_of(TopicId(id), state.moment);
+        assert!(matches!(last, Moment::Time(ms) if deletion.contains(&ms)), "{last}");
     });
 }

@@ -27,9 +27,13 @@ pub async fn owner(cluster: &SimCluster) -> Owner {
 pub async fn first_time_with(cluster: &SimCluster, keys: &[PartitionKey]) -> i64 {
     let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
     let mut time_ms = owner.written_ms;
-    let moments = bucket.metadata_moments(&owner).await.expect("listed");
-    for moment in moments.into_iter().chain([Moment::Time(time_ms)]).rev() {
-        let earlier = bucket.owner_at(&owner, moment).await.expect("a point");
+    let mut owners = Vec::new();
+    for state in bucket.kept_states(&owner).await.expect("listed") {
+        if matches!(state.moment, Moment::Time(_)) {
+            owners.push(bucket.owner_of(&state).await.expect("a point"));
+        }
+    }
+    for earlier in owners.iter().chain([&owner]).rev() {
         let records = bucket.read_snapshot(&earlier.snapshot, SnapshotFolder::Metadata).await;
         let records = records.expect("intact");
         let has = |key: &PartitionKey| {
@@ -37,7 +41,7 @@ pub async fn first_time_with(cluster: &SimCluster, keys: &[PartitionKey]) -> i64
                 .iter()
                 .any(|it| matches!(it, MetadataRecord::Topic(it) if it.topic_id == key.topic_id))
         };
-        if !keys.iter().all(has) {
+        if !keys.iter().all(has) || earlier.is_half_restored() {
             break;
         }
         time_ms = earlier.since_ms;
