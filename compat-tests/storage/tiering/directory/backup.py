@@ -18,6 +18,8 @@ SETTINGS = {
     "offsets.topic.num.partitions": 2,
     "transaction.state.log.num.partitions": 2,
 }
+# A compacted log that has not doubled is uploaded anew only after a third of this.
+SHORT_POINTS = {"ottla.remote.points.retention.ms": 3000}
 TOPICS = {
     "tiered": {"remote.storage.enable": "true", "local.retention.bytes": "1", "segment.ms": "1"},
     "plain": {"retention.bytes": "123456789"},
@@ -93,7 +95,7 @@ class Backup:
 
     def __init__(self, store, start=Broker) -> None:
         self.store, self.start, self.data, self.generation = store, start, new_directory(), 1
-        self.arguments = [f"--data-dir={self.data}", "--registry", *options(PACE | SETTINGS | AUTHORIZER | store.settings)]
+        self.arguments = [f"--data-dir={self.data}", "--registry", *options(PACE | SETTINGS | SHORT_POINTS | AUTHORIZER | store.settings)]
         self.records = {key: [] for key in PARTITIONS}
         with start(*self.arguments) as broker:
             # `--open` does not show these, but a snapshot with the topics has them too.
