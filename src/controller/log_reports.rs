@@ -71,8 +71,13 @@ impl LogReports {
     /// Whether `id` may have run as long as all of `others`. Brokers that fail together are fenced
     /// one by one, so the last ISR does not show who was in sync at the end.
     pub fn may_have_failed_with(&self, id: BrokerId, others: &[BrokerId]) -> bool {
-        let departure = self.departures.get(&id);
-        departure.is_some_and(|it| !others.iter().any(|other| it.survivors.contains(other)))
+        let Some(departure) = self.departures.get(&id) else { return false };
+        // One that has restarted first was heard from only as its next process.
+        let has_outlived = |other: &BrokerId| {
+            departure.survivors.contains(other)
+                && self.departures.get(other).is_none_or(|it| it.offset > departure.offset)
+        };
+        !others.iter().any(has_outlived)
     }
 
     /// Drops what `image` has made obsolete.

@@ -107,6 +107,24 @@ fn the_most_complete_log_leads_in_whatever_order_the_brokers_return() {
 }
 
 #[test]
+fn a_last_member_that_has_restarted_first_has_not_outlived_the_others() {
+    let mut fixture = fixture("2");
+    fixture.set_isr(&[1, 3]);
+    fixture.replace_controller();
+    fixture.return_from_crash(3, 10);
+    fixture.register_again(1);
+    fixture.register_again(2);
+    fixture.keep_alive(&[1, 3]);
+    fixture.keep_alive(&[1, 3]);
+    fixture.report_end(3, 10);
+    fixture.report_end(1, 90);
+    assert_eq!(fixture.leader(), None);
+    fixture.report_end(2, 100);
+    fixture.keep_alive(&[2]);
+    assert_eq!(fixture.leader(), Some(2));
+}
+
+#[test]
 fn the_most_complete_log_leads_without_eligible_leader_replicas_too() {
     let mut fixture = stopped_cluster("2");
     fixture.set_feature("eligible.leader.replicas.version", 0);
