@@ -1,5 +1,5 @@
 //! Tests that the quorum retries instead of failing when file descriptors, memory or disk space run
-//! out.
+//! out, and that it loses nothing when a read fails.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -146,4 +146,26 @@ fn shutdown_gives_up_if_the_disk_stays_full() {
         // Let the writer thread exit.
         disk.set_full(false);
     });
+}
+
+#[test]
+fn a_snapshot_that_turns_unreadable_during_a_start_is_not_replaced_by_a_later_state() {
+    let disk = SimFiles::default();
+    on_virtual_time(async {
+        let (quorum, _) = open(&disk, WalWriteMode::Inline).await;
+        quorum.compact().await;
+        append_all(&quorum, &numbered_values(0..3)).await;
+    });
+    disk.kill();
+    on_virtual_time(async {
+        let env = Env { files: Files::Sim(disk.clone()), ..simulated_env(1) };
+        let (dir, sink) = (Path::new(DIR), Arc::new(RecordingSink::default()));
+        let storage = QuorumStorage::load_and_preview(&env.files, dir, sink).expect("read");
+        disk.inject_fault(FileOp::Read, 0, 5);
+        let error = Quorum::open(config(dir), storage, env).await.err().expect("an error");
+        assert!(error.to_string().contains(".checkpoint"), "{error}");
+    });
+    disk.kill();
+    let (_, sink) = on_virtual_time(open(&disk, WalWriteMode::Inline));
+    assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..3)));
 }

@@ -13,6 +13,7 @@ use super::checkpoint::CheckpointId;
 use super::types::{LogId, Proposal, ProposalResult, RaftEntry, StoredMembership};
 use super::wal;
 use ottla_base::common::{Offset, lock};
+use ottla_base::invariant;
 use ottla_base::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
 use ottla_protocol::batch::{BatchError, BatchHeader};
 
@@ -39,6 +40,8 @@ struct CommittedStateInner {
     last_batch: LastAppliedBatch,
     /// The end of the records that the sink has received.
     high_watermark: Offset,
+    /// The end of the records that the sink has received ahead of their application.
+    previewed_end: Offset,
     /// The latest epoch in which this member has led.
     own_epoch: Option<i32>,
 }
@@ -79,10 +82,18 @@ impl CommittedState {
     /// # Errors
     /// The same as [`CommittedState::apply`].
     pub fn preview(&self, entries: impl IntoIterator<Item = RaftEntry>) -> Result<(), BatchError> {
-        self.preview_into(self.sink.clone(), entries)
+        let end_offset = self.preview_into(self.sink.clone(), entries)?;
+        self.lock().previewed_end = end_offset;
+        Ok(())
     }
 
-    /// Like [`Self::preview`], for another sink.
+    /// Whether the sink has records that are not applied yet, so that it is no state of this log.
+    pub fn is_previewing(&self) -> bool {
+        let inner = self.lock();
+        inner.previewed_end > inner.high_watermark
+    }
+
+    /// Like [`Self::preview`], for another sink. Returns the end of the records, or 0.
     ///
     /// # Errors
     /// The same as [`CommittedState::apply`].
@@ -90,10 +101,11 @@ impl CommittedState {
         &self,
         sink: Arc<dyn CommitSink>,
         entries: impl IntoIterator<Item = RaftEntry>,
-    ) -> Result<(), BatchError> {
+    ) -> Result<Offset, BatchError> {
         let scratch = Self::new(sink);
         scratch.lock().last_batch = self.lock().last_batch;
-        scratch.apply(entries).map(drop)
+        scratch.apply(entries)?;
+        Ok(scratch.high_watermark())
     }
 
     fn lock(&self) -> MutexGuard<'_, CommittedStateInner> {
@@ -221,6 +233,7 @@ impl CommittedState {
 
     /// Copies the state. This must not run concurrently with [`CommittedState::apply`].
     pub fn capture(&self) -> StateCapture {
+        invariant!(!self.is_previewing(), "a snapshot would have records from after its offset");
         let records = self.sink.snapshot();
         let inner = self.lock();
         StateCapture {

@@ -248,14 +248,21 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
             let id = id.ok_or_else(|| io::Error::other("the snapshot id is malformed"))?;
             let path = dir.join(id.file_name());
             let content = file.read_snapshot_file(&path).and_then(checkpoint::verify);
-            let content = content.inspect_err(|error| {
-                tracing::error!(file = %path.display(), %error, "cannot read the metadata snapshot, writing it anew");
+            let content = content.map_err(|error| {
+                io::Error::other(format!("cannot read `{}`: {error}", path.display()))
             })?;
             Ok(Some(to_raft_snapshot(meta, &content)))
         });
         match reading.await {
             Ok(snapshot) => Ok(snapshot),
-            Err(_) => self.replace_snapshot().await.map(Some),
+            // A sole voter is starting, and has read this file a moment ago.
+            Err(error) if self.state.is_previewing() => {
+                Err(StorageIOError::read_snapshot(None, &error).into())
+            }
+            Err(error) => {
+                tracing::error!(%error, "cannot read the metadata snapshot, writing it anew");
+                self.replace_snapshot().await.map(Some)
+            }
         }
     }
 }
