@@ -31,7 +31,7 @@ impl RemoteStorage {
             && !log.partition.is_rewriting()
             && self.replacement_permits.available_permits() > 0
             && (self.ownership.points().is_none_or(|it| manifest.is_worth_rewriting(it, now_ms))
-                || !can_extend(manifest, status)
+                || !can_extend(manifest, manifest.end_offset, status)
                 || completeness(manifest, status.uploadable_end, status).is_lacking())
     }
 }
@@ -44,13 +44,13 @@ fn completeness(manifest: &Manifest, end_offset: Offset, status: &TierStatus) ->
     LogCopy { start_offset, end_offset, relied_on_until, purged_below }.completeness(Sequel::NONE)
 }
 
-/// Whether the log still has all tombstones and markers that follow the chunks of `manifest`.
-fn can_extend(manifest: &Manifest, status: &TierStatus) -> bool {
+/// Whether the log still has all tombstones and markers that follow the chunks of `manifest` below
+/// `end_offset`.
+fn can_extend(manifest: &Manifest, end_offset: Offset, status: &TierStatus) -> bool {
     // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
     let kept = LogCopy {
         start_offset: Offset::MIN,
-        // The small chunks at the end may be read again.
-        end_offset: manifest.merge_base(u64::MAX, 0),
+        end_offset,
         relied_on_until: 0,
         purged_below: manifest.compaction.purged_below,
     };
@@ -125,8 +125,10 @@ impl Job<'_> {
         mut status: TierStatus,
     ) -> Result<(), TierError> {
         let (kept, mut until) = (change.manifest().clone(), None);
+        // The small chunks at the end may be read again, except where the cleaner has purged.
+        let kept_end = kept.merge_base(u64::MAX, status.compaction.map_or(0, |it| it.purged_below));
         loop {
-            if !can_extend(&kept, &status) {
+            if !can_extend(&kept, kept_end, &status) {
                 return Err(TierError::Postponed);
             }
             // A pass stores what it relies on before it changes a record.

@@ -229,7 +229,8 @@ impl Job<'_> {
         }
         let position = storage.with_log(log, move |log, _| {
             let floor = log.segment_base_for(bucket_end).max(log.local_start_offset());
-            Ok((floor, log.bytes_from(bucket_end)?))
+            // A small chunk must keep the tombstones that the log has purged.
+            Ok((floor.max(log.purged_below()), log.bytes_from(bucket_end)?))
         });
         let (floor, new_bytes) = position.await?;
         // The last chunks may have records that a log lacks before it leads.

@@ -344,6 +344,23 @@ async fn a_tombstone_beyond_a_full_offset_map_waits_for_the_bucket_too() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn uploads_go_on_during_a_pass_although_a_small_chunk_has_a_purged_tombstone() {
+    let it = setup("compact").start().await;
+    for key in ["a", "A", "b"] {
+        it.write(key).await;
+    }
+    it.set_down(true);
+    it.compact().await;
+    it.compact().await;
+    assert_eq!(it.read(0).await, "b");
+    let partition = it.node.partition(0);
+    let _pass = partition.try_rewrite().unwrap();
+    it.set_down(false);
+    it.write("cd").await;
+    assert_eq!(it.read_bucket().await, "aabcd");
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relied_on() {
     let it = mixed_setup("compact").start().await;
     it.settle().await;
