@@ -375,6 +375,10 @@ impl SimCluster {
         boots.for_each(|boot| boot.process.set_paused(is_paused));
     }
 
+    pub fn wall_ms(&self, node: NodeId) -> i64 {
+        self.clock.wall_ms() + self.hosts[&node].wall_offset_ms
+    }
+
     pub fn step_wall_clock(&mut self, node: NodeId, step_ms: i64) {
         let host = self.host_mut(node);
         host.wall_offset_ms += step_ms;

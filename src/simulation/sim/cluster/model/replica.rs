@@ -235,16 +235,22 @@ impl PartitionModel {
         config.is_some_and(|it| (0..=later_bytes as i64).contains(&it.retention_bytes))
     }
 
+    /// Whether retention by time may delete `batch`.
+    pub fn is_too_old(&self, batch: &Batch, wall_ms: i64) -> bool {
+        let config = self.config.as_ref().filter(|it| it.cleanup_policy.delete);
+        config
+            .is_some_and(|it| (0..wall_ms - batch.header.max_timestamp).contains(&it.retention_ms))
+    }
+
     /// Whether retention may delete all below `start`, if `pending_bytes` follow the history.
     pub(super) fn has_expired(&self, start: Offset, pending_bytes: usize, wall_ms: i64) -> bool {
-        let Some(config) = self.config.as_ref().filter(|it| it.cleanup_policy.delete) else {
+        if !self.config.as_ref().is_some_and(|it| it.cleanup_policy.delete) {
             return false;
-        };
+        }
         let kept = self.history.range(start..Offset::MAX).iter().map(|it| it.batch.bytes.len());
         let mut deleted = self.history.range(self.start_max..start).iter();
-        let is_old = |timestamp| (0..wall_ms - timestamp).contains(&config.retention_ms);
         self.is_oversized_with(kept.sum::<usize>() + pending_bytes)
-            || deleted.all(|it| is_old(it.batch.header.max_timestamp))
+            || deleted.all(|it| self.is_too_old(&it.batch, wall_ms))
     }
 
     fn check_start(&mut self, seen: &Sighting<'_>) {

@@ -69,8 +69,12 @@ impl Remains {
                 if !partition.registration.replicas.contains(&holder) {
                     continue;
                 }
+                // Retention goes on in the part of a log that the history has lost.
+                let wall_ms = cluster.wall_ms(holder.0);
                 batches.retain(|offset, it| {
-                    *offset >= partition.start_max && !partition.history.contains(it, false)
+                    *offset >= partition.start_max
+                        && !partition.history.contains(it, false)
+                        && !partition.is_too_old(it, wall_ms)
                 });
             }
             let Some(first) = batches.keys().next() else { continue };
