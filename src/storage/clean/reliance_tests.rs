@@ -87,6 +87,18 @@ fn a_log_that_an_earlier_release_has_compacted_since_assumes_the_same() {
 }
 
 #[test]
+fn a_deletion_beyond_the_last_pass_makes_a_log_assume_nothing() {
+    let (disk, dir, mut log) = plain_log();
+    run_pass(&mut log, None, NOW);
+    log.advance_start_offset(3).unwrap();
+    log.set_first_dirty_offset(3);
+    log.store_state().unwrap();
+    disk.shut_down(dir, log);
+    disk.write_checkpoint("replication-offset-checkpoint", 5);
+    assert_eq!(disk.reopen(Some(7)).1.reliance().until, 2);
+}
+
+#[test]
 fn a_log_that_has_skipped_an_epoch_has_none_of_its_records() {
     let (_disk, _dir, mut log) = plain_log();
     run_pass(&mut log, None, NOW);

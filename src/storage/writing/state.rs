@@ -80,7 +80,9 @@ impl Log {
         let may_be_compacted = self.config().compacted || self.first_dirty_offset() > 0;
         // After a downgrade, the cleaner goes on without noting what it relies on.
         let stored = self.state_file.state.reliance;
-        let is_known = stored.is_some_and(|it| it.until >= self.first_dirty_offset());
+        // A deletion of records takes the dirty offset along, without any pass.
+        let is_known =
+            stored.is_some_and(|it| it.until.max(self.start_offset) >= self.first_dirty_offset());
         if !is_known && !self.is_never_compacted() && may_be_compacted {
             self.set_reliance(Reliance::assumed(committed_end.max(self.first_dirty_offset())));
         }
