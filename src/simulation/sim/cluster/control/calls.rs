@@ -37,6 +37,8 @@ impl TestCalls {
             run.control().await;
             run.cluster.start_complete().await;
         }
+        // This also waits for the markers of the last commit, which an operator's abort would overtake.
+        run.model.verify(run.cluster).await;
     }
 
     /// Asserts that the faults since the calls have changed nothing but what they were excused for.
