@@ -58,6 +58,8 @@ pub use directory::log_snapshot::{
 };
 pub use error::{DiskError, LogClientError, LogDirError, StorageError};
 pub use formats::meta_properties::MetaProperties;
+#[cfg(any(test, feature = "testing"))]
+pub use formats::partition_metadata::has_corrupt_state;
 pub use formats::partition_metadata::{History, has_evicted_records};
 pub use formats::producer_snapshot::decode as decode_producer_snapshot;
 pub use formats::registration::StoredRegistration;

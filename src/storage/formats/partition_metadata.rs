@@ -86,6 +86,11 @@ pub fn has_evicted_records(file: &str) -> bool {
     History::parse(file).is_some_and(|history| !history.is_empty()) || has_corrupt_history(file)
 }
 
+#[cfg(any(test, feature = "testing"))]
+pub fn has_corrupt_state(file: &str) -> bool {
+    LogState::decode(file) == StateLine::Corrupt
+}
+
 fn has_corrupt_history(file: &str) -> bool {
     let line = file.as_bytes().get(FILE_BYTES..FILE_BYTES + TIERED_LINE_BYTES);
     // The later lines begin there if the log is not tiered.

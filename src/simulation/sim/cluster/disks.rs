@@ -10,6 +10,7 @@ use super::model::{Batch, Cause, Damage, segment_base};
 use super::topology::NodeId;
 use ottla_base::common::Offset;
 use ottla_base::env::{Files, OpenMode, SimFiles};
+use ottla_storage::has_corrupt_state;
 
 /// A copy of a data directory, taken in one instant.
 #[derive(Clone, Default)]
@@ -46,6 +47,7 @@ pub struct LogInventory {
     batches: BTreeMap<Offset, (Offset, Batch)>,
     segments: BTreeSet<Offset>,
     has_topic_id: bool,
+    has_corrupt_state: bool,
 }
 
 impl LogInventory {
@@ -152,6 +154,9 @@ impl SimCluster {
         // A log that misses any of its files may be fetched anew, but has lost no record by that.
         for partition in self.observer().records.iter_mut().filter(|it| it.name == dir_name(path)) {
             partition.excuse_refetch(node);
+            if path.ends_with("partition.metadata") {
+                partition.unknown_purges_end = partition.history.end();
+            }
         }
     }
 
@@ -173,6 +178,8 @@ impl SimCluster {
                 let is_whole =
                     |it: &[u8]| it.ends_with(b"\n") && !it.contains(&0) && it != b"version: 0\n";
                 log.has_topic_id = disk.peek(&path, is_whole) == Some(true);
+                let is_corrupt = |it: &[u8]| has_corrupt_state(&String::from_utf8_lossy(it));
+                log.has_corrupt_state = disk.peek(&path, is_corrupt) == Some(true);
             }
         }
         inventory
@@ -183,6 +190,12 @@ impl SimCluster {
         let after = self.inventory(node);
         for partition in self.observer().records.iter_mut() {
             let Some(before) = before.get(&partition.name) else { continue };
+            // The state is overwritten in place, and a log whose state is torn is fetched anew.
+            if cause == Cause::PowerLoss
+                && after.get(&partition.name).is_some_and(|it| it.has_corrupt_state)
+            {
+                partition.excuse_refetch(node);
+            }
             let is_flushed = partition.config.as_ref().is_some_and(|it| it.flush_messages == 1);
             if cause == Cause::PowerLoss && is_flushed && !partition.may_lead_unflushed(node) {
                 partition.excuse_unfinished_copy(node);

@@ -52,6 +52,7 @@ impl PartitionModel {
             damage.refetch_from = 0;
         }
         self.damaged_offsets.push(damage.offsets.clone());
+        self.excuse_unfillable_hole(&damage.offsets);
         if self.damages().next().is_none() {
             self.witnesses = self.electable.clone();
         }
@@ -67,6 +68,21 @@ impl PartitionModel {
         if let Some(Loss { cause: Cause::FileDamage, from }) = self.loss_by_damage() {
             self.has_had_incomplete_leader = true;
             self.excuse_displaced_keys(from, from);
+        }
+    }
+
+    /// A sole replica fills no hole from a backup that may lack tombstones which it has purged.
+    fn excuse_unfillable_hole(&mut self, hole: &Range<Offset>) {
+        if self.registration.replicas.len() > 1 || self.unknown_purges_end <= self.backed_up_end() {
+            return;
+        }
+        for entry in self.history.range(hole.clone()) {
+            for write in &entry.writes {
+                self.excused_keys
+                    .entry(write.key.clone())
+                    .or_default()
+                    .push(0..entry.batch.offsets().end);
+            }
         }
     }
 

@@ -71,6 +71,8 @@ pub struct PartitionModel {
     pub(super) has_had_incomplete_leader: bool,
     /// How far any replica has removed tombstones and markers.
     pub(super) purged_below: Offset,
+    /// A log that has lost its state must take any tombstone below this for purged.
+    pub unknown_purges_end: Offset,
 }
 
 impl fmt::Display for PartitionModel {
@@ -225,10 +227,8 @@ impl PartitionModel {
         let PartitionRegistration { replicas, adding_replicas, leader, .. } = &*self.registration;
         let own = Vec::from_iter(replicas.iter().filter(|id| !adding_replicas.contains(id)));
         let [sole] = own[..] else { return false };
-        // The model notes no damage to an empty log.
-        let is_empty = self.history.end() == 0;
-        let injured = self.replicas.get(&sole.0).filter(|it| it.damage.is_some() || is_empty);
-        let snapshot = injured.and_then(|it| it.snapshot());
+        // A torn write also makes it read its backup, although it has lost nothing that was committed.
+        let snapshot = self.replicas.get(&sole.0).and_then(|it| it.snapshot());
         let has_given_way = leader.is_none() && snapshot.is_some_and(|it| it.is_damaged);
         has_given_way && replicas.len() > 1 && self.is_in_bucket()
     }
