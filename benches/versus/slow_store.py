@@ -7,6 +7,7 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
 
 DELAY_S = 0.05
 
@@ -43,7 +44,7 @@ class SlowStore(ThreadingHTTPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    """It lists and deletes nothing."""
+    """It deletes nothing. A broker uploads again what a listing lacks."""
 
     server: SlowStore
     protocol_version = "HTTP/1.1"
@@ -61,9 +62,19 @@ class Handler(BaseHTTPRequestHandler):
     def content(self) -> bytes:
         return self.rfile.read(int(self.headers["Content-Length"]))
 
+    def listing(self) -> str:
+        prefix = parse_qs(urlsplit(self.path).query).get("prefix", [""])[0]
+        keys = [path.removeprefix("/bucket/") for path in list(self.server.objects)]
+        names = [key.removeprefix(prefix) for key in keys if key.startswith(prefix)]
+        folders = {name.split("/")[0] for name in names if "/" in name}
+        details = "<Size>0</Size><LastModified>2000-01-01T00:00:00Z</LastModified>"
+        entries = [f"<Contents><Key>{prefix}{name}</Key>{details}</Contents>" for name in names if "/" not in name]
+        entries += [f"<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>" for folder in folders]
+        return f"<ListBucketResult>{''.join(entries)}</ListBucketResult>"
+
     def do_GET(self) -> None:
         if "?" in self.path:
-            self.answer(200, content=b"<ListBucketResult/>")
+            self.answer(200, content=self.listing().encode())
         elif self.path in self.server.objects:
             tag, content = self.server.objects[self.path]
             self.server.downloads.append(len(content))
