@@ -148,10 +148,23 @@ impl RemoteStorage {
                 let storage = self.clone();
                 self.spawn(async move {
                     storage.run_job(&log, urgency).await;
+                    // A cut ends the term, and the partition serves only after the next job.
+                    if log.term.duty == BucketDuty::Reconcile
+                        && let Some(next) = storage.next_reconciling_log(&log).await
+                    {
+                        storage.run_job(&next, urgency).await;
+                    }
                     drop(turn);
                 });
             }
         }
+    }
+
+    async fn next_reconciling_log(&self, log: &RemoteLog) -> Option<Arc<RemoteLog>> {
+        let partition = log.partition.clone();
+        let term = self.on_disk(partition.dir_index(), move || Ok(partition.tier_term())).await;
+        let term = term.ok()?.filter(|it| *it != log.term && it.duty == BucketDuty::Reconcile)?;
+        Some(self.log_in(&log.partition, term))
     }
 
     /// Also does what needs no store.
