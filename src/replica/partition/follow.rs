@@ -28,6 +28,8 @@ pub struct FetchPosition {
     /// The epoch of the last record. An epoch without records is never named, since no leader could
     /// tell this replica what to cut of it.
     pub last_epoch: Option<LeaderEpoch>,
+    /// A log that was cut and has fetched as far again must not take a late answer for its own.
+    cut_count: u32,
 }
 
 /// What a follower does next.
@@ -183,7 +185,8 @@ pub(super) fn fetch_position(state: &PartitionState) -> Option<FetchPosition> {
         _ => return None,
     };
     let (end_offset, last_epoch) = (log.end_offset(), log.last_epoch());
-    Some(FetchPosition { leader_epoch: state.role().leader_epoch, end_offset, last_epoch })
+    let (leader_epoch, cut_count) = (state.role().leader_epoch, state.cut_count);
+    Some(FetchPosition { leader_epoch, end_offset, last_epoch, cut_count })
 }
 
 pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Option<&mut Log> {

@@ -39,6 +39,8 @@ pub(super) struct PartitionState {
     pub committed_before_start: Offset,
     /// How often this replica has stopped leading. Its log may have been truncated after each.
     pub resignation_count: u32,
+    /// How many cuts have ended. After one, the log may come to the same end again.
+    pub cut_count: u32,
     pub waiters: Waiters,
     /// `None` until a fetch has waited here.
     pub tickets: Option<Box<Tickets>>,
@@ -75,6 +77,7 @@ impl PartitionState {
             high_watermark: high_watermark.clamp(start_offset, end_offset),
             committed_before_start: high_watermark,
             resignation_count: 0,
+            cut_count: 0,
             waiters: Waiters::default(),
             tickets: None,
             unflushed_records: 0,

@@ -111,6 +111,7 @@ impl Partition {
             }
             Event::LogCut => {
                 self.repair_flags.mark_replaced();
+                state.cut_count = state.cut_count.wrapping_add(1);
                 state.lead_after_cut();
                 state.waiters.wake_all(wakeups);
             }

@@ -402,6 +402,18 @@ async fn a_replica_whose_log_was_removed_after_a_clean_shutdown_does_not_lead() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_late_answer_does_not_cut_a_log_that_has_been_fetched_again() {
+    let node = node(2, &[1, 2], &[]);
+    let batches = [stored(0, 0), stored(1, 0)];
+    replicate(&node, position(&node), &batches, 2);
+    let asked = position(&node);
+    truncate(&node, asked, Truncation::Refetch(0)).await;
+    replicate(&node, position(&node), &batches, 2);
+    truncate(&node, asked, Truncation::Refetch(0)).await;
+    assert_eq!(position(&node).end_offset, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repair_keeps_what_it_cuts_until_the_records_are_back() {
     let mut node = node(2, &[1, 2], &[]);
     node.use_manual_flusher();
