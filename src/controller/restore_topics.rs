@@ -150,6 +150,8 @@ impl RestoredTopic {
             let raised = PartitionRegistration {
                 leader_epoch: *leader_epoch,
                 partition_epoch: partition.partition_epoch + 1,
+                // The mark of a restart would have the snapshot's older log set aside.
+                is_recovering: false,
                 ..PartitionRegistration::clone(partition)
             };
             records.push(raised.to_record(id.0, *index).into());

@@ -42,3 +42,18 @@ fn an_id_that_another_topic_has_changes_nothing() {
     let (response, records) = fixture.decide(&request);
     assert!(matches!(response, Err(ControllerError::TopicExists(_))) && records.is_empty());
 }
+
+/// Otherwise the next startup would take the snapshot's log for the one that was given up.
+#[test]
+fn a_partition_that_had_begun_anew_takes_a_log_of_before_that() {
+    let mut fixture = ControllerFixture::new(1);
+    fixture.create_topic("a", 1, 1);
+    let topic = fixture.image().topic("a").unwrap().clone();
+    let mut partition = ottla_metadata::PartitionRegistration::clone(topic.partition(0).unwrap());
+    (partition.leader_epoch, partition.is_recovering) = (LeaderEpoch(1_000_000), true);
+    fixture.replay(&[partition.to_record(topic.id.0, 0).into()]);
+    let topics =
+        vec![RestoredTopic { leader_epoch: LeaderEpoch(1_000_001), ..restored("a", 1, 1) }];
+    fixture.submit(RestoreTopicsParams { topics, next_producer_id: 0 }).unwrap();
+    assert_eq!(fixture.partition_summary("a", 0), "isr 1 elr  leader 1 epoch 1000001");
+}
