@@ -56,9 +56,8 @@ impl PartitionFolder {
 
     pub async fn manifest_to_swap(&self) -> Result<(Manifest, Precondition), RemoteError> {
         let key = self.key(MANIFEST_NAME);
-        let (manifest, precondition) = get_message(&*self.store, &key).await?;
-        let manifest = Some(manifest.unwrap_or_default()).filter(Manifest::is_consistent);
-        Ok((manifest.ok_or_else(|| RemoteError::unreadable(&key, "is malformed"))?, precondition))
+        let (manifest, precondition) = get_message::<Manifest>(&*self.store, &key).await?;
+        Ok((manifest.unwrap_or_default().checked(&key)?, precondition))
     }
 
     pub(crate) async fn page(&self, entry: &Entry) -> Result<Arc<Page>, RemoteError> {

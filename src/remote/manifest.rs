@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::object::RemoteError;
 use crate::past::{Mark, Past, Points};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_config::TopicConfig;
@@ -255,6 +256,12 @@ impl Manifest {
             self.end_offset.checked_add(self.open_txns.len() as Offset).is_some();
         has_room_for_markers
             && start.is_some_and(|it| (it.max(0)..=self.end_offset).contains(&self.start_offset))
+    }
+
+    /// `key` names the object that this was read from.
+    pub(crate) fn checked(self, key: &str) -> Result<Self, RemoteError> {
+        let consistent = Some(self).filter(Self::is_consistent);
+        consistent.ok_or_else(|| RemoteError::unreadable(key, "is malformed"))
     }
 
     pub fn is_empty(&self) -> bool {

@@ -60,8 +60,8 @@ impl PartitionFolder {
             newest = self.manifest().await;
         }
         let newest = newest?;
-        let first_generation = match newest.version {
-            0 => self.kept_first_generation(&kept).await?,
+        let first_generation = match (moment, newest.version) {
+            (Some(Moment::Generation(_)), 0) => self.kept_first_generation(&kept).await?,
             _ => newest.past.first_generation,
         };
         match moment {
@@ -91,9 +91,7 @@ impl PartitionFolder {
         if manifest.past.is_lost {
             return Err(RemoteError::unreadable(&key, "stands for a manifest that was lost"));
         }
-        Some(manifest)
-            .filter(Manifest::is_consistent)
-            .ok_or_else(|| RemoteError::unreadable(&key, "is malformed"))
+        manifest.checked(&key)
     }
 
     /// Takes away what was added after `moment`.
@@ -113,9 +111,7 @@ impl PartitionFolder {
             manifest.chunks.clone_from(&page.chunks);
             manifest.late_aborts.extend(&page.late_aborts);
         }
-        Some(end_at(manifest, mark))
-            .filter(Manifest::is_consistent)
-            .ok_or_else(|| RemoteError::unreadable(&self.key(MANIFEST_NAME), "is malformed"))
+        end_at(manifest, mark).checked(&self.key(MANIFEST_NAME))
     }
 }
 
@@ -174,13 +170,14 @@ impl Owner {
 impl Bucket {
     /// What `owner` was at `moment`.
     pub async fn owner_at(&self, owner: &Owner, moment: Moment) -> Result<Owner, RemoteError> {
-        let past = self.past_owners().await?;
         let name = match moment {
             Moment::Generation(it) if it == owner.generation => return Ok(owner.clone()),
-            Moment::Generation(it) => past.generations.get(&it).map(|it| it.text()),
+            Moment::Generation(it) => {
+                self.past_owners().await?.generations.get(&it).map(|it| it.text())
+            }
             Moment::Time(ms) if owner.points.is_none_or(|it| ms < it.start_ms) => None,
             Moment::Time(ms) if owner.since_ms <= ms => return Ok(owner.clone()),
-            Moment::Time(ms) => past.point_at(ms).map(|it| it.text()),
+            Moment::Time(ms) => self.past_owners().await?.point_at(ms).map(|it| it.text()),
         };
         let kept = self.kept_owner(&name.ok_or(RemoteError::NoMoment(moment))?).await?;
         match kept.is_half_restored() {

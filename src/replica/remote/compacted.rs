@@ -31,7 +31,7 @@ impl RemoteStorage {
             && !log.partition.is_rewriting()
             && self.replacement_permits.available_permits() > 0
             && (self.ownership.points().is_none_or(|it| manifest.is_worth_rewriting(it, now_ms))
-                || !can_extend(manifest, manifest.end_offset, status)
+                || !can_extend(manifest.compaction.purged_below, manifest.end_offset, status)
                 || completeness(manifest, status.uploadable_end, status).is_lacking())
     }
 }
@@ -46,14 +46,9 @@ fn completeness(manifest: &Manifest, end_offset: Offset, status: &TierStatus) ->
 
 /// Whether the log still has all tombstones and markers that follow the chunks of `manifest` below
 /// `end_offset`.
-fn can_extend(manifest: &Manifest, end_offset: Offset, status: &TierStatus) -> bool {
+fn can_extend(purged_below: Offset, end_offset: Offset, status: &TierStatus) -> bool {
     // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
-    let kept = LogCopy {
-        start_offset: Offset::MIN,
-        end_offset,
-        relied_on_until: 0,
-        purged_below: manifest.compaction.purged_below,
-    };
+    let kept = LogCopy { start_offset: Offset::MIN, end_offset, relied_on_until: 0, purged_below };
     let sequel = status.compaction.map(|it| Sequel::of_same_log(it.purged_below));
     sequel.is_some_and(|it| !kept.completeness(it).is_lacking())
 }
@@ -124,11 +119,12 @@ impl Job<'_> {
         change: &mut ManifestChange<'_>,
         mut status: TierStatus,
     ) -> Result<(), TierError> {
-        let (kept, mut until) = (change.manifest().clone(), None);
+        let kept = change.manifest();
         // The small chunks at the end may be read again, except where the cleaner has purged.
         let kept_end = kept.merge_base(u64::MAX, status.compaction.map_or(0, |it| it.purged_below));
+        let (kept_purges, mut until) = (kept.compaction.purged_below, None);
         loop {
-            if !can_extend(&kept, kept_end, &status) {
+            if !can_extend(kept_purges, kept_end, &status) {
                 return Err(TierError::Postponed);
             }
             // A pass stores what it relies on before it changes a record.

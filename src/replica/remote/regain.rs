@@ -66,7 +66,9 @@ impl RemoteStorage {
     }
 
     async fn name_if_kept(&self, partition: Arc<Partition>) -> Option<TopicPartition> {
-        let log = self.log_of(&partition)?;
+        // Most restores begin on empty disks, which need no look at the bucket.
+        let has_records = partition.with_log(|log| log.end_offset() > 0).ok()?;
+        let log = self.log_of(&partition).filter(|_| has_records)?;
         let manifest = Arc::new(log.folder.manifest().await.ok()?);
         let job = Job { storage: self, log: &log, urgency: Urgency::Routine };
         let is_kept = matches!(job.check_regain(&manifest).await, Err(TierError::LocalRecords));

@@ -1,5 +1,7 @@
 //! `kafka-bucket purge`. It deletes only what the newest state does not have.
 
+use std::collections::BTreeSet;
+
 use clap::{ArgGroup, Args};
 
 use super::Site;
@@ -100,11 +102,11 @@ async fn purge_generation(
     let (topics, keeping) =
         (site.stored_topics().await?, Keeping::AllButGeneration(owner.points, generation));
     let ids = Vec::from_iter(topics.iter().map(|it| it.id));
+    let deleted = topics.iter().filter(|it| matches!(it.state, TopicState::Deleted(_)));
+    let deleted_ids = BTreeSet::from_iter(deleted.map(|it| it.id));
     let purges = site.for_each_partition(&ids, async |folder, id, _| {
-        let is_deleted =
-            topics.iter().any(|it| it.id == id && matches!(it.state, TopicState::Deleted(_)));
         // The controller has purged such a topic, except for its generations.
-        match is_deleted && folder.manifest().await?.version == 0 {
+        match deleted_ids.contains(&id) && folder.manifest().await?.version == 0 {
             true => Ok(folder.purge(keeping).await?),
             false => Ok(folder.purge_past(keeping).await?),
         }
