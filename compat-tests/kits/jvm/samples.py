@@ -27,12 +27,14 @@ QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 OLDER = {
     "boot2": {"BOOT": "2.7.18", "TESTCONTAINERS": "1.17.6"},
     "boot3.2": {"BOOT": "3.2.12", "TESTCONTAINERS": "1.19.8"},
+    "scala-kafka3": {"EMBEDDED_KAFKA": "3.9.0"},
     "quarkus3.15": {"QUARKUS": "3.15.1", "KAFKA_MODULE": "kafka"},
 }
 OLDER_PARTS = ["older", "shared/src/test/resources"]
 OLDER_PARTS += [f"shared/src/test/java/sample/{name}.java" for name in ("Clients", "NoDocker", "PublicMembersTest", "Shop")]
 QUARKUS_PARTS = ["quarkus", "shared/src/test/resources/META-INF"]
 QUARKUS_PARTS += [f"shared/src/test/java/sample/{name}.java" for name in ("Clients", "NoDocker")]
+SCALA_PARTS = ["scala", *QUARKUS_PARTS[1:]]
 # What each sample is put together from. Each part loses the first name of its path.
 PARTS = {
     "boot2": [*OLDER_PARTS, "boot2"],
@@ -44,6 +46,8 @@ PARTS = {
     "kafka": ["kafka", "shared/src/test/java/sample/PublicMembersTest.java"],
     "quarkus": QUARKUS_PARTS,
     "quarkus3.15": QUARKUS_PARTS,
+    "scala": SCALA_PARTS,
+    "scala-kafka3": SCALA_PARTS,
 }
 
 

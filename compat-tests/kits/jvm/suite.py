@@ -185,7 +185,17 @@ def the_property_turns_the_replacements_off(project):
 
 
 def a_class_that_was_loaded_before_is_named(project):
-    expect("EmbeddedKafkaKraftBroker: it has been loaded already", output(project, "sample.Program", "install-late"))
+    text = output(project, "sample.Program", "install-late", "org.apache.kafka.common.test.KafkaClusterTestKit")
+    expect("KafkaClusterTestKit: it has been loaded already", text)
+
+
+def a_broker_of_spring_that_was_loaded_before_runs_on_ottla(project):
+    text = output(project, "sample.Program", "install-late", "org.springframework.kafka.test.EmbeddedKafkaKraftBroker")
+    expect("same address: true", text)
+
+
+def a_broker_with_an_authorizer_is_restarted(project):
+    expect("offset 0", output(project, "sample.Program", "restart-with-authorizer"))
 
 
 def spring_or_one_call_triggers_the_kit_without_the_junit_platform(project):
@@ -193,11 +203,72 @@ def spring_or_one_call_triggers_the_kit_without_the_junit_platform(project):
         expect("1 run, failures: []", output(project, "sample.WithoutPlatform", trigger))
 
 
-def a_container_that_junit_4_has_loaded_stays_and_one_line_has_the_remedy(project):
-    for test in ("container", "spring-container"):
+def a_container_or_a_rule_that_junit_4_has_loaded_runs_on_ottla(project):
+    for test in ("container", "spring-container", "rule"):
         text = output(project, "sample.WithoutPlatform", test)
         expect("1 run, failures: []", text)
-        assert len(re.findall("KafkaContainer still runs on Apache Kafka.*junit-vintage-engine", text)) == 1, text
+        assert [ANNOUNCEMENT in line for line in text.splitlines() if "Ottla:" in line] == [True], text
+
+
+def a_line_names_whoever_starts_a_real_kafka(project):
+    brokers, others = ["bitnami/kafka:3.7", "redpandadata/redpanda"], ["confluentinc/cp-kafka-connect:7.6.0", "provectuslabs/kafka-ui"]
+    text = output(project, "sample.RealKafka", WORK / "real", *brokers, *others)
+    expect("offset 0 in 1", text)
+    starters = re.findall("Ottla: (.*) starts a real Kafka", text)
+    assert starters == ["sample.RealKafka", *(f"a container of {image}" for image in brokers)], text
+
+
+def scala_sample(name):
+    project = built_sample(name)
+    sources = project.folder.glob("src/test/scala/*.scala")
+    said = output(project, "scala.tools.nsc.Main", "-usejavacp", "-nowarn", "-d", "target/test-classes", *sources)
+    assert not said, said
+    return project
+
+
+def expect_on_ottla(tests, text):
+    expect(f"Tests: succeeded {tests}, failed 0", text)
+    expect(ANNOUNCEMENT, text)
+
+
+def containers_under_scalatest_run_on_ottla(project):
+    text = output(project, "org.scalatest.tools.Runner", "-oWF", "-s", "sample.Containers")
+    expect_on_ottla(4, text)
+    assert re.findall("Ottla: (.*) starts a real Kafka", text) == ["a container of apache/kafka:3.8.0"], text
+
+
+def embedded_kafka_under_scalatest_runs_on_ottla(project):
+    text = output(project, "org.scalatest.tools.Runner", "-oWF", "-s", "sample.Embedded")
+    expect_on_ottla(3, text)
+    assert text.count("Ottla:") == 1, text
+
+
+def a_class_loader_like_that_of_sbt_changes_nothing(project):
+    for suite, tests in (("Containers", 4), ("Embedded", 3)):
+        expect_on_ottla(tests, output(project, "sample.OwnLoader", project.class_path(), f"sample.{suite}", path="target/test-classes"))
+
+
+def a_container_under_munit_runs_on_ottla(project):
+    expect("OK (1 test)", output(project, "org.junit.runner.JUnitCore", "sample.ContainerUnderMunit"))
+
+
+def embedded_kafka_under_munit_runs_on_ottla_or_a_line_says_that_it_does_not(project):
+    text = output(project, "org.junit.runner.JUnitCore", "sample.EmbeddedUnderMunit")
+    # Without a logger, Kafka 3 is starting before anything needs a time zone.
+    is_late = project.name == "scala-kafka3"
+    expect("starts a real Kafka" if is_late else ANNOUNCEMENT, text)
+    expect(f"on Ottla: {0 if is_late else 1}", text)
+
+
+def without_an_agent_a_line_says_what_the_kit_cannot_change(project):
+    text = output(project, "-XX:-EnableDynamicAgentLoading", "org.junit.runner.JUnitCore", "sample.ContainerUnderMunit")
+    expect("Ottla: the kit cannot change org.testcontainers.containers.GenericContainer", text)
+    expect("there is no Docker", text)
+
+
+def run_scala(name, tests):
+    run_sample(name)
+    check_each(tests, Shared(scala_sample, name), prefix=f"{name}.")
 
 
 def without_a_binary_nothing_is_replaced_and_a_line_says_so(project):
@@ -225,11 +296,24 @@ PROGRAM_TESTS = [
     ottla_bin_takes_the_place_of_the_jar,
     a_binary_without_its_checksum_is_not_run,
     the_property_turns_the_replacements_off,
+    a_broker_with_an_authorizer_is_restarted,
     a_class_that_was_loaded_before_is_named,
+    a_broker_of_spring_that_was_loaded_before_runs_on_ottla,
 ]
 MORE_PROGRAM_TESTS = [
-    a_container_that_junit_4_has_loaded_stays_and_one_line_has_the_remedy,
+    a_container_or_a_rule_that_junit_4_has_loaded_runs_on_ottla,
+    a_line_names_whoever_starts_a_real_kafka,
     a_jvm_on_musl_does_not_take_the_binary_for_glibc,
+]
+EMBEDDED_KAFKA_TESTS = [
+    embedded_kafka_under_scalatest_runs_on_ottla,
+    embedded_kafka_under_munit_runs_on_ottla_or_a_line_says_that_it_does_not,
+    a_class_loader_like_that_of_sbt_changes_nothing,
+]
+SCALA_CONTAINER_TESTS = [
+    containers_under_scalatest_run_on_ottla,
+    a_container_under_munit_runs_on_ottla,
+    without_an_agent_a_line_says_what_the_kit_cannot_change,
 ]
 
 
@@ -244,7 +328,7 @@ def the_manuals_examples_stand_in_the_samples():
     for example in examples:
         assert any(squeezed(example) in source for source in sources), example
     pom = (CHECKOUT / "examples/spring/pom.xml").read_text()
-    for text in pom, (CHECKOUT / "docs/reference/kits.md").read_text():
+    for text in pom, *((CHECKOUT / name).read_text() for name in ("examples/flink/pom.xml", "docs/reference/kits.md")):
         assert set(re.findall(r"ottla-test(?::|</artifactId><version>)([\w.-]+)", text)) == {VERSION}
     assert f"<version>{PINS['SPRING_BOOT_4']}</version>" in pom, "examples/spring must use the pinned Spring Boot"
 
@@ -255,6 +339,8 @@ PARTS = {
     "programs": lambda: check_each(PROGRAM_TESTS, Shared(built_sample, "boot4")),
     "junit4": lambda: check_each([spring_or_one_call_triggers_the_kit_without_the_junit_platform], Shared(built_sample, "boot3")),
     "more-programs": lambda: check_each(MORE_PROGRAM_TESTS, Shared(built_sample, "boot3")),
+    "scala": lambda: run_scala("scala", EMBEDDED_KAFKA_TESTS + SCALA_CONTAINER_TESTS),
+    "scala-kafka3": lambda: run_scala("scala-kafka3", EMBEDDED_KAFKA_TESTS),
     "ordinary": lambda: run_ordinary("boot4", True),
     "ordinary-on-kafka": lambda: run_ordinary("boot4", False),
     "boot3-on-kafka": lambda: run_ordinary("boot3", False),

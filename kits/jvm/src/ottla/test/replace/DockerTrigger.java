@@ -4,12 +4,16 @@ import org.testcontainers.dockerclient.DockerClientProviderStrategy;
 import org.testcontainers.dockerclient.TransportConfig;
 
 /**
- * Testcontainers constructs this service when it first looks for Docker. JUnit 4 alone calls nothing of the kit, so this is the
- * first chance to say that a container has not been replaced. It offers no way to Docker.
+ * Testcontainers constructs this service when it first looks for Docker. Before 1.19 there is no {@link ContainerTrigger}, so
+ * this can be the first call of the kit, from a container that is starting already. It offers no way to Docker.
  */
 public final class DockerTrigger extends DockerClientProviderStrategy {
     public DockerTrigger() {
-        Replacements.installOrSay();
+        boolean hadTwins = Twins.areMadeAt("start");
+        Replacements.installLate();
+        if (!hadTwins && Twins.areMadeAt("start")) {
+            Replacements.say("a KafkaContainer that is starting now still runs on Apache Kafka; call Ottla.install() before it starts");
+        }
     }
 
     @Override

@@ -53,8 +53,8 @@ public final class EmbeddedCluster implements Replacement {
     }
 
     /** {@code listener} and {@code protocol} are what the library gives its clients unless the settings say otherwise. */
-    void start(Object replaced, Ottla.Builder builder, String listener, String protocol) {
-        Replacements.announce(replaced.getClass().getName());
+    void start(String replaced, Ottla.Builder builder, String listener, String protocol) {
+        Replacements.announce(replaced);
         Map<String, String> kept = new TreeMap<>(settings);
         kept.keySet().removeIf(key -> key.matches(OWNED));
         String standard = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
@@ -110,7 +110,7 @@ public final class EmbeddedCluster implements Replacement {
         kept.put(INTER_BROKER, names.contains(between) ? between : names.get(0));
     }
 
-    private List<String> forClients(String listeners) {
+    List<String> forClients(String listeners) {
         List<String> controllers = split(settings.getOrDefault("controller.listener.names", "CONTROLLER"));
         List<String> all = split(listeners);
         all.removeIf(listener -> controllers.contains(nameOf(listener)));

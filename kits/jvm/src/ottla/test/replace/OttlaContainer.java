@@ -42,9 +42,9 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
     private static final String LOCAL_IMAGE = "ottla:8.4.0";
 
     private final DockerImageName wanted;
-    private final List<Consumer<CreateContainerCmd>> modifiers = new ArrayList<>();
+    final List<Consumer<CreateContainerCmd>> modifiers = new ArrayList<>();
     private final String childId = "ottla-" + UUID.randomUUID();
-    private boolean hasFiles;
+    boolean hasFiles;
     private volatile boolean isInDocker;
     private volatile Ottla ottla;
     private int containerPort;
@@ -71,7 +71,7 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         if (isRunning()) {
             return;
         }
-        Replacements.announce(getClass().getName());
+        Replacements.announce(replaced().getClass().getName());
         if (!isInDocker) {
             configure();
         }
@@ -90,9 +90,14 @@ public abstract class OttlaContainer<SELF extends OttlaContainer<SELF>> extends 
         containerIsStarted(new Description(), false);
     }
 
+    /** The object that the test has. */
+    Object replaced() {
+        return this;
+    }
+
     /** A network is for other containers, and without Docker there are none. */
     @SuppressWarnings("deprecation")
-    private boolean needsDocker() {
+    boolean needsDocker() {
         boolean isForOthers = getNetwork() != null || getNetworkMode() != null || getEnvMap().get("KAFKA_LISTENERS").contains("TC-0://");
         return hasPeers() || hasFiles || !getCopyToFileContainerPathMap().isEmpty() || !getBinds().isEmpty()
             || isForOthers && DockerClientFactory.instance().isDockerAvailable();

@@ -6,14 +6,20 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.lang.invoke.MethodHandles;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Predicate;
 import ottla.test.Ottla;
 import ottla.test.OttlaException;
 
 /** Defines classes under the names of other libraries before anything asks for the originals. The first definition wins. */
 public final class Replacements {
+    static final List<String> CONTAINERS = List.of("org.testcontainers.containers.KafkaContainer",
+        "org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.ConfluentKafkaContainer");
+
+    private static final String SERVER = "kafka.server.KafkaConfig";
     private static final ClassLoader LOADER = Replacements.class.getClassLoader();
     private static final String SPRING = "org.springframework.kafka.test.";
     private static final String STREAMS = "org.apache.kafka.streams.integration.utils.";
@@ -21,38 +27,50 @@ public final class Replacements {
     private static final Set<String> SAID = ConcurrentHashMap.newKeySet();
     private static final String TOO_LATE = "it has been loaded already. Run the tests on the JUnit Platform, "
         + "which takes junit-vintage-engine for JUnit 4, or call Ottla.install() earlier";
-    /** The originals that were loaded before their replacements could be defined. */
+    /** The originals that were loaded before their replacements could be defined, and that get no twins. */
     private static final List<String> MISSED = new ArrayList<>();
+    /** The names of the classes that have been seen to. */
+    private static final Set<String> DONE = new HashSet<>();
 
-    private static boolean isDone;
+    private static List<Definition> wanted;
     private static OttlaException failure;
 
     private final List<Definition> definitions = new ArrayList<>();
 
     private Replacements() { }
 
-    /** Throws if an original has been loaded already. */
+    /** Throws if an original has been loaded already, and can get no twin. */
     public static synchronized void install() {
-        defineOnce();
+        defineOnce(name -> true);
         if (!MISSED.isEmpty()) {
             throw new OttlaException(cannotReplace(MISSED.get(0), TOO_LATE));
         }
     }
 
     /** For the triggers that can come too late through no fault of the test, which then runs as it would without the kit. */
-    static synchronized void installOrSay() {
-        defineOnce();
+    public static synchronized void installLate() {
+        defineOnce(name -> true);
         MISSED.forEach(name -> say(name + " still runs on Apache Kafka, because " + TOO_LATE));
     }
 
-    private static void defineOnce() {
+    /** For a trigger that can come while a nested class of Kafka's test kit runs, whose outer class must then stay as it is. */
+    static synchronized void installAnywhere() {
+        defineOnce(name -> name.startsWith(SPRING) || CONTAINERS.contains(name));
+    }
+
+    private static void defineOnce(Predicate<String> isDue) {
         // The application's loaders have got the replacements from QuarkusTrigger.
         boolean isInQuarkus = String.valueOf(LOADER).contains("Quarkus Base Runtime ClassLoader");
-        if (!isDone && !isInQuarkus && isActive()) {
-            isDone = true;
+        if (failure == null && !isInQuarkus && isActive()) {
             try {
-                definitions().forEach(Replacements::define);
+                wanted = wanted == null ? definitions() : wanted;
+                wanted.stream().filter(it -> isDue.test(it.name) && DONE.add(it.name)).forEach(Replacements::define);
+                if (DONE.add(SERVER) && exists(SERVER)) {
+                    ServerTwin.install();
+                }
             } catch (OttlaException e) {
+                // Not every trigger's caller passes a failure on.
+                say(e.getMessage());
                 failure = e;
             }
         }
@@ -72,9 +90,9 @@ public final class Replacements {
         all.replaceTestKit("kafka4", "org.apache.kafka.common.test.");
         all.replaceStreams();
         all.replaceSpring();
-        all.rebase("org.testcontainers.containers.KafkaContainer", "org.testcontainers.containers.GenericContainer");
-        all.rebase("org.testcontainers.kafka.KafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
-        all.rebase("org.testcontainers.kafka.ConfluentKafkaContainer", "org.testcontainers.kafka.OttlaNeighbour");
+        all.rebase(CONTAINERS.get(0), "org.testcontainers.containers.GenericContainer");
+        all.rebase(CONTAINERS.get(1), "org.testcontainers.kafka.OttlaNeighbour");
+        all.rebase(CONTAINERS.get(2), "org.testcontainers.kafka.OttlaNeighbour");
         return all.definitions;
     }
 
@@ -108,6 +126,10 @@ public final class Replacements {
 
     static void announce(String replaced) {
         say(replaced + " runs on Ottla instead of Apache Kafka; " + SWITCH + " turns this off");
+    }
+
+    static void sayKafkaStarts(String starter) {
+        say(starter + " starts a real Kafka, which the kit does not replace; see docs/reference/jvm-kit.md");
     }
 
     /** For the members that would hand out the insides of Kafka. */
@@ -201,7 +223,11 @@ public final class Replacements {
     }
 
     private static String classFile(String name) {
-        return new String(read(fileOf(name)), ISO_8859_1);
+        return new String(bytesOf(name), ISO_8859_1);
+    }
+
+    static byte[] bytesOf(String name) {
+        return read(fileOf(name));
     }
 
     private static String constant(String text) {
@@ -214,14 +240,32 @@ public final class Replacements {
             return;
         }
         try {
-            Class<?> neighbour = Class.forName(definition.neighbour, false, LOADER);
-            MethodHandles.privateLookupIn(neighbour, MethodHandles.lookup()).defineClass(definition.bytes);
+            if (tryToDefine(definition.neighbour, definition.bytes)) {
+                return;
+            }
         } catch (LinkageError | ReflectiveOperationException e) {
+            throw new OttlaException(cannotReplace(definition.name, e.toString()), e);
+        }
+        if (CONTAINERS.contains(definition.name)) {
+            ContainerTwin.install();
+        } else if (definition.name.startsWith(SPRING)) {
+            SpringTwin.install(definition.name, definition.neighbour);
+        } else {
+            MISSED.add(definition.name);
+        }
+    }
+
+    /** Returns false if the class is loaded already. */
+    static boolean tryToDefine(String neighbour, byte[] bytes) throws ReflectiveOperationException {
+        try {
+            MethodHandles.privateLookupIn(Class.forName(neighbour, false, LOADER), MethodHandles.lookup()).defineClass(bytes);
+            return true;
+        } catch (LinkageError e) {
             // A second definition is the one failure that has no subclass of its own.
             if (e.getClass() != LinkageError.class) {
-                throw new OttlaException(cannotReplace(definition.name, e.toString()), e);
+                throw e;
             }
-            MISSED.add(definition.name);
+            return false;
         }
     }
 

@@ -45,7 +45,9 @@ public abstract class SpringBroker implements InitializingBean, DisposableBean, 
     private final boolean isKraft;
     private final int partitions;
     private final Set<String> topics = ConcurrentHashMap.newKeySet();
-    private String addressProperty = Replacements.springAddressProperty();
+    /** The object that the test has. */
+    Object replaced = this;
+    String addressProperty = Replacements.springAddressProperty();
     private int adminSeconds = DEFAULT_ADMIN_TIMEOUT;
 
     protected SpringBroker(boolean isKraft, int count, int partitions, String[] topics) {
@@ -120,7 +122,7 @@ public abstract class SpringBroker implements InitializingBean, DisposableBean, 
     private void start() {
         Ottla.Builder builder = Ottla.builder();
         topics.forEach(topic -> builder.topics(topic + ":" + partitions + ":" + cluster.count));
-        cluster.start(this, builder, isKraft ? "EXTERNAL" : "PLAINTEXT", "PLAINTEXT");
+        cluster.start(replaced.getClass().getName(), builder, isKraft ? "EXTERNAL" : "PLAINTEXT", "PLAINTEXT");
     }
 
     @Override

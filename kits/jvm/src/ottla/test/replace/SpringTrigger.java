@@ -9,7 +9,7 @@ import org.springframework.test.context.ContextCustomizerFactory;
 public final class SpringTrigger implements ContextCustomizerFactory {
     /** Spring constructs all factories before it calls one, and Spring Boot's loads the Kafka containers when it is called. */
     public SpringTrigger() {
-        Replacements.installOrSay();
+        Replacements.installLate();
     }
 
     @Override

@@ -51,7 +51,7 @@ public abstract class StreamsCluster implements Replacement {
         cluster.setDefault("offsets.topic.replication.factor", 1);
         cluster.setDefault("group.min.session.timeout.ms", 0);
         cluster.setDefault("message.max.bytes", 1_000_000);
-        cluster.start(this, Ottla.builder(), "PLAINTEXT", "PLAINTEXT");
+        cluster.start(getClass().getName(), Ottla.builder(), "PLAINTEXT", "PLAINTEXT");
     }
 
     public synchronized void stop() {

@@ -62,7 +62,7 @@ public abstract class TestKit implements Replacement, AutoCloseable {
             builder.login(ADMIN + ":" + ADMIN + "-secret");
         }
         if (!cluster.isRunning()) {
-            cluster.start(this, builder, listener, protocol);
+            cluster.start(getClass().getName(), builder, listener, protocol);
         }
     }
 

@@ -5,6 +5,6 @@ import org.testng.ITestNGListener;
 /** TestNG constructs this service before it makes an instance of any test. */
 public final class TestNgTrigger implements ITestNGListener {
     public TestNgTrigger() {
-        Replacements.installOrSay();
+        Replacements.installLate();
     }
 }

@@ -1,8 +1,10 @@
 package sample;
 
 import static org.junit.Assert.assertEquals;
-import static org.junit.Assert.assertThrows;
 
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
 import org.junit.ClassRule;
 import org.junit.Test;
 import org.junit.runner.JUnitCore;
@@ -21,6 +23,7 @@ public final class WithoutPlatform {
             case "spring" -> WithSpring.class;
             case "container" -> WithContainer.class;
             case "spring-container" -> WithSpringAndContainer.class;
+            case "rule" -> WithRule.class;
             default -> Plain.class;
         };
         var result = JUnitCore.runClasses(test);
@@ -43,13 +46,31 @@ public final class WithoutPlatform {
         private final KafkaContainer kafka = new KafkaContainer("apache/kafka:3.9.0");
 
         @Test
-        public void asksForDockerAsWithoutTheKit() {
-            assertEquals("there is no Docker", assertThrows(IllegalStateException.class, kafka::start).getMessage());
+        public void runsOnOttla() {
+            kafka.start();
+            assertEquals(Ottla.of(kafka).bootstrapServers(), kafka.getBootstrapServers());
         }
     }
 
     @RunWith(SpringRunner.class)
     public static class WithSpringAndContainer extends WithContainer { }
+
+    /** The rule loads its broker's class before anything of the kit runs. */
+    public static class WithRule {
+        @ClassRule
+        public static final EmbeddedKafkaRule RULE = new EmbeddedKafkaRule(3, true, 2, "orders").brokerProperty("num.partitions", 5);
+
+        @Test
+        public void runsOnOttla() throws Exception {
+            var broker = RULE.getEmbeddedKafka();
+            assertEquals(3, Ottla.of(broker).nodes().size());
+            assertEquals(broker.getBrokersAsString(), System.getProperty("spring.embedded.kafka.brokers"));
+            broker.addTopics("bills");
+            try (var producer = Clients.producer(broker.getBrokersAsString(), Map.of())) {
+                assertEquals(List.of(2, 2, 5), Stream.of("orders", "bills", "other").map(it -> producer.partitionsFor(it).size()).toList());
+            }
+        }
+    }
 
     public static class Plain {
         static {

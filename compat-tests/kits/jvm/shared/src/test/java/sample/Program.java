@@ -3,6 +3,7 @@ package sample;
 import java.lang.ref.Reference;
 import java.nio.channels.FileChannel;
 import java.nio.file.Path;
+import java.util.Map;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import ottla.test.Ottla;
 
@@ -33,8 +34,20 @@ public final class Program {
                 System.out.println(EmbeddedKafkaKraftBroker.class.getSuperclass().getName());
             }
             case "install-late" -> {
-                Class.forName("org.springframework.kafka.test.EmbeddedKafkaKraftBroker", false, Program.class.getClassLoader());
+                Class.forName(arguments[1], false, Program.class.getClassLoader());
                 Ottla.install();
+                var broker = new EmbeddedKafkaKraftBroker(1, 1, "orders");
+                broker.afterPropertiesSet();
+                System.out.println("same address: " + Ottla.of(broker).bootstrapServers().equals(broker.getBrokersAsString()));
+            }
+            case "restart-with-authorizer" -> {
+                Ottla.install();
+                var broker = new EmbeddedKafkaKraftBroker(1, 1, "orders");
+                broker.brokerProperties(Map.of("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                    "super.users", "User:ANONYMOUS")).afterPropertiesSet();
+                broker.getCluster().brokers().get(0).shutdown();
+                broker.getCluster().brokers().get(0).startup();
+                System.out.println("offset " + Clients.send(broker.getBrokersAsString(), "orders", "tea").offset());
             }
             default -> throw new IllegalArgumentException(arguments[0]);
         }
