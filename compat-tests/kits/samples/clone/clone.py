@@ -96,6 +96,46 @@ def a_checkout_of_a_go_project_works_with_and_without_vendoring(clone):
     project.run(*HOLDERS["go"])
 
 
+def make_go_module(folder, name):
+    folder.mkdir(exist_ok=True)
+    (folder / "go.mod").write_text(f"module {name}\n\ngo 1.21\n")
+    (folder / "shop.go").write_text("package shop\n")
+    test = 'package shop\n\nimport (\n\t"testing"\n\n\t"example.com/ottla"\n)\n\n'
+    (folder / "shop_test.go").write_text(test + "func TestStart(t *testing.T) { ottla.Start(t, ottla.Options{}) }\n")
+
+
+def the_modules_of_a_go_workspace_each_install_the_kit(clone):
+    project = make_project(clone, "python")
+    (project.folder / "go.mod").unlink()
+    for name in "orders", "billing":
+        make_go_module(project.folder / name, f"shop.test/{name}")
+    (project.folder / "billing/shop.go").write_text('package shop\n\nimport _ "shop.test/orders"\n')
+    script = 'go work init orders billing; (cd orders; "$0"); (cd billing; "$0"); go test ./orders ./billing'
+    script += '; (cd orders; GOWORK=off go test); (cd billing; "$0" --as-package); go test ./orders ./billing'
+    project.run("sh", "-ec", script, clone / "kits/go/install")
+    assert str(project.folder) not in (project.folder / "go.work").read_text()
+
+
+def a_dockerfile_that_copies_only_go_mod_still_builds(clone):
+    project = make_project(clone, "python")
+    make_go_module(project.folder, "shop.test/orders")
+    (project.folder / "Dockerfile").write_text("FROM golang\nCOPY go.mod go.sum ./\nRUN go mod download\nCOPY . .\n")
+    script = 'git init -q; "$0"; go mod tidy; go test ./...; mkdir .image; cp go.mod .image; (cd .image; go mod download)'
+    script += '; rm Dockerfile; git add .ottla; git clean -qfX .ottla; go vet ./...; go mod tidy; "$0"; go test ./...'
+    project.run("sh", "-ec", script, clone / "kits/go/install")
+    assert "ottla" not in (project.folder / "go.mod").read_text()
+
+
+def a_go_project_with_the_kit_as_a_module_is_warned_of_its_dockerfile(clone):
+    project, install = make_project(clone, "python"), clone / "kits/go/install"
+    make_go_module(project.folder, "shop")
+    project.run(install)
+    (project.folder / "Dockerfile").write_text("COPY go.* ./\n")
+    assert "--as-package" in project.run(install)
+    project.run("sh", "-ec", 'go test; "$0" --as-package; go test', install)
+    assert "ottla" not in (project.folder / "go.mod").read_text()
+
+
 def the_image_takes_the_build_of_the_checkout(clone):
     project = make_project(clone, "python")
     script = "import checkout; print(checkout.release_binary())"
@@ -170,6 +210,8 @@ with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
         for source in ["path", "binary"] if word == "go" else ["path", "binary", "git"]:
             check(f"{word}/{source}", install, clone, word, language, source)
     check_each([maven_installs_the_kit_with_its_binary, a_checkout_of_a_go_project_works_with_and_without_vendoring], clone)
+    check_each([the_modules_of_a_go_workspace_each_install_the_kit, a_dockerfile_that_copies_only_go_mod_still_builds], clone)
+    check_each([a_go_project_with_the_kit_as_a_module_is_warned_of_its_dockerfile], clone)
     check_each([a_wrong_binary_is_named, npm_has_the_version_of_cargo, the_kits_break_nothing_on_windows], clone)
     check_each([the_image_takes_the_build_of_the_checkout], clone)
     check_each([pnpm_asks_no_registry_for_a_release, the_action_builds_once_and_starts_a_broker], clone)
