@@ -20,8 +20,11 @@ import (
 var (
 	clientScript = regexp.MustCompile(`(?:^|/)kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)` +
 		`|broker-api-versions|log-dirs|features)(?:\.sh)?$`)
-	plainShellLine = regexp.MustCompile(`^(\S*/)?(ba)?sh -c [\w ./:=,@-]+$`)
-	addressOption  = regexp.MustCompile(`^--(bootstrap-server|broker-list|zookeeper|authorizer-properties)(=|$)`)
+	shell = regexp.MustCompile(`^(\S*/)?(ba)?sh -[el]*c$`)
+	// Blanks, a continued line, or a piece of a word: in single quotes, in double quotes, escaped or plain.
+	shellPiece    = regexp.MustCompile(`(?s)^(?:([ \t]+)|(\\\n)|'([^']*)'|"((?:[^"\\$\x60]|\\.)*)"|\\(.)|([^\s'"\\|&;<>(){}$\x60#~]+))`)
+	quotedEscape  = regexp.MustCompile(`\\(?:\n|(["\\$\x60]))`)
+	addressOption = regexp.MustCompile(`^--(bootstrap-server|broker-list|zookeeper|authorizer-properties)(=|$)`)
 )
 
 // Exec runs one of Kafka's client scripts against this broker, whichever host the command names.
@@ -63,10 +66,32 @@ func frame(descriptor byte, output *bytes.Buffer) io.Reader {
 	return io.MultiReader(bytes.NewReader(header), output)
 }
 
+// shellWords returns nil if the line needs more of a shell than its quoting.
+func shellWords(line string) (words []string) {
+	for rest, isInWord := strings.TrimSpace(line), false; rest != ""; {
+		piece := shellPiece.FindStringSubmatch(rest)
+		if piece == nil {
+			return nil
+		}
+		rest = rest[len(piece[0]):]
+		if piece[1] != "" {
+			isInWord = false
+		} else if piece[2] == "" {
+			if !isInWord {
+				words, isInWord = append(words, ""), true
+			}
+			words[len(words)-1] += piece[3] + quotedEscape.ReplaceAllString(piece[4], "$1") + piece[5] + piece[6]
+		}
+	}
+	return words
+}
+
 // toolArguments refuses all but Kafka's client scripts, since anything else would act on this machine.
 func (c *child) toolArguments(words []string) ([]string, error) {
-	if len(words) == 3 && plainShellLine.MatchString(strings.Join(words, " ")) {
-		words = strings.Fields(words[2])
+	if len(words) == 3 && shell.MatchString(words[0]+" "+words[1]) {
+		if split := shellWords(words[2]); split != nil {
+			words = split
+		}
 	}
 	if len(words) == 0 || !clientScript.MatchString(words[0]) {
 		return nil, refuse(fmt.Sprintf("the command %q, which is none of Kafka's client scripts,", words))

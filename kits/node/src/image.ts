@@ -21,6 +21,8 @@ const CONTAINER_ONLY =
 const INTERNAL_ADDRESS = new RegExp(` --(zookeeper|authorizer-properties|(bootstrap-server|broker-list)[ =]\\S*:${BROKER_PORT})\\b`);
 const SCRIPT =
   /(?:^|\/)kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)|broker-api-versions|log-dirs|features)(?:\.sh)?$/;
+/** Blanks, a continued line, or a piece of a word: in single quotes, in double quotes, escaped or plain. */
+const SHELL_PIECE = /^(?:([ \t]+)|\\\n|'([^']*)'|"((?:[^"\\$`]|\\.)*)"|\\(.)|([^\s'"\\|&;<>(){}$`#~]+))/s;
 
 export function refuse(what: string): never {
   throw new OttlaError(`${what} needs a real container, but Ottla runs as a child process here; use Testcontainers for this test`);
@@ -50,10 +52,28 @@ export function localVariables(variables: Variables, fixedPorts: ReadonlyMap<num
   return local;
 }
 
+/** Undefined if the line needs more of a shell than its quoting. */
+function shellWords(line: string): string[] | undefined {
+  const words: string[] = [];
+  for (let rest = line.trim(), isInWord = false; rest; ) {
+    const piece = SHELL_PIECE.exec(rest);
+    if (!piece) return undefined;
+    rest = rest.slice(piece[0].length);
+    const text = piece[2] ?? piece[3]?.replace(/\\(?:\n|(["\\$`]))/g, "$1") ?? piece[4] ?? piece[5];
+    if (piece[1]) {
+      isInWord = false;
+    } else if (text !== undefined) {
+      words.push((isInWord ? words.pop() : "") + text);
+      isInWord = true;
+    }
+  }
+  return words;
+}
+
 /** Only Kafka's client scripts run, since anything else would act on this machine. */
 export function toolArguments(command: string | readonly string[], { bootstrap, interBroker = bootstrap }: Ready): string[] {
   let words = typeof command === "string" ? command.trim().split(/\s+/) : command;
-  if (words.length === 3 && /^(\S*\/)?(ba)?sh -c [\w ./:=,@-]+$/.test(words.join(" "))) words = words[2].trim().split(/ +/);
+  if (words.length === 3 && /^(\S*\/)?(ba)?sh -[el]*c$/.test(`${words[0]} ${words[1]}`)) words = shellWords(words[2]) ?? words;
   const script = SCRIPT.exec(words[0] ?? "");
   if (!script) refuse(`the command ${JSON.stringify(words)}, which is none of Kafka's client scripts,`);
   const args = ["tools", script[1], "--bootstrap-server", INTERNAL_ADDRESS.test(words.join(" ")) ? interBroker : bootstrap];

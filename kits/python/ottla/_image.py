@@ -27,6 +27,8 @@ SCRIPT = re.compile(
     r"(?:.*/)?kafka-(topics|configs|acls|(?:\w+-)?groups|get-offsets|console-(?:consumer|producer)|broker-api-versions|log-dirs|features)"
     r"(?:\.sh)?"
 )
+# Blanks, a continued line, or a piece of a word: in single quotes, in double quotes, escaped or plain.
+SHELL_PIECE = re.compile(r"""([ \t]+)|\\\n|'([^']*)'|"((?:[^"\\$`]|\\.)*)"|\\(.)|([^\s'"\\|&;<>(){}$`#~]+)""", re.DOTALL)
 
 
 def refuse(what: str) -> NoReturn:
@@ -74,11 +76,29 @@ def _address_for(line: str, variables: Mapping[str, object], ready: Mapping[str,
     return ready["inter_broker" if is_internal and "inter_broker" in ready else "bootstrap"]
 
 
+def _shell_words(line: str) -> list[str] | None:
+    """None if the line needs more of a shell than its quoting. `shlex` would take a pipe or a variable for text."""
+    words: list[str] = []
+    rest, is_in_word = line.strip(), False
+    while rest:
+        piece = SHELL_PIECE.match(rest)
+        if not piece:
+            return None
+        rest = rest[piece.end() :]
+        if piece[1]:
+            is_in_word = False
+        elif piece.lastindex:
+            text = re.sub(r'\\(?:\n|(["\\$`]))', r"\1", piece[3]) if piece[3] else piece[piece.lastindex]
+            words.append((words.pop() if is_in_word else "") + text)
+            is_in_word = True
+    return words
+
+
 def tool_arguments(command: str | Sequence[str], variables: Mapping[str, object], ready: Mapping[str, Any]) -> list[str]:
     """Only Kafka's client scripts run, since anything else would act on this machine."""
     words = shlex.split(command) if isinstance(command, str) else list(command)
-    if len(words) == 3 and re.fullmatch(r"(\S*/)?(ba)?sh -c [\w ./:=,@-]+", " ".join(words)):
-        words = words[2].split()
+    if len(words) == 3 and re.fullmatch(r"(\S*/)?(ba)?sh -[el]*c", " ".join(words[:2])):
+        words = _shell_words(words[2]) or words
     script = SCRIPT.fullmatch(words[0]) if words else None
     if not script:
         refuse(f"the command {words}, which is none of Kafka's client scripts,")

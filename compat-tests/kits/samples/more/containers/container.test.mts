@@ -41,6 +41,14 @@ test("variables, scripts and log consumers take effect", async () => {
   assert.match(await log, /is starting.*stopping/s);
 });
 
+test("a shell line may have quotes", async () => {
+  await using container = await new KafkaContainer().start();
+  for (const [line, expected] of Object.entries<string>(JSON.parse(readFileSync("shell_lines.json", "utf8")))) {
+    const output = await container.exec(["sh", "-c", line]).then((result) => result.output, (error) => error.message.split("scripts,")[1]);
+    assert.ok(output.includes(expected), `${line}: ${output}`);
+  }
+});
+
 test("a script reaches the listener that it names", async () => {
   await using container = await new KafkaContainer().start();
   const { bootstrap, interBroker } = container.ottla.ready;

@@ -101,6 +101,23 @@ func TestVariablesScriptsAndLogConsumersTakeEffect(t *testing.T) {
 	expect(t, strings.Count(log.String(), "is starting"), 1)
 }
 
+func TestAShellLineMayHaveQuotes(t *testing.T) {
+	var cases map[string]string
+	expect(t, json.Unmarshal(must(os.ReadFile("shell_lines.json")), &cases), nil)
+	container := run(t, image)
+	for line, expected := range cases {
+		var text string
+		if _, output, err := container.Exec(t.Context(), []string{"sh", "-c", line}, tcexec.Multiplexed()); err != nil {
+			_, text, _ = strings.Cut(err.Error(), "scripts,")
+		} else {
+			text = string(must(io.ReadAll(output)))
+		}
+		if !strings.Contains(text, expected) {
+			t.Errorf("%q: %s", line, text)
+		}
+	}
+}
+
 func TestAScriptReachesTheListenerThatItNames(t *testing.T) {
 	var cases map[string]string
 	expect(t, json.Unmarshal(must(os.ReadFile("addresses.json")), &cases), nil)

@@ -43,6 +43,16 @@ def test_variables_and_scripts_take_effect():
     assert container.status == "exited"
 
 
+def test_a_shell_line_may_have_quotes():
+    with KafkaContainer() as container:
+        for line, expected in json.loads(Path("shell_lines.json").read_text()).items():
+            try:
+                output = container.exec(["sh", "-c", line]).output.decode()
+            except OttlaError as error:
+                output = str(error).rpartition("scripts,")[2]
+            assert expected in output, line
+
+
 def test_a_secured_container_obeys_the_login():
     users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_shop="secret";'
     container = KafkaContainer(listener_name="OUTER", security_protocol="SASL_PLAINTEXT").with_ottla(login="shop:secret")

@@ -8,6 +8,7 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.testcontainers.containers.Container.ExecResult;
@@ -19,14 +20,16 @@ final class Scripts {
     private static final Pattern SCRIPT = Pattern.compile("(?:.*/)?kafka-(topics|configs|acls|consumer-groups|groups|get-offsets"
         + "|console-consumer|console-producer|broker-api-versions|log-dirs)(?:\\.sh)?");
     private static final String ADDRESS_OPTION = "--(bootstrap-server|broker-list|zookeeper|authorizer-properties)";
+    /** Blanks, a continued line, or a piece of a word: in single quotes, in double quotes, escaped or plain. */
+    private static final Pattern SHELL_PIECE =
+        Pattern.compile("([ \\t]+)|\\\\\n|'([^']*)'|\"((?:[^\"\\\\$`]|\\\\.)*+)\"|\\\\(.)|([^\\s'\"\\\\|&;<>(){}$`#~]+)", Pattern.DOTALL);
 
     private Scripts() { }
 
     static ExecResult run(Ottla ottla, Map<String, String> variables, Charset charset, String[] command)
         throws IOException, InterruptedException {
-        boolean isPlainShellLine = command.length == 3 && command[0].matches("(.*/)?(ba)?sh") && command[1].equals("-c")
-            && command[2].matches("[\\w ./:=,@-]+");
-        List<String> words = List.of(isPlainShellLine ? command[2].strip().split(" +") : command);
+        boolean isShell = command.length == 3 && (command[0] + " " + command[1]).matches("(.*/)?(ba)?sh -[el]*c");
+        List<String> words = isShell ? shellWords(command[2]).orElse(List.of(command)) : List.of(command);
         Matcher script = SCRIPT.matcher(words.isEmpty() ? "" : words.get(0));
         if (!script.matches()) {
             throw new UnsupportedOperationException("Ottla runs without a container here, where only Kafka's scripts can be executed, not "
@@ -50,6 +53,28 @@ final class Scripts {
             ottla.ready("inter_broker").ifPresent(address -> tool.command().set(position, address));
         }
         return execute(tool, charset);
+    }
+
+    /** Empty if the line needs more of a shell than its quoting. */
+    private static Optional<List<String>> shellWords(String line) {
+        List<String> words = new ArrayList<>();
+        String rest = line.strip();
+        for (boolean isInWord = false; !rest.isEmpty();) {
+            Matcher piece = SHELL_PIECE.matcher(rest);
+            if (!piece.lookingAt()) {
+                return Optional.empty();
+            }
+            rest = rest.substring(piece.end());
+            isInWord &= piece.group(1) == null;
+            for (int group = 2; group <= piece.groupCount(); group++) {
+                if (piece.group(group) != null) {
+                    String text = group == 3 ? piece.group(3).replaceAll("\\\\(?:\n|([\"\\\\$`]))", "$1") : piece.group(group);
+                    words.add((isInWord ? words.remove(words.size() - 1) : "") + text);
+                    isInWord = true;
+                }
+            }
+        }
+        return Optional.of(words);
     }
 
     /** ZooKeeper asks for no login, and as a rule neither does the inter-broker listener. */

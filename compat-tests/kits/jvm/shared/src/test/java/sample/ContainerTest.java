@@ -144,6 +144,23 @@ class ContainerTest {
     }
 
     @Test
+    void aShellLineMayHaveQuotes() throws Exception {
+        try (var kafka = new KafkaContainer("apache/kafka:4.1.0")) {
+            kafka.start();
+            String create = "kafka-topics --create \\\n --topic ";
+            var names = Map.of("'a'\"b\"\\c --config 'cleanup.policy=compact'", "Created topic abc.",
+                "\"d \\\"e\\\\ \\$f \\g\"\n", "d \"e\\ $f \\g", "''h' | $i'", "h | $i", "j=[k]", "j=[k]");
+            for (var name : names.entrySet()) {
+                var result = kafka.execInContainer("sh", "-c", create + name.getKey());
+                assertTrue((result.getStdout() + result.getStderr()).contains(name.getValue()), result.toString());
+            }
+            for (String name : new String[] {"l | true", "\"$HOME\"", "'m", "n\ntrue", "`true`"}) {
+                assertThrows(UnsupportedOperationException.class, () -> kafka.execInContainer("sh", "-c", create + name));
+            }
+        }
+    }
+
+    @Test
     void theLogReachesItsConsumers() throws Exception {
         var log = new WaitingConsumer();
         try (var kafka = new KafkaContainer("apache/kafka:4.1.0").withEnv("KAFKA_NO_SUCH_KEY", "1").withLogConsumer(log)) {
