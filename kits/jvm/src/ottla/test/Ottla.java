@@ -17,6 +17,7 @@ import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import ottla.test.replace.Replacement;
 import ottla.test.replace.Replacements;
+import ottla.test.replace.Twins;
 
 /**
  * A broker, or a local cluster, in a child process that ends with this JVM at the latest. A call returns when clients can see its
@@ -50,10 +51,11 @@ public final class Ottla implements AutoCloseable {
 
     /** The broker behind a started {@code EmbeddedKafkaBroker}, {@code KafkaClusterTestKit} or Kafka container. */
     public static Ottla of(Object replaced) {
-        if (!(replaced instanceof Replacement)) {
+        Object twin = Twins.of(replaced);
+        if (!(twin instanceof Replacement)) {
             throw new OttlaException(replaced.getClass().getName() + " does not run on Ottla");
         }
-        return ((Replacement) replaced).ottla();
+        return ((Replacement) twin).ottla();
     }
 
     /** The same for a broker with SASL or an authorizer. The calls log in with this {@code user:password}. */
