@@ -123,7 +123,7 @@ impl ControllerSoftState {
         let mut after = image.clone();
         records.iter().for_each(|record| after.apply_record(record));
         for broker in image.brokers().filter(|it| it.is_active() && !is_active(&after, it.id)) {
-            self.logs.note_departure(broker.id, cx.position.0);
+            self.logs.note_departure(image, broker.id, cx.position.0);
         }
         self.returns.note_brokers(image, &after, cx);
         self.schedule_wait_warning(image, cx);

@@ -270,9 +270,11 @@ impl<'a> LeaderElection<'a> {
                 target.elr.push(*id);
             }
         }
-        if isr.is_empty() && target.last_known_elr.is_empty() {
-            target.last_known_elr =
-                target.leader.or(target.isr.first().copied()).into_iter().collect();
+        if isr.is_empty()
+            && let Some(last_leader) = target.leader.or(target.isr.first().copied())
+        {
+            target.last_known_elr.retain(|id| *id != last_leader);
+            target.last_known_elr.insert(0, last_leader);
         }
         target.isr = isr;
         self.update_elr(change, topic);
@@ -382,8 +384,7 @@ impl<'a> LeaderElection<'a> {
             let log = logs.get(change, broker);
             if !is_present || log.is_some_and(|log| log.end_offset < 0) {
                 let was_recent = self.ended == Some(id)
-                    || !broker.is_active()
-                        && logs.may_have_failed_with(id, &partition.last_known_elr);
+                    || !broker.is_active() && logs.may_have_failed_with(id, change);
                 return Some(LogAnswer::Absent { was_recent });
             }
             let is_old = logs.is_old_broker(id) && self.soft.sessions.has_heard_from(id);

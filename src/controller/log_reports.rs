@@ -24,6 +24,8 @@ pub(super) struct LogReports {
     /// The brokers whose latest heartbeat was of a release that sends no reports.
     old_brokers: BTreeSet<BrokerId>,
     departures: BTreeMap<BrokerId, Departure>,
+    /// The offset of the departure at which each replica last left its ISR.
+    exits: BTreeMap<(TopicId, i32, BrokerId), Offset>,
 }
 
 /// The latest time that this controller took a broker out of its ISRs.
@@ -52,7 +54,12 @@ impl LogReports {
         self.old_brokers.contains(&id)
     }
 
-    pub fn note_departure(&mut self, id: BrokerId, offset: Offset) {
+    pub fn note_departure(&mut self, image: &Image, id: BrokerId, offset: Offset) {
+        for (topic, index, partition) in image.topics().partitions() {
+            if partition.replicas.len() > 1 && partition.isr.contains(&id) {
+                self.exits.insert((topic.id, index, id), offset);
+            }
+        }
         self.departures.insert(id, Departure { offset, survivors: BTreeSet::new() });
     }
 
@@ -68,16 +75,16 @@ impl LogReports {
         }
     }
 
-    /// Whether `id` may have run as long as all of `others`. Brokers that fail together are fenced
+    /// Whether `id` may have run as long as all last members. Brokers that fail together are fenced
     /// one by one, so the last ISR does not show who was in sync at the end.
-    pub fn may_have_failed_with(&self, id: BrokerId, others: &[BrokerId]) -> bool {
+    pub fn may_have_failed_with(&self, id: BrokerId, change: &PartitionChangeBuilder<'_>) -> bool {
         let Some(departure) = self.departures.get(&id) else { return false };
         // One that has restarted first was heard from only as its next process.
         let has_outlived = |other: &BrokerId| {
-            departure.survivors.contains(other)
-                && self.departures.get(other).is_none_or(|it| it.offset > departure.offset)
+            let exit = self.exits.get(&(change.topic_id, change.index, *other));
+            departure.survivors.contains(other) && exit.is_none_or(|it| *it > departure.offset)
         };
-        !others.iter().any(has_outlived)
+        !change.target.last_known_elr.iter().any(has_outlived)
     }
 
     /// Drops what `image` has made obsolete.
@@ -86,6 +93,7 @@ impl LogReports {
             let partition = image.topics().by_id(*topic_id).and_then(|it| it.partition(*index));
             partition.is_some_and(|partition| partition.leader_epoch == log.leader_epoch)
         });
+        self.exits.retain(|(topic_id, _, _), _| image.topics().by_id(*topic_id).is_some());
         self.old_brokers.retain(|id| image.broker(*id).is_some());
         self.departures.retain(|id, _| image.broker(*id).is_some());
     }

@@ -56,11 +56,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.target.is_recovering = true;
     }
 
-    /// Takes a replica that may have lost records out of the ELR. If no ISR is left either, its log
-    /// may still be the most complete one, which the last known ELR remembers.
+    /// Takes a replica that may have lost records out of the ELR. Nothing is committed until the ISR has
+    /// grown, so its log may still be the most complete one, which the last known ELR remembers.
     pub fn disqualify(&mut self, broker: BrokerId) {
+        let is_damaged = self.target.replica_directory(broker) == LOST_DIRECTORY_ID;
         let PartitionRegistration { isr, elr, last_known_elr, .. } = &mut self.target;
-        if isr.is_empty() && elr.contains(&broker) && !last_known_elr.contains(&broker) {
+        let may_be_needed = isr.is_empty() || !is_damaged;
+        if may_be_needed && elr.contains(&broker) && !last_known_elr.contains(&broker) {
             last_known_elr.push(broker);
         }
         elr.retain(|id| *id != broker);

@@ -176,9 +176,11 @@ pub(super) fn new_partition_records(
     epoch_min: LeaderEpoch,
 ) -> Result<Vec<MetadataRecord>, PlacementError> {
     // A recovery may have lost these partitions of the topic, and a broker may still have their logs.
-    let leader_epoch =
-        LeaderEpoch(if start > 0 && image.was_recovered() { EPOCH_MARGIN } else { 0 })
-            .max(epoch_min);
+    // Each restore raises the first partition's epoch, so the added ones never get the same twice.
+    let first = image.topics().by_id(topic).and_then(|it| it.partition(0));
+    let first = first.filter(|_| start > 0 && image.was_recovered());
+    let leader_epoch = first.map_or(0, |it| it.leader_epoch.0.saturating_add(EPOCH_MARGIN));
+    let leader_epoch = LeaderEpoch(leader_epoch).max(epoch_min);
     let marks = image.node_marks();
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (start..).zip(partitions) {

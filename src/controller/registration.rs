@@ -159,7 +159,7 @@ impl RegisterBrokerParams {
         cx: &ControllerContext<'_>,
     ) -> ChangeBatch {
         if is_active(image, self.id) {
-            soft.logs.note_departure(self.id, cx.position.0);
+            soft.logs.note_departure(image, self.id, cx.position.0);
             soft.schedule_wait_warning(image, cx);
         }
         let is_in_place = self.restarts_in_place(image);

@@ -173,6 +173,8 @@ impl PageBuilder<'_> {
         };
         let offline: Vec<common::BrokerId> =
             partition.replicas.iter().filter(|id| !is_online(id)).copied().collect();
+        // Kafka's clients expect only the last leader as the last known ELR.
+        let last_leader = partition.last_known_elr.get(..1).filter(|_| partition.isr.is_empty());
         DescribeTopicPartitionsResponsePartition::default()
             .with_partition_index(index)
             .with_leader_id(BrokerId(leader.map_or(-1, |id| id.0)))
@@ -180,8 +182,7 @@ impl PageBuilder<'_> {
             .with_replica_nodes(ids(&partition.replicas))
             .with_isr_nodes(ids(&partition.isr))
             .with_eligible_leader_replicas(Some(ids(&partition.elr)))
-            // Kafka's clients expect only the last leader here.
-            .with_last_known_elr(Some(ids(partition.last_known_elr.get(..1).unwrap_or_default())))
+            .with_last_known_elr(Some(ids(last_leader.unwrap_or_default())))
             .with_offline_replicas(ids(&offline))
     }
 }

@@ -108,6 +108,25 @@ fn the_most_complete_log_leads_in_whatever_order_the_brokers_return() {
 
 #[test]
 fn a_last_member_that_has_restarted_first_has_not_outlived_the_others() {
+    (0..2).for_each(elect_after_restarts_of_the_last_member);
+}
+
+#[test]
+fn a_new_controller_waits_for_an_eligible_replica_that_crashed_just_before_the_leader() {
+    let mut fixture = fixture("2");
+    fixture.set_isr(&[1, 2]);
+    fixture.fence(2);
+    fixture.register_again(2);
+    fixture.replace_controller();
+    fixture.return_from_crash(3, 10);
+    fixture.return_from_crash(1, 90);
+    assert_eq!(fixture.leader(), None);
+    fixture.report_end(2, 100);
+    fixture.keep_alive(&[2]);
+    assert_eq!(fixture.leader(), Some(2));
+}
+
+fn elect_after_restarts_of_the_last_member(further_restarts: usize) {
     let mut fixture = fixture("2");
     fixture.set_isr(&[1, 3]);
     fixture.replace_controller();
@@ -116,6 +135,9 @@ fn a_last_member_that_has_restarted_first_has_not_outlived_the_others() {
     fixture.register_again(2);
     fixture.keep_alive(&[1, 3]);
     fixture.keep_alive(&[1, 3]);
+    for _ in 0..further_restarts {
+        fixture.return_from_crash(3, 10);
+    }
     fixture.report_end(3, 10);
     fixture.report_end(1, 90);
     assert_eq!(fixture.leader(), None);
@@ -474,5 +496,7 @@ fn a_partition_that_is_added_after_a_recovery_skips_the_epochs_of_one_that_was_l
     );
     fixture.replay(&records.unwrap());
     let added = fixture.image().topic("t").unwrap().partition(1).unwrap();
-    assert_eq!(added.leader_epoch, LeaderEpoch(1_000));
+    // One that was added after an earlier recovery may have been lost too.
+    assert!(fixture.partition().leader_epoch > LeaderEpoch(0));
+    assert_eq!(added.leader_epoch.0, fixture.partition().leader_epoch.0 + 1_000);
 }
