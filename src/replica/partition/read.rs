@@ -274,7 +274,12 @@ impl Partition {
                 return false;
             };
             let leader_end_offset = log.end_offset();
-            if !matches!(check_position(log, params, copied_below), Ok(None)) {
+            // A mirror's former leader may have skipped there alone, and then fetches all anew.
+            let has_skipped = params.last_fetched_epoch.is_none()
+                && log.copy_id().is_some()
+                && start_offset == params.fetch_offset
+                && start_offset > log.start_offset();
+            if has_skipped || !matches!(check_position(log, params, copied_below), Ok(None)) {
                 return false;
             }
             let is_eligible = broker.is_active()

@@ -39,7 +39,7 @@ pub(super) struct PartitionState {
     pub committed_before_start: Offset,
     /// How often this replica has stopped leading. Its log may have been truncated after each.
     pub resignation_count: u32,
-    /// How many cuts have ended. After one, the log may come to the same end again.
+    /// How often the log was cut or given up. After that, it may come to the same end again.
     pub cut_count: u32,
     pub waiters: Waiters,
     /// `None` until a fetch has waited here.

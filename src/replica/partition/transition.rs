@@ -119,6 +119,7 @@ impl Partition {
             Event::LogGivenUp => {
                 let is_damaged = damaged_from.is_some() || self.config().bucket_mode().has_copy();
                 state.high_watermark = 0;
+                state.cut_count = state.cut_count.wrapping_add(1);
                 state.slot = LogSlot::Wanted { is_damaged };
             }
             Event::Frozen => state.refill_slot(LogSlot::Frozen),

@@ -2,14 +2,18 @@
 
 use uuid::Uuid;
 
-use super::tests::{fetch_as, node, node_with, position, proposal, replicate, stored, truncate};
+use super::tests::{
+    fetch_as, follower_params, node, node_with, position, proposal, replicate, stored, truncate,
+};
 use crate::Reliance;
 use crate::partition::{LeaderRecords, Truncation};
-use crate::testing::{TestNode, batch, config_record, partition_change};
+use crate::testing::{TestNode, batch, config_record, partition_change, partition_record};
 use ottla_base::common::{LeaderEpoch, TopicId};
 use ottla_base::env::Files;
 use ottla_metadata::REPLICATION_FEATURE;
-use ottla_protocol::records::metadata::{FeatureLevelRecord, RegisterBrokerRecord};
+use ottla_protocol::records::metadata::{
+    FeatureLevelRecord, MetadataRecord, PartitionMirror, PartitionRecord, RegisterBrokerRecord,
+};
 
 const NO_LEADER: i32 = -1;
 
@@ -139,5 +143,25 @@ async fn nobody_becomes_electable_at_a_high_watermark_that_stands_still() {
     for offset in [0, 1] {
         fetch_as(&node, 2, offset).await;
         assert_eq!(proposal(&node).is_some(), offset == 1);
+    }
+}
+
+/// Such a replica has skipped to its source's start alone, and is about to fetch all records.
+#[tokio::test(start_paused = true)]
+async fn an_empty_copy_that_begins_at_the_leaders_end_has_not_caught_up() {
+    let mut node = node(2, &[1, 2], &[]);
+    replicate(&node, position(&node), &[stored(0, 0)], 1);
+    let MetadataRecord::Partition(leading) = partition_record(1, 0, 1, &[1, 2, 3]) else {
+        panic!()
+    };
+    let mirror = vec![PartitionMirror { opening_epoch: 1, ..Default::default() }];
+    let leading =
+        PartitionRecord { isr: vec![1], leader_epoch: 1, partition_epoch: 9, mirror, ..leading };
+    node.apply(vec![leading.into()]);
+    for start_offset in [1, 0] {
+        let mut params = follower_params(&node, 2, 1);
+        params.partitions[0].log_start_offset = start_offset;
+        node.replicas.reader.fetch(params).await;
+        assert_eq!(proposal(&node).is_some(), start_offset == 0);
     }
 }

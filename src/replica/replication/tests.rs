@@ -53,7 +53,7 @@ pub(super) fn node(leader: i32, isr: &[i32], configs: &[(&str, &str)]) -> TestNo
     node_with(Files::Sim(Default::default()), leader, isr, configs)
 }
 
-fn follower_params(node: &TestNode, id: i32, offset: Offset) -> FetchParams {
+pub(super) fn follower_params(node: &TestNode, id: i32, offset: Offset) -> FetchParams {
     let mut params = node.fetch_params(&[(0, offset, 1 << 20)]);
     params.partitions[0].log_start_offset = 0;
     FetchParams { reader: node.follower_reader(id), ..params }
