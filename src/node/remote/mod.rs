@@ -65,7 +65,9 @@ enum BucketError {
          them away, or leave ottla.remote.restore.point out"
     )]
     MomentWithDisks(Moment),
-    #[error("the data directory is of another ottla.remote.restore.point; give a new one")]
+    #[error(
+        "the data directory is of another ottla.remote.restore.point, or of before a restore; give a new one"
+    )]
     OpenedMoment,
     #[error(
         "a restore with another ottla.remote.restore.point has been interrupted; repeat that, or \

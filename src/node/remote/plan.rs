@@ -53,13 +53,22 @@ pub(super) struct RestorePlan<'a> {
     pub kept_generations: Vec<i64>,
 }
 
-/// What an opened bucket's metadata has in place of a token's time, to tell its moment from others.
-pub(super) fn opened_mark(moment: Option<Moment>) -> i64 {
+/// What an opened bucket's metadata has in place of a token's time: its moment, or else the generation
+/// that it follows.
+fn opened_mark(moment: Option<Moment>, generation: i64) -> i64 {
     match moment {
         Some(Moment::Time(ms)) => ms,
         Some(Moment::Generation(generation)) => -generation,
-        None => 0,
+        None => i64::MIN / 2 + generation,
     }
+}
+
+/// Whether the logs of a directory that was opened with `mark` lead to the bucket's state at `moment`.
+pub(super) fn can_reopen(mark: i64, moment: Option<Moment>, owner: &Owner) -> bool {
+    // No log follows a restore that has gone back. Earlier releases left no mark.
+    let has_only_gone_on = mark == 0
+        || (mark == opened_mark(None, owner.generation - 1) && owner.restored_moment.is_empty());
+    mark == opened_mark(moment, owner.generation) || (moment.is_none() && has_only_gone_on)
 }
 
 pub(super) fn check_authorizer(image: &Image, config: &BrokerConfig) -> Result<(), BucketError> {
@@ -248,7 +257,7 @@ impl RestorePlan<'_> {
             records.push(
                 RemoteStateRecord {
                     generation: READ_ONLY_GENERATION,
-                    pending_ms: opened_mark(self.config.remote.moment()),
+                    pending_ms: opened_mark(self.config.remote.moment(), owner.generation),
                     ..Default::default()
                 }
                 .into(),

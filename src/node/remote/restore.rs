@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
-use super::plan::{RestoreKind, RestorePlan, check_authorizer, opened_mark};
+use super::plan::{RestoreKind, RestorePlan, can_reopen, check_authorizer};
 use super::rewind::UploadedEnds;
 use super::takeover::{Source, Takeover};
 use super::{BucketError, RETRY_PAUSE};
@@ -134,7 +134,7 @@ impl<'r> Restore<'r> {
         if is_repeated && owner.restored_moment != self.moment_text() {
             return Err(BucketError::OtherMoment(owner.generation));
         }
-        let is_other_moment = current.remote().pending_ms != opened_mark(keys.moment());
+        let is_other_moment = !can_reopen(current.remote().pending_ms, keys.moment(), owner);
         // No log goes back by itself.
         match (kind, keys.moment()) {
             (RestoreKind::Regain, Some(Moment::Generation(it)))

@@ -202,8 +202,12 @@ impl Takeover<'_> {
             result => result?,
         };
         let is_repeated = manifest.stamp.generation == owner.generation;
-        let stamp =
-            Stamp { generation: owner.generation, leader_epoch: self.leader_epoch(&manifest) };
+        let goes_back = self.plan.config.remote.moment().is_some() && !is_repeated;
+        let earlier = if goes_back { Some(self.read_state(folder).await?) } else { None };
+        // A restore that took the partition away has lowered its stamp.
+        let epochs = earlier.iter().map(|it| self.leader_epoch(it));
+        let leader_epoch = epochs.fold(self.leader_epoch(&manifest), i32::max);
+        let stamp = Stamp { generation: owner.generation, leader_epoch };
         let change =
             ManifestChange::new(folder, &self.restore.apis.env, stamp, manifest, precondition)?;
         let mut change = change.with_points(owner.points);
@@ -212,8 +216,6 @@ impl Takeover<'_> {
             let is_owner = self.restore.bucket.owner().await?.0.as_ref() == Some(owner);
             return if is_owner { Ok(change) } else { Err(StoreError::Conflict.into()) };
         }
-        let has_moment = self.plan.config.remote.moment().is_some();
-        let earlier = if has_moment { Some(self.read_state(folder).await?) } else { None };
         change.keep_generations(&self.plan.kept_generations).await?;
         if let Some(earlier) = earlier {
             change.roll_back(earlier);

@@ -134,9 +134,11 @@ impl RemoteStorage {
         }
         let mut logs =
             Vec::from_iter(self.topics.partitions_in(dir_index).filter_map(|it| self.log_of(&it)));
-        let ids = std::collections::BTreeSet::from_iter(logs.iter().map(|it| it.id));
+        // A job may have begun a newer term of one of them, whose entry has the turn.
+        let keys = logs.iter().map(|it| (it.partition.topic_id, it.partition.index));
+        let keys = std::collections::BTreeSet::from_iter(keys);
         lock(&self.logs)
-            .retain(|_, it| it.partition.dir_index() != dir_index || ids.contains(&it.id));
+            .retain(|key, it| it.partition.dir_index() != dir_index || keys.contains(key));
         // Under a quota, the partitions take turns.
         logs.sort_by_cached_key(|log| lock(&log.progress).last_upload);
         for log in logs {

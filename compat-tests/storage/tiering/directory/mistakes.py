@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+from datetime import datetime, timezone
 
 import wire
 from backup import GENERATION, SETTINGS, client_settings, new_consumer
@@ -214,6 +215,26 @@ def a_restore_to_a_time_has_the_partitions_of_then_and_lists_only_whole_states(s
         expect(read(opened, "orders", 2), ["new"])
 
 
+def a_partition_that_is_added_again_after_a_restore_takes_no_records_of_older_disks(store) -> None:
+    def grow(broker, values: list[str]) -> None:
+        broker.tool("topics", "--alter", "--topic=orders", "--partitions=2")
+        for value in values:
+            write(broker, 1, value)
+
+    with start(store) as broker:
+        fill(broker, store, "orders")
+    disks, opened_disks = new_directory(), new_directory()
+    with start(store, f"--set={GENERATION}=1", data=disks) as broker:
+        before = datetime.now(timezone.utc).isoformat(timespec="milliseconds")
+        grow(broker, ["old"])
+    open_at(store, f"--data-dir={opened_disks}").stop()
+    with start(store, *options({GENERATION: 2, POINT: before})) as broker:
+        grow(broker, ["new", "newer"])
+    assert "before a restore" in refusal(f"--open={store.settings['ottla.remote.url']}", f"--data-dir={opened_disks}")
+    with start(store, *options({GENERATION: 3, "ottla.remote.restore.discard.local.records": "true"}), data=disks) as broker:
+        expect(read(broker, "orders", 1), ["new", "newer"])
+
+
 def lag_seconds(broker) -> int:
     return int(re.search(r"^ottla_remote_lag_seconds (\d+)", broker.request("GET", "metrics").text, re.MULTILINE)[1])
 
@@ -239,6 +260,7 @@ MISTAKES = [
     deleted_records_and_topics_are_restored_with_the_newest_users,
     a_restore_is_undone_on_empty_disks_whatever_it_knew_of_the_topics,
     a_restore_to_a_time_has_the_partitions_of_then_and_lists_only_whole_states,
+    a_partition_that_is_added_again_after_a_restore_takes_no_records_of_older_disks,
     a_trial_on_a_copy_leaves_the_original_alone,
     a_purge_deletes_only_what_is_deleted_and_only_when_told,
     lost_objects_are_named_and_skipped_only_by_the_setting,
