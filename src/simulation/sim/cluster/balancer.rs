@@ -7,6 +7,7 @@ use super::scenarios::SECOND;
 use super::topology::{NodeId, Topology};
 use super::*;
 use ottla_base::common::BrokerId;
+use ottla_metadata::PartitionRegistration;
 
 /// The balancer has had a report of each broker and has made several plans in this time.
 const CALM_TIME: Duration = Duration::from_secs(6);
@@ -52,12 +53,15 @@ fn count_replicas(cluster: &SimCluster, node: NodeId) -> usize {
 
 /// Asserts that the replicas of a broker that stays away move to the others.
 pub async fn verify_replacement(cluster: &SimCluster, victim: NodeId) {
-    let can_move = |ids: &Vec<BrokerId>| {
-        ids.contains(&BrokerId(victim)) && (2..cluster.topology.brokers.len()).contains(&ids.len())
+    // The target of a move that had just begun is no second copy.
+    let can_move = |it: &PartitionRegistration| {
+        let count = it.replicas.len() - it.adding_replicas.len();
+        it.replicas.contains(&BrokerId(victim))
+            && (2..cluster.topology.brokers.len()).contains(&count)
     };
     cluster
         .wait_until(3 * RECOVERY_TIME, "the dead broker is replaced", |it| {
-            !assignment(it).iter().any(can_move)
+            !it.image().topics().partitions().any(|it| can_move(it.2))
         })
         .await;
 }

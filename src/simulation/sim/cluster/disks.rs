@@ -190,6 +190,9 @@ impl SimCluster {
         let after = self.inventory(node);
         for partition in self.observer().records.iter_mut() {
             let Some(before) = before.get(&partition.name) else { continue };
+            if let Some(replica) = partition.replicas.get_mut(&node) {
+                replica.was_hit = true;
+            }
             // The state is overwritten in place, and a log whose state is torn is fetched anew.
             if cause == Cause::PowerLoss
                 && after.get(&partition.name).is_some_and(|it| it.has_corrupt_state)

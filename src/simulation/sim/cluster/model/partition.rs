@@ -228,7 +228,9 @@ impl PartitionModel {
         let own = Vec::from_iter(replicas.iter().filter(|id| !adding_replicas.contains(id)));
         let [sole] = own[..] else { return false };
         // A torn write also makes it read its backup, although it has lost nothing that was committed.
-        let snapshot = self.replicas.get(&sole.0).and_then(|it| it.snapshot());
+        let is_excused =
+            |it: &&ReplicaModel| it.was_hit || it.damage.is_some() || self.history.end() == 0;
+        let snapshot = self.replicas.get(&sole.0).filter(is_excused).and_then(|it| it.snapshot());
         let has_given_way = leader.is_none() && snapshot.is_some_and(|it| it.is_damaged);
         has_given_way && replicas.len() > 1 && self.is_in_bucket()
     }

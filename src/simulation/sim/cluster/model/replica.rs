@@ -33,6 +33,8 @@ pub struct ReplicaModel {
     /// A restart must not raise this.
     pub last_high_watermark: Option<Offset>,
     pub damage: Option<Damage>,
+    /// A fault has hit its disk, even if that took nothing that was committed.
+    pub was_hit: bool,
     /// Damage below the log's start, which no read meets. A recovery does, until its segment is deleted.
     buried_damage: Option<Damage>,
     /// The batches that damage has taken from its files. It may yet commit them.
