@@ -144,8 +144,11 @@ impl<'a> Decoder<'a> {
             Kind::Long => self.long().map(|it| self.out.print(it))?,
             Kind::Float => {
                 let bits = u32::from_le_bytes(self.bytes(4)?.try_into().ok()?);
-                // Java prints a float with the digits of a double.
-                let digits = java::float_text(f64::from(f32::from_bits(bits)));
+                let digits = match self.notation {
+                    // Java prints a float with the digits of a double.
+                    Notation::Java => java::float_text(f64::from(f32::from_bits(bits))),
+                    Notation::Plain | Notation::Exact => java::float_text(f32::from_bits(bits)),
+                };
                 self.out.float(&digits, bits.into(), self.notation);
             }
             Kind::Double => {

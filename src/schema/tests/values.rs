@@ -190,6 +190,13 @@ fn what_json_cannot_hold_can_be_read_but_not_edited() {
 }
 
 #[test]
+fn people_see_an_avro_float_as_they_wrote_it() {
+    let (schema, payload) = (parse(Avro, "'float'", &[]).unwrap(), 19.99_f32.to_le_bytes());
+    assert_eq!(schema.decode_for_reading(&payload, ROOM_BYTES).unwrap(), "19.99");
+    assert_eq!(schema.decode(&payload, false).unwrap(), "19.989999771118164");
+}
+
+#[test]
 fn avro_refuses_what_it_would_have_to_round_or_drop() {
     for (text, json, reason) in [
         ("'float'", "1e39", "is no float"),
