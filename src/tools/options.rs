@@ -97,6 +97,21 @@ impl Options {
         Ok(options)
     }
 
+    /// Like [`Self::parse`], for a tool that Kafka does not have. Its help is no error.
+    pub fn parse_own(
+        about: &str,
+        specs: &[OptionSpec],
+        arguments: &[String],
+        out: &mut Output,
+    ) -> ToolResult<Self> {
+        let options = Self::read(specs, arguments)?;
+        if options.has("help") {
+            writeln!(out, "{}", options.usage_error(about))?;
+            return Err(ToolError::Exit(0));
+        }
+        Self::parse(about, specs, arguments, out)
+    }
+
     /// Parses a command line without printing anything.
     pub fn read(specs: &[OptionSpec], arguments: &[String]) -> ToolResult<Self> {
         let specs = [specs, COMMON].concat();

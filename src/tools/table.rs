@@ -106,6 +106,8 @@ pub const TOOLS: &[Tool] = &[
         .with_summary("Show the state of the controllers; add and remove voters"),
     tool("kafka-share-groups", Support::Main(super::consumer_groups::share_main))
         .with_summary("List, describe and delete share groups; reset offsets"),
+    tool("kafka-streams-application-reset", Support::Main(super::consumer_groups::application_reset::main))
+        .with_summary("Rewind a Streams application and delete its internal topics"),
     tool("kafka-streams-groups", Support::Main(super::consumer_groups::streams_main))
         .with_summary("List, describe and delete streams groups; reset offsets"),
     tool("kafka-transactions", Support::Main(super::transactions::main))
@@ -163,7 +165,6 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-e2e-latency", Support::JavaOnly),
     tool("kafka-producer-perf-test", Support::JavaOnly),
     tool("kafka-share-consumer-perf-test", Support::JavaOnly),
-    tool("kafka-streams-application-reset", Support::JavaOnly),
     tool("kafka-verifiable-consumer", Support::JavaOnly),
     tool("kafka-verifiable-share-consumer", Support::JavaOnly),
     tool("kafka-verifiable-producer", Support::JavaOnly),

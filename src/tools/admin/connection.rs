@@ -38,6 +38,8 @@ pub struct NodeConnection {
     transport: Transport,
     pub address: String,
     correlation_id: i32,
+    /// The correlation id of the first request after ApiVersions.
+    first_call_id: Option<i32>,
     in_flight: VecDeque<InFlightRequest>,
     last_use: Instant,
     /// When to log in again, if the node limits the session's lifetime (KIP-368).
@@ -83,12 +85,14 @@ impl NodeConnection {
             transport,
             address: address.to_owned(),
             correlation_id: 0,
+            first_call_id: None,
             in_flight: VecDeque::new(),
             last_use: Instant::now(),
             login_renewal: None,
             versions: ApiVersionsResponse::default(),
         };
         connection.versions = connection.fetch_api_versions("ottla-tools")?;
+        connection.first_call_id = Some(connection.correlation_id + 1);
         connection.log_in()?;
         Ok(connection)
     }
@@ -347,9 +351,20 @@ impl NodeConnection {
             _ if is_handshake => {
                 format!("{address} closed during the TLS handshake; does the listener speak TLS?")
             }
+            // Such a listener answers ApiVersions, and closes at the first request that needs a login.
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if self.may_lack_login() => {
+                format!(
+                    "{address} closed the connection; does it need a SASL login? Give security.protocol and \
+                 sasl.jaas.config in a client's config file"
+                )
+            }
             ErrorKind::UnexpectedEof => format!("{address} closed the connection"),
             _ => format!("The connection to {address} failed: {error}"),
         })
+    }
+
+    fn may_lack_login(&self) -> bool {
+        self.connector.login.is_none() && self.first_call_id == Some(self.correlation_id)
     }
 
     fn protocol_error(&self, detail: &dyn Display) -> Exception {

@@ -1,5 +1,6 @@
 //! The client properties that the tools know, and the warnings about the others.
 
+use super::ClientError;
 use super::properties::ClientProperties;
 use crate::java;
 use crate::output::warn;
@@ -34,6 +35,52 @@ pub const KEYS: &[&str] = &[
     "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.type",
 ];
 
+/// librdkafka's keys for a login and for TLS, each with the key that has its place in Java's dialect.
+const LIBRDKAFKA_KEYS: [(&str, &str); 8] = [
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.username", "sasl.jaas.config"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.ca.pem", "ssl.truststore.certificates"),
+    ("ssl.certificate.location", "ssl.keystore.location"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.key.pem", "ssl.keystore.key"),
+];
+
+/// Says what to write instead of each such key, unless the file has that too.
+fn advise_on_librdkafka_keys(properties: &ClientProperties, prefix: &str) -> Option<String> {
+    let is_set = |key| properties.non_empty(key).is_some();
+    let keys = LIBRDKAFKA_KEYS
+        .iter()
+        .filter(|it| it.0.starts_with(prefix) && is_set(it.0) && !is_set(it.1));
+    let advice = java::join(keys.map(|(own, java)| format!("{java} for {own}")), ", ");
+    let dialect = "the properties are librdkafka's, and the tools take those of Java's clients";
+    (!advice.is_empty()).then(|| format!("{dialect}: write {advice}"))
+}
+
+/// A login cannot work with these keys. TLS may, by the system's certificates, so that is only a warning.
+pub fn reject_librdkafka_security(
+    properties: &ClientProperties,
+    protocol: &str,
+) -> Result<(), ClientError> {
+    if let Some(advice) =
+        advise_on_librdkafka_keys(properties, "ssl.").filter(|_| protocol.ends_with("SSL"))
+    {
+        warn(format!("Warning: {advice}. A store of PEM files needs its type set to PEM."));
+    }
+    let is_unusable = protocol.starts_with("SASL")
+        && ["sasl.mechanism", "sasl.jaas.config"]
+            .iter()
+            .any(|key| properties.non_empty(key).is_none());
+    match advise_on_librdkafka_keys(properties, "sasl.").filter(|_| is_unusable) {
+        Some(advice) => Err(ClientError::Config(format!(
+            "{advice}. A password goes there as org.apache.kafka.common.security.plain.PlainLoginModule \
+             required username=\"NAME\" password=\"PASSWORD\"; or with scram.ScramLoginModule"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// `protocol` is the value of `security.protocol`.
 pub fn warn_of_unused(properties: &ClientProperties, protocol: &str) {
     // `metadata-quorum add-controller` takes the settings of a node.
@@ -63,6 +110,19 @@ fn keys_of_other_protocols(properties: &ClientProperties, protocol: &str) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_in_librdkafkas_dialect_is_refused_with_javas_keys() {
+        let mut properties = ClientProperties::default();
+        properties.set("sasl.mechanisms", "PLAIN");
+        properties.set("sasl.username", "ann");
+        let error = reject_librdkafka_security(&properties, "SASL_SSL").unwrap_err().to_string();
+        assert!(error.contains("sasl.jaas.config for sasl.username"), "{error}");
+        assert!(reject_librdkafka_security(&properties, "PLAINTEXT").is_ok());
+        properties.set("sasl.mechanism", "PLAIN");
+        properties.set("sasl.jaas.config", "a file may serve both");
+        assert!(reject_librdkafka_security(&properties, "SASL_SSL").is_ok());
+    }
 
     #[test]
     fn security_settings_that_the_protocol_leaves_unused_are_found() {

@@ -74,6 +74,7 @@ impl Connector {
         }
         let protocols = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
         let protocol = properties.choice("security.protocol", &protocols)?;
+        keys::reject_librdkafka_security(properties, protocol)?;
         keys::warn_of_unused(properties, protocol);
         let (has_tls, has_sasl) = (protocol.ends_with("SSL"), protocol.starts_with("SASL"));
         Ok(Self {

@@ -1,7 +1,8 @@
 //! `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups`: they list, describe and
 //! delete groups, and edit their offsets. Each has its own views; the other actions are common, and
-//! ask `kind` for what differs.
+//! ask `kind` for what differs. `application_reset` is a tool of its own, made of the same parts.
 
+pub mod application_reset;
 mod command_line;
 mod delete;
 mod describe;

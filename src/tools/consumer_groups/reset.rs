@@ -16,7 +16,7 @@ use ottla_base::common::{CompactSort, IntoBTree, NO_OFFSET, Offset, TopicPartiti
 use ottla_protocol::error::ErrorCode;
 
 /// How the new offsets are chosen.
-enum ResetScenario {
+pub enum ResetScenario {
     Earliest,
     Latest,
     Current,
@@ -27,7 +27,7 @@ enum ResetScenario {
 }
 
 impl ResetScenario {
-    fn parse(options: &Options, ids: &[String]) -> ToolResult<Self> {
+    pub fn parse(options: &Options, ids: &[String], only_group: Option<&str>) -> ToolResult<Self> {
         Ok(if options.has("to-earliest") {
             Self::Earliest
         } else if options.has("to-latest") {
@@ -44,9 +44,7 @@ impl ResetScenario {
             Self::Time(time::parse_duration_ago(text)?)
         } else if let Some(path) = options.value("from-file")? {
             let text = read_text(path).map_err(unchecked)?;
-            Self::Plan(Notes::report(path, |notes| {
-                plan::parse(&text, ids, only_group(options), notes)
-            })?)
+            Self::Plan(Notes::report(path, |notes| plan::parse(&text, ids, only_group, notes))?)
         } else {
             return Err(options.usage_error(format!(
                 "Option '[reset-offsets]' requires one of the following scenarios: [{}]",
@@ -74,7 +72,7 @@ pub fn run(
     if let Some(name) = wider_scope.filter(|_| options.has(topic)) {
         out.warn(format!("Warning: --{topic} does not narrow what --{name} resets."));
     }
-    let scenario = ResetScenario::parse(options, ids)?;
+    let scenario = ResetScenario::parse(options, ids, only_group(options))?;
     if ids.is_empty() {
         out.warn("Warning: there is no group to reset.");
     }

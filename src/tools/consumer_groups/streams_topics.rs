@@ -45,7 +45,7 @@ pub fn fetch_input_partitions(
 }
 
 /// A topology may call any topic internal, so only those that Kafka Streams has named are deleted.
-fn has_generated_name(topic: &str, group: &str) -> bool {
+pub fn has_generated_name(topic: &str, group: &str) -> bool {
     let is_join_topic = topic.strip_suffix("-topic").is_some_and(|stem| {
         let unnumbered = stem.trim_end_matches(|it: char| it.is_ascii_digit());
         ["registration", "response"].iter().any(|role| {

@@ -80,7 +80,7 @@ const RESTRICTED_OPTIONS: &[(&str, &[&str])] = &[
 const NAMES_SHOWN_MAX: usize = 20;
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    let options = Options::parse_own(ABOUT, OPTIONS, arguments, out)?;
     check_usage(&options)?;
     let timeout_ms = arguments::number::<u32>(&options, "timeout-ms", "milliseconds below 2³²")?;
     let timeout = Duration::from_millis(timeout_ms.unwrap_or(60_000).into());

@@ -23,7 +23,7 @@ const OPTIONS: &[OptionSpec] = &[
 ];
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    let options = Options::parse_own(ABOUT, OPTIONS, arguments, out)?;
     options.ensure(
         options.has("topic") != options.has("all-topics"),
         "Give either --topic or --all-topics.",

@@ -31,7 +31,7 @@ const OPTIONS: &[OptionSpec] = &[
 ];
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    let options = Options::parse_own(ABOUT, OPTIONS, arguments, out)?;
     let nodes = node_ids(&options, "node")?;
     if options.has("end") || options.has("execute") {
         options.require("node")?;

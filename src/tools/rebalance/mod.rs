@@ -40,7 +40,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(500);
 const NOT_EXECUTED: &str = "Nothing was changed. Add --execute to carry out this plan.";
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    let options = Options::parse_own(ABOUT, OPTIONS, arguments, out)?;
     let rate = throttle_rate(&options)?;
     let admin = &mut connect(&options)?;
     let message = "A reassignment is in progress. With --execute, this tool waits for it.";

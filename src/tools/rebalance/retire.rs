@@ -33,7 +33,7 @@ const OPTIONS: &[OptionSpec] = &[
 const ROUNDS_MAX: usize = 5;
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
-    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    let options = Options::parse_own(ABOUT, OPTIONS, arguments, out)?;
     options.require("node")?;
     let (nodes, rate) = (node_ids(&options, "node")?, throttle_rate(&options)?);
     let mut retirement = Retirement { admin: connect(&options)?, options: &options, nodes, rate };
