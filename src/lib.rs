@@ -33,7 +33,8 @@ mod program;
 
 pub use embedded::{Builder, EmbeddedBroker, EmbeddedCluster, Error, TestCalls};
 pub use ottla_node::{
-    AdvanceResult, Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, Record, RequestMatch,
+    AdvanceResult, Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, ReadQuery, Record,
+    RequestMatch, SeedOptions, StoredRecord,
 };
 #[doc(hidden)]
 pub use program::run_program;

@@ -103,8 +103,8 @@ pub use registry::Registry;
 pub use request_metrics::RequestCounters;
 pub use share_state::StatePersister;
 pub use test_hooks::{
-    Fault, FaultCount, GateHold, InvalidParams, JournalEntry, JournalItem, JournalQuery,
-    JournalResult, RequestMatch, TestHooks,
+    Eviction, Fault, FaultCount, GateHold, InvalidParams, JournalEntry, JournalItem, JournalQuery,
+    JournalResult, RequestMatch, TestHooks, WAIT_MS_MAX,
 };
 pub use transactions::{LocalMarkerWriter, MarkerChannel};
 

@@ -43,7 +43,56 @@ enum Action {
     /// Go back to a snapshot
     Restore { name: String },
     /// Write the records of a JSON Lines file; - is stdin
-    Seed { file: PathBuf },
+    Seed {
+        file: PathBuf,
+        /// Encode keys and values by the latest schemas of their topics
+        #[arg(long)]
+        encode: bool,
+        /// Leave an offset without a record after each one
+        #[arg(long)]
+        gaps: bool,
+    },
+    /// Print the committed records of a topic; fails if fewer than --min come
+    Read {
+        topic: String,
+        /// Read only this partition
+        #[arg(long, value_name = "N")]
+        partition: Option<i32>,
+        /// Leave out the records below this offset
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        offset: i64,
+        /// Wait until there are this many records
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        min: u64,
+        /// Print each key and value that names a schema as JSON
+        #[arg(long)]
+        decode: bool,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Wait until a group has its partitions, and would get each new record
+    WaitForAssignment {
+        group: String,
+        /// Wait for this many members
+        #[arg(long, value_name = "N", default_value_t = 1)]
+        members: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Wait until a group has committed all that its topics hold now
+    WaitUntilCaughtUp {
+        group: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Let a running group catch up, and then read and commit all its records once more
+    Redeliver {
+        group: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Add a fault that removes the next member that commits from its group
+    Evict { group: String },
     /// Add a fault, such as '{"match":{"api":"Produce"},"error":"NOT_ENOUGH_REPLICAS"}'
     Inject {
         #[arg(value_name = "JSON")]
@@ -76,6 +125,13 @@ enum Action {
     KillNode { id: i32 },
     /// Start a node of --brokers again
     StartNode { id: i32 },
+}
+
+#[derive(Debug, clap::Args)]
+struct Wait {
+    /// Fail after this long
+    #[arg(long = "wait", value_name = "DURATION", default_value = "30s", value_parser = parse_duration_ms)]
+    wait_ms: u64,
 }
 
 fn parse_secret(text: &str) -> Result<Secret, String> {
@@ -157,6 +213,12 @@ impl TestCall {
     }
 }
 
+impl Wait {
+    fn for_group(&self, group: &str) -> String {
+        json!({ "group": group, "wait_ms": self.wait_ms }).to_string()
+    }
+}
+
 impl Action {
     /// The route and the body.
     fn request(&self, env: &Env) -> Result<(String, Vec<u8>), Failure> {
@@ -166,7 +228,23 @@ impl Action {
             Self::Reset { keep } => test("reset", json!({ "keep": keep }).to_string()),
             Self::Snapshot { name } => test("snapshot", json!({ "name": name }).to_string()),
             Self::Restore { name } => test("restore", json!({ "name": name }).to_string()),
-            Self::Seed { file } => ("/test/records".to_owned(), read_records(file, env)?),
+            Self::Seed { file, encode, gaps } => {
+                (format!("/test/records?encode={encode}&gaps={gaps}"), read_records(file, env)?)
+            }
+            Self::Read { topic, partition, offset, min, decode, wait } => {
+                let query = json!({
+                    "topic": topic, "partition": partition, "offset": offset, "min": min,
+                    "decode": decode, "wait_ms": wait.wait_ms,
+                });
+                test("read", query.to_string())
+            }
+            Self::WaitForAssignment { group, members, wait } => {
+                let params = json!({ "group": group, "members": members, "wait_ms": wait.wait_ms });
+                test("assigned", params.to_string())
+            }
+            Self::WaitUntilCaughtUp { group, wait } => test("caught_up", wait.for_group(group)),
+            Self::Redeliver { group, wait } => test("redeliver", wait.for_group(group)),
+            Self::Evict { group } => test("evict", json!({ "group": group }).to_string()),
             Self::Inject { fault } => test("faults", fault.clone()),
             Self::ClearFaults { id: None } => test("faults/clear", String::new()),
             Self::ClearFaults { id } => test("faults/clear", json!({ "id": id }).to_string()),

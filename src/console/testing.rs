@@ -32,7 +32,9 @@ impl FaultRow {
             conditions.map(|(name, it)| format!(", {} {it}", name.replace('_', " "))),
         );
         let delay = fault.delay_ms.map(|ms| format!("a delay of {}", ms.duration_text()));
-        let effect = fault.error.clone().or(delay).unwrap_or("a closed connection".to_owned());
+        let other =
+            if fault.disconnect { "a closed connection" } else { "an eviction at a commit" };
+        let effect = fault.error.clone().or(delay).unwrap_or(other.to_owned());
         Self {
             id,
             requests: format!(

@@ -8,8 +8,9 @@ use std::time::Duration;
 use super::{Builder, Error, block_on};
 use ottla_base::env::Tasks;
 use ottla_node::{
-    AdvanceParams, AdvanceResult, ClearFaultsParams, Fault, JournalEntry, JournalQuery,
-    PauseParams, Record, ResetParams, SnapshotParams, TestControl, TestError,
+    AdvanceParams, AdvanceResult, AssignmentParams, ClearFaultsParams, Eviction, Fault,
+    GroupParams, JournalEntry, JournalQuery, PauseParams, ReadQuery, Record, ResetParams,
+    SeedOptions, SnapshotParams, StoredRecord, TestControl, TestError,
 };
 
 /// What a test can do to an [`EmbeddedBroker`](crate::EmbeddedBroker) or an
@@ -63,8 +64,55 @@ impl TestCalls {
 
     /// Writes records, creates their topics if need be, and returns how many there were.
     pub fn seed(&self, records: impl IntoIterator<Item = Record>) -> Result<u64, Error> {
+        self.seed_with(records, SeedOptions::default())
+    }
+
+    /// Like [`Self::seed`], but may encode the records by their schemas, or leave gaps between them.
+    pub fn seed_with(
+        &self,
+        records: impl IntoIterator<Item = Record>,
+        options: SeedOptions,
+    ) -> Result<u64, Error> {
         let records = Vec::from_iter(records);
-        self.call(async |control| Ok(control.seed(records).await?.count))
+        self.call(async move |control| Ok(control.seed_with(records, options).await?.count))
+    }
+
+    /// Returns the committed records of a topic, in the order of their partitions and offsets.
+    ///
+    /// # Errors
+    /// The topic does not exist, or fewer records came than the query waits for.
+    pub fn read(&self, query: ReadQuery) -> Result<Vec<StoredRecord>, Error> {
+        self.call(async |control| Ok(control.read(query).await?.records))
+    }
+
+    /// Waits until the group has at least so many `members`, and would get each new record.
+    pub fn wait_for_assignment(
+        &self,
+        group: &str,
+        members: usize,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        let GroupParams { group, wait_ms } = group_params(group, timeout);
+        let params = AssignmentParams { group, members, wait_ms };
+        self.call(async |control| control.wait_for_assignment(params).await)
+    }
+
+    /// Waits until the group has committed all that its topics hold now.
+    pub fn wait_until_caught_up(&self, group: &str, timeout: Duration) -> Result<(), Error> {
+        let params = group_params(group, timeout);
+        self.call(async |control| control.wait_until_caught_up(params).await)
+    }
+
+    /// Lets a running group catch up, and then read and commit all its records once more.
+    pub fn redeliver(&self, group: &str, timeout: Duration) -> Result<(), Error> {
+        let params = group_params(group, timeout);
+        self.call(async |control| control.redeliver(params).await.map(drop))
+    }
+
+    /// Adds a rule that removes the next member that commits from the group, and returns its id.
+    pub fn evict(&self, group: &str) -> Result<u64, Error> {
+        let eviction = Eviction { group: group.to_owned(), ..Eviction::default() };
+        Ok(self.control()?.evict(eviction).map_err(Error::new)?.id)
     }
 
     /// Adds a rule that makes requests fail, and returns its id.
@@ -133,4 +181,9 @@ impl TestCalls {
     {
         block_on(&self.tasks, call(self.control()?.clone()))?.map_err(Error::new)
     }
+}
+
+fn group_params(group: &str, timeout: Duration) -> GroupParams {
+    let wait_ms = timeout.as_millis().try_into().unwrap_or(u64::MAX);
+    GroupParams { group: group.to_owned(), wait_ms }
 }

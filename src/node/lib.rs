@@ -82,13 +82,15 @@ pub use host::runtimes::Runtimes;
 pub use memory::MemoryBudget;
 pub use options::NodeOptions;
 pub use ottla_broker::{
-    Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, JournalResult, RequestMatch,
+    Eviction, Fault, FaultCount, JournalEntry, JournalItem, JournalQuery, JournalResult,
+    RequestMatch,
 };
 pub use ottla_net::HEALTH_CHECK_CLIENT_ID;
 pub use recovery::{RecoveryReport, recover_quorum};
 pub use test_control::{
-    AdvanceParams, AdvanceResult, ClearFaultsParams, PauseParams, Record, ResetParams,
-    SnapshotParams, SnapshotResult, TestControl, TestError,
+    AdvanceParams, AdvanceResult, AssignmentParams, ClearFaultsParams, GroupParams, PauseParams,
+    ReadQuery, Record, ResetParams, SeedOptions, SnapshotParams, SnapshotResult, StoredRecord,
+    TestControl, TestError,
 };
 pub use topic_spec::{TopicList, TopicSpec};
 

@@ -59,6 +59,7 @@ impl Ring {
 
 impl RequestJournal {
     pub fn append(&self, mut call: FinishedCall) {
+        call.request.committing_member = None;
         let RequestSummary { client_id, items, .. } = &mut call.request;
         let (count, mut size_bytes) = (items.len(), size_of::<StoredEntry>() + client_id.len());
         let kept = items.iter().take_while(|item| {

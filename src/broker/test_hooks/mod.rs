@@ -4,7 +4,7 @@
 //! - `params.rs`: the public types. `selection.rs` checks and tries their `match`, on the topics,
 //!   partitions and groups that `broker/items.rs` finds in a message.
 //! - `rules.rs`: the faults. `held_batches.rs` keeps a producer's batches in order around one.
-//! - `journal.rs`: the requests that have ended.
+//! - `journal.rs`: the requests that have ended. `positions.rs`: where they show that groups read.
 //! - `gate.rs` holds requests during a reset, a snapshot or a restore, and `restored_ends.rs` lowers
 //!   the commits that come late after a restore. `aborted_txns.rs` and `emptied_groups.rs` tell
 //!   clients what such a call has taken from them, as far back as `recent_ids.rs` keeps it.
@@ -18,6 +18,7 @@ mod held_batches;
 mod journal;
 mod observed;
 mod params;
+mod positions;
 mod recent_ids;
 mod restored_ends;
 mod rules;
@@ -34,15 +35,17 @@ use journal::RequestJournal;
 use ottla_base::env::Clock;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::releases::KafkaRelease;
+use positions::GroupPositions;
 use restored_ends::RestoredEnds;
-use rules::Rules;
+use rules::{Effect, Rules, effect_of};
 use selection::Selection;
 
 pub use gate::GateHold;
 pub use params::{
-    Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery, JournalResult,
-    RequestMatch,
+    Eviction, Fault, FaultCount, InvalidParams, JournalEntry, JournalItem, JournalQuery,
+    JournalResult, RequestMatch,
 };
+pub use rules::WAIT_MS_MAX;
 pub(crate) use selection::is_from_node;
 
 /// All nodes of a process share one, which outlasts their restarts.
@@ -56,6 +59,7 @@ pub struct TestHooks {
     pub gate: RequestGate,
     pub aborted_txns: AbortedTxns,
     pub emptied_groups: EmptiedGroups,
+    pub positions: GroupPositions,
     pub restored_ends: RestoredEnds,
 }
 
@@ -69,7 +73,15 @@ impl TestHooks {
     /// # Errors
     /// The rule cannot take effect.
     pub fn inject(&self, fault: &Fault) -> Result<u64, InvalidParams> {
-        self.rules.add(fault, |key| self.check_offered(key))
+        self.rules.add(fault, effect_of(fault)?, |key| self.check_offered(key))
+    }
+
+    /// Like [`Self::inject`]. The list of faults shows it as one without an effect.
+    pub fn evict(&self, eviction: Eviction) -> Result<u64, InvalidParams> {
+        let Eviction { group, client_id, count } = eviction;
+        let matching = RequestMatch { group: Some(group), client_id, ..RequestMatch::default() };
+        let fault = Fault { matching, count, ..Fault::default() };
+        self.rules.add(&fault, Effect::Evict, |key| self.check_offered(key))
     }
 
     pub fn faults(&self) -> Vec<(u64, Fault)> {

@@ -14,7 +14,7 @@ use ottla_metadata::Image;
 use ottla_net::{IncomingRequest, Reply};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::header::RequestHeader;
-use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::{FetchRequest, OffsetCommitRequest, TxnOffsetCommitRequest};
 use ottla_protocol::wire::WireRequest;
 
 /// Writes its entry when it is dropped, so that an abandoned request has one too. It keeps no part
@@ -40,6 +40,7 @@ impl ObservedCall {
             node: broker.id.0,
             client_id: incoming.header.client_id.as_deref().unwrap_or_default().to_owned(),
             items: request_items(&incoming.header, &incoming.body, &image, Extent::All),
+            committing_member: committing_member(incoming),
         };
         let header = RequestHeader { client_id: None, ..incoming.header };
         let (hooks, time_ms) = (hooks.clone(), broker.env.clock.wall_ms());
@@ -143,6 +144,18 @@ impl ObservedCall {
     }
 }
 
+fn committing_member(incoming: &IncomingRequest) -> Option<String> {
+    let (body, version) = (|| incoming.body.clone(), incoming.header.version);
+    let id = match incoming.header.key {
+        ApiKey::OffsetCommit => OffsetCommitRequest::decode(&mut body(), version).ok()?.member_id,
+        ApiKey::TxnOffsetCommit => {
+            TxnOffsetCommitRequest::decode(&mut body(), version).ok()?.member_id
+        }
+        _ => return None,
+    };
+    (!id.is_empty()).then(|| id.to_string())
+}
+
 /// What an item of a response has in common with the item of the request that it answers.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Place<'a> {
@@ -163,6 +176,7 @@ impl Drop for ObservedCall {
     fn drop(&mut self) {
         let RequestHeader { key, version, .. } = self.header;
         let mut request = std::mem::take(&mut self.request);
+        self.hooks.positions.note(key, &request, self.time_ms);
         // Idle consumers would soon fill the ring.
         if matches!(
             key,

@@ -109,6 +109,16 @@ impl Fault {
     }
 }
 
+/// A rule that removes a member from its group just before its commit is served.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Eviction {
+    pub group: String,
+    pub client_id: Option<String>,
+    #[serde(default)]
+    pub count: FaultCount,
+}
+
 /// How many requests a [`Fault`] affects. The default is one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(expecting = "`count` must be a number of requests or \"forever\"")]

@@ -20,6 +20,8 @@ pub enum Effect {
     Error(ErrorCode),
     Delay(Duration),
     Disconnect,
+    /// The sender of a commit loses its membership, so the coordinator gives its true error.
+    Evict,
 }
 
 /// What an injected error fails in the requests of an API.
@@ -76,7 +78,7 @@ pub struct Rule {
     pub is_after: bool,
 }
 
-fn effect_of(fault: &Fault) -> Result<Effect, InvalidParams> {
+pub fn effect_of(fault: &Fault) -> Result<Effect, InvalidParams> {
     let invalid = |cause: &str| Err(InvalidParams(cause.to_owned()));
     match (&fault.error, fault.delay_ms, fault.disconnect) {
         (Some(name), None, false) => {
@@ -141,7 +143,9 @@ impl BudgetedRule {
             (!item.is_held || self.remaining == FaultCount::Forever)
                 && (!is_error || ErrorScope::of(key).can_fail(item))
         };
-        !self.is_spent() && self.rule.selection.items_of(key, request).any(is_affected)
+        !self.is_spent()
+            && (self.rule.effect != Effect::Evict || request.committing_member.is_some())
+            && self.rule.selection.items_of(key, request).any(is_affected)
     }
 }
 
@@ -150,15 +154,15 @@ impl Rules {
     pub fn add(
         &self,
         fault: &Fault,
+        effect: Effect,
         check_api: impl Fn(ApiKey) -> Result<(), String>,
     ) -> Result<u64, InvalidParams> {
-        let effect = effect_of(fault)?;
         if fault.count == FaultCount::Requests(0) {
             return Err(InvalidParams("`count` must be at least 1, or \"forever\"".to_owned()));
         }
         let selection = Selection::new(fault.matching.clone(), |key| match effect {
             Effect::Error(_) => check_api(key).and_then(|()| check_error(key, fault)),
-            Effect::Delay(_) | Effect::Disconnect => check_api(key),
+            Effect::Delay(_) | Effect::Disconnect | Effect::Evict => check_api(key),
         })?;
         let mut result = Err(InvalidParams(format!("there are {RULES_MAX} rules; clear some")));
         self.0.send_modify(|list| {

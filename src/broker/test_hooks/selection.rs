@@ -23,6 +23,8 @@ pub struct RequestSummary {
     pub node: i32,
     pub client_id: String,
     pub items: Vec<Item>,
+    /// The id of the member, if this is a commit of one.
+    pub committing_member: Option<String>,
 }
 
 /// A valid [`RequestMatch`].

@@ -125,6 +125,13 @@ impl Dispatcher {
                 self.serve_with_error(hooks, &mut call, None, incoming).await
             }
             Effect::Disconnect => RequestProgress::Done(DISCONNECT),
+            Effect::Evict => {
+                let group = rule.selection.fields.group.as_deref().unwrap_or_default();
+                let member = call.request.committing_member.as_deref();
+                // If this fails, so does the commit, with the same error.
+                drop(self.role.groups.expire_members(group, member).await);
+                self.serve_with_error(hooks, &mut call, None, incoming).await
+            }
         };
         journal_when_done(call, progress)
     }

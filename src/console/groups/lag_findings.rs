@@ -9,7 +9,7 @@ use crate::page::PageResult;
 use crate::parts::Severity::{Fault, Note, Warning};
 use crate::parts::{Finding, FindingKind};
 use crate::query::Query;
-use crate::survey::{GroupSurvey, TypedGroup};
+use crate::survey::GroupSurvey;
 use crate::text::{LagText, NumberText, link};
 use crate::visit::Visit;
 use ottla_base::common::{IntoBTree, ProducerId, quoted};

@@ -8,7 +8,7 @@ use super::queries::{NewOffsets, OffsetReset, TimeLookup};
 use super::{may_see_members, may_see_topic, names_text, require_group};
 use crate::page::PageResult;
 use crate::params::Pager;
-use crate::survey::{TypedGroup, ask_leaders};
+use crate::survey::ask_leaders;
 use crate::text::{NumberText, TIME_FORMS, link, parse_time_ms};
 use crate::visit::Visit;
 use crate::{PageError, Params, Reply};

@@ -1,7 +1,5 @@
 //! What coordinators tell of their groups, and how far each is behind the leaders' logs.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
 use super::Survey;
@@ -11,15 +9,12 @@ use crate::query::Query;
 use crate::visit::Visit;
 use ottla_config::GroupType;
 use ottla_coordinator::group::GroupOverview;
-use ottla_coordinator::share::{ShareStateParams, StateOperation};
-use ottla_lag::{LogReports, PartitionLag, TopicLag, count_items};
-use ottla_protocol::records::share_state::SharePartitionKey;
+use ottla_lag::{LogReports, PartitionLag, TopicLag, add_share_offsets, count_items};
 
 /// An answer takes no further group once it has this many items.
 const ANSWER_ITEMS_MAX: usize = 200_000;
 /// A group without members counts as active for so long after a commit.
 const ACTIVE_MS: i64 = 600_000;
-const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 pub struct GroupsQuery {
@@ -60,10 +55,6 @@ pub trait TypedGroup {
     /// `None` for a classic group.
     fn group_type(&self) -> Option<GroupType>;
 
-    fn is_share(&self) -> bool {
-        self.group_type() == Some(GroupType::Share)
-    }
-
     fn is_classic(&self) -> bool {
         self.group_type().is_none()
     }
@@ -95,44 +86,18 @@ impl Query for GroupsQuery {
             groups.push(group);
             items < ANSWER_ITEMS_MAX || self.only.is_some()
         });
-        let has_offsets = add_share_offsets(visit, &mut groups).is_some();
+        let (groups, has_offsets) = match groups.iter().any(GroupOverview::is_share) {
+            true => visit.wait(|broker| async move {
+                let has_offsets = add_share_offsets(&broker, &mut groups).await;
+                (groups, has_offsets)
+            })?,
+            false => (groups, true),
+        };
         Ok(GroupsAnswer {
             groups,
             is_complete: is_loaded && has_offsets && items < ANSWER_ITEMS_MAX,
         })
     }
-}
-
-fn add_share_offsets(visit: &Visit, groups: &mut [GroupOverview]) -> Option<()> {
-    let (image, mut reads, mut targets) = (visit.image(), Vec::new(), Vec::new());
-    for group in groups.iter_mut().filter(|it| it.is_share()) {
-        let group_id = std::sync::Arc::<str>::from(group.id.as_str());
-        for (name, partitions) in &mut group.topics {
-            let Some(topic_id) = image.topics().id(name) else { continue };
-            for partition in partitions {
-                let key = SharePartitionKey {
-                    group_id: group_id.clone(),
-                    topic_id,
-                    partition: partition.index,
-                };
-                reads.push(ShareStateParams { key, operation: StateOperation::ReadSummary });
-                targets.push(partition);
-            }
-        }
-    }
-    if reads.is_empty() {
-        return Some(());
-    }
-    let results = visit.wait(|broker| async move {
-        let (clock, persister) = (&broker.env.clock, (*broker.share_persister).clone());
-        clock.timeout_at(clock.deadline_in(SHARE_STATE_TIMEOUT), persister.call_all(reads)).await
-    });
-    for (partition, result) in targets.into_iter().zip(results.ok()??) {
-        let state = result.unwrap_or_default().state;
-        partition.offset = Some(state.start_offset).filter(|it| *it >= 0);
-        partition.finished_count = state.delivery_complete_count.max(0);
-    }
-    Some(())
 }
 
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 use super::classic::ClassicGroups;
 use super::coordinator::GroupCoordinator;
 use super::decider::{GroupDecider, GroupRequest};
+use super::error::GroupError;
 use super::state::StoredGroup;
 use super::timers::GroupTimer;
 use super::types::{GroupId, MemberId};
@@ -41,6 +42,27 @@ impl GroupCoordinator {
             for removal in removals {
                 removal.await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Removes one member of a group, or all, as the end of its session would.
+    ///
+    /// # Errors
+    /// The group's shard is not here, or cannot write.
+    pub async fn expire_members(
+        &self,
+        group_id: &str,
+        only: Option<&str>,
+    ) -> Result<(), GroupError> {
+        let is_chosen = |ExpireSession(timer): &ExpireSession| {
+            matches!(timer, GroupTimer::Session(group, member)
+                if **group == *group_id && only.is_none_or(|id| **member == *id))
+        };
+        let sessions = self.submit(group_id, ListSessions { ahead_ms: i64::MAX }).await?;
+        let chosen = sessions.into_iter().filter(is_chosen);
+        for removal in Vec::from_iter(chosen.map(|it| self.submit(group_id, it))) {
+            removal.await?;
         }
         Ok(())
     }

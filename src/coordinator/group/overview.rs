@@ -16,6 +16,7 @@ use super::streams::{Streams, TaskRole};
 use super::types::{CLASSIC_TYPE, ClassicGroupState, GroupId};
 use ottla_base::common::{IntoBTree, Offset, TopicName};
 use ottla_base::machine::{NotReadyError, SubmitError};
+use ottla_config::GroupType;
 use ottla_metadata::Image;
 use ottla_protocol::records::consumer_protocol::ConsumerProtocolAssignment;
 
@@ -57,6 +58,12 @@ pub struct GroupPartition {
     pub commit_ms: Option<i64>,
     /// The position in the group's members of one that has this partition.
     pub owner: Option<usize>,
+}
+
+impl GroupOverview {
+    pub fn is_share(&self) -> bool {
+        self.kind == GroupType::Share.name()
+    }
 }
 
 impl GroupCoordinator {

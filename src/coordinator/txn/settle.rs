@@ -11,8 +11,8 @@ use ottla_base::common::TransactionalId;
 pub struct UnsettledTxns {
     /// Those that were open. Their producers do not know of the abort.
     pub aborted: Vec<TransactionalId>,
-    /// One of those that had ended before.
-    pub completing: Option<TransactionalId>,
+    /// Those that had ended before, each with the time of its end.
+    pub completing: Vec<(TransactionalId, i64)>,
 }
 
 impl TxnCoordinator {
@@ -43,7 +43,7 @@ impl TxnRequest for FindUnsettled {
                 let _ = decider.abort_as_client(id, txn);
                 unsettled.aborted.push(id.clone());
             } else if txn.state.prepared_result().is_some() {
-                unsettled.completing = Some(id.clone());
+                unsettled.completing.push((id.clone(), txn.last_update_ms));
             }
         }
         unsettled

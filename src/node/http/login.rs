@@ -46,6 +46,8 @@ pub struct HttpLogin {
     /// Whether the routes that only tell something need a login too.
     pub guards_reads: bool,
     pub failure_delay: Duration,
+    /// `ottla.test.login`, for a kit whose test has settings without a user of its own.
+    pub test_login: Option<Secret>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,6 +124,11 @@ pub(super) async fn require_login(
         return next.run(request).await;
     };
     let credentials = BasicCredentials::of(request.headers());
+    let given =
+        credentials.as_ref().map(|it| Secret::new(format!("{}:{}", it.name, it.password.expose())));
+    if given.is_some() && given == guard.login.test_login {
+        return next.run(request).await;
+    }
     let reason = match guard.check(credentials, peer.address, Some(operation)).await {
         Ok(_) => return next.run(request).await,
         Err(Refusal::NoRight) => {

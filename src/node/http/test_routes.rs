@@ -7,15 +7,18 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{MethodRouter, any, post};
 use futures_util::{StreamExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::nodes::{error_response, json_response};
-use crate::test_control::{SeedResult, TestControl, TestError};
+use crate::test_control::{SeedOptions, SeedResult, TestControl, TestError};
+use ottla_base::common::quoted;
 use ottla_base::env::Tasks;
 
 /// Far above any rule or list of topics.
@@ -36,8 +39,13 @@ pub(super) fn router(control: Arc<TestControl>, tasks: &Tasks) -> Router {
         ("restore", routes.json(async |control, params| control.restore(params).await)),
         ("faults", routes.json(async |control, fault| control.inject(&fault))),
         ("faults/clear", routes.json(async |control, params| control.clear_faults(params))),
-        ("requests", routes.requests()),
+        ("evict", routes.json(async |control, eviction| control.evict(eviction))),
+        ("requests", routes.waiting(async |control, query| control.requests(&query).await)),
         ("records", routes.raw(seed_lines)),
+        ("read", routes.waiting(async |control, query| control.read(query).await)),
+        ("assigned", routes.waiting(async |control, it| control.wait_for_assignment(it).await)),
+        ("caught_up", routes.waiting(async |control, it| control.wait_until_caught_up(it).await)),
+        ("redeliver", routes.waiting(async |control, params| control.redeliver(params).await)),
         ("pause", routes.json(async |control, params| control.pause(params).await)),
         ("resume", routes.json(async |control, params| control.resume(params))),
         ("advance", routes.json(async |control, params| control.advance(params).await)),
@@ -63,15 +71,27 @@ impl TestRoutes {
         R: Serialize + Send + 'static,
         F: Future<Output = Result<R, TestError>> + Send + 'static,
     {
-        self.raw(move |control, body| async move { call(control, read_json(body).await?).await })
+        self.raw(move |control, request| async move {
+            call(control, read_json(request.into_body()).await?).await
+        })
     }
 
-    /// This call may wait for long, so it ends when its client goes away. A full journal takes too
-    /// long to write for the thread of the quorum.
-    fn requests(&self) -> MethodRouter {
+    /// Such a call may wait for long, so it ends when its client goes away. Its work and its answer take
+    /// too long for the thread of the quorum.
+    fn waiting<P, R, F>(
+        &self,
+        call: impl Fn(Arc<TestControl>, P) -> F + Copy + Send + Sync + 'static,
+    ) -> MethodRouter
+    where
+        P: DeserializeOwned + Send,
+        R: Serialize + Send + 'static,
+        F: Future<Output = Result<R, TestError>> + Send + 'static,
+    {
         let Self { control, tasks } = self.clone();
         post(async move |body: Body| {
-            let result = async { control.requests(&read_json(body).await?).await }.await;
+            let calling = async move { call(control, read_json(body).await?).await };
+            let result = AbortOnDropHandle::new(tasks.spawn_data(calling)).await;
+            let result = result.unwrap_or_else(|error| Err(TestError::Failure(error.to_string())));
             tasks.spawn_blocking(move || respond(result)).await.unwrap_or_else(|error| {
                 error_response(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string())
             })
@@ -81,23 +101,38 @@ impl TestRoutes {
     /// The call runs as a task of its own, so that it ends even if its client goes away.
     fn raw<R, F>(
         &self,
-        call: impl Fn(Arc<TestControl>, Body) -> F + Copy + Send + Sync + 'static,
+        call: impl Fn(Arc<TestControl>, Request) -> F + Copy + Send + Sync + 'static,
     ) -> MethodRouter
     where
         R: Serialize + Send + 'static,
         F: Future<Output = Result<R, TestError>> + Send + 'static,
     {
         let Self { control, tasks } = self.clone();
-        post(async move |body: Body| {
-            let result = tasks.spawn_control(call(control, body)).await;
+        post(async move |request: Request| {
+            let result = tasks.spawn_control(call(control, request)).await;
             respond(result.unwrap_or_else(|error| Err(TestError::Failure(error.to_string()))))
         })
     }
 }
 
-async fn seed_lines(control: Arc<TestControl>, body: Body) -> Result<SeedResult, TestError> {
-    let mut chunks = body.into_data_stream().map_err(std::io::Error::other).fuse();
-    let result = control.seed_lines(&mut chunks).await;
+/// The body has only records, so their options are the query.
+fn seed_options(query: &str) -> Result<SeedOptions, TestError> {
+    let mut words = query.split('&').filter(|word| !word.is_empty());
+    words.try_fold(SeedOptions::default(), |options, word| match word {
+        "encode" | "encode=true" => Ok(options.encode()),
+        "gaps" | "gaps=true" => Ok(options.gaps()),
+        "encode=false" | "gaps=false" => Ok(options),
+        _ => Err(TestError::Invalid(format!(
+            "{} is no option; there are encode and gaps",
+            quoted(word)
+        ))),
+    })
+}
+
+async fn seed_lines(control: Arc<TestControl>, request: Request) -> Result<SeedResult, TestError> {
+    let options = seed_options(request.uri().query().unwrap_or_default());
+    let mut chunks = request.into_body().into_data_stream().map_err(std::io::Error::other).fuse();
+    let result = async { control.seed_lines(&mut chunks, options?).await }.await;
     // A client that is still sending would see a broken connection instead of the error.
     while let Some(Ok(_)) = chunks.next().await {}
     result
@@ -143,6 +178,7 @@ fn respond(result: Result<impl Serialize, TestError>) -> Response {
     let status = match error {
         TestError::Invalid(_) => StatusCode::BAD_REQUEST,
         TestError::Conflict(_) => StatusCode::CONFLICT,
+        TestError::Timeout(_) => StatusCode::PRECONDITION_FAILED,
         TestError::Failure(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     error_response(status, &error.to_string())

@@ -15,20 +15,20 @@ use ottla_metadata::Image;
 use ottla_replica::Partition;
 
 /// Longer than it takes to replace a leader that was killed, even with Kafka's session timeout.
-const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(20);
 
-/// While this lives, no other call runs and no node is started or stopped.
+/// While this has the turn, no other call runs and no node is started or stopped.
 pub(super) struct RunningBrokers<'a> {
     pub control: &'a TestControl,
     /// In the order of their ids. There is at least one.
     pub brokers: Vec<Arc<Broker>>,
-    _turn: tokio::sync::MutexGuard<'a, ()>,
+    _turn: Option<tokio::sync::MutexGuard<'a, ()>>,
 }
 
 impl TestControl {
     pub(super) async fn running_brokers(&self) -> Result<RunningBrokers<'_>, TestError> {
-        let _turn = self.take_turn().await;
+        let _turn = Some(self.take_turn().await);
         let brokers = Vec::from_iter(lock(&self.brokers).values().cloned());
         let first = brokers.first().ok_or(TestError::Conflict("no node runs".to_owned()))?;
         let local_ids = self.config.process_node_ids();
@@ -44,6 +44,16 @@ impl TestControl {
             running.catch_up().await.map_err(TestError::Conflict)?;
         }
         Ok(running)
+    }
+
+    /// The brokers that run and are not paused, without the turn.
+    pub(super) fn awake_brokers(&self) -> Result<RunningBrokers<'_>, String> {
+        let mut brokers = Vec::from_iter(lock(&self.brokers).values().cloned());
+        brokers.retain(|broker| !self.is_paused(broker.id.0));
+        if brokers.is_empty() {
+            return Err("all nodes are stopped or paused".to_owned());
+        }
+        Ok(RunningBrokers { control: self, brokers, _turn: None })
     }
 }
 

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{TestControl, TestError};
-use ottla_broker::{Fault, InvalidParams, JournalQuery, JournalResult};
+use ottla_broker::{Eviction, Fault, InvalidParams, JournalQuery, JournalResult};
 
 /// Names a rule that was injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,11 @@ impl TestControl {
     pub fn inject(&self, fault: &Fault) -> Result<InjectedFault, TestError> {
         self.check_node(fault.matching.node)?;
         Ok(InjectedFault { id: self.hooks.inject(fault)? })
+    }
+
+    /// Adds a rule that removes a member from its group at its next commit.
+    pub fn evict(&self, eviction: Eviction) -> Result<InjectedFault, TestError> {
+        Ok(InjectedFault { id: self.hooks.evict(eviction)? })
     }
 
     pub fn clear_faults(&self, params: ClearFaultsParams) -> Result<(), TestError> {

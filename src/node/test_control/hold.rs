@@ -102,7 +102,8 @@ impl RunningBrokers<'_> {
             async move {
                 let found = broker.txns.find_unsettled(shard, aborts_open_txns).await;
                 let found = found.map_err(|error| error.to_string())?;
-                let unsettled = found.aborted.first().cloned().or(found.completing);
+                let completing = found.completing.first().map(|(id, _)| id);
+                let unsettled = found.aborted.first().or(completing).cloned();
                 hooks.aborted_txns.extend(found.aborted);
                 unsettled
                     .map_or(Ok(()), |id| Err(format!("the transaction of `{id}` does not end")))
@@ -149,6 +150,7 @@ impl RunningBrokers<'_> {
 
     /// Makes `offsets` the only ones, and deletes the groups that have neither offsets nor members.
     pub async fn replace_offsets(&self, offsets: Vec<GroupOffset>) -> Result<(), String> {
+        self.control.hooks.positions.begin_anew(&offsets);
         let mut by_shard: BTreeMap<i32, Vec<GroupOffset>> = BTreeMap::new();
         for offset in offsets {
             let shard = self.brokers[0].groups.coordinator_partition(&offset.group_id);

@@ -6,7 +6,8 @@
 //!
 //! `brokers.rs` has what all calls do with the brokers.
 //! `faults.rs` has the faults and the journal, `outage.rs` pauses nodes, and `release.rs` has `--as-kafka`.
-//! `records/` seeds topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
+//! `records/` seeds and reads topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
+//! `groups/` has the calls about a running group. Like reading, they use `wait.rs` and `leaders.rs`.
 //! `reset.rs`, `snapshot.rs` and `restore.rs` work while `hold.rs` holds the clients; `snapshot_store.rs` has the files.
 //! `share_groups.rs` has what those three do with share groups, and `setup.rs` what only a fork takes.
 //!
@@ -15,7 +16,9 @@
 mod advance;
 mod brokers;
 mod faults;
+mod groups;
 mod hold;
+mod leaders;
 mod outage;
 mod records;
 mod release;
@@ -27,6 +30,7 @@ mod setup;
 mod share_groups;
 mod snapshot;
 mod snapshot_store;
+mod wait;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,8 +48,9 @@ use ottla_controller::DeletedTopics;
 
 pub use advance::{AdvanceParams, AdvanceResult};
 pub use faults::ClearFaultsParams;
+pub use groups::{AssignmentParams, GroupParams};
 pub use outage::PauseParams;
-pub use records::{Record, SeedResult};
+pub use records::{ReadQuery, Record, SeedOptions, SeedResult, StoredRecord};
 pub(crate) use release::release_feature_levels;
 pub use reset::ResetParams;
 pub use snapshot::{SnapshotParams, SnapshotResult};
@@ -70,6 +75,9 @@ pub enum TestError {
     /// The call cannot be served as the nodes are now, and has changed nothing.
     #[error("{0}")]
     Conflict(String),
+    /// What the call has waited for has not happened.
+    #[error("{0}")]
+    Timeout(String),
     #[error("{0}")]
     Failure(String),
 }

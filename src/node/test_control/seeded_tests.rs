@@ -35,7 +35,7 @@ fn control(node: &Node) -> &TestControl {
 async fn seed_text(node: &Node, text: &str, chunk_bytes: usize) -> Result<u64, TestError> {
     let chunks = text.as_bytes().chunks(chunk_bytes).map(Bytes::copy_from_slice);
     let chunks = stream::iter(chunks.map(Ok::<_, io::Error>));
-    control(node).seed_lines(chunks).await.map(|result| result.count)
+    control(node).seed_lines(chunks, Default::default()).await.map(|result| result.count)
 }
 
 /// Returns the number of deleted segments.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::ReplicaWriter;
-use super::acks::{AckTracker, DISK_TIMEOUT_MIN, PartitionAppendResult};
+use super::acks::{AckTracker, DISK_TIMEOUT_MIN, PartitionAppendResult, ProduceResult};
 use crate::error::ReplicaError;
 use crate::partition::{
     AppendParams, AppendSource, FlushScope, Partition, RequiredAcks, VerificationParams,
@@ -56,6 +56,15 @@ impl ReplicaWriter {
         markers: Vec<(Result<Arc<Partition>, ReplicaError>, TxnEnd)>,
         timeout: Duration,
     ) -> Vec<PartitionAppendResult> {
+        self.append_markers(markers, timeout).wait().await
+    }
+
+    /// Like [`Self::write_markers`], but leaves the waiting to the caller.
+    pub fn append_markers(
+        &self,
+        markers: Vec<(Result<Arc<Partition>, ReplicaError>, TxnEnd)>,
+        timeout: Duration,
+    ) -> ProduceResult {
         let mut acks = AckTracker::default();
         let mut results = Vec::with_capacity(markers.len());
         for (index, (partition, marker)) in markers.into_iter().enumerate() {
@@ -64,7 +73,7 @@ impl ReplicaWriter {
                 Err(error) => PartitionAppendResult::rejected(error),
             });
         }
-        acks.finish(self, results, timeout).wait().await
+        acks.finish(self, results, timeout)
     }
 
     fn write_marker(

@@ -27,6 +27,10 @@ config_keys! {
     /// With `ottla.test`, a JSON Lines file of records to start with.
     test_seed: Option<String> = null, NotEmpty;
         key "ottla.test.seed", dynamic ReadOnly;
+    /// With `ottla.test`, a `user:password` for the calls of a test, whatever SASL and the ACLs say.
+    /// Kafka's clients, the console and the registry do not know it.
+    test_login: Option<Secret> = null, NotEmpty;
+        key "ottla.test.login", dynamic ReadOnly;
     /// With `ottla.test`, an older release of Kafka, such as 3.9, whose APIs and features to offer.
     test_as_kafka: Option<String> = null, NotEmpty;
         key "ottla.test.as.kafka", dynamic ReadOnly;

@@ -1,4 +1,5 @@
-//! Lists and replaces all offsets of a shard, for a test's reset, snapshot and restore (D32).
+//! Lists and replaces all offsets of a shard, for a test's reset, snapshot and restore (D32), and rewinds
+//! one group for a redelivery.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +13,8 @@ use crate::group::record::{GroupRecord, NAME_BYTES_MAX};
 use crate::group::state::{CommittedOffset, OffsetKey};
 use crate::group::types::GroupId;
 use ottla_base::common::{IntoBTree, Offset, TopicPartition};
+
+const OFFSETS_PER_BATCH: usize = 500;
 
 /// The offset that a group has committed for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +45,31 @@ impl GroupCoordinator {
         let request = || ReplaceOffsets(offsets.clone());
         while self.submit_to_partition(shard, request()).await?? == DeletionProgress::Partial {}
         Ok(())
+    }
+
+    /// Removes the group's members, and stores `offsets` for those that join next.
+    pub async fn rewind_group(
+        &self,
+        group_id: &str,
+        offsets: &[GroupOffset],
+    ) -> Result<(), GroupError> {
+        self.expire_members(group_id, None).await?;
+        for batch in offsets.chunks(OFFSETS_PER_BATCH) {
+            self.submit(group_id, StoreOffsets(batch.to_vec())).await??;
+        }
+        Ok(())
+    }
+}
+
+struct StoreOffsets(Vec<GroupOffset>);
+
+impl GroupRequest for StoreOffsets {
+    type Response = Result<(), GroupError>;
+
+    fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) -> Self::Response {
+        let commits = self.0.iter().filter_map(|it| decider.to_commit(it));
+        let records = commits.map(|(key, value)| GroupRecord::Offset { key, value: Some(value) });
+        decider.try_add_records(records.collect())
     }
 }
 

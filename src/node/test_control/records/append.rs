@@ -12,7 +12,7 @@ use super::staging::{StagedBatch, StagedRecords};
 use super::{SeedResult, TestControl, TestError};
 use crate::test_control::brokers::RunningBrokers;
 use crate::{TopicSpec, topics};
-use ottla_base::common::{TopicPartition, VerificationGuard};
+use ottla_base::common::{ProducerEpoch, TopicPartition, TxnEnd, VerificationGuard};
 use ottla_broker::Broker;
 use ottla_replica::{
     PartitionAppend, ProduceParams, ProduceResult, ReplicaError, RetriableReplicaError,
@@ -31,7 +31,7 @@ impl TestControl {
         staged: StagedRecords,
         mark: Option<&Path>,
     ) -> Result<SeedResult, TestError> {
-        let StagedRecords { count, topics, mut batches } = staged;
+        let StagedRecords { count, topics, mut batches, has_gaps } = staged;
         let running = self.running_brokers().await?;
         let image = running.image();
         if !running.has_majority()
@@ -43,6 +43,7 @@ impl TestControl {
         let existing = batches.iter().filter(|it| image.topic(&it.partition.topic).is_some());
         let existing = existing.map(|it| &it.partition).collect();
         wait_for_leaders(&running, existing).await.map_err(TestError::Conflict)?;
+        let gap = if has_gaps { Some(gap_marker(&running).await?) } else { None };
         create_missing_topics(&running, &topics).await?;
         if let Some(mark) = mark {
             let written = self.env.files.write_atomic(mark, b"");
@@ -54,13 +55,31 @@ impl TestControl {
             let partitions = batches.iter().map(|it| &it.partition).collect();
             wait_for_leaders(&running, partitions).await.map_err(failure)?;
             for broker in &running.brokers {
-                let rest = broker.env.tasks.spawn_data(append_as_leader(broker.clone(), batches));
+                let rest =
+                    broker.env.tasks.spawn_data(append_as_leader(broker.clone(), batches, gap));
                 batches =
                     rest.await.unwrap_or_else(|error| Err(error.to_string())).map_err(failure)?;
             }
         }
         Ok(SeedResult { count })
     }
+}
+
+/// A marker of a producer that never writes a record, and so ends no transaction.
+async fn gap_marker(running: &RunningBrokers<'_>) -> Result<TxnEnd, TestError> {
+    let broker = &running.brokers[0];
+    let ids = broker.producer_ids.clone();
+    let allocated = broker.env.tasks.spawn_data(async move { ids.allocate().await }).await;
+    let allocated = allocated.map_err(|error| TestError::Failure(error.to_string()))?;
+    let explain = |error| TestError::Conflict(format!("gaps need a producer id: {error}"));
+    Ok(TxnEnd {
+        producer_id: allocated.map_err(explain)?,
+        producer_epoch: ProducerEpoch(0),
+        commit: true,
+        coordinator_epoch: 0,
+        transaction_version: 0,
+        expected_last_offset: None,
+    })
 }
 
 async fn wait_for_leaders(
@@ -132,6 +151,7 @@ fn can_append(broker: &Broker, partition: &TopicPartition) -> bool {
 async fn append_as_leader(
     broker: Arc<Broker>,
     batches: Vec<StagedBatch>,
+    gap: Option<TxnEnd>,
 ) -> Result<Vec<StagedBatch>, String> {
     // Once a batch is left to another round, the later ones of its partition must follow it.
     let (mut rest, mut skipped) = (Vec::new(), BTreeSet::new());
@@ -147,7 +167,10 @@ async fn append_as_leader(
                     batch.load().map_err(|error| format!("cannot read a batch: {error}"))?;
                 window_bytes += bytes.len();
                 if let Some(result) = append(&broker, &partition, bytes).await? {
-                    window.push((partition, result));
+                    let marked = gap.map(|marker| append_marker(&broker, &partition, marker));
+                    window.extend(
+                        [result].into_iter().chain(marked).map(|it| (partition.clone(), it)),
+                    );
                     continue;
                 }
             }
@@ -162,6 +185,12 @@ async fn append_as_leader(
         tokio::task::yield_now().await;
     }
     Ok(rest)
+}
+
+fn append_marker(broker: &Broker, partition: &TopicPartition, marker: TxnEnd) -> ProduceResult {
+    let replica = broker.replicas.topics.partition(&partition.topic, partition.partition);
+    let replica = replica.ok_or(RetriableReplicaError::UnknownPartition.into());
+    broker.replicas.writer.append_markers(vec![(replica, marker)], ACK_TIMEOUT)
 }
 
 /// Returns `None` if nothing was written because the leader or the ISR has just changed.

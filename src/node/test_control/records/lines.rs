@@ -2,6 +2,7 @@
 //! number loses a digit.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::io::BufRead;
 use std::str::FromStr;
 
@@ -35,7 +36,7 @@ const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, ANY_
 
 /// Passes the record of each line to a [`Staging`].
 pub struct LineReader {
-    staging: Staging,
+    pub staging: Staging,
     line_number: u64,
 }
 
@@ -58,6 +59,12 @@ impl LineReader {
     pub fn finish(self) -> Result<StagedRecords, TestError> {
         self.staging.finish()
     }
+}
+
+/// The topics of the lines before the first bad one.
+pub fn topics_of(text: &[u8]) -> BTreeSet<String> {
+    let records = split_lines(text).map_while(|line| parse_line(line).ok()).flatten();
+    records.map(|record| record.topic).collect()
 }
 
 /// A line ends with LF, with CRs and LF, or with CR alone.

@@ -1,4 +1,5 @@
-//! Seeding: the route `records`, `--seed`, and [`Record`] for Rust.
+//! Seeding: the route `records`, `--seed`, and [`Record`] for Rust. `read.rs` returns records, and
+//! `schemas.rs` encodes and decodes them.
 //!
 //! Bad input must change nothing, so all of it is read before any is written. `lines.rs` parses JSON
 //! Lines, `staging.rs` checks each record and collects them in batches, and `append.rs` creates the
@@ -6,8 +7,11 @@
 
 mod append;
 mod lines;
+mod read;
+mod schemas;
 mod staging;
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -17,9 +21,11 @@ use serde::Serialize;
 
 use super::snapshot_store::has_file;
 use super::{TestControl, TestError, TestFuture};
-use lines::{LINE_BYTES_MAX, LineReader};
+use lines::{LINE_BYTES_MAX, LineReader, topics_of};
 use ottla_base::env::Env;
 use staging::{StagedRecords, Staging};
+
+pub use read::{ReadQuery, StoredRecord};
 
 /// How much text the blocking pool gets at a time.
 const STEP_BYTES: usize = 256 << 10;
@@ -75,6 +81,27 @@ impl Record {
     }
 }
 
+/// How records are seeded. The default writes them as they are, at consecutive offsets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SeedOptions {
+    encode: bool,
+    gaps: bool,
+}
+
+impl SeedOptions {
+    /// Takes keys and values as JSON, which the latest schemas of their topics' subjects encode.
+    #[must_use]
+    pub fn encode(self) -> Self {
+        Self { encode: true, ..self }
+    }
+
+    /// Puts a transaction marker after each record, so that the next offset has no record.
+    #[must_use]
+    pub fn gaps(self) -> Self {
+        Self { gaps: true, ..self }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct SeedResult {
     pub count: u64,
@@ -86,11 +113,27 @@ impl TestControl {
     /// # Errors
     /// [`TestError::Invalid`] names the first bad record, counting from 1.
     pub fn seed(&self, records: Vec<Record>) -> TestFuture<'_, SeedResult> {
-        Box::pin(self.run_seed(records))
+        self.seed_with(records, SeedOptions::default())
     }
 
-    async fn run_seed(&self, records: Vec<Record>) -> Result<SeedResult, TestError> {
-        let mut staging = self.begin_staging().await?;
+    pub fn seed_with(
+        &self,
+        records: Vec<Record>,
+        options: SeedOptions,
+    ) -> TestFuture<'_, SeedResult> {
+        Box::pin(self.run_seed(records, options))
+    }
+
+    async fn run_seed(
+        &self,
+        records: Vec<Record>,
+        options: SeedOptions,
+    ) -> Result<SeedResult, TestError> {
+        let mut staging = self.begin_staging(options).await?;
+        if options.encode {
+            let topics = BTreeSet::from_iter(records.iter().map(|record| record.topic.clone()));
+            staging.encoders.load(&self.registry()?, topics).await?;
+        }
         let staged = self.run_blocking(move |_| {
             for (number, record) in (1..).zip(records) {
                 staging.add(record).map_err(|error| locate(error, format!("record {number}")))?;
@@ -107,8 +150,9 @@ impl TestControl {
     pub async fn seed_lines(
         &self,
         chunks: impl Stream<Item = io::Result<Bytes>>,
+        options: SeedOptions,
     ) -> Result<SeedResult, TestError> {
-        self.write_records(self.stage_lines(chunks).await?, None).await
+        self.write_records(self.stage_lines(chunks, options).await?, None).await
     }
 
     pub(super) fn is_seeded(&self) -> Result<bool, TestError> {
@@ -131,7 +175,8 @@ impl TestControl {
         let seed = async {
             let path = path.clone();
             let open = move |env: &Env| env.files.open_stream(Path::new(&path)).map_err(read_error);
-            let staged = self.stage_lines(self.chunks_of(self.run_blocking(open).await?)).await?;
+            let chunks = self.chunks_of(self.run_blocking(open).await?);
+            let staged = self.stage_lines(chunks, SeedOptions::default()).await?;
             self.write_records(staged, Some(&begun)).await
         };
         let result = seed.await.map_err(|error| locate(error, format!("seed file {path}")))?;
@@ -154,9 +199,10 @@ impl TestControl {
     async fn stage_lines(
         &self,
         chunks: impl Stream<Item = io::Result<Bytes>>,
+        options: SeedOptions,
     ) -> Result<StagedRecords, TestError> {
         let mut chunks = std::pin::pin!(chunks);
-        let mut reader = LineReader::new(self.begin_staging().await?);
+        let mut reader = LineReader::new(self.begin_staging(options).await?);
         let (mut text, mut whole_bytes) = (Vec::new(), 0);
         while let Some(chunk) = chunks.try_next().await.map_err(read_error)? {
             if let Some(line_end) = chunk.iter().rposition(|byte| *byte == b'\n') {
@@ -170,16 +216,31 @@ impl TestControl {
             if whole_bytes >= STEP_BYTES {
                 let rest = text.split_off(std::mem::take(&mut whole_bytes));
                 let lines = std::mem::replace(&mut text, rest);
-                reader = self.run_blocking(move |_| reader.read(&lines).map(|()| reader)).await?;
+                reader = self.read_lines(reader, lines).await?;
             }
         }
-        self.run_blocking(move |_| reader.read(&text).and_then(|()| reader.finish())).await
+        let reader = self.read_lines(reader, text).await?;
+        self.run_blocking(move |_| reader.finish()).await
     }
 
-    async fn begin_staging(&self) -> Result<Staging, TestError> {
+    async fn read_lines(
+        &self,
+        mut reader: LineReader,
+        text: Vec<u8>,
+    ) -> Result<LineReader, TestError> {
+        let text = Bytes::from(text);
+        if reader.staging.options.encode {
+            let lines = text.clone();
+            let topics = self.run_blocking(move |_| Ok(topics_of(&lines))).await?;
+            reader.staging.encoders.load(&self.registry()?, topics).await?;
+        }
+        self.run_blocking(move |_| reader.read(&text).map(|()| reader)).await
+    }
+
+    async fn begin_staging(&self, options: SeedOptions) -> Result<Staging, TestError> {
         let running = self.running_brokers().await?;
         let config = running.brokers[0].config.load_full();
-        Ok(Staging::new(running.image(), config, &self.env, &self.dir))
+        Ok(Staging::new(running.image(), config, options, &self.env, &self.dir))
     }
 }
 

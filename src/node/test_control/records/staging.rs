@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Header, Record, TestError};
+use super::schemas::Encoders;
+use super::{Header, Record, SeedOptions, TestError};
 use crate::directories::dirs::letter_case;
 use ottla_base::common::{IntoBTree, TopicPartition, key_partition, quoted};
 use ottla_base::env::{Env, File, Files, LetterCase, OpenMode};
@@ -34,6 +35,8 @@ pub struct StagedRecords {
     pub topics: BTreeMap<Arc<str>, i32>,
     /// Those of one partition are in order.
     pub batches: Vec<StagedBatch>,
+    /// Whether a marker is to follow each batch.
+    pub has_gaps: bool,
 }
 
 pub struct StagedBatch {
@@ -59,6 +62,9 @@ impl StagedBatch {
 }
 
 pub struct Staging {
+    pub options: SeedOptions,
+    /// To encode a record, this must have loaded its topic.
+    pub encoders: Encoders,
     image: Arc<Image>,
     config: Arc<BrokerConfig>,
     now_ms: i64,
@@ -87,12 +93,20 @@ struct OpenBatch {
 
 impl Staging {
     /// What does not fit in memory waits in a file in `dir`.
-    pub fn new(image: Arc<Image>, config: Arc<BrokerConfig>, env: &Env, dir: &Path) -> Self {
+    pub fn new(
+        image: Arc<Image>,
+        config: Arc<BrokerConfig>,
+        options: SeedOptions,
+        env: &Env,
+        dir: &Path,
+    ) -> Self {
         let case = letter_case(&config, &env.files);
         let names =
             image.topics().names().map(|name| (topic_collision_key(name, case), name.clone()));
         let path = dir.join(format!("{}.spool", env.random.uuid()));
         Self {
+            options,
+            encoders: Encoders::default(),
             names: names.into_btree_map(),
             case,
             image,
@@ -111,14 +125,20 @@ impl Staging {
         }
     }
 
-    pub fn add(&mut self, record: Record) -> Result<(), TestError> {
+    pub fn add(&mut self, mut record: Record) -> Result<(), TestError> {
         if !self.topics.contains_key(&*record.topic) {
             let topic = self.resolve_topic(&record.topic).map_err(TestError::Invalid)?;
             self.topics.insert(topic.name.clone(), topic);
         }
+        if self.options.encode {
+            self.encoders.encode(&mut record).map_err(TestError::Invalid)?;
+        }
         let topic = self.topics.get_mut(&*record.topic).expect("it has just been resolved");
         self.open_bytes += topic.add(record, self.now_ms, &mut self.store)?;
         self.count += 1;
+        if self.options.gaps {
+            topic.close_batches(&mut self.store)?;
+        }
         // This overestimates, since some have been closed, but only makes a few batches shorter.
         if self.open_bytes > MEMORY_BYTES_MAX { self.close_batches() } else { Ok(()) }
     }
@@ -141,6 +161,7 @@ impl Staging {
             count: self.count,
             topics: topics.into_btree_map(),
             batches: self.store.batches,
+            has_gaps: self.options.gaps,
         })
     }
 
@@ -174,16 +195,16 @@ impl Staging {
 
     fn close_batches(&mut self) -> Result<(), TestError> {
         self.open_bytes = 0;
-        for topic in self.topics.values_mut() {
-            for (index, batch) in std::mem::take(&mut topic.open_batches) {
-                self.store.add(&topic.name, index, batch.builder)?;
-            }
-        }
-        Ok(())
+        self.topics.values_mut().try_for_each(|topic| topic.close_batches(&mut self.store))
     }
 }
 
 impl TargetTopic {
+    fn close_batches(&mut self, store: &mut BatchStore) -> Result<(), TestError> {
+        let mut batches = std::mem::take(&mut self.open_batches).into_iter();
+        batches.try_for_each(|(index, batch)| store.add(&self.name, index, batch.builder))
+    }
+
     /// Adds `record` to its partition's open batch, and returns an upper bound of its size.
     fn add(
         &mut self,

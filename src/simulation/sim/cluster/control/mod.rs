@@ -2,7 +2,8 @@
 //!
 //! `model.rs` says what must be readable after each call, and `actions.rs` has the clients'
 //! requests. `calls.rs` makes random calls for the search. `scenarios.rs` has
-//! particular cases, and `forks.rs` those of `--from`. `power_cuts.rs` uses the same requests.
+//! particular cases, `forks.rs` those of `--from`, and `waits.rs` those of the calls that wait.
+//! `power_cuts.rs` uses the same requests.
 
 mod actions;
 mod calls;
@@ -10,6 +11,7 @@ mod forks;
 mod model;
 mod power_cuts;
 mod scenarios;
+mod waits;
 
 use std::sync::Arc;
 

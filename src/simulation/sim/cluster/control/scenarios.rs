@@ -40,7 +40,7 @@ pub fn three_nodes() -> Topology {
     Topology { session_timeout: 4 * SECOND, ..Topology::combined().replicated(3, 2) }
 }
 
-fn run_on(topology: &Topology, scenario: &(impl AsyncFn(&mut SimCluster) + RefUnwindSafe)) {
+pub fn run_on(topology: &Topology, scenario: &(impl AsyncFn(&mut SimCluster) + RefUnwindSafe)) {
     let run_seed = |seed| {
         SimCluster::run(seed, topology.clone(), async |cluster| {
             cluster.start_under_test().await;
@@ -52,7 +52,7 @@ fn run_on(topology: &Topology, scenario: &(impl AsyncFn(&mut SimCluster) + RefUn
 }
 
 /// Runs `scenario` on one node and on three, which have the empty topic `t`.
-fn run(scenario: impl AsyncFn(&mut SimCluster) + RefUnwindSafe) {
+pub fn run(scenario: impl AsyncFn(&mut SimCluster) + RefUnwindSafe) {
     [one_node(), three_nodes()].iter().for_each(|topology| run_on(topology, &scenario));
 }
 
