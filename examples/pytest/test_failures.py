@@ -1,7 +1,7 @@
 from datetime import timedelta
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import Producer
 
 
 def send(producer, value):
@@ -10,13 +10,7 @@ def send(producer, value):
 
 
 def orders(broker):
-    consumer = Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "check", "enable.partition.eof": True})
-    consumer.assign([TopicPartition("orders", 0, OFFSET_BEGINNING)])
-    values = []
-    while not (message := consumer.poll(30)).error():
-        values.append(message.value())
-    consumer.close()
-    return values
+    return [record["value_bytes"] for record in broker.read("orders")]
 
 
 @pytest.mark.parametrize("idempotent, copies", [(True, 1), (False, 2)])

@@ -144,6 +144,12 @@ func (b *Broker) ForkFrom(t testing.TB, name string) *Broker {
 // Seed writes the records, creating missing topics, and returns their number.
 func (b *Broker) Seed(t testing.TB, records ...Record) int {
 	t.Helper()
+	return b.SeedWith(t, SeedOptions{}, records...)
+}
+
+// SeedWith is [Broker.Seed] with options.
+func (b *Broker) SeedWith(t testing.TB, options SeedOptions, records ...Record) int {
+	t.Helper()
 	lines := make([]object, len(records))
 	for index, record := range records {
 		for _, header := range record.Headers {
@@ -155,7 +161,7 @@ func (b *Broker) Seed(t testing.TB, records ...Record) int {
 		lines[index] = record.object()
 	}
 	var answer struct{ Count int }
-	must(t, b.post("/test/records", &answer, 0, lines...))
+	must(t, b.post("/test/records"+options.query(), &answer, 0, lines...))
 	return answer.Count
 }
 

@@ -10,9 +10,12 @@ import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { inspect, types } from "node:util";
 
-import { fieldsOf, parse, snakeCased, stringify } from "./json.js";
+import { fieldsOf, parse, parseExactly, snakeCased, stringify } from "./json.js";
 import { OttlaError, PATIENCE_MS, Process } from "./process.js";
 import type { Fault, Match, Options, Query, Ready, Request, SeedRecord, Sweep } from "./types.js";
+import type { ReadQuery, SeedOptions, StoredRecord, Wait } from "./types.js";
+
+const WAIT_MS = 30_000;
 
 /** Starts a broker, and resolves when it serves clients. It ends with `stop()`, its `await using` block, or this process. */
 export function start(options: Options = {}): Promise<Broker> {
@@ -102,13 +105,40 @@ export class Broker {
   }
 
   /** Writes the records, creating missing topics, and gives their number. */
-  async seed(records: Iterable<SeedRecord>): Promise<number> {
+  async seed(records: Iterable<SeedRecord>, options: SeedOptions = {}): Promise<number> {
     // `Array.from` would make an empty list of a lone record or a promise.
     if (typeof records !== "object" || !(Symbol.iterator in records)) {
       throw new TypeError(`\`seed\` takes a list of records, not ${inspect(records)}`);
     }
     const lines = Array.from(records, (record) => `${stringify(encodable(record))}\n`);
-    return (await this.#post<{ count: number }>("/test/records", lines.join(""))).count;
+    const query = Object.entries(withoutNulls(fieldsOf("options", options))).map(([name, value]) => `${name}=${value}`).join("&");
+    return (await this.#post<{ count: number }>(`/test/records${query && "?"}${query}`, lines.join(""))).count;
+  }
+
+  /** The topic's committed records, by partition and offset. Rejects if fewer than `min` come. */
+  async read<Value = string | null, Key = string | null>(topic: string, query: ReadQuery = {}): Promise<StoredRecord<Value, Key>[]> {
+    const { records } = await this.#wait<{ records: ReadFields[] }>("read", query, { topic });
+    return records.map((fields) => storedRecord(fields) as StoredRecord<Value, Key>);
+  }
+
+  /** Waits until the group has at least so many `members`, by default one, and would get each new record. */
+  async waitForAssignment(group: string, options: Wait & { members?: number } = {}): Promise<void> {
+    await this.#wait("assigned", options, { group });
+  }
+
+  /** Waits until the group has committed all that its topics hold now. */
+  async waitUntilCaughtUp(group: string, options: Wait = {}): Promise<void> {
+    await this.#wait("caught_up", options, { group });
+  }
+
+  /** Lets a running group catch up, and then read and commit all its records once more. */
+  async redeliver(group: string, options: Wait = {}): Promise<void> {
+    await this.#wait("redeliver", options, { group });
+  }
+
+  /** Adds a fault that removes the next member that commits from the group, and gives its id. */
+  async evict(group: string): Promise<number> {
+    return (await this.#post<{ id: number }>("/test/evict", stringify({ group }))).id;
   }
 
   /** Adds a fault, and gives its id. */
@@ -186,6 +216,11 @@ export class Broker {
     await this.#post(`/nodes/${id}/${action}`, "");
   }
 
+  async #wait<T>(route: string, options: Wait, subject: object): Promise<T> {
+    const { waitMs = WAIT_MS } = fieldsOf("options", options);
+    return this.#post(`/test/${route}`, stringify(snakeCased({ ...options, ...subject, waitMs })), waitMs);
+  }
+
   async #post<T>(path: string, body: string, waitMs = 0): Promise<T> {
     this.#process.checkRunning(`call ${path}`);
     let status: number, answer: string;
@@ -205,6 +240,22 @@ export class Broker {
     const reason = answer.startsWith("{") ? parse<{ error: string }>(answer).error : answer;
     throw new OttlaError(`ottla answered ${path} with ${status}: ${reason}`);
   }
+}
+
+type Side = "key" | "value";
+type ReadFields = Pick<StoredRecord, "partition" | "offset" | "timestamp"> &
+  Partial<Record<Side | `${Side}Base64`, string | null> & Record<`${Side}Decoded`, boolean>> &
+  Partial<Record<"headers" | "headersBase64", [string, string | null][]>>;
+
+function storedRecord(fields: ReadFields): StoredRecord<unknown, unknown> {
+  const toBytes = (text: string | null | undefined, encoding: BufferEncoding) => (text == null ? null : Buffer.from(text, encoding));
+  const stored = (side: Side) => toBytes(fields[`${side}Base64`], "base64") ?? toBytes(fields[side], "utf8");
+  const shown = (side: Side): unknown => (fields[`${side}Decoded`] ? parseExactly(fields[side] ?? "") : (stored(side)?.toString() ?? null));
+  const { partition, offset, timestamp, headersBase64, headers = headersBase64 ?? [] } = fields;
+  return {
+    ...{ partition, offset, timestamp, key: shown("key"), value: shown("value"), keyBytes: stored("key"), valueBytes: stored("value") },
+    headers: headers.map(([name, text]) => [name, toBytes(text, headersBase64 ? "base64" : "utf8")]),
+  };
 }
 
 function encodable(record: SeedRecord): object {

@@ -31,11 +31,16 @@ export function stringify(value: unknown): string {
 
 /** Parses an answer, with its fields in camel case. */
 export function parse<T>(text: string): T {
+  return parseExactly(text, (fields) => renamed(fields, (name) => name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())));
+}
+
+/** Parses JSON without losing a digit of any integer. */
+export function parseExactly<T>(text: string, convert = (fields: object): object => fields): T {
   const mark = (token: string) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${DIGITS}${token}"` : token);
   return JSON.parse(text.replace(STRING_OR_NUMBER, mark), (_, part: unknown) => {
     if (typeof part === "string" && part.startsWith(DIGITS)) return BigInt(part.slice(DIGITS.length));
     if (typeof part !== "object" || part === null || Array.isArray(part)) return part;
-    return renamed(part, (name) => name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()));
+    return convert(part);
   });
 }
 

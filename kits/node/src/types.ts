@@ -43,6 +43,40 @@ export interface SeedRecord {
   timestamp?: Int64;
 }
 
+export interface SeedOptions {
+  /** Encodes keys and values by the latest schemas of their topics. */
+  encode?: boolean;
+  /** Leaves an offset without a record after each one. */
+  gaps?: boolean;
+}
+
+export interface Wait {
+  /** How long to wait; by default 30 s. */
+  waitMs?: number;
+}
+
+export interface ReadQuery extends Wait {
+  /** How many records to wait for; by default 0. */
+  min?: number;
+  partition?: number;
+  /** Leaves out the records below this offset. */
+  offset?: Int64;
+  /** Gives each key and value that names a schema as the JSON value that it makes of them. */
+  decode?: boolean;
+}
+
+/** A record that `read` gives. Its key and its value are text or null, unless they are decoded. */
+export interface StoredRecord<Value = string | null, Key = string | null> {
+  partition: number;
+  offset: Int64;
+  timestamp: Int64;
+  key: Key;
+  value: Value;
+  keyBytes: Uint8Array | null;
+  valueBytes: Uint8Array | null;
+  headers: [string, Uint8Array | null][];
+}
+
 /** Chooses requests. All given fields must hold. */
 export interface Match {
   api?: string;

@@ -2,6 +2,6 @@
 
 from ._broker import Broker, start
 from ._process import OttlaError, binary
-from ._types import Item, Match, Record, Request, Sweep
+from ._types import Item, Match, Record, Request, StoredRecord, Sweep
 
-__all__ = ["Broker", "Item", "Match", "OttlaError", "Record", "Request", "Sweep", "binary", "start"]
+__all__ = ["Broker", "Item", "Match", "OttlaError", "Record", "Request", "StoredRecord", "Sweep", "binary", "start"]

@@ -13,7 +13,9 @@ from datetime import timedelta
 from typing import Any, Literal
 
 from ._process import PATIENCE_SECONDS, OttlaError, Process
-from ._types import Match, Record, Request, Sweep
+from ._types import Match, Record, Request, StoredRecord, Sweep
+
+_WAIT = timedelta(seconds=30)
 
 
 def start(
@@ -122,9 +124,44 @@ class Broker:
             raise OttlaError(f"there is no snapshot named `{name}`")
         return Broker(self._profile, [f"--fork={snapshots}/{name}"])
 
-    def seed(self, records: Iterable[Record]) -> int:
-        """Writes the records, creating missing topics, and returns their number."""
-        return self._post("/test/records", "".join(f"{_json(_encodable(record))}\n" for record in records))["count"]
+    def seed(self, records: Iterable[Record], *, encode: bool = False, gaps: bool = False) -> int:
+        """Writes the records, creating missing topics, and returns their number.
+
+        With `encode`, the latest schemas of their topics encode them. With `gaps`, an offset without a record follows each.
+        """
+        options = "&".join(name for name, is_set in (("encode", encode), ("gaps", gaps)) if is_set)
+        lines = "".join(f"{_json(_encodable(record))}\n" for record in records)
+        return self._post(f"/test/records?{options}".rstrip("?"), lines)["count"]
+
+    def read(
+        self,
+        topic: str,
+        *,
+        min: int = 0,
+        partition: int | None = None,
+        offset: int = 0,
+        decode: bool = False,
+        wait: timedelta = _WAIT,
+    ) -> list[StoredRecord]:
+        """The topic's committed records from `offset` on, by partition and offset. Waits for `min` of them, and raises if fewer come."""
+        answer = self._wait("read", wait, topic=topic, min=min, partition=partition, offset=offset, decode=decode)
+        return [_stored_record(fields) for fields in answer["records"]]
+
+    def wait_for_assignment(self, group: str, *, members: int = 1, wait: timedelta = _WAIT) -> None:
+        """Waits until the group has at least so many members, and would get each new record."""
+        self._wait("assigned", wait, group=group, members=members)
+
+    def wait_until_caught_up(self, group: str, *, wait: timedelta = _WAIT) -> None:
+        """Waits until the group has committed all that its topics hold now."""
+        self._wait("caught_up", wait, group=group)
+
+    def redeliver(self, group: str, *, wait: timedelta = _WAIT) -> None:
+        """Lets a running group catch up, and then read and commit all its records once more."""
+        self._wait("redeliver", wait, group=group)
+
+    def evict(self, group: str) -> int:
+        """Adds a fault that removes the next member that commits from the group. Returns the fault's id."""
+        return self._call("evict", group=group)["id"]
 
     def inject(
         self,
@@ -209,6 +246,10 @@ class Broker:
     def _call(self, route: str, **fields: object) -> Any:
         return self._post(f"/test/{route}", _json(_without_none(**fields)))
 
+    def _wait(self, route: str, wait: timedelta, **fields: object) -> Any:
+        body = _json(_without_none(wait_ms=_milliseconds("wait", wait), **fields))
+        return self._post(f"/test/{route}", body, wait.total_seconds())
+
     def _post(self, path: str, body: str, wait_seconds: float = 0) -> Any:
         self._process.check_running(f"call {path}")
         headers = {"Content-Type": "application/json"}
@@ -258,6 +299,32 @@ def _without_none(**fields: object) -> dict[str, object]:
 
 def _json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def _stored_record(fields: Mapping[str, Any]) -> StoredRecord:
+    def stored(name: str) -> bytes | None:
+        if f"{name}_base64" in fields:
+            return base64.b64decode(fields[f"{name}_base64"])
+        return None if fields[name] is None else fields[name].encode()
+
+    def shown(name: str, data: bytes | None) -> Any:
+        if data is None:
+            return None
+        return json.loads(data) if fields.get(f"{name}_decoded") else data.decode(errors="replace")
+
+    to_bytes = base64.b64decode if "headers_base64" in fields else str.encode
+    headers = fields.get("headers_base64") or fields["headers"]
+    key, value = stored("key"), stored("value")
+    return StoredRecord(
+        partition=fields["partition"],
+        offset=fields["offset"],
+        timestamp=fields["timestamp"],
+        key=shown("key", key),
+        value=shown("value", value),
+        key_bytes=key,
+        value_bytes=value,
+        headers=[(name, None if text is None else to_bytes(text)) for name, text in headers],
+    )
 
 
 def _encodable(record: Record) -> dict[str, object]:

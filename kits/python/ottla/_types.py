@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypedDict
+from typing import Any, TypedDict
 
 
 class Match(TypedDict, total=False):
@@ -30,6 +30,19 @@ class Record(_Destination, total=False):
     headers: Mapping[str, str | bytes | None] | Sequence[tuple[str, str | bytes | None]]
     partition: int
     timestamp: int
+
+
+class StoredRecord(TypedDict):
+    """A record that `read` gives. A key or value is text, or with `decode` the JSON value that its schema makes of it."""
+
+    partition: int
+    offset: int
+    timestamp: int
+    key: Any
+    value: Any
+    key_bytes: bytes | None
+    value_bytes: bytes | None
+    headers: list[tuple[str, bytes | None]]
 
 
 class Item(TypedDict, total=False):

@@ -263,3 +263,38 @@ func TestANodeReturnsWithItsRecordsAfterAStopAndAKill(t *testing.T) {
 	equal(t, strings.Contains(broker.Log(), "action=Kill"), true)
 	equal(t, recordCount(t, broker, "orders"), 1)
 }
+
+func TestRecordsAreReadAsTheyWereSeeded(t *testing.T) {
+	broker := ottla.Start(t, ottla.Options{})
+	headers, at := []ottla.Header{{Key: "a", Value: "ü"}}, time.UnixMilli(5)
+	broker.SeedWith(t, ottla.SeedOptions{Gaps: true},
+		ottla.Record{Topic: "orders", Key: []byte{255}, Value: "tea", Headers: headers, Timestamp: at},
+		ottla.Record{Topic: "orders", Value: "", Timestamp: at})
+	equal(t, broker.Read(t, "orders", ottla.ReadQuery{Min: 2, Partition: ottla.Int(0), Decode: true}), []ottla.StoredRecord{
+		{Timestamp: at, Key: []byte{255}, Value: []byte("tea"), Headers: headers},
+		{Offset: 2, Timestamp: at, Value: []byte{}},
+	})
+}
+
+func TestAGroupLosesACommitAndGetsItsRecordsAgain(t *testing.T) {
+	broker := ottla.Start(t, ottla.Options{Topics: []string{"orders"}})
+	client := connect(t, broker, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+		kgo.HeartbeatInterval(100*time.Millisecond))
+	values := make(chan string, 10)
+	go func() {
+		for t.Context().Err() == nil {
+			records := client.PollFetches(t.Context()).Records()
+			for _, record := range records {
+				values <- string(record.Value)
+			}
+			_ = client.CommitRecords(t.Context(), records...)
+		}
+	}()
+	broker.WaitForAssignment(t, "g", ottla.Members(1))
+	broker.Evict(t, "g")
+	broker.Seed(t, ottla.Record{Topic: "orders", Value: "tea"})
+	broker.WaitUntilCaughtUp(t, "g", ottla.Within(time.Minute))
+	equal(t, len(values), 2)
+	broker.Redeliver(t, "g")
+	equal(t, len(values), 3)
+}

@@ -201,3 +201,32 @@ test("a node returns with its records after a stop and a kill", async () => {
   assert.match(broker.log(), /action=Kill/);
   assert.equal(await recordCount(broker), 1);
 });
+
+test("records are read as they were seeded, and decoded by their schemas", async () => {
+  await using broker = await start();
+  const schema = JSON.stringify({ type: "record", name: "Order", fields: [{ name: "order_id", type: "long" }] });
+  const registration = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ schema }) };
+  await fetch(`${broker.registryUrl}/subjects/orders-value/versions`, registration);
+  await broker.seed([{ topic: "orders", key: Buffer.of(255), value: { order_id: 2n ** 60n }, headers: { a: "ü" } }], { encode: true, gaps: true });
+  await produce(broker);
+  const [first, second] = await broker.read<unknown>("orders", { min: 2, decode: true });
+  assert.deepEqual([first.keyBytes, first.value, first.headers], [Buffer.of(255), { order_id: 2n ** 60n }, [["a", Buffer.from("ü")]]]);
+  assert.deepEqual([second.offset, second.key, second.value], [2, null, "sent"]);
+  await assert.rejects(broker.read("orders", { min: 3, waitMs: 10 }), /only 2 of 3 records/);
+});
+
+test("a group is waited for, loses a commit, and gets its records again", async () => {
+  await using broker = await start({ topics: ["orders"] });
+  await using consumer = await connected(kafka(broker).consumer({ groupId: "g", heartbeatInterval: 100, maxWaitTimeInMs: 50 }));
+  let count = 0;
+  await consumer.subscribe({ topic: "orders" });
+  await consumer.run({ eachMessage: async () => void count++ });
+  await broker.waitForAssignment("g", { members: 1 });
+  await produce(broker);
+  await broker.redeliver("g");
+  assert.equal(count, 2);
+  const fault = await broker.evict("g");
+  await produce(broker);
+  await broker.waitUntilCaughtUp("g");
+  assert.equal((await broker.requests({}, { fault }))[0].items[0].error, "UNKNOWN_MEMBER_ID");
+});

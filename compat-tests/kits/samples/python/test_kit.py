@@ -273,3 +273,57 @@ def test_a_stopped_node_returns_with_its_records(ottla_broker):
     ottla_broker.fork("start").stop()
     ottla_broker.start_node(1)
     assert values(ottla_broker, "orders") == [b"sent"]
+
+
+def test_records_are_read_as_they_were_seeded(ottla_broker):
+    ottla_broker.seed([{"topic": "t", "key": "ü", "value": b"\xff", "headers": {"a": "1", "b": None}}, {"topic": "t", "timestamp": 5}], gaps=True)
+    producer = Producer({"bootstrap.servers": ottla_broker.bootstrap_servers, "compression.type": "zstd"})
+    producer.produce("t", "x" * 1000, headers={"raw": b"\xfe"})
+    producer.flush(0)
+    first, second, third = ottla_broker.read("t", min=3)
+    assert (first["key"], first["value_bytes"], first["headers"]) == ("ü", b"\xff", [("a", b"1"), ("b", None)])
+    assert (second["offset"], second["timestamp"], second["value"]) == (2, 5, None)
+    assert (third["value"], third["headers"]) == ("x" * 1000, [("raw", b"\xfe")])
+    assert [message.offset() for message in messages(ottla_broker, "t")] == [0, 2, 4]
+    with pytest.raises(ottla.OttlaError, match="only 1 of 2 records"):
+        ottla_broker.read("t", partition=0, offset=3, min=2, wait=timedelta(milliseconds=10))
+
+
+def test_schemas_encode_a_seed_and_decode_a_read(ottla_broker):
+    item = {"type": "record", "name": "Item", "fields": [{"name": "unit_price", "type": ["null", "long"]}]}
+    registry(ottla_broker, "/subjects/item/versions", schema=json.dumps(item))
+    order = {"type": "record", "name": "Order", "fields": [{"name": "item", "type": "Item"}]}
+    references = [{"name": "Item", "subject": "item", "version": 1}]
+    value_id = registry(ottla_broker, "/subjects/orders-value/versions", schema=json.dumps(order), references=references)["id"]
+    registry(ottla_broker, "/subjects/orders-key/versions", schema='"string"')
+    with pytest.raises(ottla.OttlaError, match="line 2: the value does not fit"):
+        ottla_broker.seed([{"topic": "orders"}, {"topic": "orders", "value": {"item": 1}}], encode=True)
+    with pytest.raises(ottla.OttlaError, match="`other-value` has no schema"):
+        ottla_broker.seed([{"topic": "other", "value": 1}], encode=True)
+    ottla_broker.seed([{"topic": "orders", "key": "12", "value": {"item": {"unit_price": 3}}}], encode=True)
+    assert values(ottla_broker, "orders") == [value_id.to_bytes(5, "big") + b"\x02\x06"]
+    ottla_broker.seed([{"topic": "orders", "key": (2 << 24).to_bytes(8, "big"), "value": "plain"}])
+    decoded, plain = ottla_broker.read("orders", decode=True)
+    assert (decoded["key"], decoded["value"], plain["value"]) == ("12", {"item": {"unit_price": 3}}, "plain")
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_group_at_the_latest_offset_gets_only_its_own_records_again(ottla_broker, protocol):
+    ottla_broker.seed([{"topic": "orders", "value": "before"}])
+    pace = {"heartbeat.interval.ms": 100} if protocol == "classic" else {}
+    consumer = Consumer({"bootstrap.servers": ottla_broker.bootstrap_servers, "group.id": "g", "group.protocol": protocol,
+                         "auto.commit.interval.ms": 50, **pace})
+    consumer.subscribe(["orders"])
+
+    def steer():
+        ottla_broker.wait_for_assignment("g")
+        ottla_broker.seed([{"topic": "orders", "value": "after"}])
+        ottla_broker.redeliver("g")
+
+    with ThreadPoolExecutor() as pool:
+        steering, seen = pool.submit(steer), []
+        while not steering.done():
+            seen += [message.value() for message in consumer.consume(1, 0.05)]
+    consumer.close()
+    steering.result()
+    assert seen == [b"after", b"after"]

@@ -10,11 +10,13 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Properties;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import ottla.test.replace.Replacement;
 import ottla.test.replace.Replacements;
 import ottla.test.replace.Twins;
@@ -131,22 +133,80 @@ public final class Ottla implements AutoCloseable {
     }
 
     public long seed(Iterable<SeedRecord> records) {
+        return seed(records, new SeedOption[0]);
+    }
+
+    public long seed(Iterable<SeedRecord> records, SeedOption... options) {
         StringBuilder lines = new StringBuilder();
         records.forEach(record -> lines.append(Json.write(record.fields)).append('\n'));
-        return seedLines(lines.toString().getBytes(UTF_8));
+        return seedLines(lines.toString().getBytes(UTF_8), options);
     }
 
     /** Writes the records of a JSON Lines file. */
     public long seed(Path file) {
+        return seed(file, new SeedOption[0]);
+    }
+
+    public long seed(Path file, SeedOption... options) {
         try {
-            return seedLines(Files.readAllBytes(file));
+            return seedLines(Files.readAllBytes(file), options);
         } catch (IOException e) {
             throw new OttlaException("the seed file could not be read: " + e, e);
         }
     }
 
-    private long seedLines(byte[] lines) {
-        return (Long) Json.object(routes.call("/test/records", lines, Duration.ZERO)).get("count");
+    private long seedLines(byte[] lines, SeedOption... options) {
+        String query = Stream.of(options).map(option -> option.name().toLowerCase(Locale.ROOT)).collect(Collectors.joining("&"));
+        String path = query.isEmpty() ? "/test/records" : "/test/records?" + query;
+        return (Long) Json.object(routes.call(path, lines, Duration.ZERO)).get("count");
+    }
+
+    /** The committed records that the topic has now, by partition and offset. */
+    public List<StoredRecord> read(String topic) {
+        return read(ReadQuery.of(topic));
+    }
+
+    /** The topic's records, once there are {@code min} of them. */
+    public List<StoredRecord> read(String topic, int min) {
+        return read(ReadQuery.of(topic).min(min));
+    }
+
+    /** This and the waits for groups throw an {@link AssertionError} that says what is missing when their time is over. */
+    public List<StoredRecord> read(ReadQuery query) {
+        Object records = routes.await("/test/read", query.fields, query.wait).get("records");
+        return Json.objects(records).stream().map(StoredRecord::new).collect(Collectors.toList());
+    }
+
+    /** Waits until the group has a member, and would get each new record. */
+    public void waitForAssignment(String group) {
+        waitForAssignment(group, 1, Routes.DEFAULT_WAIT);
+    }
+
+    public void waitForAssignment(String group, int members, Duration wait) {
+        routes.await("/test/assigned", Map.of("group", group, "members", members), wait);
+    }
+
+    /** Waits until the group has committed all that its topics hold now. */
+    public void waitUntilCaughtUp(String group) {
+        waitUntilCaughtUp(group, Routes.DEFAULT_WAIT);
+    }
+
+    public void waitUntilCaughtUp(String group, Duration wait) {
+        routes.await("/test/caught_up", Map.of("group", group), wait);
+    }
+
+    /** Lets a running group catch up, and then read and commit all its records once more. */
+    public void redeliver(String group) {
+        redeliver(group, Routes.DEFAULT_WAIT);
+    }
+
+    public void redeliver(String group, Duration wait) {
+        routes.await("/test/redeliver", Map.of("group", group), wait);
+    }
+
+    /** Adds a fault that removes the next member that commits from the group, and returns its id. */
+    public long evict(String group) {
+        return (Long) routes.post("/test/evict", Map.of("group", group)).get("id");
     }
 
     /** Adds a fault, and returns its id. */

@@ -14,6 +14,7 @@ import java.util.Map;
 
 /** Calls the broker's HTTP port. {@code HttpURLConnection} is ready much sooner than {@code HttpClient}, and keeps no threads. */
 final class Routes {
+    static final Duration DEFAULT_WAIT = Duration.ofSeconds(30);
     private static final Duration PATIENCE = Duration.ofMinutes(2);
 
     private final String address;
@@ -28,6 +29,10 @@ final class Routes {
 
     Map<String, Object> post(String path, Map<String, ?> request) {
         return Json.object(call(path, Json.write(request).getBytes(UTF_8), Duration.ZERO));
+    }
+
+    Map<String, Object> await(String path, Map<String, Object> request, Duration wait) {
+        return Json.object(call(path, Json.write(Json.with(request, "wait_ms", wait.toMillis())).getBytes(UTF_8), wait));
     }
 
     /** A GET if there is no body. {@code wait} is how long the route was told to wait. */
@@ -68,7 +73,9 @@ final class Routes {
             return Json.read(text);
         }
         Object reason = text.startsWith("{") ? Json.object(Json.read(text)).get("error") : text;
-        if (status == HttpURLConnection.HTTP_UNAUTHORIZED) {
+        if (status == HttpURLConnection.HTTP_PRECON_FAILED) {
+            throw new AssertionError(reason);
+        } else if (status == HttpURLConnection.HTTP_UNAUTHORIZED) {
             reason = "it needs the option `login`, with a user of the broker, or Ottla.of(broker, \"user:password\")";
         } else if (status == HttpURLConnection.HTTP_NOT_FOUND && path.startsWith("/nodes") && !text.startsWith("{")) {
             reason = "only a broker with the option `brokers` and one listener has nodes to control";
