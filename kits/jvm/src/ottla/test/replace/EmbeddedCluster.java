@@ -10,6 +10,7 @@ import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.UUID;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.config.types.Password;
 import ottla.test.Ottla;
@@ -68,7 +69,9 @@ public final class EmbeddedCluster implements Replacement {
         }
         // Every embedded broker of Kafka 4 is that of its test kit, which turns on the early features.
         Release.ofClassPath().withEarlyFeatures().choose(kept).ifPresent(builder::asKafka);
-        ottla = builder.settings(kept).start();
+        // The test's settings may have an authorizer and no user, and the kit must still stop and start nodes.
+        String login = kept.computeIfAbsent("ottla.test.login", key -> "kit:" + UUID.randomUUID());
+        ottla = builder.login(login).settings(kept).start();
         String[] addresses = ottla.bootstrapServers().split(",");
         Arrays.setAll(ports, node -> ports[node] != 0 ? ports[node] : portOf(addresses[node]));
     }

@@ -51,7 +51,6 @@ public abstract class TestKit implements Replacement, AutoCloseable {
     public void format() { }
 
     public void startup() {
-        Ottla.Builder builder = Ottla.builder();
         if (isSasl()) {
             cluster.setDefault("sasl.enabled.mechanisms", "PLAIN");
             cluster.setDefault("sasl.mechanism.inter.broker.protocol", "PLAIN");
@@ -59,10 +58,9 @@ public abstract class TestKit implements Replacement, AutoCloseable {
                 ADMIN_LOGIN + USERS + ";");
             cluster.setDefault("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
             cluster.setDefault("super.users", "User:" + ADMIN);
-            builder.login(ADMIN + ":" + ADMIN + "-secret");
         }
         if (!cluster.isRunning()) {
-            cluster.start(getClass().getName(), builder, listener, protocol);
+            cluster.start(getClass().getName(), Ottla.builder(), listener, protocol);
         }
     }
 
