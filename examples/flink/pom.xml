@@ -8,6 +8,7 @@
     <main.class>example.UppercaseJob</main.class>
     <flink.version>2.2.1</flink.version>
     <flink.connector.kafka.version>5.0.0-2.2</flink.connector.kafka.version>
+    <maven.test.skip>true</maven.test.skip>
   </properties>
 
   <dependencies>
@@ -28,4 +29,16 @@
       <groupId>org.apache.flink</groupId><artifactId>flink-connector-kafka</artifactId><version>${flink.connector.kafka.version}</version>
     </dependency>
   </dependencies>
+
+  <profiles>
+    <!-- Only a build with -Pkit runs the test, so the others need no installed kit. -->
+    <profile>
+      <id>kit</id>
+      <properties><maven.test.skip>false</maven.test.skip></properties>
+      <dependencies>
+        <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.13.1</version><scope>test</scope></dependency>
+        <dependency><groupId>ottla</groupId><artifactId>ottla-test</artifactId><version>0.5.0-dev</version><scope>test</scope></dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

@@ -13,7 +13,10 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 /** Copies the topic "orders" to "orders-upper" in upper case, exactly once. */
 public final class UppercaseJob {
     public static void main(String[] args) throws Exception {
-        String bootstrapServers = args.length > 0 ? args[0] : "localhost:9092";
+        define(args.length > 0 ? args[0] : "localhost:9092").execute("uppercase");
+    }
+
+    static StreamExecutionEnvironment define(String bootstrapServers) {
         KafkaSource<String> source = KafkaSource.<String>builder()
             .setBootstrapServers(bootstrapServers)
             .setTopics("orders")
@@ -40,6 +43,6 @@ public final class UppercaseJob {
         environment.fromSource(source, WatermarkStrategy.noWatermarks(), "orders")
             .map(order -> order.toUpperCase(Locale.ROOT))
             .sinkTo(sink);
-        environment.execute("uppercase");
+        return environment;
     }
 }

@@ -1,0 +1,1 @@
+. "$COMPAT_TESTS/manual/pages/guides-spring.sh"
