@@ -16,6 +16,5 @@ def test_a_second_run_counts_on(spark, ottla_broker, tmp_path):
     for items in ["tea", "milk", "tea"], ["tea"]:
         ottla_broker.seed([{"topic": "orders", "value": item} for item in items])
         count_orders(spark, ottla_broker.bootstrap_servers, str(tmp_path))
-    source = spark.read.format("kafka").option("kafka.bootstrap.servers", ottla_broker.bootstrap_servers)
-    totals = {row.key.decode(): row.value.decode() for row in source.option("subscribe", "order-totals").load().collect()}
+    totals = {record["key"]: record["value"] for record in ottla_broker.read("order-totals")}
     assert totals == {"tea": "3", "milk": "1"}

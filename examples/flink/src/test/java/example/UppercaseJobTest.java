@@ -7,6 +7,7 @@ import org.apache.flink.core.execution.JobClient;
 import org.junit.jupiter.api.Test;
 import ottla.test.Ottla;
 import ottla.test.SeedRecord;
+import ottla.test.StoredRecord;
 import ottla.test.WithOttla;
 
 class UppercaseJobTest {
@@ -16,9 +17,7 @@ class UppercaseJobTest {
         kafka.seed(SeedRecord.of("orders", null, "tea"), SeedRecord.of("orders", null, "milk"));
         JobClient job = UppercaseJob.define(kafka.bootstrapServers()).executeAsync();
         try {
-            Process consumer = kafka.tool("console-consumer", "--topic", "orders-upper", "--from-beginning",
-                "--isolation-level", "read_committed", "--max-messages", "2", "--timeout-ms", "60000").start();
-            assertEquals(List.of("TEA", "MILK"), consumer.inputReader().lines().toList());
+            assertEquals(List.of("TEA", "MILK"), kafka.read("orders-upper", 2).stream().map(StoredRecord::value).toList());
         } finally {
             job.cancel().get();
         }
